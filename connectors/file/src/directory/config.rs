@@ -1,5 +1,6 @@
 //! Keys of the directory sink: those of Confluent's storage connectors, and the output directory.
 
+use super::target::Root;
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, Rule},
@@ -14,9 +15,13 @@ use std::{path::PathBuf, time::Duration};
 /// Keys of `DirectorySink`.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(super) struct DirectorySinkConfig {
-    /// Directory below which the files are written. It must exist.
+    /// Directory below which the files are written. It must exist, unless `path.create=true`.
     #[config(importance = "high", non_empty, required, group = "Directory")]
     pub path: String,
+    /// Whether a missing directory is created, with its parents. Leave it off for a directory on a volume that may not be
+    /// mounted.
+    #[config(key = "path.create", default = "false", importance = "low", group = "Directory")]
+    pub creates_path: bool,
     /// Compression codec for JSON and byte array files: `none`, `gzip`, `snappy` or `zstd`.
     #[config(key = "compression.type", default = "none", group = "Format")]
     pub compression: Compression,
@@ -50,10 +55,11 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 /// Parses the output directory and the sink's settings.
-pub(super) fn read(config: &Config) -> Result<(PathBuf, Settings), ConfigErrors> {
+pub(super) fn read(config: &Config) -> Result<(Root, Settings), ConfigErrors> {
     let parsed = DirectorySinkConfig::parse(config)?;
     let compression =
         FileCompression { compression: parsed.compression, level: (parsed.level >= 0).then_some(parsed.level) };
     let settings = keys::settings(&parsed.content, &parsed.layout, &parsed.own, compression, config)?;
-    Ok((PathBuf::from(parsed.path), Settings { retry_backoff: parsed.retry_backoff, ..settings }))
+    let root = Root { path: PathBuf::from(parsed.path), may_create: parsed.creates_path };
+    Ok((root, Settings { retry_backoff: parsed.retry_backoff, ..settings }))
 }

@@ -9,7 +9,10 @@ use levada_connector_api::{
     SinkConnector, SinkRecord, SinkTask,
     config::{KeyError, Rule},
 };
-use levada_connector_kit::sink::{self, FilesTask, Target, keys::TASKS};
+use levada_connector_kit::sink::{
+    self, FilesTask, Target,
+    keys::{TASKS, preset},
+};
 
 /// Writes topics into files below a directory.
 #[derive(Debug, Default)]
@@ -22,11 +25,11 @@ impl SinkConnector for DirectorySink {
         // Only validation accesses the disk: tasks parse with a definition that lacks this rule.
         let mut config_def = config::config_def();
         config_def.rules.push(Rule::new(|config| {
-            let Ok((path, _)) = config::read(config) else { return Vec::new() };
+            let Ok((root, _)) = config::read(config) else { return Vec::new() };
             let wrong = |error: target::DirectoryError| {
-                vec![KeyError::invalid("path", &path.to_string_lossy(), &error.to_string())]
+                vec![KeyError::invalid("path", &root.path.to_string_lossy(), &error.to_string())]
             };
-            target::check(&path).map_or_else(wrong, |()| Vec::new())
+            root.check().map_or_else(wrong, |()| Vec::new())
         }));
         ConnectorInfo {
             class: "DirectorySink".to_owned(),
@@ -51,11 +54,15 @@ impl SinkConnector for DirectorySink {
         Ok(vec![config; tasks])
     }
 
+    fn preset_defaults(&self, config: &Config) -> Config {
+        preset::defaults(config, &[("path.create", "true")])
+    }
+
     fn task(&self) -> Box<dyn SinkTask> {
         let begin = |config: &Config, _stop| {
-            let (path, settings) = config::read(config)?;
-            let directory = Directory::open(&path)
-                .map_err(|error| ConnectorError::config(format!("`path` names {}: {error}", path.display())))?;
+            let (root, settings) = config::read(config)?;
+            let directory = Directory::open(&root)
+                .map_err(|error| ConnectorError::config(format!("`path` names {}: {error}", root.path.display())))?;
             let target: Box<dyn Target> = Box::new(directory);
             Ok((settings, target))
         };
@@ -64,7 +71,7 @@ impl SinkConnector for DirectorySink {
 
     fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
         self.info().config_def.check(config)?;
-        let (path, settings) = config::read(config)?;
-        sink::preview(settings, records, |name| path.join(target::relative(name)).display().to_string()).map(Some)
+        let (root, settings) = config::read(config)?;
+        sink::preview(settings, records, |name| root.path.join(target::relative(name)).display().to_string()).map(Some)
     }
 }

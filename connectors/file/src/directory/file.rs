@@ -153,7 +153,7 @@ fn is_transient(error: &io::Error) -> bool {
 }
 
 /// Creates a directory and its ancestors, and syncs the parent of each.
-fn create_directory(directory: &Path) -> io::Result<()> {
+pub(super) fn create_directory(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! The output directory, and its subdirectory for incomplete files.
 
-use super::file::OpenFile;
+use super::file::{OpenFile, create_directory};
 use crate::hash::hash;
 use levada_connector_kit::{
     local_files,
@@ -28,7 +28,7 @@ pub(super) struct Directory {
 pub(super) enum DirectoryError {
     #[error("it is not a directory; name one")]
     NotADirectory,
-    #[error("there is no such directory; create it")]
+    #[error("there is no such directory; create it, or set path.create=true")]
     Missing,
     #[error("it can't be read: {0}")]
     Unreadable(#[source] io::Error),
@@ -41,8 +41,28 @@ pub(super) enum DirectoryError {
     CreateParts(#[source] io::Error),
 }
 
+/// The configured directory.
+pub(super) struct Root {
+    pub(super) path: PathBuf,
+    pub(super) may_create: bool,
+}
+
+impl Root {
+    /// Checks that it is a writable directory, or that it can be created. Changes nothing.
+    pub(super) fn check(&self) -> Result<(), DirectoryError> {
+        let path = self.absolute()?;
+        let mut checked = path.ancestors().map(check);
+        let decisive = checked.find(|result| !(self.may_create && matches!(result, Err(DirectoryError::Missing))));
+        decisive.unwrap_or(Err(DirectoryError::Missing))
+    }
+
+    fn absolute(&self) -> Result<PathBuf, DirectoryError> {
+        std::path::absolute(&self.path).map_err(DirectoryError::Unreadable)
+    }
+}
+
 /// Checks that `root` is a writable directory.
-pub(super) fn check(root: &Path) -> Result<(), DirectoryError> {
+fn check(root: &Path) -> Result<(), DirectoryError> {
     match fs::metadata(root) {
         Ok(metadata) if !metadata.is_dir() => return Err(DirectoryError::NotADirectory),
         Ok(_) => {}
@@ -55,13 +75,14 @@ pub(super) fn check(root: &Path) -> Result<(), DirectoryError> {
 
 impl Directory {
     /// Checks `root` and creates the directory for incomplete files in it.
-    pub(super) fn open(root: &Path) -> Result<Self, DirectoryError> {
-        check(root)?;
-        local_files::check(&root.join(PARTS)).map_err(DirectoryError::Forbidden)?;
-        match fs::create_dir(root.join(PARTS)) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(DirectoryError::CreateParts(error)),
-            _ => Ok(Self { root: root.to_owned() }),
-        }
+    pub(super) fn open(root: &Root) -> Result<Self, DirectoryError> {
+        root.check()?;
+        let parts = root.absolute()?.join(PARTS);
+        // With `..` in the path, a missing parent may lie outside of the directory that the policy allows.
+        let mut created = parts.ancestors().filter(|path| *path == parts || !path.exists());
+        created.try_for_each(local_files::check).map_err(DirectoryError::Forbidden)?;
+        create_directory(&parts).map_err(DirectoryError::CreateParts)?;
+        Ok(Self { root: root.path.clone() })
     }
 }
 

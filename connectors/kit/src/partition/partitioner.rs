@@ -11,6 +11,8 @@ use std::sync::Arc;
 pub enum Partitioner {
     /// `partition=N`, with the number and the path of the previous record.
     Topic(Option<(i32, Arc<str>)>),
+    /// None: all files lie in the topic's directory.
+    Flat,
     /// `field=value` for each configured field.
     Fields(FieldRule),
     /// By time.
@@ -79,6 +81,7 @@ impl Partitioner {
                     last.get_or_insert_with(|| (record.partition, format!("partition={}", record.partition).into()));
                 (Arc::clone(path), None)
             }
+            Self::Flat => (Arc::default(), None),
             Self::Fields(rule) => {
                 let parts = rule.fields.iter().map(|field| rule.encoded(field, record)).collect::<Result<Vec<_>>>()?;
                 (parts.join(&rule.delimiter).into(), None)

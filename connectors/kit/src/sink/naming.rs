@@ -2,6 +2,7 @@
 
 use super::{Layout, NameRange, SchemaAffix, confine::confine};
 use crate::name_range::Piece;
+use crate::partition::Partitioner;
 use crate::template::NameValues;
 use levada_connector_api::{SinkRecord, TopicPartition};
 use levada_formats::Result;
@@ -30,10 +31,11 @@ impl Layout {
     /// The possible names of a topic partition's files. Returns `None` if names do not identify the partition.
     pub(crate) fn name_range(&self, place: &TopicPartition) -> Option<NameRange> {
         match self {
-            Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, .. } => {
+            Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, partitioner, .. } => {
                 let TopicPartition { topic, partition } = place;
                 let top = if topics_dir.is_empty() { String::new() } else { format!("{topics_dir}{delimiter}") };
                 let directory = Piece::Text(format!("{top}{topic}{delimiter}"));
+                let delimiter = if matches!(partitioner, Partitioner::Flat) { "" } else { delimiter };
                 let file = Piece::Text(format!("{delimiter}{topic}{file_delimiter}{partition}{file_delimiter}"));
                 Some(NameRange(vec![directory, Piece::Any, file, Piece::Any]))
             }
@@ -54,6 +56,7 @@ impl Layout {
                 let schema = record.value_schema.as_ref().and_then(|schema| schema.name.as_deref()).unwrap_or("null");
                 let path = match schema_affix {
                     SchemaAffix::None => found.path,
+                    _ if matches!(partitioner, Partitioner::Flat) => format!("schema_name={schema}").into(),
                     SchemaAffix::Prefix => format!("schema_name={schema}{delimiter}{}", found.path).into(),
                     SchemaAffix::Suffix => format!("{}{delimiter}schema_name={schema}", found.path).into(),
                 };
@@ -66,11 +69,20 @@ impl Layout {
     /// The name, without its extension, of the file that starts with this record. `start` is the offset in the name.
     pub fn name(&self, record: &SinkRecord, path: &str, start: i64, now: i64) -> Arc<str> {
         match self {
-            Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, pad_width, .. } => {
+            Self::Directories {
+                topics_dir,
+                directory_delimiter: delimiter,
+                file_delimiter,
+                pad_width,
+                partitioner,
+                ..
+            } => {
                 let topic = &record.topic;
                 let top = if topics_dir.is_empty() { String::new() } else { format!("{topics_dir}{delimiter}") };
                 let file = format!("{topic}{file_delimiter}{}{file_delimiter}{start:0pad_width$}", record.partition);
-                confine(&format!("{top}{topic}{delimiter}{path}{delimiter}{file}"), !top.is_empty())
+                let after_path =
+                    if path.is_empty() && matches!(partitioner, Partitioner::Flat) { "" } else { delimiter };
+                confine(&format!("{top}{topic}{delimiter}{path}{after_path}{file}"), !top.is_empty())
             }
             Self::Template { template, zone, event_time } => {
                 let local = |time: i64| time.saturating_add(zone.offset_ms(time));

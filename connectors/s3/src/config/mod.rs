@@ -3,6 +3,7 @@
 mod aiven;
 mod confluent;
 mod confluent_store;
+mod preset;
 mod rules;
 mod sink;
 mod source;
@@ -12,6 +13,7 @@ mod uploads;
 pub(crate) use aiven::{AivenSinkConfig, unknown_provider};
 pub(crate) use confluent::ConfluentSinkConfig;
 pub(crate) use confluent_store::ConfluentStore;
+pub(crate) use preset::preset_defaults;
 pub(crate) use sink::{Dialect, ObjectSettings, SinkSettings};
 pub(crate) use source::{SourceSettings, TASK};
 pub(crate) use store::StoreSettings;

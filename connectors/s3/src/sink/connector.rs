@@ -2,7 +2,7 @@
 
 use super::object::Bucket;
 use crate::{
-    config::{Dialect, SinkSettings, StoreSettings, TASKS, unknown_provider},
+    config::{Dialect, SinkSettings, StoreSettings, TASKS, preset_defaults, unknown_provider},
     doctor,
 };
 use levada_connector_api::{
@@ -73,6 +73,10 @@ impl SinkConnector for S3Sink {
         let mut config = self.config.clone();
         config.insert(TASKS.to_owned(), tasks.to_string());
         Ok(vec![config; tasks])
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        preset_defaults(self.dialect, config)
     }
 
     fn task(&self) -> Box<dyn SinkTask> {

@@ -1,6 +1,7 @@
-//! The transforms that come with Debezium, under their Java names.
+//! The transforms that come with Debezium, under their Java names, and Levada's `ChangeRows` for the same events.
 
 mod by_logical_table_router;
+mod change_rows;
 mod envelope;
 mod extract_changed_record_state;
 mod extract_new_record_state;
@@ -17,6 +18,7 @@ use super::Class;
 /// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
     vec![
+        Class::whole::<change_rows::ChangeRows>("ChangeRows"),
         Class::whole::<by_logical_table_router::ByLogicalTableRouter>("io.debezium.transforms.ByLogicalTableRouter"),
         Class::whole::<scripting::ContentBasedRouter>("io.debezium.transforms.ContentBasedRouter"),
         Class::whole::<extract_changed_record_state::ExtractChangedRecordState>(

@@ -1,6 +1,7 @@
 //! Keys that sinks of files share: those of Confluent's storage connectors, and Levada's own.
 
 mod advice;
+pub mod preset;
 mod read;
 pub mod rules;
 
@@ -145,7 +146,8 @@ pub struct LayoutKeys {
     )]
     pub pad_width: i32,
     /// Partitioner that assigns records to directories: `DefaultPartitioner`, `FieldPartitioner`,
-    /// `TimeBasedPartitioner`, `DailyPartitioner` or `HourlyPartitioner`.
+    /// `TimeBasedPartitioner`, `DailyPartitioner` or `HourlyPartitioner`. Levada's `FlatPartitioner` writes all files of a
+    /// topic into one directory.
     #[config(
         key = "partitioner.class",
         default = "io.confluent.connect.storage.partitioner.DefaultPartitioner",
@@ -185,6 +187,10 @@ pub struct LayoutKeys {
 /// Keys of Levada's own.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub struct OwnKeys {
+    /// `changes` selects the defaults for the topics of a CDC source with the same preset: a row for each change, in Parquet
+    /// files with native types, and a directory for each table. Explicit keys override its defaults.
+    #[config(key = "preset", check = preset::check, importance = "high", group = "Levada")]
+    pub preset: Option<String>,
     /// Whether Debezium's and Avro's date, time, decimal, UUID and JSON types are written as the native types of the
     /// file format. In JSON and CSV files they become ISO 8601 strings and exact numbers. This changes the schema of
     /// the files.

@@ -153,6 +153,7 @@ fn partitioner(layout: &LayoutKeys, iso_times: bool, errors: &mut Errors<'_>) ->
     let class = simple(&layout.partitioner);
     let (format, duration) = match class {
         "DefaultPartitioner" => return Some(Partitioner::Topic(None)),
+        "FlatPartitioner" => return Some(Partitioner::Flat),
         "FieldPartitioner" => {
             if layout.fields.is_empty() {
                 errors.add("partition.field.name", "FieldPartitioner needs the names of one or more fields");

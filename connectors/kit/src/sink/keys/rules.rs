@@ -29,7 +29,14 @@ pub(crate) fn format_class(class: &str) -> Result<(), String> {
 pub(crate) fn partitioner_class(class: &str) -> Result<(), String> {
     one_of(
         class,
-        &["DefaultPartitioner", "FieldPartitioner", "TimeBasedPartitioner", "DailyPartitioner", "HourlyPartitioner"],
+        &[
+            "DefaultPartitioner",
+            "FieldPartitioner",
+            "TimeBasedPartitioner",
+            "DailyPartitioner",
+            "HourlyPartitioner",
+            "FlatPartitioner",
+        ],
     )
 }
 

@@ -1,0 +1,51 @@
+//! The defaults of `preset=changes` for sinks of files.
+
+use super::rules::simple;
+use levada_connector_api::{Config, Preset};
+
+/// The longest time for which a file stays open. With the commits of both connectors, a change is in a file within a minute.
+pub const MAX_AGE_MS: &str = "30000";
+/// The most rows in one file.
+pub const MAX_ROWS: &str = "1000000";
+
+/// The defaults that do not depend on a sink's dialect.
+const ROWS: [(&str, &str); 4] = [
+    ("transforms", "changes"),
+    ("transforms.changes.type", "ChangeRows"),
+    ("native.types", "true"),
+    // Holds every 64-bit integer, and the 16 decimal places that PostgreSQL gives most quotients.
+    ("native.types.decimal.scale", "18"),
+];
+
+/// The defaults for [`super::ContentKeys`] and [`super::LayoutKeys`].
+const FILES: [(&str, &str); 5] = [
+    ("format.class", "ParquetFormat"),
+    ("topics.dir", ""),
+    // Query engines would read a directory `partition=0` as a column.
+    ("partitioner.class", "FlatPartitioner"),
+    ("flush.size", MAX_ROWS),
+    ("rotate.schedule.interval.ms", MAX_AGE_MS),
+];
+
+/// The defaults that a configuration's preset selects for a sink with Confluent's keys. `own` has the sink's further ones.
+pub fn defaults(config: &Config, own: &[(&str, &str)]) -> Config {
+    let writes_avro = config.get("format.class").is_some_and(|class| simple(class) == "AvroFormat");
+    row_defaults(config, writes_avro, &[&FILES, own].concat())
+}
+
+/// Like [`defaults`], for a sink whose keys for the format and the layout are in `own`.
+pub fn row_defaults(config: &Config, writes_avro: bool, own: &[(&str, &str)]) -> Config {
+    if !Preset::Changes.is_selected(config) {
+        return Config::new();
+    }
+    let names = writes_avro.then_some(("transforms.changes.restore.column.names", "false"));
+    ROWS.iter().chain(&names).chain(own).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+/// Checks `preset`.
+pub(super) fn check(value: &str) -> Result<(), String> {
+    if value.is_empty() || Preset::parse(value) == Some(Preset::Changes) {
+        return Ok(());
+    }
+    Err("the only preset of this sink is changes".to_owned())
+}

@@ -1,0 +1,220 @@
+//! `ChangeRows`: turns each change event into one row of a change log, from which a query can rebuild the table.
+
+use super::envelope::{ENVELOPE, nested, struct_mut};
+use crate::{
+    ConnectRecord, Part, Plugin, mirror,
+    schemas::{SchemaCache, add_field, basics, logical},
+    values::get,
+};
+use levada_connector_api::{
+    ConnectorConfig, ConnectorError, Projection, Result, Schema, SchemaType, Struct, Value, config::KeyError,
+    logical::TIMESTAMP,
+};
+use std::{mem, sync::Arc};
+
+/// The added columns, without their prefix.
+const ADDED: [&str; 3] = ["op", "commit_time", "offset"];
+/// The parameter with a column's name in the database, before the source adjusted it for Avro.
+const COLUMN_NAME: &str = "__debezium.source.column.name";
+
+#[derive(Debug, ConnectorConfig)]
+pub(super) struct Config {
+    /// The prefix of the added columns `op`, `commit_time` and `offset`. A column of the table with such a name gets a
+    /// trailing underscore.
+    #[config(default = "__", importance = "low")]
+    prefix: String,
+    /// Whether columns get their names from the database back, if the source has adjusted and propagated them. Avro files
+    /// need the adjusted names.
+    #[config(key = "restore.column.names", default = "true", importance = "low")]
+    restores_names: bool,
+}
+
+pub(super) struct ChangeRows {
+    config: Config,
+    schemas: SchemaCache,
+}
+
+impl Plugin for ChangeRows {
+    type Config = Config;
+
+    fn new(_: Part, config: Config) -> Result<Self, KeyError> {
+        Ok(Self { config, schemas: SchemaCache::default() })
+    }
+
+    fn projection(&self, later: &Projection) -> Projection {
+        let own = Projection::ALL.with_event_fields(["before", "after", "op", "source"]);
+        if later.has_key() { own } else { own.without_key() }
+    }
+
+    fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
+        let mut event = match mem::take(record.part_mut(Part::Value).1) {
+            Value::Struct(event) if name(&event).ends_with(ENVELOPE) => event,
+            // A tombstone repeats the delete before it.
+            Value::Null => return Ok(None),
+            // Heartbeats, transactions, messages and schema changes belong to no table.
+            Value::Struct(other) if name(&other).starts_with("io.debezium.") => return Ok(None),
+            _ => return Err(not_an_event()),
+        };
+        let offset = position(&record)?;
+        let schema = self.schemas.get(&event.schema, (), |envelope| row_schema(envelope, &self.config))?;
+        let row = take_row(Arc::make_mut(&mut event), &schema, offset).ok_or_else(not_an_event)?;
+        record.set_part(Part::Value, Some(schema), row);
+        Ok(Some(record))
+    }
+}
+
+fn name(value: &Struct) -> &str {
+    value.schema.name.as_deref().unwrap_or_default()
+}
+
+fn not_an_event() -> ConnectorError {
+    ConnectorError::data(
+        "the value is not a change event with a schema; subscribe only to the topics of a CDC source with preset=changes, \
+         whose transforms do not flatten the events",
+    )
+}
+
+/// The record's place among the changes of its table.
+fn position(record: &impl ConnectRecord) -> Result<i64> {
+    match (record.offset(), record.partition()) {
+        (Some(offset), Some(0)) => Ok(offset),
+        (None, _) => Err(ConnectorError::config("ChangeRows needs offsets; use it in a sink connector")),
+        _ => Err(ConnectorError::config(format!(
+            "topic {} has several partitions, so its offsets do not order the changes; use a source with preset=changes, \
+             whose topics have one",
+            record.topic()
+        ))),
+    }
+}
+
+/// Moves the row out of an event and adds the columns. `None` if the event is malformed.
+fn take_row(event: &mut Struct, schema: &Arc<Schema>, offset: i64) -> Option<Value> {
+    let columns = schema.fields.len() - ADDED.len();
+    let commit_time = match nested(event, "source").and_then(|source| get(source, "ts_ms")) {
+        Some((_, Value::Int64(time_ms))) => Value::Int64(*time_ms),
+        _ => Value::Null,
+    };
+    let mut take = |field: &str| event.values.get_mut(event.schema.field(field)?.0).map(mem::take);
+    let Value::String(operation) = take("op")? else { return None };
+    let mut value = match operation.as_str() {
+        "t" => Value::structure(Arc::clone(schema), vec![Value::Null; columns]),
+        "d" => take("before")?,
+        _ => take("after")?,
+    };
+    let row = struct_mut(&mut value).filter(|row| row.values.len() == columns)?;
+    row.values.reserve_exact(ADDED.len());
+    row.values.extend([Value::String(operation), commit_time, Value::Int64(offset)]);
+    row.schema = Arc::clone(schema);
+    Some(value)
+}
+
+/// The table's columns and the added ones. A truncation has no values, so each column is optional. None has a default,
+/// which a writer or a later transform would put in place of a null.
+fn row_schema(envelope: &Schema, config: &Config) -> Result<Schema> {
+    let table = &envelope.field("after").ok_or_else(not_an_event)?.1.schema;
+    if table.parameters.contains_key(mirror::DESCRIPTION) {
+        return Err(ConnectorError::config(
+            "the topic belongs to a source with preset=mirror, which reloads tables in a way that a change log cannot \
+             show; create a source with preset=changes and another topic.prefix",
+        ));
+    }
+    let added = ADDED.map(|name| format!("{}{name}", config.prefix));
+    let mut schema = basics(table);
+    for field in &table.fields {
+        let original = field.schema.parameters.get(COLUMN_NAME).filter(|_| config.restores_names);
+        let mut name = original.unwrap_or(&field.name).clone();
+        // Query engines ignore case. `__op_` moves on too, so a name never depends on the table's other columns.
+        if added.iter().any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_'))) {
+            name.push('_');
+        }
+        add_field(&mut schema, &name, Arc::new(Schema { optional: true, default: None, ..(*field.schema).clone() }))?;
+    }
+    let types =
+        [Schema::new(SchemaType::String), logical(SchemaType::Int64, TIMESTAMP, true), Schema::new(SchemaType::Int64)];
+    for (name, column) in added.iter().zip(types) {
+        add_field(&mut schema, name, Arc::new(column))?;
+    }
+    Ok(schema)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{config, payload, record};
+    use levada_connector_api::{Headers, SinkRecord, SourceRecord, TimestampType};
+    use serde_json::{Value as Json, json};
+
+    fn event(columns: &Json, mut payload: Json) -> Json {
+        let row = |name| json!({"field": name, "type": "struct", "optional": true, "fields": columns});
+        let source = json!({"field": "source", "type": "struct", "fields": [{"field": "ts_ms", "type": "int64"}]});
+        let fields = [row("before"), row("after"), source, json!({"field": "op", "type": "string"})];
+        payload["source"] = json!({"ts_ms": 5});
+        json!({"schema": {"type": "struct", "name": "t.Envelope", "fields": fields}, "payload": payload})
+    }
+
+    fn row(value: &Json, partition: i32) -> Result<Option<String>> {
+        let SourceRecord { topic, value_schema, value, .. } = record(value);
+        let record = SinkRecord {
+            topic,
+            partition,
+            offset: 7,
+            key_schema: None,
+            key: Value::Null,
+            value_schema,
+            value,
+            timestamp: 0,
+            timestamp_type: TimestampType::CreateTime,
+            headers: Headers::default(),
+            original_topic: None,
+        };
+        let row = ChangeRows::new(Part::Value, Config::parse(&config(&[])).unwrap()).unwrap().apply(record)?;
+        Ok(row
+            .map(|row| payload(&SourceRecord { value_schema: row.value_schema, ..SourceRecord::new("t", row.value) })))
+    }
+
+    #[test]
+    fn every_operation_is_a_row_with_exact_nulls() {
+        let columns =
+            json!([{"field": "id", "type": "int32"}, {"field": "n", "type": "int32", "optional": true, "default": 3}]);
+        for (given, start) in [
+            (
+                json!({"op": "u", "before": {"id": 1, "n": 2}, "after": {"id": 1, "n": null}}),
+                r#""id":1,"n":null,"__op":"u""#,
+            ),
+            (json!({"op": "d", "before": {"id": 1, "n": 2}}), r#""id":1,"n":2,"__op":"d""#),
+            (json!({"op": "t"}), r#""id":null,"n":null,"__op":"t""#),
+        ] {
+            let expected = format!(r#"{{{start},"__commit_time":5,"__offset":7}}"#);
+            assert_eq!(row(&event(&columns, given), 0).unwrap().unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn columns_keep_their_names_unless_an_added_one_has_it() {
+        let columns = json!([
+            {"field": "__OP", "type": "int32"},
+            {"field": "__OP_", "type": "int32"},
+            {"field": "a_b", "type": "int32", "parameters": {COLUMN_NAME: "a b"}},
+        ]);
+        let found = row(&event(&columns, json!({"op": "c", "after": {"__OP": 1, "__OP_": 2, "a_b": 3}})), 0);
+        assert!(found.unwrap().unwrap().starts_with(r#"{"__OP_":1,"__OP__":2,"a b":3,"__op":"c""#));
+    }
+
+    #[test]
+    fn skips_heartbeats_and_rejects_what_would_give_a_wrong_table() {
+        let named = |name| json!({"schema": {"type": "struct", "name": name, "fields": []}, "payload": {}});
+        assert_eq!(row(&named("io.debezium.connector.common.Heartbeat"), 1).unwrap(), None);
+        assert_eq!(row(&Json::Null, 0).unwrap(), None);
+        let truncation = event(&json!([]), json!({"op": "t"}));
+        let mut of_mirror = truncation.clone();
+        of_mirror["schema"]["fields"][1]["parameters"] = json!({mirror::DESCRIPTION: "{}"});
+        for (value, partition, reason) in [
+            (named("t.Value"), 0, "not a change event"),
+            (event(&json!([]), json!({"op": "d"})), 0, "not a change event"),
+            (truncation, 1, "several partitions"),
+            (of_mirror, 0, "preset=mirror"),
+        ] {
+            assert!(row(&value, partition).unwrap_err().message.contains(reason), "{value}");
+        }
+    }
+}
