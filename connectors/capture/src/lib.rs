@@ -4,6 +4,7 @@
 //! the worker also need, such as table histories and the mirror format, is in `levada-connector-cdc`.
 
 pub mod config;
+pub mod declaration;
 pub mod envelope;
 pub mod filter;
 pub mod incremental;

@@ -9,8 +9,9 @@ use crate::{
     verify::Verifier,
 };
 use levada_connector_api::{
-    Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule, verify::SourceCheck,
+    Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
+    verify::SourceCheck,
 };
 use levada_connector_kit::preview::poll_task;
 use std::time::Duration;
@@ -79,6 +80,10 @@ impl SourceConnector for MySqlSource {
     /// The binlog has one order.
     fn task_configs(&self, _max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone()])
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        levada_connector_capture::declaration::declare(config, "database")
     }
 
     fn task(&self) -> Box<dyn SourceTask> {

@@ -9,8 +9,9 @@ use crate::{
     task::PostgresSourceTask,
 };
 use levada_connector_api::{
-    Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule, verify::SourceCheck,
+    Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
+    verify::SourceCheck,
 };
 
 /// Debezium's PostgreSQL connector.
@@ -76,6 +77,10 @@ impl SourceConnector for PostgresSource {
     /// A replication slot allows only one reader.
     fn task_configs(&self, _max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone()])
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        levada_connector_capture::declaration::declare(config, "schema")
     }
 
     fn task(&self) -> Box<dyn SourceTask> {

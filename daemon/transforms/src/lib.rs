@@ -16,6 +16,7 @@ mod chained;
 mod class;
 mod confluent;
 mod debezium;
+mod effects;
 mod expression;
 mod field_path;
 mod iceberg;
@@ -36,6 +37,7 @@ pub use build::{FindPlugin, aliases, chain, chain_with_plugins, own_keys};
 pub use catalog::{classes, find};
 pub use chained::Chained;
 pub use class::{Class, below};
+pub use effects::{Effects, effects, hiding_keys};
 pub use expression::{Condition, ExpressionError, RecordView};
 pub(crate) use record::{ConnectRecord, Part};
 

@@ -5,8 +5,8 @@ use super::{
     target::{self, Directory},
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result,
-    SinkConnector, SinkRecord, SinkTask,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, PlannedWrite, PreviewLimits,
+    Result, SinkConnector, SinkRecord, SinkTask,
     config::{KeyError, Rule},
 };
 use levada_connector_kit::sink::{
@@ -56,6 +56,10 @@ impl SinkConnector for DirectorySink {
 
     fn preset_defaults(&self, config: &Config) -> Config {
         preset::defaults(config, &[("path.create", "true")])
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        config::read(config).map(|(_, files)| files.declaration()).unwrap_or_default()
     }
 
     fn task(&self) -> Box<dyn SinkTask> {

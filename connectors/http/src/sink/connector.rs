@@ -2,13 +2,13 @@
 
 use super::{
     check,
-    config::{Dialect, Settings},
+    config::{Dialect, NullBehavior, Settings},
     preview,
     task::HttpSinkTask,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result, SinkConnector,
-    SinkRecord, SinkTask, config::Rule,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, PlannedWrite, PreviewLimits, Result,
+    SinkConnector, SinkRecord, SinkTask, config::Rule,
 };
 
 /// A sink with the keys of one of the HTTP sink connectors.
@@ -56,6 +56,18 @@ impl SinkConnector for HttpSink {
     /// Tasks share the topics' partitions. The records of a key stay in order, because they are in one partition.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone(); max_tasks.max(1)])
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        let mut declared = Declaration::default();
+        if Settings::read(self.dialect, config).is_ok_and(|settings| matches!(settings.on_null, NullBehavior::Fail)) {
+            let key = "behavior.on.null.values";
+            // Aiven's class has no such key, so the worker suggests a transform.
+            declared.fails_on_tombstones = Some(
+                self.info().config_def.key(key).map(|_| (key.to_owned(), "ignore".to_owned())).into_iter().collect(),
+            );
+        }
+        declared
     }
 
     fn task(&self) -> Box<dyn SinkTask> {

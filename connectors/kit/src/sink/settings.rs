@@ -7,7 +7,7 @@ use crate::{
     partition::{Partitioner, Zone},
     template::NameTemplate,
 };
-use levada_connector_api::ConfigEnum;
+use levada_connector_api::{ConfigEnum, Declaration};
 use levada_formats::{Compression, Format};
 use std::{path::PathBuf, time::Duration};
 
@@ -137,6 +137,20 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// What the sink expects of its records, for the worker's pipeline checks.
+    pub fn declaration(&self) -> Declaration {
+        let mut declared = Declaration::default();
+        let setting = |key: &str, value: &str| vec![(key.to_owned(), value.to_owned())];
+        declared.fails_on_tombstones =
+            (self.nulls == Nulls::Fail).then(|| setting("behavior.on.null.values", "ignore"));
+        let Rotation { records, interval_ms, schedule_ms, age_ms, .. } = self.rotation;
+        // With the records' own time, `rotate.interval.ms` closes a file only when a later record arrives.
+        let timer = schedule_ms.or(age_ms).or(interval_ms.filter(|_| self.layout.uses_clock()));
+        let waits = records != Some(1) && timer.is_none();
+        declared.waits_without_timer = waits.then(|| setting("rotate.schedule.interval.ms", "60000"));
+        declared
+    }
+
     /// The rewriter for a kind of file. Files of raw keys or values have no types to convert.
     pub(super) fn rewriter(&self, FileKind { format, content, .. }: &FileKind) -> Option<Rewriter> {
         if matches!((format, content), (Format::Bytes { .. }, Content::Key | Content::Value)) {

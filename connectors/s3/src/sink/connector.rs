@@ -6,8 +6,8 @@ use crate::{
     doctor,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, PlannedWrite, PreviewLimits, Result,
-    SinkConnector, SinkRecord, SinkTask,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, PlannedWrite, PreviewLimits,
+    Result, SinkConnector, SinkRecord, SinkTask,
     config::{KeyError, Rule},
 };
 use levada_connector_kit::sink::{self, FilesTask, Target};
@@ -77,6 +77,10 @@ impl SinkConnector for S3Sink {
 
     fn preset_defaults(&self, config: &Config) -> Config {
         preset_defaults(self.dialect, config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        SinkSettings::read(self.dialect, config).map(|settings| settings.files.declaration()).unwrap_or_default()
     }
 
     fn task(&self) -> Box<dyn SinkTask> {

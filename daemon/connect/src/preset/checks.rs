@@ -48,7 +48,7 @@ fn conflicts(preset: Preset, config: &Config) -> Vec<KeyError> {
     for key in typed {
         // A plugin's converter may carry schemas. If it does not, the sink rejects its records.
         let is_known =
-            config.get(key).is_some_and(|class| levada_converters::is_built_in(class.trim(), RecordPart::Value));
+            config.get(*key).is_some_and(|class| levada_converters::is_built_in(class.trim(), RecordPart::Value));
         let option = match converter(config, key, &[AVRO, JSON, JSON_SCHEMA]) {
             Some(JSON) => Some(format!("{key}.schemas.enable")),
             Some(AVRO) => Some(format!("{key}.connect.meta.data")),

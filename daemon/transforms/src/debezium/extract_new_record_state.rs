@@ -126,6 +126,11 @@ impl Config {
     }
 }
 
+/// Whether the transform, with these keys, turns a delete event into a null value.
+pub(crate) fn deletes_become_tombstones(keys: &levada_connector_api::Config) -> bool {
+    Config::parse(keys).is_ok_and(|config| matches!(config.handling().0, Delete::Null | Delete::Tombstone))
+}
+
 /// Which half of the envelope becomes the row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {

@@ -13,7 +13,11 @@ mod partition_routing;
 mod scripting;
 mod timezone_converter;
 
+pub(super) use extract_new_record_state::deletes_become_tombstones;
+
 use super::Class;
+
+pub(super) const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";
 
 /// Every class of this module.
 pub(super) fn classes() -> Vec<Class> {
@@ -24,7 +28,7 @@ pub(super) fn classes() -> Vec<Class> {
         Class::whole::<extract_changed_record_state::ExtractChangedRecordState>(
             "io.debezium.transforms.ExtractChangedRecordState",
         ),
-        Class::whole::<extract_new_record_state::ExtractNewRecordState>("io.debezium.transforms.ExtractNewRecordState"),
+        Class::whole::<extract_new_record_state::ExtractNewRecordState>(UNWRAP),
         Class::whole::<scripting::Filter>("io.debezium.transforms.Filter"),
         Class::whole::<header_to_value::HeaderToValue>("io.debezium.transforms.HeaderToValue"),
         Class::whole::<timezone_converter::TimezoneConverter>("io.debezium.transforms.TimezoneConverter"),

@@ -10,8 +10,9 @@ use super::{
 };
 use crate::jdbc::selector::{Selector, VERSION, unavailable};
 use levada_connector_api::{
-    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PlannedWrite,
-    PreviewLimits, Projection, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, OffsetChange,
+    PlannedWrite, PreviewLimits, Projection, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext,
+    TopicPartition,
     config::{KeyError, Rule},
     verify::TargetCheck,
 };
@@ -102,6 +103,20 @@ impl SinkConnector for JdbcSink {
     /// Tasks share the topics' partitions. A key's records stay in order, because they are in one partition.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone(); max_tasks.max(1)])
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        let mut declared = Declaration::default();
+        let setting = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let is_debezium = self.dialect == Dialect::Debezium;
+        let lists: &[&str] =
+            if is_debezium { &["field.include.list", "field.exclude.list"] } else { &["fields.whitelist"] };
+        declared.hiding_keys = lists.iter().map(|key| (*key).to_owned()).collect();
+        let Ok(settings) = Settings::read(self.dialect, config) else { return declared };
+        declared.replaces_nulls = settings.replace_null.then(|| vec![setting("replace.null.with.default", "false")]);
+        declared.fails_on_tombstones = (!is_debezium && !settings.delete)
+            .then(|| vec![setting("delete.enabled", "true"), setting("pk.mode", "record_key")]);
+        declared
     }
 
     fn task(&self) -> Box<dyn SinkTask> {

@@ -1,0 +1,31 @@
+//! What a CDC source declares to the worker's pipeline checks.
+
+use crate::{
+    config::{CaptureConfig, EventsConfig},
+    naming::Naming,
+};
+use levada_connector_api::{Config, ConnectorConfig, Declaration};
+
+/// The declaration of a source whose `namespace` is called `schema` or `database`.
+pub fn declare(config: &Config, namespace: &str) -> Declaration {
+    let mut declared = Declaration::default();
+    let lists = ["column", "table", namespace].map(|of| ["include", "exclude"].map(|rule| format!("{of}.{rule}.list")));
+    // Each key family masks or truncates values.
+    let masks = CaptureConfig::config_def().keys.into_iter().filter(|key| key.is_family()).map(|key| key.name);
+    declared.hiding_keys = lists.into_iter().flatten().chain(masks).collect();
+    declared
+        .hiding_keys
+        .extend(["column.blacklist", "column.whitelist", "table.blacklist", "table.whitelist"].map(str::to_owned));
+    let (Ok(capture), Ok(events)) = (CaptureConfig::parse(config), EventsConfig::parse(config)) else {
+        return declared;
+    };
+    let naming = Naming::new(&capture, &events);
+    declared.topic_prefixes.push(format!("{}{}", capture.topic_prefix, capture.topic_delimiter));
+    declared.topics.extend(events.transaction_metadata.then(|| naming.transactions().to_string()));
+    declared.topics.extend((!events.heartbeat_interval.is_zero()).then(|| naming.heartbeats().to_string()));
+    declared.writes_keys = true;
+    declared.writes_delete_events = !events.skipped.iter().any(|operation| operation == "d");
+    declared.writes_tombstones = declared.writes_delete_events && events.tombstones_on_delete;
+    declared.monitors_advice = true;
+    declared
+}
