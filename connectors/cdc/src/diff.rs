@@ -34,6 +34,10 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
         changes.push(Change::new(Certain, "key", text));
     }
     let mut changes: Vec<_> = changes.into_iter().map(|change| change.unless_empty(after.id)).collect();
+    // The omitted changes are still missing after the restriction has ended (invariant 17).
+    if before.restriction.is_some() && before.restriction != after.restriction {
+        changes.push(Change::new(Likely, "restricted", "its publication has omitted some operations or rows"));
+    }
     if is_rewritten {
         changes.push(Change::new(Possible, "rewrite", "it was rewritten or truncated"));
     }

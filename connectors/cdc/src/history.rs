@@ -52,6 +52,8 @@ pub struct Scan {
     pub tables: BTreeMap<String, (String, Table)>,
     /// The ids of the tables whose changes are sent only since someone has added them to the stream.
     pub added_later: BTreeSet<u64>,
+    /// Whether the source reads each table that takes a name in full, after a truncation. That is then no change to report.
+    pub reloads_new: bool,
     /// How it relates to earlier events.
     pub continuity: Continuity,
 }
@@ -275,7 +277,10 @@ impl Histories {
 
     /// What has happened to the name that `table` has now.
     fn changes(&self, name: &str, table: &Table, scan: &Scan) -> Vec<Change> {
-        let mut changes = match self.tables.get(name) {
+        let known = self.tables.get(name);
+        let is_new = known.and_then(|known| known.identity.as_ref()).is_none_or(|before| before.id != table.id);
+        let mut changes = match known {
+            _ if is_new && scan.reloads_new => Vec::new(),
             None => Vec::from_iter(self.has_baseline.then(|| self.arrival(table, scan))),
             Some(History { is_gone: true, .. }) => {
                 vec![Change::new(Likely, "return", "it is captured again after it was dropped, renamed or excluded")]

@@ -22,6 +22,9 @@ pub struct Table {
     /// The selected columns that its events lack, each in a sentence with its remedy.
     #[serde(skip_serializing_if = "is_default")]
     pub omissions: Vec<String>,
+    /// Identifies the operations and rows that the database leaves out of the stream, if any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restriction: Option<String>,
 }
 
 /// A column.

@@ -1,9 +1,9 @@
 //! The key `preset`: the defaults that it selects, and the keys that contradict it.
 
-use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
+use levada_connector_api::{Config, ConnectorConfig, Preset, config::KeyError};
 
-/// The defaults of `preset=mirror` for every source.
-const MIRROR: [(&str, &str); 6] = [
+/// The defaults of both presets, for every source.
+const EXACT: [(&str, &str); 6] = [
     ("skipped.operations", "none"),
     ("tombstones.on.delete", "false"),
     ("time.precision.mode", "microseconds"),
@@ -11,6 +11,9 @@ const MIRROR: [(&str, &str); 6] = [
     ("field.name.adjustment.mode", "avro"),
     ("extended.headers.enabled", "false"),
 ];
+
+/// The further defaults of `preset=changes`. A sink restores an adjusted column name from the propagated parameters.
+const CHANGES: [(&str, &str); 2] = [("snapshot.new.tables", "reload"), ("column.propagate.source.type", ".*")];
 
 /// The keys that `preset=mirror` restricts, with their supported values and the reason.
 const RESTRICTED: [(&str, &[&str], &str); 4] = [
@@ -32,8 +35,9 @@ const RESTRICTED: [(&str, &[&str], &str); 4] = [
 #[derive(Clone, Debug, ConnectorConfig)]
 pub struct PresetConfig {
     /// `mirror` selects the defaults for an exact copy of the tables, and sends what sinks with the same preset need to follow
-    /// migrations. Explicit keys override its defaults. Specific to Levada.
-    #[config(key = "preset", one_of("mirror"), importance = "high", group = "Preset")]
+    /// migrations. `changes` selects the defaults for a complete and exact log of the changes. Explicit keys override a preset's
+    /// defaults. Specific to Levada.
+    #[config(key = "preset", one_of("mirror", "changes"), importance = "high", group = "Preset")]
     pub name: Option<String>,
     /// With `preset=mirror`, whether the first read of the tables replaces the rows that their targets already have. Specific to
     /// Levada.
@@ -44,16 +48,8 @@ pub struct PresetConfig {
 impl PresetConfig {
     /// Whether it is `mirror`.
     pub fn is_mirror(&self) -> bool {
-        self.name.as_deref().is_some_and(is_mirror)
+        self.name.as_deref().and_then(Preset::parse) == Some(Preset::Mirror)
     }
-}
-
-fn is_mirror(name: &str) -> bool {
-    name.trim().eq_ignore_ascii_case("mirror")
-}
-
-fn selects_mirror(config: &Config) -> bool {
-    config.get("preset").is_some_and(|name| is_mirror(name))
 }
 
 /// Whether a mirror's configuration gives up exactly-once delivery, which the worker's part of the preset requires.
@@ -61,9 +57,14 @@ pub fn allows_at_least_once(config: &Config) -> bool {
     config.get("exactly.once.support").is_some_and(|support| !support.trim().eq_ignore_ascii_case("required"))
 }
 
-/// The defaults that a configuration's preset selects. `own` has those of the source's database.
+/// The defaults that a configuration's preset selects. `own` has those of the source's database for that preset.
 pub fn preset_defaults(config: &Config, own: &[(&str, &str)]) -> Config {
-    let defaults = MIRROR.iter().chain(own).filter(|_| selects_mirror(config));
+    let further = match Preset::of(config) {
+        Some(Preset::Mirror) => &[][..],
+        Some(Preset::Changes) => &CHANGES,
+        _ => return Config::new(),
+    };
+    let defaults = EXACT.iter().chain(further).chain(own);
     defaults.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
@@ -73,7 +74,7 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
         let value = config.get(*key)?.trim();
         (!fine.iter().any(|fine| fine.eq_ignore_ascii_case(value))).then(|| KeyError::invalid(key, value, reason))
     };
-    RESTRICTED.iter().filter(|_| selects_mirror(config)).filter_map(rejected).collect()
+    RESTRICTED.iter().filter(|_| Preset::of(config) == Some(Preset::Mirror)).filter_map(rejected).collect()
 }
 
 #[cfg(test)]
@@ -87,6 +88,7 @@ mod tests {
         };
         for (key, fine, _) in RESTRICTED {
             assert_eq!(errors(&[("preset", "Mirror"), (key, "never")]), 1, "{key}");
+            assert_eq!(errors(&[("preset", "changes"), (key, "never")]), 0, "{key}");
             assert_eq!(errors(&[("preset", "mirror"), (key, fine[0])]) + errors(&[(key, "never")]), 0, "{key}");
         }
     }

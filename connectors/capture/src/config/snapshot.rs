@@ -35,6 +35,11 @@ impl SnapshotConfig {
         move |name| include.as_ref().is_none_or(|include| include.matches(name))
     }
 
+    /// Whether a table is read in full as soon as it joins the captured ones.
+    pub fn reloads_new_tables(&self) -> bool {
+        self.new_tables == "reload"
+    }
+
     /// Sorts tables by their row count, if that is configured.
     pub fn put_in_order<T>(&self, tables: &mut [T], rows: impl Fn(&T) -> f64) {
         match self.order_by_rows.as_str() {
@@ -137,10 +142,10 @@ pub struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub order_by_rows: String,
-    /// How to handle tables that are newly captured after a restart: `incremental` reads their existing rows with an
-    /// incremental snapshot, and `off` only streams their changes. The set of captured tables is tracked only while
-    /// this is `incremental`. Specific to Levada.
-    #[config(key = "snapshot.new.tables", default = "off", one_of("off", "incremental"), group = "Snapshot")]
+    /// How to handle newly captured tables. `off` only streams their changes. `incremental` reads their rows with an
+    /// incremental snapshot at the next start. `reload` reads a table in full as soon as it joins, after a truncation event if
+    /// its topic may have older rows. The captured tables are not tracked while this is `off`. Specific to Levada.
+    #[config(key = "snapshot.new.tables", default = "off", one_of("off", "incremental", "reload"), group = "Snapshot")]
     pub new_tables: String,
     /// Signal table, through which signals are sent to the connector, as `schema.table`.
     #[config(key = "signal.data.collection", check = check_table, group = "Signals")]

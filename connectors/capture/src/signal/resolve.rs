@@ -1,7 +1,7 @@
 //! Finds the tables that a signal requests.
 
 use super::parse::{Gathering, Request, TableRequest};
-use crate::pattern::Patterns;
+use crate::{pattern::Patterns, unmatched::qualification};
 
 /// Resolves a request's patterns to the `captured` tables that they match. The request is rejected if these tables do
 /// not all fit into an offset. It is also rejected if a condition matches no table, because the intended table would
@@ -20,7 +20,8 @@ pub fn resolve(
         let pattern = Patterns::new(&[name]);
         let mut tables = captured.iter().filter(|table| pattern.matches(table)).peekable();
         if tables.peek().is_none() {
-            warn(format!("signal {id}: no captured table is called {name}"));
+            let fix = qualification(name, captured).map(|fix| format!("; {fix}")).unwrap_or_default();
+            warn(format!("signal {id}: no captured table is called {name}{fix}"));
             unknown.push(name);
         }
         for table in tables {

@@ -5,7 +5,7 @@ use levada_connector_api::{Config, config::KeyError};
 use levada_java::regex::split_list;
 
 const KEY: &str = "post.processors";
-const CLASS: &str = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
+pub(super) const CLASS: &str = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
 
 /// Which values are read from their tables, and how.
 #[derive(Clone, Debug)]
