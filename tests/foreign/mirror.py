@@ -14,6 +14,7 @@ import pg8000.native
 
 import connect
 import levada
+import postgres
 
 SOURCE, SINK, PREFIX = "source", "sink", "shop"
 # The number of random migrations.
@@ -50,7 +51,7 @@ class Database:
         server.sql(f"CREATE DATABASE {name} OWNER {owner}")
 
     def connect(self):
-        options = {"host": "127.0.0.1", "port": self.server.port, "database": self.name, "startup_params": {"TimeZone": "UTC"}}
+        options = {"host": "127.0.0.1", "port": self.server.port, "database": self.name, "startup_params": postgres.SESSION}
         return contextlib.closing(pg8000.native.Connection(self.owner, **options))
 
     def sql(self, *transactions):

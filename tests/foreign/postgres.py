@@ -12,6 +12,10 @@ import tempfile
 import levada
 
 BIN = (sorted(glob.glob("/usr/lib/postgresql/*/bin"), key=lambda path: int(path.split("/")[-2])) or ["/usr/bin"])[-1]
+# Settings that Levada must not depend on. The timeouts spare the role postgres, which the tests and the Java connectors use.
+UNFRIENDLY = {"timezone": "Asia/Kathmandu", "statement_timeout": "1s", "idle_in_transaction_session_timeout": "1s"}
+# The start-up parameters of a test's own sessions.
+SESSION = {"TimeZone": "UTC", "statement_timeout": "0", "idle_in_transaction_session_timeout": "0"}
 
 
 def _as_postgres():
@@ -49,7 +53,8 @@ class Server:
         """What psql prints for `text`, unaligned; statements that can't run in a transaction go alone."""
         psql = [f"{BIN}/psql", "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres", "-d", database, "-qAtX",
                 "-v", "ON_ERROR_STOP=1", "-c", text]
-        done = subprocess.run(psql, capture_output=True, text=True, check=False)
+        options = " ".join(f"-c {name}={value}" for name, value in SESSION.items())
+        done = subprocess.run(psql, capture_output=True, text=True, check=False, env=os.environ | {"PGOPTIONS": options})
         if check and done.returncode != 0:
             raise AssertionError(f"{text}: {done.stderr}")
         return done.stdout.strip()
@@ -76,10 +81,11 @@ __all__ = ["BIN", "Server"]
 
 @contextlib.contextmanager
 def temporary_server(**settings):
-    """A server in a new directory that the user postgres can reach. Both end with the block."""
+    """An unfriendly server in a new directory that the user postgres can reach. Both end with the block."""
     with tempfile.TemporaryDirectory(prefix="levada-pg-") as home:
-        server = Server(home, **settings)
+        server = Server(home, **UNFRIENDLY | settings)
         try:
+            server.sql("ALTER ROLE postgres SET statement_timeout = 0; ALTER ROLE postgres SET idle_in_transaction_session_timeout = 0")
             yield server
         finally:
             server.stop()

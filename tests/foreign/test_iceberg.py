@@ -62,7 +62,7 @@ def server():
 
 
 def connection(server):
-    return pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port)
+    return pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port, startup_params=postgres.SESSION)
 
 
 def capture(node, server, warehouse, keys):

@@ -32,7 +32,10 @@ pub fn deletion_notice(config: &Config) -> Option<String> {
 
 /// Reads single keys, because the others may hold unresolved placeholders.
 fn retained_slot(config: &Config) -> Option<String> {
-    let value = |key: &str, default: &'static str| config.get(key).map_or(default, |value| value.trim());
+    let preset = preset_defaults(config);
+    let value = |key: &str, default: &'static str| {
+        config.get(key).or_else(|| preset.get(key)).map_or(default, |value| value.trim())
+    };
     if value("slot.drop.on.stop", "").eq_ignore_ascii_case("true")
         || value("snapshot.mode", "").eq_ignore_ascii_case("initial_only")
     {
@@ -52,8 +55,8 @@ impl SourceConnector for PostgresSource {
         // Only validation contacts the server. The definition that tasks parse with does not have these rules.
         let mut config_def = SourceConfig::config_def();
         config_def.rules.push(Rule::new(rejected_when_changed));
-        config_def.rules.push(Rule::new(doctor::check));
-        config_def.advice.push(Rule::new(doctor::advice));
+        config_def.rules.push(Rule::diagnosing(doctor::check));
+        config_def.advice.push(Rule::diagnosing(doctor::advice));
         ConnectorInfo {
             class: "io.debezium.connector.postgresql.PostgresConnector".to_owned(),
             aliases: vec![
@@ -141,6 +144,7 @@ mod tests {
         let source = ("connector.class", "PostgresSource");
         assert!(notice(&[source, ("slot.name", "shop")]).unwrap().contains("SELECT pg_drop_replication_slot('shop');"));
         assert!(notice(&[("connector.class", "PostgresConnector")]).unwrap().contains("slot debezium"));
+        assert!(notice(&[source, ("preset", "changes"), ("name", "shop")]).unwrap().contains("'levada_changes_shop'"));
         assert_eq!(notice(&[source, ("slot.drop.on.stop", "true")]), None);
         assert_eq!(notice(&[source, ("snapshot.mode", "initial_only")]), None);
         assert_eq!(notice(&[("connector.class", "PostgresSink")]), None);

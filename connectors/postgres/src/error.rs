@@ -52,6 +52,15 @@ pub enum Error {
          and that config.providers of the worker names its provider"
     )]
     UnresolvedPlaceholder(&'static str),
+    /// A session has reached another server than the stream's, or a restarted one.
+    #[error(
+        "a new session has not reached the server of the stream, as after a restart or a failover. If this persists, \
+         database.hostname leads to several servers; name the one that has the replication slot"
+    )]
+    OtherServer,
+    /// The server requires a password, and none is configured.
+    #[error("the session is rejected: password missing; check database.user and database.password")]
+    NoPassword,
     /// Changes are missing between what is stored and what the server still has.
     #[error("{0}")]
     Gap(String),
@@ -130,10 +139,13 @@ impl Error {
     /// How the runtime reacts.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Connect { .. } | Self::Broken(_) | Self::Protocol(_) | Self::Altered(_) | Self::MirrorGap => {
-                ErrorKind::Retriable
-            }
-            Self::Tls { .. } | Self::Setup(_) | Self::UnresolvedPlaceholder(_) => ErrorKind::Config,
+            Self::Connect { .. }
+            | Self::Broken(_)
+            | Self::Protocol(_)
+            | Self::Altered(_)
+            | Self::MirrorGap
+            | Self::OtherServer => ErrorKind::Retriable,
+            Self::Tls { .. } | Self::Setup(_) | Self::UnresolvedPlaceholder(_) | Self::NoPassword => ErrorKind::Config,
             // It is retried indefinitely, and appears as a stall with its cause.
             Self::SchemaChange { pauses: true, .. } => ErrorKind::Retriable,
             Self::SchemaChange { pauses: false, .. } => ErrorKind::Config,

@@ -11,8 +11,8 @@ use levada_connector_api::{
 };
 
 /// Makes a session read-only. A row security policy then causes an error instead of hiding rows.
-pub(crate) const READ_ONLY: &str =
-    "SET default_transaction_read_only = on; SET row_security = off; SET lock_timeout = '30s'";
+pub(crate) const READ_ONLY: [&str; 3] =
+    ["default_transaction_read_only = on", "row_security = off", "lock_timeout = '30s'"];
 
 /// A query in pages.
 pub(crate) struct PagedRead<'a> {

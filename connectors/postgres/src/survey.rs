@@ -5,7 +5,7 @@ use crate::{
     config::SourceConfig,
     error::{Error, Result},
     jdbc,
-    net::{Credentials, Dialer, LEVADA, Sql, connect_to_validate, identifier, literal},
+    net::{Credentials, Dialer, LEVADA, SourceServer, Sql, identifier, literal},
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
 use levada_connector_cdc::mirror::survey::{
@@ -29,7 +29,7 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> api::Result<T> {
 }
 
 async fn connect(config: &SourceConfig) -> Result<Sql> {
-    connect_to_validate(config, &Dialer::new(&config.connection)?, &Credentials::of(&config.connection)).await
+    Ok(SourceServer::open_to_validate(config).await?.1)
 }
 
 async fn identity(sql: &Sql) -> Result<DatabaseIdentity> {
@@ -137,9 +137,9 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
             .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.username"))?;
     run(async {
         let options = settings.url.get("options").unwrap_or_default();
-        let sql = Sql::connect_with(&Dialer::new(&connection)?, &login, None, LEVADA, options).await?;
+        let mut sql = Sql::connect_with(&Dialer::new(&connection)?, &login, None, LEVADA, options).await?;
         // A policy must not make a table look empty.
-        sql.execute("the session can't be prepared", "SET row_security = off").await?;
+        sql.set("the session can't be prepared", &["row_security = off"]).await?;
         let identity = identity(&sql).await?;
         let reserved = JDBC_STATE_TABLES.map(|name| format!("public.{name}")).into();
         let mut survey = TargetSurvey { reserved, ..TargetSurvey::default() };

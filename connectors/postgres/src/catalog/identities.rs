@@ -1,6 +1,6 @@
 //! The identities of the published tables: OIDs, column numbers and file nodes. Only the probe for rows takes a table lock.
 
-use super::{Identification, TableId, identification::IDENTIFICATION, number, shown, text};
+use super::{Identification, TableId, identification::IDENTIFICATION, number, shown, tables::HAS_NO_NULLS, text};
 use crate::{
     error::{Error, Result},
     net::{Sql, literal},
@@ -28,6 +28,8 @@ pub(crate) struct TableIdentity {
     pub columns: Vec<ColumnIdentity>,
     /// The index that gives events their key.
     pub key: Option<KeyIdentity>,
+    /// Identifies the operations and rows that the publication omits, if any.
+    pub restriction: Option<String>,
     /// What only a mirror asks for.
     pub mirror: Option<MirrorFacts>,
 }
@@ -115,6 +117,10 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
         "NULL".to_owned()
     };
     let list = if version >= 150_000 { "r.prattrs::int2[]" } else { "NULL::int2[]" };
+    // The table's entry gets a new OID with each row filter.
+    let filter = if version >= 150_000 { "CASE WHEN r.prqual IS NOT NULL THEN r.oid END" } else { "NULL" };
+    let restriction =
+        format!("nullif(nullif(concat(p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate, {filter}), 'tttt'), '')");
     let is_sent = if version >= 180_000 {
         format!("a.attgenerated = 's' AND (p.pubgencols = 's' OR {list} IS NOT NULL)")
     } else {
@@ -139,7 +145,7 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
     );
     let columns = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
-         'modifier', a.atttypmod, 'is_required', a.attnotnull, \
+         'modifier', a.atttypmod, 'is_required', {HAS_NO_NULLS}, \
          'has_default', a.atthasdef OR a.attidentity <> '', \
          'is_filled', CASE WHEN c.relkind = 'p' THEN EXISTS (SELECT FROM pg_attribute f WHERE f.attrelid = ANY (leaves.oids) \
          AND f.attname = a.attname AND f.atthasmissing) ELSE a.atthasmissing END, \
@@ -156,7 +162,7 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
         "SET LOCAL jit = off; \
          SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
          'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
-         'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'mirror', {mirror}) \
+         'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'restriction', {restriction}, 'mirror', {mirror}) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_publication p ON p.pubname = {} \
          LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid CROSS JOIN LATERAL ({leaves}) leaves \
          WHERE c.oid = ANY ('{{{oids}}}'::oid[]) ORDER BY n.nspname, c.relname",

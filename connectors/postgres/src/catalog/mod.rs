@@ -8,6 +8,7 @@ mod publication;
 mod revision;
 mod slot;
 mod tables;
+mod unwritable;
 
 pub(crate) use crate::quoting::TableId;
 pub(crate) use datatypes::{load_labels, load_types};
@@ -19,9 +20,8 @@ pub(crate) use revision::{REVISION_LIFETIME, Revision};
 pub(crate) use slot::{Slot, SlotState, server_version};
 #[cfg(test)]
 pub(crate) use tables::PublishedPart;
-pub(crate) use tables::{
-    CatalogColumn, TableInfo, above, keyless, owners, table_info, table_infos, unidentified, unlogged,
-};
+pub(crate) use tables::{CatalogColumn, TableInfo, above, all_tables, owners, table_info, table_infos, unlogged};
+pub(crate) use unwritable::{Cause, Unwritable, unwritable};
 
 use crate::error::{Error, Result};
 use tokio_postgres::SimpleQueryRow;

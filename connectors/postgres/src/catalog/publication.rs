@@ -1,14 +1,14 @@
 //! The publication, which selects the tables that the stream contains.
 
 use super::{
-    TableId, TableInfo, number, optional,
+    TableId, TableInfo, Unwritable, number, optional,
     tables::{PublishedPart, list_tables},
-    text, texts, unidentified,
+    text, texts,
 };
 use crate::{
     config::{PublicationMode, StreamingConfig},
     error::{Error, Result},
-    net::{Sql, identifier, literal},
+    net::{Lock, Sql, identifier, literal},
 };
 use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::SimpleQueryRow;
@@ -107,27 +107,34 @@ impl Publication {
     }
 
     /// Creates or extends the publication according to the mode, and records its settings. `captured` has the tables
-    /// that the filters select.
-    pub(crate) async fn ensure(&mut self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<()> {
-        match self.make(sql, version, captured).await {
+    /// that the filters select. An existing publication gets none of the `unwritable` ones.
+    pub(crate) async fn ensure(
+        &mut self,
+        sql: &Sql,
+        version: u32,
+        captured: &[TableId],
+        unwritable: &[Unwritable],
+    ) -> Result<()> {
+        match self.make(sql, version, captured, unwritable).await {
             // duplicate_object: another connector has concurrently created it, or added a table.
-            Err(error) if error.code() == Some("42710") => self.make(sql, version, captured).await?,
+            Err(error) if error.code() == Some("42710") => self.make(sql, version, captured, unwritable).await?,
             other => other?,
         }
         self.inspect(sql, version).await
     }
 
-    /// Like [`Self::ensure`], but a `filtered` publication gets only the table of `signals`. A mirror adds its tables one by
+    /// Like [`Self::ensure`], but a `filtered` publication gets only the table of `signals`. The others are enrolled one by
     /// one, so that none of them can stop the others.
-    pub(crate) async fn ensure_for_mirror(
+    pub(crate) async fn ensure_empty(
         &mut self,
         sql: &Sql,
         version: u32,
         captured: &[TableId],
         signals: Option<TableId>,
+        unwritable: &[Unwritable],
     ) -> Result<()> {
         if self.mode != PublicationMode::Filtered {
-            return self.ensure(sql, version, captured).await;
+            return self.ensure(sql, version, captured, unwritable).await;
         }
         match self.state(sql, version).await? {
             Some(state) if self.turns_to_roots(version, state) => self.turn_to_roots(sql, captured).await?,
@@ -141,7 +148,7 @@ impl Publication {
             }
         }
         if let Some(signals) = signals {
-            self.add_missing(sql, version, &[signals]).await?;
+            self.add_missing(sql, version, &[signals], unwritable).await?;
         }
         self.inspect(sql, version).await
     }
@@ -157,7 +164,7 @@ impl Publication {
         Ok(())
     }
 
-    async fn make(&self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<()> {
+    async fn make(&self, sql: &Sql, version: u32, captured: &[TableId], unwritable: &[Unwritable]) -> Result<()> {
         let name = identifier(&self.name);
         let with = if self.via_root && version >= 130_000 { " WITH (publish_via_partition_root = true)" } else { "" };
         let state = self.state(sql, version).await?;
@@ -189,32 +196,40 @@ impl Publication {
             (PublicationMode::Filtered, None) => {
                 let roots = self.roots(sql, version, captured).await?;
                 let tables: Vec<_> = captured.iter().chain(&roots).map(TableId::quoted).collect();
-                sql.execute(&action, &format!("CREATE PUBLICATION {name} FOR TABLE {}{with}", tables.join(", "))).await
+                sql.alter(
+                    &action,
+                    Lock::ShareUpdateExclusive,
+                    &format!("CREATE PUBLICATION {name} FOR TABLE {}{with}", tables.join(", ")),
+                )
+                .await
             }
             // FOR ALL TABLES already includes the captured tables.
             (PublicationMode::Filtered, Some(state)) if !state.all_tables => {
                 if self.turns_to_roots(version, state) {
                     self.turn_to_roots(sql, captured).await?;
                 }
-                self.add_missing(sql, version, captured).await
+                self.add_missing(sql, version, captured, unwritable).await
             }
             _ => Ok(()),
         }
     }
 
     /// Adds the captured tables that it lacks. No table is removed, because another connector may read it. A table is
-    /// not added if that would make its UPDATEs and DELETEs fail (see [`unidentified`]).
-    async fn add_missing(&self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<()> {
+    /// not added if that would make its UPDATEs and DELETEs fail.
+    async fn add_missing(
+        &self,
+        sql: &Sql,
+        version: u32,
+        captured: &[TableId],
+        unwritable: &[Unwritable],
+    ) -> Result<()> {
         let published: BTreeSet<_> = self.tables(sql, version).await?.into_iter().collect();
         let mut missing: Vec<_> = captured.iter().filter(|id| !published.contains(id)).collect();
-        if !missing.is_empty() {
-            let without_identity = unidentified(sql, &self.name).await?;
-            missing.retain(|id| !without_identity.values().any(|other| other == *id));
-        }
+        missing.retain(|id| !unwritable.iter().any(|other| other.table == **id));
         if !missing.is_empty() {
             let tables: Vec<_> = missing.iter().map(|id| id.quoted()).collect();
             let query = format!("ALTER PUBLICATION {} ADD TABLE {}", identifier(&self.name), tables.join(", "));
-            sql.execute(&format!("publication {} can't be altered", self.name), &query).await?;
+            self.alter(sql, &query).await?;
         }
         self.add_roots(sql, &self.roots(sql, version, captured).await?).await
     }
@@ -247,7 +262,7 @@ impl Publication {
                 )));
             }
         }
-        sql.execute(&format!("publication {} can't be altered", self.name), &set).await
+        self.alter(sql, &set).await
     }
 
     /// The partitioned ancestors of the captured tables. Adding them to the publication publishes partitions that are
@@ -275,12 +290,7 @@ impl Publication {
 
     /// Adds the partitioned ancestors of its tables, if the role is allowed to.
     async fn add_roots(&self, sql: &Sql, roots: &[TableId]) -> Result<()> {
-        let query = format!(
-            "SELECT n.nspname, c.relname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid \
-             JOIN pg_class c ON c.oid = r.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace WHERE p.pubname = {}",
-            literal(&self.name)
-        );
-        let listed = names(&sql.rows("the publication's tables can't be listed", &query).await?)?;
+        let listed: Vec<_> = self.listed(sql).await?.into_values().collect();
         for root in roots.iter().filter(|root| !listed.contains(root)) {
             match self.add(sql, root).await {
                 Err(error @ Error::Server { .. }) => {
@@ -331,8 +341,50 @@ impl Publication {
 
     /// Adds a table, without waiting long for one that is locked.
     pub(crate) async fn add(&self, sql: &Sql, table: &TableId) -> Result<()> {
-        let statements = format!("SET LOCAL lock_timeout = 1000; {}", self.adding(table));
-        sql.execute(&format!("publication {} can't be altered", self.name), &statements).await
+        self.alter(sql, &self.adding(table)).await
+    }
+
+    /// Removes a table, but not those that inherit from it.
+    pub(crate) async fn remove(&self, sql: &Sql, table: &TableId) -> Result<()> {
+        self.alter(sql, &format!("ALTER PUBLICATION {} DROP TABLE ONLY {}", identifier(&self.name), table.quoted()))
+            .await
+    }
+
+    async fn alter(&self, sql: &Sql, statement: &str) -> Result<()> {
+        sql.alter(&format!("publication {} can't be altered", self.name), Lock::ShareUpdateExclusive, statement).await
+    }
+
+    /// The tables that were added to it by name, by OID.
+    pub(crate) async fn listed(&self, sql: &Sql) -> Result<BTreeMap<u32, TableId>> {
+        self.listed_where(sql, "true").await
+    }
+
+    /// Its tables that have a row filter.
+    pub(crate) async fn with_row_filter(&self, sql: &Sql, version: u32) -> Result<Vec<TableId>> {
+        let condition = if version >= 150_000 { "r.prqual IS NOT NULL" } else { "false" };
+        Ok(self.listed_where(sql, condition).await?.into_values().collect())
+    }
+
+    async fn listed_where(&self, sql: &Sql, condition: &str) -> Result<BTreeMap<u32, TableId>> {
+        let query = format!(
+            "SELECT n.nspname, c.relname, c.oid FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid \
+             JOIN pg_class c ON c.oid = r.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
+             WHERE p.pubname = {} AND {condition}",
+            literal(&self.name)
+        );
+        let rows = sql.rows("the publication's tables can't be listed", &query).await?;
+        rows.iter().map(|row| Ok((number(row, 2)?, id(row, 0)?))).collect()
+    }
+
+    /// The operations that it does not publish, each with its letter in `skipped.operations`.
+    pub(crate) async fn omitted_operations(&self, sql: &Sql) -> Result<Vec<(&'static str, &'static str)>> {
+        let query = format!(
+            "SELECT pubinsert, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = {}",
+            literal(&self.name)
+        );
+        let Some(row) = sql.row("the publication can't be inspected", &query).await? else { return Ok(Vec::new()) };
+        let all = [("INSERT", "c"), ("UPDATE", "u"), ("DELETE", "d"), ("TRUNCATE", "t")].into_iter().enumerate();
+        Ok(all.filter(|(at, _)| optional(&row, *at) == Some("f")).map(|(_, operation)| operation).collect())
     }
 
     /// The tables that it publishes.

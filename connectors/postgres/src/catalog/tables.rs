@@ -1,12 +1,12 @@
 //! Tables, their columns and keys.
 
 use super::{number, optional, text, texts};
-use crate::{
-    error::Result,
-    net::{Sql, literal},
-    quoting::TableId,
-};
+use crate::{error::Result, net::Sql, quoting::TableId};
 use std::collections::HashMap;
+
+/// Whether the column `a` cannot have nulls. Since PostgreSQL 18, old rows keep theirs under a constraint that is `NOT VALID`.
+pub(super) const HAS_NO_NULLS: &str = "(a.attnotnull AND NOT EXISTS (SELECT FROM pg_constraint nn WHERE nn.conrelid = a.attrelid \
+     AND nn.contype = 'n' AND NOT nn.convalidated AND a.attnum = ANY (nn.conkey)))";
 
 /// A column as the catalog has it now.
 #[derive(Clone, Debug, Default)]
@@ -148,28 +148,11 @@ pub(crate) async fn above(sql: &Sql, oid: u32) -> Result<Vec<TableId>> {
     rows.iter().map(|row| Ok(TableId { schema: text(row, 0)?.to_owned(), name: text(row, 1)?.to_owned() })).collect()
 }
 
-/// Finds the tables that lack both a primary key and another replica identity, or have a partition that lacks them.
-/// Once such a table is in `publication`, the server rejects UPDATE and DELETE on it, unless the publication publishes
-/// neither operation.
-pub(crate) async fn unidentified(sql: &Sql, publication: &str) -> Result<HashMap<u32, TableId>> {
-    let query = format!(
-        "SELECT DISTINCT o.oid, n.nspname, o.relname {} \
-         AND EXISTS (SELECT FROM pg_publication WHERE pubname = {} AND (pubupdate OR pubdelete))",
-        without_identity(),
-        literal(publication)
-    );
-    numbered(&sql.rows("the tables' replica identities can't be read", &query).await?)
-}
-
-/// Finds the user tables without a replica identity. Returns pairs of `(published, keyless)`, where `published` is the
-/// keyless table itself or one of its partitioned ancestors. Publishing the first table also publishes the second.
-pub(crate) async fn keyless(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
-    let query = format!(
-        "SELECT DISTINCT n.nspname, o.relname, (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), c.relname {} \
-         AND n.nspname <> 'information_schema' ORDER BY 1, 2, 3, 4",
-        without_identity()
-    );
-    pairs(&sql.rows("the tables' replica identities can't be read", &query).await?)
+/// Every user table and partition.
+pub(crate) async fn all_tables(sql: &Sql) -> Result<Vec<(u32, TableId)>> {
+    let query = "SELECT c.oid, n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384 ORDER BY 2, 3";
+    numbered(&sql.rows("the tables can't be listed", query).await?)
 }
 
 /// Finds the unlogged tables and partitions, and the foreign partitions. The log lacks their changes. Returns each after the root
@@ -189,26 +172,6 @@ fn pairs(rows: &[tokio_postgres::SimpleQueryRow]) -> Result<Vec<(TableId, TableI
         Ok(TableId { schema: text(row, at)?.to_owned(), name: text(row, at + 1)?.to_owned() })
     };
     rows.iter().map(|row| Ok((id(row, 0)?, id(row, 2)?))).collect()
-}
-
-/// The `FROM` and `WHERE` clauses that select the tables without a replica identity as `c`. Each is joined with itself
-/// and its partitioned ancestors as `o`, whose schema is `n`.
-fn without_identity() -> String {
-    let has = |which: &str| {
-        format!(
-            "EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.{which} AND i.indisvalid AND i.indimmediate)"
-        )
-    };
-    format!(
-        "FROM pg_class c \
-         LEFT JOIN LATERAL pg_partition_ancestors(c.oid) a ON true JOIN pg_class o ON o.oid IN (a.relid, c.oid) \
-         JOIN pg_namespace n ON n.oid = o.relnamespace \
-         WHERE c.relpersistence = 'p' AND n.nspname NOT LIKE 'pg\\_%' \
-         AND (c.relkind = 'r' OR c.relkind = 'p' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid)) \
-         AND CASE c.relreplident WHEN 'd' THEN NOT {} WHEN 'i' THEN NOT {} ELSE c.relreplident = 'n' END",
-        has("indisprimary"),
-        has("indisreplident")
-    )
 }
 
 /// The OID of each table's owner.
@@ -285,7 +248,7 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
 
 async fn columns(sql: &Sql, oids: &str, infos: &mut HashMap<u32, TableInfo>) -> Result<()> {
     let query = format!(
-        "SELECT a.attname, a.atttypid, a.atttypmod, a.attnotnull, pg_get_expr(d.adbin, d.adrelid), a.attgenerated <> '', \
+        "SELECT a.attname, a.atttypid, a.atttypmod, {HAS_NO_NULLS}, pg_get_expr(d.adbin, d.adrelid), a.attgenerated <> '', \
          a.attgenerated = 's', a.attnum, a.attidentity <> '', format_type(a.atttypid, a.atttypmod), a.attrelid \
          FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
          WHERE a.attrelid = ANY ({oids}) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum"

@@ -80,8 +80,10 @@ fn run(settings: &Settings, restart: Restart, shared: &Shared) {
             () = async { shared.stopped().await; tokio::time::sleep(STOP_TIMEOUT).await } => return Err(Error::Stopped),
         };
         // The shell has been dropped, so the slot is free.
-        monitor::conclude(settings).await?;
-        Err(failure)
+        if failure.drops_slot {
+            monitor::drop_slot(settings).await?;
+        }
+        Err(failure.error)
     });
     if let Some(progress) = shared.progress.last_progress() {
         settings.context.set_progress(progress);

@@ -1,9 +1,13 @@
 //! The state that the task's thread, the shell and the monitor share.
 
-use super::{machine::Delivery, server::Published};
+use super::{
+    machine::{Delivery, Member},
+    server::Published,
+};
 use crate::{
     config::StreamingConfig,
     error::{Error, Result},
+    net::SourceServer,
 };
 use levada_connector_capture::{
     progress::ProgressTracker,
@@ -12,7 +16,7 @@ use levada_connector_capture::{
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -39,6 +43,8 @@ pub(super) struct Shared {
     pub queue: Queue<Delivery, Error>,
     /// The task's progress.
     pub progress: ProgressTracker,
+    /// The server of the stream, once the reader has chosen it.
+    pub server: OnceLock<SourceServer>,
     stop: watch::Sender<bool>,
     stored: AtomicU64,
     stored_changed: Notify,
@@ -52,6 +58,7 @@ impl Shared {
         Self {
             queue: Queue::new(usize::try_from(config.max_queue).unwrap_or(8192), bytes.unwrap_or(DEFAULT_QUEUE_BYTES)),
             progress: ProgressTracker::new("postgres"),
+            server: OnceLock::new(),
             stop: watch::Sender::new(false),
             stored: AtomicU64::new(0),
             stored_changed: Notify::new(),
@@ -114,6 +121,12 @@ impl Shared {
     pub(crate) fn published_numbers(&self) -> Option<Arc<BTreeSet<u32>>> {
         let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         published.as_ref().and_then(Published::numbers).cloned()
+    }
+
+    /// The publication's captured tables.
+    pub(crate) fn members(&self) -> Arc<[Member]> {
+        let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        published.as_ref().map(|published| Arc::clone(&published.members)).unwrap_or_default()
     }
 
     /// Adds a delivery to the queue, and waits while the queue is full.

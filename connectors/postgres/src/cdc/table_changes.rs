@@ -159,7 +159,8 @@ impl TableChanges {
                 scanner.supported.entry(column.type_oid).or_insert_with(|| codec().is_some());
             }
         }
-        let mut scan = Scan { continuity: scanner.continuity, ..Scan::default() };
+        let mut scan =
+            Scan { continuity: scanner.continuity, reloads_new: config.reloads_new_tables(), ..Scan::default() };
         // The first scan of a task precedes its read of the new tables.
         let reads_new = scanner.paused_until.is_none() && config.snapshot.new_tables != "off";
         for table in identities {
@@ -180,9 +181,9 @@ impl TableChanges {
 impl Scanner {
     /// A table as its events show it.
     fn captured_part(&self, identity: TableIdentity) -> Table {
-        let TableIdentity { oid, schema, name, files, columns, key, .. } = identity;
+        let TableIdentity { oid, schema, name, files, columns, key, restriction, .. } = identity;
         let configured = self.filters.key_columns(&schema, &name).unwrap_or_default();
-        let mut table = Table { id: oid, files, ..Table::default() };
+        let mut table = Table { id: oid, files, restriction, ..Table::default() };
         table.key =
             columns.iter().filter(|column| configured.contains(&column.name)).map(|column| column.number).collect();
         if let Some(key) = key.filter(|key| table.key.is_empty() || table.key == key.columns) {

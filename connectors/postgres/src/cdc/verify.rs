@@ -66,8 +66,11 @@ impl Verifier {
 }
 
 async fn open(config: &SourceConfig) -> Result<Database<'_>> {
-    let database = Database::open(config).await?;
-    database.sql.execute("the session can't be prepared", READ_ONLY).await?;
+    let mut database = Database::open(config).await?;
+    if database.server.is_bystander && config.streams() {
+        return Err(Error::OtherServer);
+    }
+    database.sql.set("the session can't be prepared", &READ_ONLY).await?;
     Ok(database)
 }
 

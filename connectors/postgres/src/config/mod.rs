@@ -19,7 +19,7 @@ mod values;
 pub(crate) use connection::{ConnectionConfig, SslMode};
 pub(crate) use enums::*;
 pub(crate) use levada_connector_capture::config::{CaptureConfig, EventsConfig, PresetConfig, SnapshotConfig};
-pub(crate) use preset::preset_defaults;
+pub(crate) use preset::{own_name, preset_defaults};
 pub(crate) use reselect::Reselect;
 pub(crate) use rules::{rejected_when_changed, unsupported};
 pub(crate) use schema_changes::SchemaChangesConfig;
@@ -72,6 +72,22 @@ impl SourceConfig {
     /// What is captured.
     pub(crate) fn filters(&self) -> Filters {
         self.selection.filters(&self.capture)
+    }
+
+    /// Whether tables are published one by one, and only while the server would accept their updates and deletes.
+    pub(crate) fn enrolls_tables(&self) -> bool {
+        let is_filtered = self.streaming.publication_mode == PublicationMode::Filtered;
+        self.preset.is_mirror() || (is_filtered && self.streaming.unpublishes)
+    }
+
+    /// Whether a table that joins the publication is read in a blocking snapshot. A mirror has reads of its own.
+    pub(crate) fn reloads_new_tables(&self) -> bool {
+        self.snapshot.reloads_new_tables() && self.streams() && !self.preset.is_mirror()
+    }
+
+    /// Whether the stream continues when a captured table leaves the publication. The table is reloaded or reported.
+    pub(crate) fn tolerates_unpublishing(&self) -> bool {
+        self.reloads_new_tables() || (self.enrolls_tables() && !self.preset.is_mirror())
     }
 
     /// Whether changes are streamed at all.

@@ -27,6 +27,7 @@ pub(crate) fn preset_defaults(config: &Config) -> Config {
     let (name, mut own) = (own_name(config), Vec::from(EXACT));
     if Preset::of(config) == Some(Preset::Changes) {
         own.extend([("slot.name", name.as_str()), ("publication.name", name.as_str())]);
+        own.push(("publication.exclude.unwritable.tables", "true"));
         if config.get("post.processors").is_none_or(|names| names.trim() == "toast") {
             own.extend(RESELECT);
         }

@@ -43,9 +43,12 @@ impl SelectionConfig {
     }
 }
 
-/// Whether a table belongs to the server, or is PostGIS' table of reference systems in any schema.
+/// Whether a table belongs to the server, is PostGIS' table of reference systems in any schema, or is a work table of
+/// pg_repack (invariant 14).
 fn is_system(schema: &str, table: &str) -> bool {
-    schema == "information_schema" || schema.starts_with("pg_") || table == "spatial_ref_sys"
+    let is_numbered = |prefix: &str| table.strip_prefix(prefix).is_some_and(|oid| oid.parse::<u32>().is_ok());
+    let is_of_repack = schema == "repack" && (is_numbered("log_") || is_numbered("table_"));
+    schema == "information_schema" || schema.starts_with("pg_") || table == "spatial_ref_sys" || is_of_repack
 }
 
 #[cfg(test)]
@@ -54,10 +57,13 @@ mod tests {
     use levada_connector_api::Config;
 
     #[test]
-    fn tables_of_the_server_and_of_postgis_are_never_captured() {
+    fn tables_of_the_server_and_of_its_tools_are_never_captured() {
         let config = Config::from_iter([("topic.prefix".to_owned(), "p".to_owned())]);
         let filters = SelectionConfig::parse(&config).unwrap().filters(&CaptureConfig::parse(&config).unwrap());
-        assert!(filters.table("public", "t"));
+        assert!(
+            filters.table("public", "t") && filters.table("public", "log_1") && filters.table("repack", "log_book")
+        );
+        assert!(!filters.table("repack", "log_16400") && !filters.table("repack", "table_16400"));
         for (schema, table) in [("pg_catalog", "pg_class"), ("information_schema", "t"), ("gis", "spatial_ref_sys")] {
             assert!(!filters.table(schema, table), "{schema}.{table}");
         }

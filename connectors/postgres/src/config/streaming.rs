@@ -58,6 +58,10 @@ pub(crate) struct StreamingConfig {
     /// `no_tables` as an empty publication. With `disabled`, a missing publication is an error.
     #[config(key = "publication.autocreate.mode", default = "all_tables", group = "Streaming")]
     pub publication_mode: PublicationMode,
+    /// With `publication.autocreate.mode=filtered`, whether a table is kept out of the publication, and reported, while the
+    /// server would reject its updates and deletes, as it does without a replica identity. Specific to Levada.
+    #[config(key = "publication.exclude.unwritable.tables", default = "false", group = "Streaming")]
+    pub unpublishes: bool,
     /// Whether to create the publication with `publish_via_partition_root`, so that changes to partitions are reported
     /// as changes to the root table.
     #[config(key = "publish.via.partition.root", default = "false", group = "Streaming")]

@@ -2,7 +2,7 @@
 
 use super::{Finding, Severity};
 use crate::error::Error;
-use levada_connector_api::ErrorKind;
+use levada_connector_api::{DiagnosticKind, ErrorKind};
 
 /// The keys of the TLS files, which TLS errors name.
 const TLS_KEYS: [&str; 3] = ["database.sslrootcert", "database.sslcert", "database.sslkey"];
@@ -14,6 +14,7 @@ pub(super) fn finding(error: &Error) -> Finding {
             (TLS_KEYS.into_iter().find(|key| key == address).unwrap_or("database.sslmode"), "")
         }
         Error::UnresolvedPlaceholder(key) | Error::Server { key: Some(key), .. } => (*key, ""),
+        Error::NoPassword => ("database.password", ""),
         Error::Server { code, .. } => match code.as_str() {
             "28P01" => ("database.password", ""),
             "28000" => ("database.user", "; see pg_hba.conf for what it is allowed"),
@@ -27,7 +28,11 @@ pub(super) fn finding(error: &Error) -> Finding {
         _ => ("database.hostname", ""),
     };
     let severity = if error.kind() == ErrorKind::Retriable { Severity::Transient } else { Severity::Error };
-    Finding { key, severity, text: format!("{error}{fix}") }
+    let mut finding = Finding::new(key, severity, format!("{error}{fix}"));
+    if matches!(error, Error::NoPassword) || error.code() == Some("28P01") {
+        finding.kind(DiagnosticKind::AUTHENTICATION);
+    }
+    finding
 }
 
 #[cfg(test)]
@@ -45,6 +50,6 @@ mod tests {
         assert_eq!(key(Error::Tls { address: "h:1".to_owned(), reason: String::new() }), "database.sslmode");
         assert_eq!(key(Error::Tls { address: TLS_KEYS[0].to_owned(), reason: String::new() }), TLS_KEYS[0]);
         let down = finding(&Error::Connect { address: "h:1".to_owned(), cause: std::io::ErrorKind::TimedOut.into() });
-        assert_eq!((down.key, down.severity), ("database.hostname", Severity::Transient));
+        assert_eq!((down.key.as_str(), down.severity), ("database.hostname", Severity::Transient));
     }
 }

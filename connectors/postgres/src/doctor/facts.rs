@@ -2,13 +2,14 @@
 
 use super::partitions::Partitions;
 use crate::{
-    catalog::{self, Publication, PublicationState, Slot, SlotState, TableId},
+    catalog::{self, Publication, PublicationState, Slot, SlotState, TableId, Unwritable},
     config::SourceConfig,
     error::{Error, Result},
     filter::Filters,
     net::{Sql, literal},
 };
-use std::collections::{HashMap, HashSet};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use tokio_postgres::SimpleQueryRow;
 
 /// A captured table.
@@ -22,10 +23,6 @@ pub(crate) struct TableFacts {
     pub owned: bool,
     /// Its owner, unless that is a superuser or a predefined role, in which no membership should be granted.
     pub owner: Option<String>,
-    /// `d`, `n`, `f` or `i`.
-    pub identity: u8,
-    /// Whether it has a primary key.
-    pub keyed: bool,
 }
 
 /// The usage and limits of replication slots and WAL senders.
@@ -69,7 +66,11 @@ pub(crate) struct Facts {
     /// Whether the role may alter the publication.
     pub owns_publication: bool,
     /// The publication's tables.
-    pub published: Vec<TableId>,
+    pub published: BTreeSet<TableId>,
+    /// Those of them that have a row filter.
+    pub with_row_filter: Vec<TableId>,
+    /// The operations that the publication omits, each with its letter in `skipped.operations`.
+    pub omitted_operations: Vec<(&'static str, &'static str)>,
     /// The signal table, if it does not exist.
     pub missing_signals: Option<TableId>,
     /// Inactive slots, which might be left over.
@@ -78,12 +79,12 @@ pub(crate) struct Facts {
     pub endless_log: bool,
     /// Captured tables.
     pub tables: Vec<TableFacts>,
-    /// Tables of the whole database without a replica identity; see [`catalog::keyless`].
-    pub keyless: Vec<(TableId, TableId)>,
+    /// Tables of the whole database that cannot be published safely.
+    pub unwritable: Vec<Unwritable>,
     /// Columns that `message.key.columns` names for captured tables, which do not have them.
     pub missing_keys: Vec<(TableId, String)>,
-    /// For a mirror, the result of [`unlogged`].
-    pub unlogged: Vec<(String, bool)>,
+    /// If tables are enrolled, the result of [`unlogged`].
+    pub unlogged: Vec<Diagnostic>,
 }
 
 impl Facts {
@@ -122,29 +123,33 @@ impl Facts {
             publication: state,
             partitions,
             owns_publication: owns(sql, publication.name()).await?,
-            published: publication.tables(sql, version).await?,
+            published: publication.tables(sql, version).await?.into_iter().collect(),
+            with_row_filter: publication.with_row_filter(sql, version).await?,
+            omitted_operations: publication.omitted_operations(sql).await?,
             missing_signals,
             idle_slots: idle_slots(sql).await?,
             endless_log: field(10) == "-1",
-            keyless: catalog::keyless(sql).await?,
+            unwritable: catalog::unwritable(sql, config, version).await?,
             missing_keys: missing_keys(sql, filters, &tables).await?,
-            unlogged: if config.preset.is_mirror() { unlogged(sql, filters).await? } else { Vec::new() },
+            unlogged: if config.enrolls_tables() { unlogged(sql, config, filters).await? } else { Vec::new() },
             tables,
         })
     }
 }
 
-/// Describes the selected tables whose changes are missing from the log, each with whether a mirror has a copy of it.
-pub(crate) async fn unlogged(sql: &Sql, filters: &Filters) -> Result<Vec<(String, bool)>> {
+/// Describes the selected tables whose changes are missing from the log. Only those that are captured in part lower the health.
+pub(crate) async fn unlogged(sql: &Sql, config: &SourceConfig, filters: &Filters) -> Result<Vec<Diagnostic>> {
+    let verb = if config.preset.is_mirror() { "mirrored" } else { "captured" };
     let describe = |(root, part): (TableId, TableId)| {
-        let fix = format!("`ALTER TABLE {} SET LOGGED;`", part.quoted());
-        if root == part {
-            return (format!("table {root} is not mirrored, because it is unlogged; run {fix}, or exclude it"), false);
-        }
-        let text = format!(
-            "the copy of table {root} lacks the changes of partition {part}, which is unlogged or foreign; run {fix}, or detach it"
-        );
-        (text, true)
+        let diagnostic = if root == part {
+            Diagnostic::note(format!("table {root} is not {verb}, because it is unlogged. Exclude it"))
+        } else {
+            Diagnostic::degraded(format!(
+                "the copy of table {root} lacks the changes of partition {part}, which is unlogged or foreign. Detach it"
+            ))
+        };
+        let fix = Remedy::sql("or run", format!("ALTER TABLE {} SET LOGGED;", part.quoted()));
+        diagnostic.with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(root.to_string()).with_remedy(fix)
     };
     let found = catalog::unlogged(sql).await?.into_iter();
     Ok(found.filter(|(root, _)| filters.table(&root.schema, &root.name)).map(describe).collect())
@@ -172,8 +177,7 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
     listed.retain(|(_, id)| filters.table(&id.schema, &id.name));
     let mut names: HashMap<_, _> = listed.into_iter().map(|(oid, id)| (oid.to_string(), id)).collect();
     let query = "SELECT c.oid, has_schema_privilege(n.oid, 'USAGE') AND (has_table_privilege(c.oid, 'SELECT') OR \
-         has_any_column_privilege(c.oid, 'SELECT')), pg_has_role(c.relowner, 'USAGE'), c.relreplident, \
-         EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary), \
+         has_any_column_privilege(c.oid, 'SELECT')), pg_has_role(c.relowner, 'USAGE'), \
          (SELECT rolname FROM pg_roles WHERE oid = c.relowner AND NOT rolsuper AND rolname !~ '^pg_') \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('r', 'p') ORDER BY n.nspname, c.relname";
@@ -183,9 +187,7 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
             id: names.remove(text(row, 0))?,
             readable: text(row, 1) == "t",
             owned: text(row, 2) == "t",
-            owner: Some(text(row, 5).to_owned()).filter(|owner| !owner.is_empty()),
-            identity: text(row, 3).bytes().next().unwrap_or(b'd'),
-            keyed: text(row, 4) == "t",
+            owner: Some(text(row, 3).to_owned()).filter(|owner| !owner.is_empty()),
         })
     };
     Ok(rows.iter().filter_map(table).collect())

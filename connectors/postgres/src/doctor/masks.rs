@@ -10,7 +10,7 @@ use crate::{
     net::Sql,
     pattern::Patterns,
 };
-use levada_connector_api::{Config, SchemaType};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, SchemaType};
 use levada_java::regex::split_list;
 use std::collections::BTreeSet;
 
@@ -44,7 +44,9 @@ pub(crate) async fn ineffective_masks(
         let patterns = split_list(patterns);
         let texts =
             patterns.iter().map(|pattern| pattern.trim()).filter_map(|pattern| evaluate(pattern, is_mask, &columns));
-        findings.extend(texts.map(|text| Finding { key, severity: Severity::Warning, text }));
+        findings.extend(texts.map(|text| {
+            Finding::of(key, Severity::Warning, Diagnostic::note(text).with_kind(DiagnosticKind::INEFFECTIVE_MASK))
+        }));
     }
     Ok(findings)
 }

@@ -10,19 +10,22 @@ mod facts;
 mod masks;
 mod partitions;
 mod rules;
+mod standby;
 
 pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use masks::ineffective_masks;
 pub(crate) use rules::{evaluate, shared_topic, too_many};
+pub(crate) use standby::synchronous_standby;
 
 use crate::{
-    catalog::Holder,
+    catalog::{self, Holder},
     config::SourceConfig,
     error::{Error, Result},
-    net::{Credentials, Dialer, LEVADA, Replication, Sql, connect_to_validate},
+    net::{LEVADA, SourceServer, Sql},
 };
-use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
-use std::time::Duration;
+use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_capture::unmatched::unmatched_patterns;
+use std::{fmt, time::Duration};
 
 /// The maximum time that validation waits for the server.
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -65,71 +68,120 @@ impl Severity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     /// The key that it concerns.
-    pub key: &'static str,
+    pub key: String,
     pub severity: Severity,
     /// The problem and its fix.
-    pub text: String,
+    pub diagnostic: Diagnostic,
+}
+
+impl Finding {
+    fn new(key: &'static str, severity: Severity, message: impl Into<String>) -> Self {
+        Self::of(key, severity, Diagnostic::note(message))
+    }
+
+    fn of(key: &'static str, severity: Severity, diagnostic: Diagnostic) -> Self {
+        Self { key: key.to_owned(), severity, diagnostic: diagnostic.with_key(key) }
+    }
+
+    fn kind(&mut self, kind: DiagnosticKind) -> &mut Self {
+        self.diagnostic.kind = kind;
+        self
+    }
+
+    /// Names the table, if the finding concerns only one.
+    fn tables(&mut self, tables: &[&catalog::TableId]) -> &mut Self {
+        if let [table] = tables {
+            self.diagnostic.table = Some(table.to_string());
+        }
+        self
+    }
+
+    fn sql(&mut self, instruction: &str, sql: impl Into<String>) -> &mut Self {
+        self.diagnostic.remedies.push(Remedy::sql(instruction, sql));
+        self
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.key, self.diagnostic)
+    }
 }
 
 /// The errors of an otherwise valid configuration that are due to its server.
-pub(crate) fn check(config: &Config) -> Vec<KeyError> {
+pub(crate) fn check(config: &Config) -> Vec<Diagnostic> {
     found(config, Severity::rejects)
 }
 
 /// The findings that are not errors.
-pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
+pub(crate) fn advice(config: &Config) -> Vec<Diagnostic> {
     found(config, |severity| !severity.rejects())
 }
 
-fn found(config: &Config, which: impl Fn(Severity) -> bool) -> Vec<KeyError> {
+fn found(config: &Config, which: impl Fn(Severity) -> bool) -> Vec<Diagnostic> {
     // Errors of the configuration itself are reported by its own rules.
     let Ok(typed) = SourceConfig::parse(config) else { return Vec::new() };
     let findings = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
-            let findings =
-                runtime.block_on(async { tokio::time::timeout(VALIDATION_TIMEOUT, examine(&typed, config)).await });
+            let findings = runtime
+                .block_on(async { tokio::time::timeout(VALIDATION_TIMEOUT, Box::pin(examine(&typed, config))).await });
             runtime.shutdown_timeout(Duration::from_millis(100));
             findings.unwrap_or_else(|_| {
                 let text = format!("the server did not respond within {} seconds", VALIDATION_TIMEOUT.as_secs());
-                vec![Finding { key: "database.hostname", severity: Severity::Transient, text }]
+                vec![Finding::new("database.hostname", Severity::Transient, text)]
             })
         }
         Err(error) => {
             let text = format!("the server can't be queried: {error}");
-            vec![Finding { key: "database.hostname", severity: Severity::Transient, text }]
+            vec![Finding::new("database.hostname", Severity::Transient, text)]
         }
     };
     let findings = findings.into_iter().filter(|finding| which(finding.severity));
-    findings.map(|finding| KeyError { key: finding.key.to_owned(), message: finding.text }).collect()
+    findings.map(|finding| finding.diagnostic).collect()
 }
 
 /// Connects and runs all checks. `raw` also has the worker's keys.
 async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
     let result = async {
-        let credentials = Credentials::of(&config.connection);
-        let dialer = Dialer::new(&config.connection)?;
-        let sql = connect_to_validate(config, &dialer, &credentials).await?;
+        let (server, sql) = SourceServer::open_to_validate(config).await?;
         let filters = config.filters();
         let facts = Facts::load(&sql, config, &filters).await?;
         let mut findings = evaluate(config, &facts);
         findings.extend(ineffective_masks(&sql, config, raw, &facts).await?);
+        findings.extend(unmatched(&sql, raw, &findings).await?);
+        // The schemas of a mirror have no defaults.
         if !config.preset.is_mirror() {
-            findings.extend(defaults::find(&sql, &filters, raw).await?);
+            findings.extend(defaults::find(&sql, &filters).await?);
         }
+        let standby = synchronous_standby(&sql, config, raw.get("name").map_or("", String::as_str)).await?;
+        findings.extend(standby.map(|found| Finding::of("database.hostname", Severity::Warning, found)));
         if let Some(own) = raw.get("name").filter(|_| config.streams())
             && let Some(holder) = holder(&sql, &config.streaming.slot_name, own).await?
         {
-            findings.push(Finding { key: "slot.name", severity: Severity::Transient, text: in_use(config, &holder) });
+            findings.push(Finding::new("slot.name", Severity::Transient, in_use(config, &holder)));
         }
         // The only way to know whether replication sessions are allowed is to open one.
         if !findings.iter().any(|finding| finding.severity.is_blocking())
-            && let Err(error) = Replication::connect(&dialer, &credentials, LEVADA).await
+            && let Err(error) = server.connect_replication(LEVADA).await
         {
             findings.push(access::finding(&error));
         }
         Ok::<_, Error>(findings)
     };
     result.await.unwrap_or_else(|error| vec![access::finding(&error)])
+}
+
+/// The table patterns that match nothing. They explain an empty selection, so they are errors if that is one.
+pub(crate) async fn unmatched(sql: &Sql, raw: &Config, findings: &[Finding]) -> Result<Vec<Finding>> {
+    const KEY: &str = "table.include.list";
+    let tables = catalog::all_tables(sql).await?;
+    let names: Vec<_> = tables.iter().map(|(_, id)| (id.schema.as_str(), id.name.as_str())).collect();
+    let is_empty = findings.iter().any(|finding| finding.key == KEY && finding.severity.is_blocking());
+    let finding = |diagnostic: Diagnostic| {
+        let key = diagnostic.key.clone().unwrap_or_default();
+        Finding { severity: if is_empty && key == KEY { Severity::Error } else { Severity::Warning }, key, diagnostic }
+    };
+    Ok(unmatched_patterns(raw, "schema", &names).into_iter().map(finding).collect())
 }
 
 /// Another session that reads the slot. A session that is just ending does not count.
@@ -159,9 +211,9 @@ pub(crate) fn failure(findings: &[Finding]) -> Result<()> {
     let bad: Vec<_> = findings.iter().filter(|finding| finding.severity.is_blocking()).collect();
     let text = match bad.as_slice() {
         [] => return Ok(()),
-        [one] => format!("{}: {}", one.key, one.text),
+        [one] => one.to_string(),
         several => {
-            let lines: Vec<_> = several.iter().map(|finding| format!("- {}: {}", finding.key, finding.text)).collect();
+            let lines: Vec<_> = several.iter().map(|finding| format!("- {finding}")).collect();
             format!("{} things must be set up first:\n{}", several.len(), lines.join("\n"))
         }
     };

@@ -12,6 +12,7 @@ use crate::{
     filter::Filters,
     net::{Sql, identifier},
 };
+use levada_connector_api::DiagnosticKind;
 use std::collections::{BTreeMap, HashSet};
 
 /// The facts about partitions.
@@ -72,15 +73,7 @@ pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publi
     const KEY: &str = "publish.via.partition.root";
     let Partitions { by_root, any, missed } = partitions;
     let (name, wanted) = (&config.streaming.publication_name, config.streaming.via_partition_root);
-    let turn = if has_publication {
-        format!(
-            "run: ALTER PUBLICATION {} SET (publish_via_partition_root = {});",
-            identifier(name),
-            if *by_root { "false" } else { "true" }
-        )
-    } else {
-        format!("set {KEY}={}", !by_root)
-    };
+    let turn = format!("ALTER PUBLICATION {} SET (publish_via_partition_root = {});", identifier(name), !by_root);
     if let Some((table, comes_as)) = missed.first() {
         let others = match missed.len() {
             1 => String::new(),
@@ -93,18 +86,26 @@ pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publi
         };
         let text = format!(
             "{what} {table} is captured, and what changes in it {how}, {comes_as}, which the include lists do not \
-             select: none of its rows would be captured{others}. Name {comes_as} in table.include.list, or {turn}"
+             select: none of its rows would be captured{others}. Name {comes_as} in table.include.list"
         );
         // If the configuration and the publication disagree, the intent is unclear.
         let differs = has_publication && *by_root != wanted;
-        return vec![Finding { key: KEY, severity: if differs { Unfit } else { Missing }, text }];
+        let text = if has_publication { text } else { format!("{text}, or set {KEY}={}", !by_root) };
+        let mut finding = Finding::new(KEY, if differs { Unfit } else { Missing }, text);
+        finding.kind(DiagnosticKind::TABLE_NOT_CAPTURED).tables(&[table]);
+        if has_publication {
+            finding.sql("or run", turn);
+        }
+        return vec![finding];
     }
     if has_publication && *any && wanted && !by_root {
         let text = format!(
             "it is true, and publication {name}, which already exists, publishes changes under each partition's \
-             name, and they are captured that way. To capture them as changes of the partitioned table, {turn}"
+             name, and they are captured that way"
         );
-        return vec![Finding { key: KEY, severity: Warning, text }];
+        let mut finding = Finding::new(KEY, Warning, text);
+        finding.sql("To capture them as changes of the partitioned table, run", turn);
+        return vec![finding];
     }
     Vec::new()
 }
@@ -127,7 +128,7 @@ mod tests {
         let found = |config: &SourceConfig, facts: &Facts| {
             evaluate(config, &facts.partitions, facts.publication.is_some())
                 .into_iter()
-                .map(|finding| (finding.severity, finding.text))
+                .map(|finding| (finding.severity, finding.to_string()))
                 .next()
         };
         let (severity, text) = found(&root, &facts(there(false), false, &[("par", "p1")])).unwrap();

@@ -6,16 +6,23 @@ use super::{
     TableFacts,
 };
 use crate::{
-    catalog::{PublicationState, TableId},
+    catalog::{Cause, PublicationState, TableId, Unwritable},
     config::{GuardrailAction, PublicationMode, SnapshotMode, SourceConfig},
     naming::Naming,
-    net::identifier,
+    net::{identifier, literal},
     pattern::Patterns,
 };
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of tables that the prose of one message lists. SQL statements are always complete.
 const MAX_NAMES: usize = 20;
+
+const SETUP: DiagnosticKind = DiagnosticKind::SERVER_SETUP;
+const NOT_CAPTURED: DiagnosticKind = DiagnosticKind::TABLE_NOT_CAPTURED;
+const OMITTED_OPERATIONS: DiagnosticKind = DiagnosticKind::new("unpublished_operations", Impact::MissingData);
+const ROW_FILTER: DiagnosticKind = DiagnosticKind::new("publication_row_filter", Impact::MissingData);
+const SHARED_TOPIC: DiagnosticKind = DiagnosticKind::new("shared_topic", Impact::WrongData);
 
 /// All findings for these facts.
 pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
@@ -25,8 +32,8 @@ pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     let of_server = findings.0.len();
     reading(config, facts, &mut findings);
     publication(config, facts, &mut findings);
-    if config.preset.is_mirror() && facts.slot.is_some() && facts.publication.is_some() {
-        // One table must not stop a mirror that has run before. The task reports each table that it cannot read or publish.
+    if config.enrolls_tables() && facts.slot.is_some() && facts.publication.is_some() {
+        // One table must not stop a source that has run before. The task reports each table that it cannot read or publish.
         for finding in findings.0.iter_mut().skip(of_server).filter(|finding| finding.severity == Error) {
             finding.severity = Warning;
         }
@@ -34,10 +41,12 @@ pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     findings.0.extend(super::partitions::evaluate(config, &facts.partitions, facts.publication.is_some()));
     guardrail(config, facts, &mut findings);
     signals(config, facts, &mut findings);
+    omissions(config, facts, &mut findings);
+    identities(config, facts, &mut findings);
+    findings.warn_of_each("preset", facts.unlogged.iter().cloned());
     if config.preset.is_mirror() {
         mirror(facts, &mut findings);
     } else {
-        identities(config, facts, &mut findings);
         keys_of_events(config, facts, &mut findings);
         shared_topics(config, facts, &mut findings);
     }
@@ -48,8 +57,14 @@ pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
 struct Findings(Vec<Finding>);
 
 impl Findings {
-    fn add(&mut self, key: &'static str, severity: super::Severity, text: String) {
-        self.0.push(Finding { key, severity, text });
+    fn add(&mut self, key: &'static str, severity: super::Severity, text: String) -> &mut Finding {
+        let place = self.0.len();
+        self.0.push(Finding::new(key, severity, text));
+        &mut self.0[place]
+    }
+
+    fn warn_of_each(&mut self, key: &'static str, found: impl Iterator<Item = Diagnostic>) {
+        self.0.extend(found.take(MAX_NAMES).map(|diagnostic| Finding::of(key, Warning, diagnostic)));
     }
 }
 
@@ -65,18 +80,23 @@ fn server(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         findings.add("slot.failover", Warning, text.to_owned());
     }
     if facts.wal_level != "logical" {
-        let text = format!(
-            "wal_level is {}; run as superuser: ALTER SYSTEM SET wal_level = 'logical'; then restart the server",
-            facts.wal_level
-        );
-        findings.add("plugin.name", Error, text);
+        let text = format!("wal_level is {}, and a change of it needs a restart of the server", facts.wal_level);
+        findings
+            .add("plugin.name", Error, text)
+            .kind(SETUP)
+            .sql("run as superuser", "ALTER SYSTEM SET wal_level = 'logical';");
     }
     if !facts.replication {
-        let role = &facts.role;
-        let text =
-            format!("role {role} may not replicate; run as superuser: ALTER ROLE {} REPLICATION;", identifier(role));
-        findings.add("database.user", Error, text);
+        let (role, fix) = (&facts.role, format!("ALTER ROLE {} REPLICATION;", identifier(&facts.role)));
+        findings
+            .add("database.user", Error, format!("role {role} may not replicate"))
+            .kind(SETUP)
+            .sql("run as superuser", fix);
     }
+}
+
+fn dropping(slot: &str) -> String {
+    format!("SELECT pg_drop_replication_slot({});", literal(slot))
 }
 
 fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
@@ -84,11 +104,10 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     if let Some(slot) = &facts.slot {
         if slot.plugin != "pgoutput" {
             let text = format!(
-                "replication slot {name} is of the plug-in \"{}\", not pgoutput; choose another name, or drop it when \
-                 nobody uses it: SELECT pg_drop_replication_slot('{name}');",
+                "replication slot {name} is of the plug-in \"{}\", not pgoutput; choose another name",
                 slot.plugin
             );
-            findings.add("slot.name", Error, text);
+            findings.add("slot.name", Error, text).sql("or drop it when nobody uses it", dropping(name));
         }
         if slot.database != config.connection.dbname {
             let text = format!(
@@ -103,22 +122,20 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             names => format!("drop one that is not used any more ({}), or ", names.join(", ")),
         };
         let text = format!(
-            "all of max_replication_slots={} are in use; {idle}run as superuser: ALTER SYSTEM SET \
-             max_replication_slots = {}; then restart the server",
-            usage.max_slots,
-            usage.max_slots + 5
+            "all of max_replication_slots={} are in use; {idle}raise it and restart the server",
+            usage.max_slots
         );
-        findings.add("slot.name", Transient, text);
+        let fix = format!("ALTER SYSTEM SET max_replication_slots = {};", usage.max_slots + 5);
+        findings.add("slot.name", Transient, text).kind(SETUP).sql("run as superuser", fix);
     }
     let streams = facts.slot.as_ref().is_some_and(|slot| slot.active_pid.is_some());
     if usage.senders >= usage.max_senders && !streams {
         let text = format!(
-            "all of max_wal_senders={} are in use, see pg_stat_replication; run as superuser: ALTER SYSTEM SET \
-             max_wal_senders = {}; then restart the server",
-            usage.max_senders,
-            usage.max_senders + 5
+            "all of max_wal_senders={} are in use, see pg_stat_replication; raise it and restart the server",
+            usage.max_senders
         );
-        findings.add("database.user", Transient, text);
+        let fix = format!("ALTER SYSTEM SET max_wal_senders = {};", usage.max_senders + 5);
+        findings.add("database.user", Transient, text).kind(SETUP).sql("run as superuser", fix);
     }
 }
 
@@ -140,15 +157,13 @@ fn reading(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let mut schemas: Vec<_> = hidden.iter().map(|id| identifier(&id.schema)).collect();
     schemas.dedup();
     let role = identifier(&facts.role);
-    let text = format!(
-        "role {} may not read {} of the captured tables; run as their owner: GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT \
-         ON {} TO {role};",
-        facts.role,
-        hidden.len(),
+    let text = format!("role {} may not read {} of the captured tables", facts.role, hidden.len());
+    let fix = format!(
+        "GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT ON {} TO {role};",
         schemas.join(", "),
         sql_list(&hidden)
     );
-    findings.add("database.user", Error, text);
+    findings.add("database.user", Error, text).kind(SETUP).tables(&hidden).sql("run as their owner", fix);
 }
 
 fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
@@ -162,38 +177,35 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     match (streaming.publication_mode, some_tables) {
         (PublicationMode::Filtered, _) if all.is_empty() => {
             let text = "no table is selected by the include and exclude lists, so there is nothing to publish";
-            findings.add("table.include.list", Error, text.to_owned());
+            findings.add("table.include.list", Error, text.to_owned()).kind(NOT_CAPTURED);
         }
         (PublicationMode::Disabled, None) => {
-            let text = format!(
-                "publication {shown} does not exist and publication.autocreate.mode is disabled; run: {create}"
-            );
-            findings.add("publication.name", Error, text);
+            let text = format!("publication {shown} does not exist and publication.autocreate.mode is disabled");
+            findings.add("publication.name", Error, text).sql("run", create);
         }
         (_, None) if facts.standby => {
-            let text = format!("publication {shown} does not exist; run on the primary: {create}");
-            findings.add("publication.name", Error, text);
+            let text = format!("publication {shown} does not exist");
+            findings.add("publication.name", Error, text).sql("run on the primary", create);
         }
         (PublicationMode::AllTables, None) if !facts.superuser => {
             let create =
-                if facts.keyless.is_empty() { format!("CREATE PUBLICATION {name} FOR ALL TABLES;") } else { create };
-            let text = format!(
-                "only a superuser may publish all tables; set publication.autocreate.mode to filtered, or run as \
-                 superuser: {create}"
-            );
-            findings.add("publication.autocreate.mode", Error, text);
+                if facts.unwritable.is_empty() { format!("CREATE PUBLICATION {name} FOR ALL TABLES;") } else { create };
+            let text = "only a superuser may publish all tables; set publication.autocreate.mode to filtered";
+            findings.add("publication.autocreate.mode", Error, text.to_owned()).sql("or run as superuser", create);
         }
         (PublicationMode::AllTables, None) => bystanders(facts, &all, findings),
         (PublicationMode::Filtered | PublicationMode::NoTables, None) => {
             if !facts.may_create {
-                let text = format!(
-                    "role {role} may not create publications; run as the database's owner: GRANT CREATE ON DATABASE {} TO \
-                     {};",
+                let text = format!("role {} may not create publications", facts.role);
+                let fix = format!(
+                    "GRANT CREATE ON DATABASE {} TO {};",
                     identifier(&config.connection.dbname),
-                    identifier(&facts.role),
-                    role = facts.role
+                    identifier(&facts.role)
                 );
-                findings.add("publication.autocreate.mode", Error, text);
+                findings
+                    .add("publication.autocreate.mode", Error, text)
+                    .kind(SETUP)
+                    .sql("run as the database's owner", fix);
             }
             if streaming.publication_mode == PublicationMode::Filtered {
                 foreign(config, facts, &all, &create, findings);
@@ -207,10 +219,10 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             } else {
                 let text = format!(
                     "publication {shown} belongs to another role and lacks {} of the captured tables; give this connector \
-                     a publication.name of its own, or run as its owner: {fix}",
+                     a publication.name of its own",
                     missing.len()
                 );
-                findings.add("publication.name", Error, text);
+                findings.add("publication.name", Error, text).tables(&missing).sql("or run as its owner", fix);
             }
         }
         (PublicationMode::Filtered, Some(false)) => uncaptured_tables(config, facts, &all, findings),
@@ -218,12 +230,16 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             if !missing.is_empty() =>
         {
             let text = format!(
-                "changes of {} of the captured tables are not in publication {shown} and will not be captured; give this connector a \
-                 publication.name of its own, or run: {}",
+                "changes of {} of the captured tables are not in publication {shown} and will not be captured ({}); give this \
+                 connector a publication.name of its own",
                 missing.len(),
-                add(&missing)
+                names(&missing)
             );
-            findings.add("publication.name", Missing, text);
+            findings
+                .add("publication.name", Missing, text)
+                .kind(NOT_CAPTURED)
+                .tables(&missing)
+                .sql("or run", add(&missing));
         }
         _ => {}
     }
@@ -233,49 +249,78 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 /// otherwise reject the application's UPDATEs and DELETEs.
 fn publishing(facts: &Facts, statement: &str, tables: &[&TableId]) -> String {
     let named: BTreeSet<_> = tables.iter().copied().collect();
-    let keyless: BTreeSet<_> =
-        facts.keyless.iter().filter(|(table, _)| named.contains(table)).map(|(_, keyless)| keyless).collect();
-    let mut sql: Vec<_> =
-        keyless.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
-    sql.push(format!("{statement} {};", if tables.is_empty() { "...".to_owned() } else { sql_list(tables) }));
-    sql.join(" ")
+    let unwritable: Vec<_> = facts.unwritable.iter().filter(|one| named.contains(&one.table)).collect();
+    let mut safe = tables.to_vec();
+    safe.retain(|table| !unwritable.iter().any(|one| one.table == **table && one.fix().is_none()));
+    let list = if safe.is_empty() { "...".to_owned() } else { sql_list(&safe) };
+    format!("{} {statement} {list};", fixes(unwritable)).trim_start().to_owned()
+}
+
+/// The statements that make these tables writable.
+fn fixes<'a>(tables: impl IntoIterator<Item = &'a Unwritable>) -> String {
+    Vec::from_iter(tables.into_iter().filter_map(Unwritable::fix).collect::<BTreeSet<_>>()).join(" ")
 }
 
 /// Tables that are not captured, and whose UPDATEs and DELETEs a publication of all tables would break.
 fn bystanders(facts: &Facts, captured: &[&TableId], findings: &mut Findings) {
     let captured: BTreeSet<_> = captured.iter().copied().collect();
-    let mut others: BTreeSet<_> = facts.keyless.iter().map(|(_, keyless)| keyless).collect();
-    for (_, keyless) in facts.keyless.iter().filter(|(table, _)| captured.contains(table)) {
-        others.remove(keyless);
+    let mut others: BTreeSet<_> = facts.unwritable.iter().map(|one| &one.part).collect();
+    for one in facts.unwritable.iter().filter(|one| captured.contains(&one.table)) {
+        others.remove(&one.part);
     }
     if others.is_empty() {
         return;
     }
+    let others = Vec::from_iter(others);
     let text = format!(
-        "the connector will publish all tables, and PostgreSQL then rejects UPDATE and DELETE on those without a primary key or \
-         another replica identity, although they are not captured ({}); set publication.autocreate.mode to filtered",
-        names(&Vec::from_iter(others))
+        "the connector will publish all tables, and PostgreSQL then rejects UPDATE and DELETE on those without a usable replica \
+         identity, although they are not captured ({}); set publication.autocreate.mode to filtered",
+        names(&others)
     );
-    findings.add("publication.autocreate.mode", Warning, text);
+    findings.add("publication.autocreate.mode", Warning, text).kind(DiagnosticKind::WRITES_BLOCKED).tables(&others);
 }
 
 /// Tables of the publication that this connector does not capture, and that it leaves there.
 fn uncaptured_tables(config: &SourceConfig, facts: &Facts, captured: &[&TableId], findings: &mut Findings) {
     let signals = config.snapshot.source_table();
-    let other = |id: &&TableId| !captured.contains(id) && signals.as_ref() != Some(*id);
-    let others: Vec<_> = facts.published.iter().filter(other).collect();
+    let wanted: BTreeSet<_> = captured.iter().copied().chain(&signals).collect();
+    let others: Vec<_> = facts.published.iter().filter(|id| !wanted.contains(id)).collect();
     if others.is_empty() {
         return;
     }
-    let publication = &config.streaming.publication_name;
+    let (publication, count) = (&config.streaming.publication_name, others.len());
     let text = format!(
-        "publication {publication} has {} tables that are not captured: their changes are sent and dropped. Where no other \
-         connector reads them, run: ALTER PUBLICATION {} DROP TABLE {};",
-        others.len(),
-        identifier(publication),
-        sql_list(&others)
+        "publication {publication} has {count} tables that are not captured: their changes are sent and dropped"
     );
-    findings.add("publication.name", Advice, text);
+    let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(publication), sql_list(&others));
+    findings.add("publication.name", Advice, text).tables(&others).sql("Where no other connector reads them, run", fix);
+}
+
+/// Operations and rows that the publication leaves out of the stream (invariant 17).
+fn omissions(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
+    let (publication, skipped) = (&config.streaming.publication_name, &config.events.skipped);
+    let omitted = facts.omitted_operations.iter().filter(|(_, letter)| !skipped.iter().any(|one| one == letter));
+    let omitted: Vec<_> = omitted.map(|(operation, _)| *operation).collect();
+    if !omitted.is_empty() && config.streams() {
+        let text = format!(
+            "publication {publication} does not publish {}, so these changes are missing. If that is intended, list them in \
+             skipped.operations",
+            omitted.join(" or ")
+        );
+        let fix = format!(
+            "ALTER PUBLICATION {} SET (publish = 'insert, update, delete, truncate');",
+            identifier(publication)
+        );
+        let instruction = "Otherwise check that each of its tables has a replica identity, and run as its owner";
+        findings.add("publication.name", Missing, text).kind(OMITTED_OPERATIONS).sql(instruction, fix);
+    }
+    let filtered = facts.with_row_filter.iter().filter(|id| facts.tables.iter().any(|table| table.id == **id));
+    let describe = |id: &TableId| {
+        let text =
+            format!("publication {publication} has a row filter for table {id}, so its other rows are not captured");
+        Diagnostic::note(text).with_kind(ROW_FILTER).with_table(id.to_string())
+    };
+    findings.warn_of_each("publication.name", filtered.map(describe));
 }
 
 /// Checks the number of tables against the configured limit.
@@ -301,12 +346,12 @@ fn signals(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     // The table is required only if the connector adds it to a filtered publication.
     let of_all = facts.publication.is_some_and(|state| state.all_tables);
     let needed = config.streaming.publication_mode == PublicationMode::Filtered && !of_all;
-    let text = format!(
-        "there is no table {table}; run: CREATE TABLE {} (id varchar(42) PRIMARY KEY, type varchar(32) NOT NULL, data \
-         varchar(2048));",
+    let (severity, text) = (if needed { Error } else { Warning }, format!("there is no table {table}"));
+    let fix = format!(
+        "CREATE TABLE {} (id varchar(42) PRIMARY KEY, type varchar(32) NOT NULL, data varchar(2048));",
         table.quoted()
     );
-    findings.add("signal.data.collection", if needed { Error } else { Warning }, text);
+    findings.add("signal.data.collection", severity, text).tables(&[table]).sql("run", fix);
 }
 
 /// Tables that only their owners may publish.
@@ -316,19 +361,19 @@ fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str,
     if facts.superuser || foreign.is_empty() {
         return;
     }
-    // A mirror continues to alter its publication and its tables, so publishing them once is not enough.
-    let remedy = if config.preset.is_mirror() {
-        format!("run as superuser: {}", owning(facts, &foreign))
-    } else {
-        format!("let a superuser run: {fix} and set publication.autocreate.mode to disabled")
-    };
     let text = format!(
-        "role {} does not own {} of the captured tables ({}), and only owners publish; {remedy}",
+        "role {} does not own {} of the captured tables ({}), and only owners publish",
         facts.role,
         foreign.len(),
         names(&foreign)
     );
-    findings.add("publication.autocreate.mode", Error, text);
+    let finding = findings.add("publication.autocreate.mode", Error, text).tables(&foreign);
+    // Such a source continues to alter its publication, so publishing the tables once is not enough.
+    if config.enrolls_tables() {
+        finding.kind(SETUP).sql("run as superuser", owning(facts, &foreign));
+    } else {
+        finding.sql("set publication.autocreate.mode to disabled, and let a superuser run", fix);
+    }
 }
 
 /// The SQL that gives the role the privileges of these tables' owners. No owner loses any, and the role becomes no superuser.
@@ -342,7 +387,7 @@ fn owning(facts: &Facts, tables: &[&TableId]) -> String {
         };
     }
     // A partition keeps its owner when that of its table changes.
-    let partitions = facts.keyless.iter().filter(|(table, _)| taken.contains(table)).map(|(_, keyless)| keyless);
+    let partitions = facts.unwritable.iter().filter(|one| taken.contains(&one.table)).map(|one| &one.part);
     let taken: BTreeSet<_> = taken.iter().copied().chain(partitions).collect();
     let grants = owners.iter().map(|owner| format!("GRANT {} TO {role};", identifier(owner)));
     let transfers = taken.iter().map(|id| format!("ALTER TABLE {} OWNER TO {role};", id.quoted()));
@@ -359,21 +404,38 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         .iter()
         .filter_map(|entry| entry.rsplit_once(':'));
     let set = Patterns::new(&set.map(|(table, _)| table).collect::<Vec<_>>());
-    let lacks = |table: &&TableFacts| {
-        (table.identity == b'n' || table.identity == b'd' && !table.keyed) && !set.matches(&table.id.to_string())
+    let captured: BTreeSet<_> = facts.tables.iter().map(|table| &table.id).collect();
+    let is_left = |one: &&Unwritable| {
+        let is_set = config.preset.is_mirror() || set.matches(&one.part.to_string());
+        !(one.needs_full && is_set && captured.contains(&one.table))
     };
-    let lacking: Vec<_> = facts.tables.iter().filter(lacks).map(|table| &table.id).collect();
+    let (own, others): (Vec<_>, Vec<_>) =
+        facts.unwritable.iter().filter(is_left).partition(|one| captured.contains(&one.table));
+    let (key, publication) = ("replica.identity.autoset.values", &config.streaming.publication_name);
+    let published = others.iter().filter(|one| facts.published.contains(&one.table));
+    findings.warn_of_each("publication.name", published.map(|one| one.blocked(publication)));
+    if config.enrolls_tables() {
+        return findings.warn_of_each(key, own.iter().map(|one| one.withheld(config)));
+    }
+    let (keyless, rest): (Vec<_>, Vec<_>) =
+        own.into_iter().partition(|one| one.cause == Cause::NoIdentity && one.needs_full);
+    findings.warn_of_each(key, rest.iter().map(|one| one.blocked(publication)));
+    let mut lacking: Vec<_> = keyless.iter().map(|one| &one.table).collect();
+    lacking.dedup();
     if lacking.is_empty() {
         return;
     }
-    let sql: Vec<_> = lacking.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
     let text = format!(
-        "neither a primary key nor another replica identity exists in {} of the captured tables, so that the server rejects \
-         UPDATE and DELETE on them while they are published; run as their owner: {}",
+        "neither a primary key nor another replica identity exists in {} of the captured tables ({}), so that the server rejects \
+         UPDATE and DELETE on them while they are published",
         lacking.len(),
-        sql.join(" ")
+        names(&lacking)
     );
-    findings.add("replica.identity.autoset.values", Warning, text);
+    findings
+        .add(key, Warning, text)
+        .kind(DiagnosticKind::WRITES_BLOCKED)
+        .tables(&lacking)
+        .sql("run as their owner", fixes(keyless));
 }
 
 /// Checks what `preset=mirror` does to the server.
@@ -383,21 +445,14 @@ fn mirror(facts: &Facts, findings: &mut Findings) {
         findings.add("database.hostname", Error, text.to_owned());
     }
     let captured: BTreeSet<_> = facts.tables.iter().map(|table| &table.id).collect();
-    let keyless = facts.keyless.iter().filter(|(table, _)| captured.contains(table)).map(|(_, keyless)| keyless);
-    let keyless = Vec::from_iter(keyless.collect::<BTreeSet<_>>());
-    let sql: Vec<_> = keyless.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
-    let now = match keyless.len() {
-        0 => String::new(),
-        _ => format!(" For the tables that have no key now, it will run: {}", sql.join(" ")),
-    };
-    let text = format!(
-        "the connector sets REPLICA IDENTITY FULL on each table without a usable key, which takes a short exclusive lock. When \
-         the key of a mirrored table is dropped, the server rejects its UPDATEs and DELETEs until then; to avoid that, set \
-         REPLICA IDENTITY FULL before you drop a key.{now}"
-    );
-    findings.add("preset", if keyless.is_empty() { Advice } else { Warning }, text);
-    for (text, _) in &facts.unlogged {
-        findings.add("preset", Warning, text.clone());
+    let sql = fixes(facts.unwritable.iter().filter(|one| one.needs_full && captured.contains(&one.table)));
+    let text = "the connector sets REPLICA IDENTITY FULL on each table without a usable key, which takes a short exclusive lock. \
+         When the key of a mirrored table is dropped, the server rejects its UPDATEs and DELETEs until then, so a migration that \
+         drops a key and changes rows in one transaction fails every time. To avoid that, let the migration set REPLICA IDENTITY \
+         FULL before it drops the key";
+    let finding = findings.add("preset", if sql.is_empty() { Advice } else { Warning }, text.to_owned());
+    if !sql.is_empty() {
+        finding.sql("For the tables that have no key now, it will run", sql);
     }
 }
 
@@ -413,7 +468,7 @@ fn keys_of_events(config: &SourceConfig, facts: &Facts, findings: &mut Findings)
             (Warning, "its events have the table's own key")
         };
         let text = format!("table {table} has no column \"{column}\"; {then}");
-        findings.add("message.key.columns", severity, text);
+        findings.add("message.key.columns", severity, text).tables(&[table]);
     }
 }
 
@@ -425,7 +480,8 @@ fn shared_topics(config: &SourceConfig, facts: &Facts, findings: &mut Findings) 
         topics.entry(naming.table(&id.schema, &id.name)).or_default().push(id);
     }
     for (topic, tables) in topics.into_iter().filter(|(_, tables)| tables.len() > 1).take(MAX_NAMES) {
-        findings.add("topic.prefix", Warning, shared_topic(&topic, &tables));
+        findings.add("topic.prefix", Warning, shared_topic(&topic, &tables)).kind(SHARED_TOPIC).diagnostic.topic =
+            Some(topic.to_string());
     }
 }
 
@@ -444,20 +500,19 @@ fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let own = &config.streaming.slot_name;
     let left: Vec<_> = facts.idle_slots.iter().filter(|name| *name != own).map(String::as_str).collect();
     if !left.is_empty() {
-        let sql: Vec<_> = left.iter().map(|name| format!("SELECT pg_drop_replication_slot('{name}');")).collect();
+        let sql: Vec<_> = left.iter().map(|name| dropping(name)).collect();
         let text = format!(
             "inactive replication slots ({}) retain WAL indefinitely. A failed or stopped connector still needs its slot, \
-             and misses changes without it. Only for slots that nothing will use again, run: {}",
-            left.join(", "),
-            sql.join(" ")
+             and misses changes without it",
+            left.join(", ")
         );
-        findings.add("slot.name", Advice, text);
+        findings.add("slot.name", Advice, text).sql("Only for slots that nothing will use again, run", sql.join(" "));
     }
     if facts.endless_log && config.streaming.retained_max == 0 {
         let text = "nothing limits what a slot keeps of the server's log while this connector is stopped; set \
-                    slot.retained.max.bytes for the time that it runs, or run as superuser: ALTER SYSTEM SET \
-                    max_slot_wal_keep_size = '50GB'; SELECT pg_reload_conf();";
-        findings.add("slot.retained.max.bytes", Advice, text.to_owned());
+                    slot.retained.max.bytes for the time that it runs";
+        let fix = "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; SELECT pg_reload_conf();";
+        findings.add("slot.retained.max.bytes", Advice, text.to_owned()).sql("or run as superuser", fix);
     }
 }
 
@@ -503,19 +558,26 @@ pub(super) mod tests {
             partitions: crate::doctor::partitions::Partitions::default(),
             publication: None,
             owns_publication: false,
-            published: Vec::new(),
+            published: BTreeSet::new(),
+            with_row_filter: Vec::new(),
+            omitted_operations: Vec::new(),
             missing_signals: None,
             idle_slots: Vec::new(),
             endless_log: false,
-            tables: vec![TableFacts { id, readable: true, owned: true, owner: None, identity: b'd', keyed: true }],
-            keyless: Vec::new(),
+            tables: vec![TableFacts { id, readable: true, owned: true, owner: None }],
+            unwritable: Vec::new(),
             missing_keys: Vec::new(),
             unlogged: Vec::new(),
         }
     }
 
+    fn keyless(TableFacts { id, .. }: &TableFacts) -> Unwritable {
+        let (table, part) = (id.clone(), id.clone());
+        Unwritable { oid: 0, table, part, cause: Cause::NoIdentity, needs_full: true, has_spare_key: false }
+    }
+
     fn keys(findings: &[Finding]) -> Vec<(&str, crate::doctor::Severity)> {
-        findings.iter().map(|finding| (finding.key, finding.severity)).collect()
+        findings.iter().map(|finding| (finding.key.as_str(), finding.severity)).collect()
     }
 
     #[test]
@@ -534,7 +596,8 @@ pub(super) mod tests {
             idle_slots: vec!["old".to_owned()],
             ..sound()
         };
-        (facts.tables[0].readable, facts.tables[0].owned, facts.tables[0].keyed) = (false, false, false);
+        (facts.tables[0].readable, facts.tables[0].owned) = (false, false);
+        facts.unwritable.push(keyless(&facts.tables[0]));
         let findings = evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &facts);
         let expected = [
             ("plugin.name", Error),
@@ -558,7 +621,7 @@ pub(super) mod tests {
             (8, "pg_drop_replication_slot('old')"),
             (7, "ALTER TABLE \"public\".\"T\" REPLICA IDENTITY FULL;"),
         ] {
-            assert!(findings[index].text.contains(sql), "{}", findings[index].text);
+            assert!(findings[index].to_string().contains(sql), "{}", findings[index]);
         }
     }
 
@@ -566,16 +629,16 @@ pub(super) mod tests {
     fn statements_name_every_table() {
         let table = |number| {
             let id = TableId { schema: "public".to_owned(), name: format!("t{number}") };
-            TableFacts { id, readable: false, owned: false, owner: None, identity: b'd', keyed: false }
+            TableFacts { id, readable: false, owned: false, owner: None }
         };
         let tables: Vec<_> = (0..25).map(table).collect();
-        let keyless = tables.iter().map(|table| (table.id.clone(), table.id.clone())).collect();
+        let unwritable = tables.iter().map(keyless).collect();
         let findings =
-            evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &Facts { tables, keyless, ..sound() });
+            evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &Facts { tables, unwritable, ..sound() });
         let last = "\"public\".\"t24\"";
         let identity = format!("ALTER TABLE {last} REPLICA IDENTITY FULL;");
         for (index, sql) in [(0, &format!("{last} TO")), (1, &format!("{last};")), (1, &identity), (2, &identity)] {
-            assert!(findings[index].text.contains(sql), "{sql} is not in {}", findings[index].text);
+            assert!(findings[index].to_string().contains(sql), "{sql} is not in {}", findings[index]);
         }
     }
 
@@ -587,7 +650,10 @@ pub(super) mod tests {
             let set = config(&[("publication.autocreate.mode", "filtered"), ("slot.failover", "true"), keys_of]);
             let findings = evaluate(&set, &facts);
             assert_eq!(keys(&findings), [("slot.failover", Warning), ("message.key.columns", severity)]);
-            assert!(findings[1].text.contains("public.T") && findings[1].text.contains("nocol"), "{findings:?}");
+            assert!(
+                findings[1].to_string().contains("public.T") && findings[1].to_string().contains("nocol"),
+                "{findings:?}"
+            );
             assert_eq!(evaluate(&set, &Facts { version: 170_000, ..sound() }), []);
         }
     }
@@ -603,7 +669,7 @@ pub(super) mod tests {
         let findings = evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &facts);
         assert_eq!(keys(&findings), [("topic.prefix", Warning); 2]);
         for (finding, names) in findings.iter().zip([["таблица", "тарелка"], ["a b", "a_b"]]) {
-            assert!(names.iter().all(|name| finding.text.contains(&format!("\"{name}\""))), "{findings:?}");
+            assert!(names.iter().all(|name| finding.to_string().contains(&format!("\"{name}\""))), "{findings:?}");
         }
     }
 

@@ -82,6 +82,11 @@ impl Dialer {
         Ok(Self { hosts, mode, keep_alive, tls, handshake_timeout: HANDSHAKE_TIMEOUT })
     }
 
+    /// A dialer for each of the hosts, in order.
+    pub(super) fn each_host(&self) -> Vec<Self> {
+        self.hosts.iter().map(|host| Self { hosts: vec![host.clone()], ..self.clone() }).collect()
+    }
+
     fn ways(&self) -> &'static [Way] {
         match self.mode {
             SslMode::Disable => &[Way::Plain],
@@ -118,10 +123,7 @@ impl Dialer {
                         last = error;
                         break;
                     }
-                    Err(error @ (Error::Tls { .. } | Error::Broken(_))) => error,
-                    Err(error) if error.code() == Some("28000") => error,
-                    // The server is starting, stopping or in recovery, so try the next host.
-                    Err(error) if error.code().is_some_and(|code| code.starts_with("57P")) => error,
+                    Err(error) if is_local_to_host(&error) => error,
                     Err(error) => return Err(error),
                 };
             }
@@ -176,6 +178,12 @@ impl Dialer {
             Ok(Ok(stream)) => Ok(Stream::Tls(Box::new(stream))),
         }
     }
+}
+
+/// Whether another host may accept the session, as when this one is starting or stopping.
+pub(super) fn is_local_to_host(error: &Error) -> bool {
+    matches!(error, Error::Connect { .. } | Error::Broken(_) | Error::Tls { .. })
+        || error.code().is_some_and(|code| code == "28000" || code.starts_with("57P"))
 }
 
 fn is_unix_socket(host: &str) -> bool {

@@ -2,8 +2,10 @@
 
 mod dial;
 mod plaintext_warning;
+mod pooled;
 mod replication;
 mod session;
+mod source_server;
 mod sql;
 mod tls;
 
@@ -11,8 +13,8 @@ pub(crate) use crate::quoting::{identifier, literal};
 pub(crate) use dial::{Dialer, Stream};
 pub(crate) use replication::{Frame, PG_EPOCH_MICROS, Replication};
 pub(crate) use session::Credentials;
-pub(crate) use sql::Sql;
-pub(crate) use sql::{connect, connect_to_validate, open};
+pub(crate) use source_server::SourceServer;
+pub(crate) use sql::{Lock, Sql, open};
 
 /// The `application_name` of all sessions that do not read a slot.
 pub(crate) const LEVADA: &str = "levada";

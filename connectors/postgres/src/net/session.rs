@@ -99,7 +99,7 @@ impl Session {
     }
 
     async fn authenticate(&mut self, credentials: &Credentials) -> Result<()> {
-        let missing = || Error::Setup("the server asks for a password and database.password is not set".to_owned());
+        let missing = || Error::NoPassword;
         let password = credentials.password.as_ref().map(Secret::reveal);
         let mut out = BytesMut::new();
         match self.message().await? {

@@ -1,21 +1,33 @@
 //! The SQL client over our own streams, so that hosts and TLS are the same for every session.
 
-use super::{Dialer, SESSION, Stream, session::Credentials};
-use crate::{
-    config::SourceConfig,
-    error::{Error, Result},
-};
+use super::{Dialer, SESSION, Stream, pooled::Pooled, session::Credentials};
+use crate::error::{Error, Result};
 use bytes::Bytes;
 use futures_util::Stream as _;
 use std::{future::poll_fn, io, pin::pin, task::Poll, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow, Statement};
 
+/// A setting among the start-up options, which shows whether they have reached the server.
+const MARKER: &str = "levada.session";
+/// The SQLSTATE with which a pooler rejects start-up options.
+const PROTOCOL_VIOLATION: &str = "08P01";
+
+/// The lock that a statement takes on a table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Lock {
+    /// The application's queries queue behind it.
+    AccessExclusive,
+    /// Only DDL and maintenance queue behind it.
+    ShareUpdateExclusive,
+}
+
 /// An SQL session, driven by a task of the current runtime.
 pub(crate) struct Sql {
     client: Client,
     driver: JoinHandle<()>,
     timeout: Option<Duration>,
+    pooled: Option<Pooled>,
 }
 
 impl Drop for Sql {
@@ -41,7 +53,12 @@ impl Credentials {
 /// Authenticates on a stream. A task of the current runtime drives the session.
 pub(crate) async fn open(config: &tokio_postgres::Config, stream: Stream) -> Result<(Client, JoinHandle<()>)> {
     let connected = config.connect_raw(stream, NoTls).await;
-    let (client, connection) = connected.map_err(|error| Error::sql("the session is rejected", &error))?;
+    let (client, connection) = connected.map_err(|error| {
+        // The client has no type for this error, so this is the one place that decodes it.
+        let lacks_password =
+            std::error::Error::source(&error).is_some_and(|cause| cause.to_string() == "password missing");
+        if lacks_password { Error::NoPassword } else { Error::sql("the session is rejected", &error) }
+    })?;
     let driver = tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "an SQL session ended");
@@ -83,14 +100,26 @@ impl Sql {
             .map(|(name, value)| format!("-c {name}={}", value.replace(' ', "\\ ")))
             .collect::<Vec<_>>()
             .join(" ");
-        config.options(format!("{common} {options}").trim_end());
-        let (client, driver) = dialer.session(async |stream| open(&config, stream).await).await?;
-        Ok(Self { client, driver, timeout })
+        let (options, mut with_options) = (format!("{common} {options}"), config.clone());
+        with_options.options(format!("-c {MARKER}=on {}", options.trim_end()));
+        let (client, driver) = match Box::pin(dialer.session(async |stream| open(&with_options, stream).await)).await {
+            Err(error) if error.code() == Some(PROTOCOL_VIOLATION) => {
+                Box::pin(dialer.session(async |stream| open(&config, stream).await)).await?
+            }
+            other => other?,
+        };
+        let mut sql = Self { client, driver, timeout, pooled: None };
+        let marker = format!("SELECT true WHERE current_setting('{MARKER}', true) = 'on'");
+        if sql.row("the session can't be prepared", &marker).await?.is_none() {
+            sql.pooled = Some(Pooled::new(&options));
+        }
+        Ok(sql)
     }
 
     /// Rows of a query, values as text; `action` names it in errors.
     pub(crate) async fn rows(&self, action: &str, sql: &str) -> Result<Vec<SimpleQueryRow>> {
-        let query = self.client.simple_query(sql);
+        let with_settings = self.pooled.as_ref().map(|pooled| pooled.query(sql));
+        let query = self.client.simple_query(with_settings.as_deref().unwrap_or(sql));
         let response = match self.timeout {
             None => query.await,
             Some(timeout) => match tokio::time::timeout(timeout, query).await {
@@ -118,6 +147,45 @@ impl Sql {
         self.rows(action, sql).await.map(drop)
     }
 
+    /// Executes DDL in one transaction, with a short lock timeout (invariant 14). The error after that time is retriable.
+    pub(crate) async fn alter(&self, action: &str, lock: Lock, sql: &str) -> Result<()> {
+        let timeout_ms = match lock {
+            Lock::AccessExclusive => 300,
+            // Autovacuum yields after `deadlock_timeout`, which is one second by default.
+            Lock::ShareUpdateExclusive => 1500,
+        };
+        self.execute(action, &format!("SET LOCAL lock_timeout = {timeout_ms}; {sql}")).await
+    }
+
+    /// Changes settings for all further statements. Each is written as after `SET`.
+    pub(crate) async fn set(&mut self, action: &str, settings: &[&str]) -> Result<()> {
+        let Some(pooled) = &mut self.pooled else {
+            return self.execute(action, &format!("SET {}", settings.join("; SET "))).await;
+        };
+        for setting in settings {
+            pooled.add(setting);
+        }
+        self.execute(action, "SELECT").await
+    }
+
+    /// Gives a prepared statement a transaction if it has none behind a pooler, so that it has one server connection and the
+    /// settings. Returns whether [`Self::end_implicit`] has anything to end.
+    async fn begin_implicit(&self, action: &str) -> Result<bool> {
+        let is_needed = self.pooled.as_ref().is_some_and(|pooled| !pooled.is_in_transaction());
+        if is_needed {
+            self.execute(action, "BEGIN").await?;
+        }
+        Ok(is_needed)
+    }
+
+    async fn end_implicit<T>(&self, action: &str, is_begun: bool, result: Result<T>) -> Result<T> {
+        // After any other error the statement may still be running, and the session is dropped.
+        if is_begun && matches!(result, Ok(_) | Err(Error::Server { .. })) {
+            self.execute(action, "ROLLBACK").await?;
+        }
+        result
+    }
+
     /// Waits for the next data of a COPY, with a timeout. The whole COPY may take long, but a vanished peer never sends
     /// anything.
     async fn with_idle_timeout<T>(&self, action: &str, sign: impl Future<Output = T>) -> Result<T> {
@@ -130,7 +198,9 @@ impl Sql {
 
     /// Describes the columns of a query without running it. The server accepts only one statement.
     pub(crate) async fn describe(&self, action: &str, sql: &str) -> Result<Statement> {
-        self.with_idle_timeout(action, self.client.prepare(sql)).await?.map_err(|error| Error::sql(action, &error))
+        let is_begun = self.begin_implicit(action).await?;
+        let prepared = self.with_idle_timeout(action, self.client.prepare(sql)).await?;
+        self.end_implicit(action, is_begun, prepared.map_err(|error| Error::sql(action, &error))).await
     }
 
     /// Whether the server has ended it.
@@ -143,8 +213,14 @@ impl Sql {
         &self,
         action: &str,
         sql: &str,
-        mut each: impl AsyncFnMut(Bytes) -> Result<()>,
+        each: impl AsyncFnMut(Bytes) -> Result<()>,
     ) -> Result<()> {
+        let is_begun = self.begin_implicit(action).await?;
+        let copied = self.copy_rows(action, sql, each).await;
+        self.end_implicit(action, is_begun, copied).await
+    }
+
+    async fn copy_rows(&self, action: &str, sql: &str, mut each: impl AsyncFnMut(Bytes) -> Result<()>) -> Result<()> {
         let stream = self.with_idle_timeout(action, self.client.copy_out(sql)).await?;
         let stream = stream.map_err(|error| Error::sql(action, &error))?;
         let mut stream = pin!(stream);
@@ -161,54 +237,4 @@ impl Sql {
         }
         Ok(())
     }
-}
-
-const STATEMENT_FAILED: &str = "a statement of database.initial.statements failed";
-
-fn initial_statements(config: &SourceConfig) -> Vec<String> {
-    // `;;` is a semicolon within a statement.
-    let mark = "\u{0}";
-    let statements = config.connection.initial_statements.as_deref().unwrap_or_default().replace(";;", mark);
-    statements.split(';').map(str::trim).filter(|text| !text.is_empty()).map(|text| text.replace(mark, ";")).collect()
-}
-
-fn query_timeout(config: &SourceConfig) -> Option<Duration> {
-    Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero())
-}
-
-/// Opens an SQL session, with the configured statements run.
-pub(crate) async fn connect(config: &SourceConfig, dialer: &Dialer, credentials: &Credentials) -> Result<Sql> {
-    let sql = Sql::connect(dialer, credentials, query_timeout(config)).await?;
-    for statement in initial_statements(config) {
-        sql.execute(STATEMENT_FAILED, &statement)
-            .await
-            .map_err(|error| error.with_key("database.initial.statements"))?;
-    }
-    Ok(sql)
-}
-
-/// Opens an SQL session for validation, which must change nothing. Of the configured statements, it runs only those
-/// that change a setting such as the role, and checks the syntax of the others.
-pub(crate) async fn connect_to_validate(
-    config: &SourceConfig,
-    dialer: &Dialer,
-    credentials: &Credentials,
-) -> Result<Sql> {
-    const SYNTAX_ERROR: &str = "42601";
-    let sql = Sql::connect(dialer, credentials, query_timeout(config)).await?;
-    // A semicolon may separate further statements.
-    for statement in initial_statements(config).iter().filter(|statement| !statement.contains(';')) {
-        let command = statement.split_whitespace().next().unwrap_or_default();
-        let checked = if command.eq_ignore_ascii_case("set") || command.eq_ignore_ascii_case("reset") {
-            sql.execute(STATEMENT_FAILED, statement).await
-        } else {
-            match sql.describe(STATEMENT_FAILED, statement).await {
-                // It may use a table that an earlier statement would have created.
-                Err(Error::Server { code, .. }) if code != SYNTAX_ERROR => Ok(()),
-                described => described.map(drop),
-            }
-        };
-        checked.map_err(|error| error.with_key("database.initial.statements"))?;
-    }
-    Ok(sql)
 }

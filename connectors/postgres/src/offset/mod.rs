@@ -3,16 +3,18 @@
 //!
 //! Levada's keys record which server and publication the position belongs to (`levada_system`, `levada_timeline`,
 //! `levada_publication`), which tables were published (`levada_published`), the progress of snapshots
-//! (`levada_snapshot`, `levada_incremental`, `levada_resync`), and which upcoming changes the initial snapshot already contains
+//! (`levada_snapshot`, `levada_incremental`, `levada_resync`, `levada_loaded`), and which upcoming changes the initial snapshot already contains
 //! (`levada_covered`). A mirror adds `levada_mirror`. Debezium ignores unknown keys.
 //!
 //! This is the stored form. The reader's `Ledger` builds it, and resumes from it.
 
+mod loaded;
 mod log;
 mod pages;
 mod position;
 
 pub(crate) use levada_connector_capture::offset::{Incremental, Resync, histories, history_partition, partition};
+pub(crate) use loaded::Loaded;
 pub(crate) use log::Resume;
 pub(crate) use log::{LogPosition, Sent};
 pub(crate) use pages::{END_PAGE, PageProgress};

@@ -1,6 +1,7 @@
 //! A position as it is stored, and its keys in an offset.
 
 use super::{
+    loaded::Loaded,
     log::{LogPosition, Resume},
     pages::{PageProgress, distances, from_distances},
 };
@@ -73,6 +74,8 @@ pub(crate) struct Position {
     pub mirror: Option<MirrorProgress>,
     /// The OIDs of the captured tables, if they are remembered.
     pub tables: Option<BTreeSet<u32>>,
+    /// The tables that `snapshot.new.tables=reload` has read.
+    pub loaded: Option<Loaded>,
     /// The OIDs of the captured tables in the publication, unless it is a publication of all tables.
     pub published: Option<Arc<BTreeSet<u32>>>,
     /// The next offset in each partition of the signal topic.
@@ -157,7 +160,9 @@ impl Position {
             set("levada_incremental", incremental.to_json());
         }
         if let Some(resync) = &self.resync {
-            let is_done = self.incremental.is_none() && self.mirror.is_none_or(|mirror| !mirror.is_loading);
+            let is_done = self.incremental.is_none()
+                && !self.loaded.as_ref().is_some_and(Loaded::is_busy)
+                && self.mirror.is_none_or(|mirror| !mirror.is_loading);
             set("levada_resync", resync.to_json(is_done));
         }
         if let Some(MirrorProgress { scanned, is_loading }) = self.mirror {
@@ -165,6 +170,9 @@ impl Position {
         }
         if let Some(tables) = &self.tables {
             set("levada_tables", distances(tables));
+        }
+        if let Some(loaded) = &self.loaded {
+            set("levada_loaded", loaded.to_json());
         }
         if let Some(published) = &self.published {
             set("levada_published", distances(published));
@@ -203,6 +211,7 @@ impl Position {
             resync: offset.get("levada_resync").and_then(Resync::from_json),
             mirror: offset.get("levada_mirror").and_then(MirrorProgress::from_json),
             tables: offset.get("levada_tables").and_then(from_distances),
+            loaded: offset.get("levada_loaded").and_then(Loaded::from_json),
             published: offset.get("levada_published").and_then(from_distances).map(Arc::new),
             signals: signals(offset),
             system: text("levada_system"),
@@ -328,6 +337,13 @@ mod tests {
             resync: Some(Resync { id: "r".to_owned(), unread: vec!["a.b".to_owned()] }),
             mirror: Some(MirrorProgress { scanned: 9, is_loading: true }),
             tables: Some(BTreeSet::from([16_384, u32::MAX, 16_390])),
+            loaded: Some(Loaded {
+                members: [1, u32::MAX].into(),
+                used_names: [2].into(),
+                reading: Some(3),
+                requested: ["c.d".to_owned()].into(),
+                to_truncate: ["a.b".to_owned()].into(),
+            }),
             published: Some(Arc::new((20_000..21_000).collect())),
             signals: BTreeMap::from([(0, 5)]),
             system: Some("1".to_owned()),

@@ -11,6 +11,7 @@ use crate::{
     error::Result,
     net::{Sql, literal},
 };
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_kit::jdbc::query::Job;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -40,9 +41,15 @@ impl Obstacles {
         new
     }
 
-    /// The messages for the user.
-    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
-        [&self.gone, &self.held, &self.skipped, &self.zone].into_iter().flatten().map(String::as_str)
+    /// The problems of the job's table or query.
+    pub(super) fn diagnostics(&self, job: &Job) -> Vec<Diagnostic> {
+        let diagnostic = |text: &String| {
+            let mut diagnostic = Diagnostic::degraded(text);
+            diagnostic.table = job.target.table.as_ref().map(ToString::to_string);
+            diagnostic
+        };
+        let gone = self.gone.iter().map(|text| diagnostic(text).with_kind(DiagnosticKind::TABLE_STOPPED));
+        gone.chain([&self.held, &self.skipped, &self.zone].into_iter().flatten().map(diagnostic)).collect()
     }
 
     /// Checks for obstacles if the interval has elapsed. `held` is the bound that transactions in progress are holding

@@ -103,7 +103,7 @@ impl Reader {
                 job.due = Instant::now() + self.settings.poll_interval;
             }
             let missed = jobs.iter().flat_map(|job| job.job.problems(&self.settings, self.context.connector()));
-            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(Diagnostic::degraded));
+            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.diagnostics(&job.job)));
             self.problems.set("tables", bounded_problems(problems));
         }
     }

@@ -64,9 +64,10 @@ impl Verify for Postgres {
     async fn scan(&self, scan: Scan<'_, Table>, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<(), Failure> {
         let (table, dialer) = (scan.table, Dialer::new(&self.settings.connection)?);
         let options = self.settings.url.get("options").unwrap_or_default();
-        let sql = Sql::connect_with(&dialer, &self.settings.login, Some(READ_TIMEOUT), LEVADA, options).await?;
+        let mut sql = Sql::connect_with(&dialer, &self.settings.login, Some(READ_TIMEOUT), LEVADA, options).await?;
         let action = "the session can't be prepared";
-        sql.execute(action, &format!("{READ_ONLY}; SET timezone = {}", literal(&self.settings.zone))).await?;
+        sql.set(action, &READ_ONLY).await?;
+        sql.set(action, &[&format!("timezone = {}", literal(&self.settings.zone))]).await?;
         let names: Vec<_> = scan.keys.iter().map(|key| table.columns[*key].name.as_str()).collect();
         // Pages would skip the duplicates of a key that is not unique.
         let unique = format!(

@@ -13,7 +13,7 @@ use crate::{
 };
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
 use levada_connector_capture::{envelope::envelope_schema, logical::missing};
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 /// Builds the plans of tables.
 pub(crate) struct Builder {
@@ -34,6 +34,15 @@ pub(super) struct Column {
     /// Its schema within a key, if that differs.
     key_schema: Option<Schema>,
     pub plan: ColumnPlan,
+}
+
+impl Column {
+    /// Appends the column's number to its field if that is `used`, because two names may be adjusted to the same one.
+    pub(super) fn make_field_distinct(&mut self, used: &mut HashSet<String>, number: i32) {
+        while !used.insert(self.field.clone()) {
+            self.field = format!("{}_{number}", self.field);
+        }
+    }
 }
 
 impl Builder {
@@ -100,10 +109,19 @@ impl Builder {
             let known = info.and_then(|info| info.columns.iter().find(|known| known.name == column.name));
             self.column(relation, column, known, codec, types, keys.contains(&column.name))
         };
+        let mut columns: Vec<_> = relation.columns.iter().map(column).collect();
+        let mut fields = HashSet::new();
+        for (column, place) in columns.iter_mut().zip(1..).filter_map(|(column, place)| Some((column.as_mut()?, place)))
+        {
+            let known = info.and_then(|info| info.columns.iter().find(|known| known.name == column.name));
+            column.make_field_distinct(&mut fields, known.map_or(place, |known| known.number.into()));
+        }
         Table {
             row_keys: [row_key(relation, info, &Self::own_key(relation, info)), row_key(relation, info, &keys)],
+            // The partitions of a table may have other identities.
+            has_full_identity: relation.identity == b'f' && info.is_some_and(|info| info.kind != b'p'),
             labels: Labels::of(relation, types),
-            ..self.assemble(relation, topic, &keys, relation.columns.iter().map(column).collect(), |_| {})
+            ..self.assemble(relation, topic, &keys, columns, |_| {})
         }
     }
 
@@ -150,6 +168,7 @@ impl Builder {
             fields,
             row_keys: Default::default(),
             labels: Labels::default(),
+            has_full_identity: false,
             unsent: 0,
             mirrored: None,
             templates: Default::default(),

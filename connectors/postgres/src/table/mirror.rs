@@ -7,12 +7,9 @@ use crate::{
     pgoutput::{Relation, RelationColumn},
 };
 use levada_connector_api::{Header, Schema, SchemaType, Value};
-use levada_connector_cdc::mirror::{ColumnDescription, Layout, LayoutColumn, Reload, TableCopy, announcement};
-use std::{
-    collections::HashSet,
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
+use levada_connector_capture::fingerprint::of_row_schema;
+use levada_connector_cdc::mirror::{ColumnDescription, Layout, LayoutColumn, Reload, TableCopy};
+use std::{collections::HashSet, sync::Arc};
 
 /// The rows that a plan decodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,10 +64,7 @@ impl Builder {
             let known = CatalogColumn { not_null: own.is_required && !own.is_unsent, ..CatalogColumn::default() };
             let mut column = self.column(&relation, announced, Some(&known), Some(codec), types, announced.in_identity);
             if let Some(column) = column.as_mut().filter(|column| column.plan.in_value) {
-                // Two names may be adjusted to the same one.
-                while !fields.insert(column.field.clone()) {
-                    column.field = format!("{}_{}", column.field, own.number);
-                }
+                column.make_field_distinct(&mut fields, own.number);
                 if own.is_unsent {
                     (column.plan.placeholder, column.plan.marked) = (Value::Null, false);
                 }
@@ -90,11 +84,11 @@ impl Builder {
         let place = |number: &i32| received.iter().position(|column| column.number == *number);
         let keys: Vec<_> = layout.key.iter().filter_map(|number| Some(layout.column(*number)?.name.clone())).collect();
         let row_key: Vec<_> = layout.key.iter().filter_map(|number| Some((place(number)?, String::new()))).collect();
-        let mut hasher = DefaultHasher::new();
+        let mut fingerprint = 0;
         let describe = |row: &mut Schema| {
             if source != RowSource::Skipped {
                 description.attach(row);
-                format!("{:?}", announcement(row).value).hash(&mut hasher);
+                fingerprint = of_row_schema(row);
                 description.version = copy.version;
                 description.attach(row);
             }
@@ -105,8 +99,7 @@ impl Builder {
             table.row_keys = [row_key.clone(), row_key];
         }
         let mark = (source == RowSource::Skipped).then(|| Reload::Skip.header());
-        let (version, fingerprint) = (copy.version, hasher.finish());
-        table.mirrored = Some(Mirrored { oid, version, fingerprint, columns: received, source, mark });
+        table.mirrored = Some(Mirrored { oid, version: copy.version, fingerprint, columns: received, source, mark });
         table
     }
 }

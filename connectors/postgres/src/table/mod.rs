@@ -51,6 +51,8 @@ pub(crate) struct Table {
     row_keys: [Vec<(usize, String)>; 2],
     /// The enum labels that the schemas contain.
     pub labels: Labels,
+    /// Whether the old rows of its changes have all columns.
+    has_full_identity: bool,
     /// How many of the last `columns` a row of the stream lacks.
     unsent: usize,
     /// What only the plan of a mirrored table has.

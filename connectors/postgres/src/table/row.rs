@@ -47,6 +47,14 @@ pub(crate) enum RowError {
         /// The limit.
         max: usize,
     },
+    /// A row is older than its column's NOT NULL constraint.
+    #[error("column {column} of table {table} has a null, although it is NOT NULL now")]
+    Null {
+        /// Table.
+        table: String,
+        /// Column.
+        column: String,
+    },
     /// The row does not match the table's columns.
     #[error("a row of table {table} that does not fit its announcement")]
     Shape {
@@ -82,11 +90,22 @@ impl DecodedRow {
 impl Table {
     /// Decodes a row of the stream. A large value that did not change is taken from the `old` row where that has it,
     /// which the server ensures for the columns of the replica identity.
-    pub(crate) fn decode(
+    pub(crate) fn decode(&self, row: Tuple<'_>, owner: &Bytes, old: Option<Tuple<'_>>) -> Result<DecodedRow, RowError> {
+        self.decode_cells(row, owner, old, true)
+    }
+
+    /// Decodes the old row of a change, in which the columns outside the replica identity are null.
+    pub(crate) fn decode_old(&self, row: Tuple<'_>, owner: &Bytes) -> Result<DecodedRow, RowError> {
+        self.decode_cells(row, owner, None, self.has_full_identity)
+    }
+
+    /// No value is invented for a null in a row that `is_complete` (invariant 17).
+    fn decode_cells(
         &self,
         mut row: Tuple<'_>,
         owner: &Bytes,
         old: Option<Tuple<'_>>,
+        is_complete: bool,
     ) -> Result<DecodedRow, RowError> {
         let sent = row.len();
         if sent + self.unsent != self.columns.len() {
@@ -104,6 +123,10 @@ impl Table {
                     return Err(self.too_large(index, text.len(), key));
                 }
                 Cell::Text(text) => self.push(index, plan, text, owner, &mut decoded)?,
+                Cell::Null if is_complete && !plan.missing.is_null() => {
+                    let column = self.names.get(index).cloned().unwrap_or_default();
+                    return Err(RowError::Null { table: self.id.to_string(), column });
+                }
                 Cell::Null => decoded.push(plan, plan.missing.clone()),
                 Cell::Unchanged => match old.and_then(|old| old.text(index)) {
                     Some(text) => self.push(index, plan, text, owner, &mut decoded)?,

@@ -268,15 +268,11 @@ fn a_new_table_that_shares_a_topic_is_reported() {
 fn reports_nulls_that_converters_would_turn_into_defaults() {
     let server = Server::start();
     server.sql("CREATE TABLE a (id int PRIMARY KEY, n int DEFAULT 5, m int NOT NULL DEFAULT 5, o int); CREATE TABLE b (v int DEFAULT 1)");
-    const KEY: &str = "value.converter.replace.null.with.default";
     let reported = |keys: &[(&str, &str)]| {
         let found = advice(&server, &[&[("table.include.list", "public.a")], keys].concat());
-        found.into_iter().find(|(_, text)| text.contains(KEY)).map(|(_, text)| text)
+        found.into_iter().find(|(key, _)| key == "value.converter").map(|(_, text)| text)
     };
-    let text = reported(&[]).unwrap();
-    assert!(text.contains("column n of table public.a may be null"), "{text}");
-    assert_eq!(reported(&[(KEY, "false")]), None);
-    assert_eq!(reported(&[("value.converter", "io.confluent.connect.avro.AvroConverter")]), None);
+    assert_eq!(reported(&[]).unwrap(), "column n of table public.a may be null and has a default");
     assert_eq!(reported(&[("column.exclude.list", "public.a.n")]), None);
 }
 
@@ -285,4 +281,15 @@ fn an_unresolved_placeholder_is_not_sent_as_a_password() {
     let server = Server::start();
     let found = server.validate(&[("database.password", "${file:/none.properties:password}")]);
     assert!(keys(&found) == ["database.password"] && found[0].1.contains("config.providers"), "{found:?}");
+}
+
+#[test]
+fn a_table_without_its_schema_gets_the_fix() {
+    let server = Server::start();
+    server.sql("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE items (id int PRIMARY KEY)");
+    let has_fix = |found: Vec<(String, String)>| found.iter().any(|(_, text)| text.ends_with("name, public.orders"));
+    let filtered = ("publication.autocreate.mode", "filtered");
+    assert!(has_fix(server.validate(&[filtered, ("table.include.list", "orders")])));
+    let partly = [filtered, ("table.include.list", "orders,public.items")];
+    assert!(server.validate(&partly).is_empty() && has_fix(advice(&server, &partly)));
 }

@@ -27,7 +27,7 @@ fn a_frozen_server_is_reported_until_it_responds() {
 }
 
 #[test]
-fn a_published_table_without_a_key_is_a_finding_and_its_inserts_come() {
+fn a_published_table_without_a_key_degrades_the_source_and_its_inserts_come() {
     for mode in ["filtered", "all_tables"] {
         let server = Server::start();
         server.sql("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE keyless (v int)");
@@ -36,7 +36,7 @@ fn a_published_table_without_a_key_is_a_finding_and_its_inserts_come() {
         wait_for_slot(&server, &mut run);
         run.poll_until(|run| !run.context.problems().is_empty());
         let problems = run.context.problems();
-        assert!(problems.len() == 1 && problems[0].severity == Severity::Note, "{mode}: {problems:?}");
+        assert!(problems.len() == 1 && problems[0].severity == Severity::Degraded, "{mode}: {problems:?}");
         server.sql("INSERT INTO keyless VALUES (1)");
         assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"v": 1}])]);
         server.sql(problems[0].text.split_once("its owner: ").unwrap().1);

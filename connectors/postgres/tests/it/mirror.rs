@@ -115,9 +115,7 @@ impl Mirror {
     }
 
     fn with(server: Server, tables: &str, keys: &[(&str, &str)]) -> Self {
-        server.sql(
-            "CREATE ROLE app LOGIN REPLICATION; GRANT CREATE ON DATABASE d TO app; GRANT ALL ON SCHEMA public TO app",
-        );
+        server.create_app_role();
         let keys =
             [&[("preset", "mirror"), ("database.user", "app"), ("status.update.interval.ms", "100")], keys].concat();
         let mut config = PostgresSource::default().preset_defaults(&server.config(&keys));

@@ -17,10 +17,6 @@ const ROOT: &str = "CREATE TABLE par (id int, y int, PRIMARY KEY (id, y)) PARTIT
      CREATE TABLE p1 PARTITION OF par FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF par FOR VALUES IN (2);
      INSERT INTO par SELECT g, g % 2 + 1 FROM generate_series(1, 7) g;";
 
-fn listed(server: &Server) -> String {
-    server.sql("SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables")
-}
-
 /// The sorted topics and operations of the next records. No others may follow.
 fn all(run: &mut SourceRun, count: usize) -> Vec<String> {
     let records = run.take(count).unwrap();
@@ -101,7 +97,7 @@ fn two_connectors_share_a_publication_and_neither_takes_the_other_s_tables() {
     one.poll_until(|_| server.streams() == 1);
     let mut two = server.source(&keys("public.b", "two"), &Offsets::default());
     two.poll_until(|_| server.streams() == 2);
-    assert_eq!(listed(&server), "a b");
+    assert_eq!(server.published(), "a b");
     server.sql("INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)");
     assert_eq!(changes(&one.take(1).unwrap()), [json!(["c", {"id": 1}])]);
     assert_eq!(changes(&two.take(1).unwrap()), [json!(["c", {"id": 2}])]);
@@ -153,7 +149,7 @@ fn a_new_table_without_replica_identity_is_skipped_and_reported() {
     server.sql("CREATE TABLE keyless (v int); INSERT INTO keyless VALUES (1)");
     server.sql("CREATE TABLE set (v int)");
     run.poll_until(|run| !run.context.problems().is_empty());
-    run.poll_until(|_| listed(&server) == "a set");
+    run.poll_until(|_| server.published() == "a set");
     server.sql("UPDATE keyless SET v = 2");
     server.sql("UPDATE set SET v = 2");
     let problems = run.context.problems();
@@ -165,11 +161,11 @@ fn a_new_table_without_replica_identity_is_skipped_and_reported() {
     // Nor does a restart add it.
     let mut run = server.source(&keys, &offsets);
     wait_for_slot(&server, &mut run);
-    assert_eq!(listed(&server), "a set");
+    assert_eq!(server.published(), "a set");
     run.poll_until(|run| !run.context.problems().is_empty());
     server.sql("UPDATE keyless SET v = 3");
     server.sql("ALTER TABLE keyless REPLICA IDENTITY FULL");
-    run.poll_until(|_| listed(&server) == "a keyless set");
+    run.poll_until(|_| server.published() == "a keyless set");
     run.poll_until(|run| run.context.problems().is_empty());
     server.sql("UPDATE keyless SET v = 4");
     assert_eq!(changes(&run.take(1).unwrap()), [json!(["u", {"v": 4}])]);

@@ -23,6 +23,10 @@ use tempfile::TempDir;
 /// The time after which a test counts as hung.
 const HANG: Duration = Duration::from_secs(180);
 
+/// Settings that the connectors must not depend on. A test's own sessions override them with [`session::OPTIONS`].
+const UNFRIENDLY: [&str; 3] =
+    ["timezone=Asia/Kathmandu", "statement_timeout=1s", "idle_in_transaction_session_timeout=1s"];
+
 /// A running server.
 pub(crate) struct Server {
     home: TempDir,
@@ -157,7 +161,7 @@ impl Server {
             "max_connections=30",
             "wal_init_zero=off",
         ];
-        for setting in own.into_iter().chain(self.settings.iter().map(String::as_str)) {
+        for setting in own.into_iter().chain(UNFRIENDLY).chain(self.settings.iter().map(String::as_str)) {
             start.args(["-c", setting]);
         }
         let child = self.child.insert(start.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
@@ -194,7 +198,7 @@ impl Server {
         let port = self.port.to_string();
         let mut psql = Command::new(client("psql"));
         psql.args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-d", "d", "-qAtX", "-c", sql]);
-        psql.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
+        psql.env("PGOPTIONS", session::OPTIONS).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 
     /// Runs each string as a transaction in database `d`, and does not wait for the result.
@@ -203,7 +207,7 @@ impl Server {
         let mut psql = Command::new(client("psql"));
         psql.args(["-h", "127.0.0.1", "-p", &port, "-U", "postgres", "-d", "d", "-qAtX"]);
         psql.args(transactions.flat_map(|sql| ["-c".to_owned(), sql]));
-        psql.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
+        psql.env("PGOPTIONS", session::OPTIONS).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 
     /// Runs SQL in a new session; several statements are one transaction.

@@ -9,6 +9,9 @@ use std::{
 /// Version 3.0.
 const PROTOCOL: [u8; 4] = [0, 3, 0, 0];
 
+/// The settings of a test's own sessions.
+pub(crate) const OPTIONS: &str = "-c timezone=UTC -c statement_timeout=0 -c idle_in_transaction_session_timeout=0";
+
 /// An open session. Dropping it rolls its transaction back.
 pub(crate) struct Session(BufReader<TcpStream>);
 
@@ -17,7 +20,7 @@ impl Session {
     pub(crate) fn open(port: u16, database: &str) -> Result<Self, String> {
         let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string())?;
         let mut session = Self(BufReader::new(stream));
-        let startup = format!("user\0postgres\0database\0{database}\0application_name\0test\0\0");
+        let startup = format!("user\0postgres\0database\0{database}\0application_name\0test\0options\0{OPTIONS}\0\0");
         session.request(b"", &[&PROTOCOL, startup.as_bytes()].concat())?;
         Ok(session)
     }

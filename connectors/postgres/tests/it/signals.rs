@@ -287,7 +287,8 @@ fn a_reader_that_may_not_write_has_incremental_snapshots_of_an_idle_database() {
     server.sql("CREATE PUBLICATION dbz_publication FOR TABLE t, signals");
     let keys = [("database.user", "reader"), ("publication.autocreate.mode", "disabled"), ("read.only", "true")];
     let offsets = Offsets::default();
-    let mut run = server.source(&[&KEYS[..2], &KEYS[3..], &keys].concat(), &offsets);
+    let mut run =
+        server.source(&[&KEYS[..2], &[("table.include.list", "public.t")], &KEYS[4..], &keys].concat(), &offsets);
     wait_for_slot(&server, &mut run);
     // An asynchronous commit leaves the end of the log unwritten.
     server.sql(

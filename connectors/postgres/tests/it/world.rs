@@ -44,6 +44,31 @@ impl Server {
         SourceRun::start_task(PostgresSource::default().task(), self.config(further), offsets).unwrap()
     }
 
+    /// Creates the role `app`, which has only the privileges that the manual lists for the presets.
+    pub(crate) fn create_app_role(&self) {
+        self.sql(
+            "CREATE ROLE app LOGIN REPLICATION; GRANT CREATE ON DATABASE d TO app; GRANT ALL ON SCHEMA public TO app",
+        );
+    }
+
+    /// Runs SQL as that role.
+    pub(crate) fn app(&self, sql: &str) -> String {
+        self.sql(&format!("SET ROLE app; {sql}"))
+    }
+
+    /// Starts the source as that role, with the defaults of a preset.
+    pub(crate) fn preset_source(&self, preset: &str, further: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
+        let keys = [&[("preset", preset), ("database.user", "app")], further].concat();
+        let defaults = PostgresSource::default().preset_defaults(&self.config(&keys));
+        let defaults = defaults.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        self.source(&defaults.chain(keys).collect::<Vec<_>>(), offsets)
+    }
+
+    /// The names of the published tables.
+    pub(crate) fn published(&self) -> String {
+        self.sql("SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_publication_tables")
+    }
+
     /// Whether the source that was started last streams. The server may not have noticed yet that an earlier one has stopped.
     pub(crate) fn last_source_streams(&self) -> bool {
         let since = LAST_START.get().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();

@@ -19,9 +19,10 @@ use super::{
 use crate::{
     error::{Error, Result},
     event::Moment,
+    quoting::identifier,
     signal::TableRequest,
 };
-use levada_connector_api::ErrorKind;
+use levada_connector_api::{Diagnostic, ErrorKind, Remedy};
 use std::time::Duration;
 
 /// The interval between requests for the server's position, and between attempts while a commit is pending.
@@ -34,8 +35,7 @@ const LOCKED_TIMEOUT: Duration = Duration::from_millis(100);
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 /// Why the reads of a mirror wait.
 const PENDING_COMMITS: &str = "new and changed tables are not read, because open transactions may be commits that wait for a \
-    synchronous standby. Start that standby if it is offline. Otherwise end the transactions that began before this task, or \
-    let it see their state: GRANT pg_read_all_stats to the connector's role";
+    synchronous standby. Start that standby if it is offline. Otherwise end the transactions that began before this task";
 
 /// The read whose database snapshot has yet to be checked.
 #[derive(Debug)]
@@ -192,7 +192,7 @@ impl Backfill {
     fn end_wait(&mut self, capture: &mut Capture) {
         self.waiting_since = None;
         if self.reported_at.take().is_some() {
-            capture.output.notices.push(Notice::Delay(None));
+            capture.output.notices.push(Notice::Problems("delay", Vec::new()));
         }
     }
 
@@ -200,7 +200,12 @@ impl Backfill {
         let since = *self.waiting_since.get_or_insert(now.elapsed);
         let is_reported = capture.config.preset.is_mirror() && now.elapsed > since + LONG_WAIT;
         if is_reported && self.reported_at.replace(now.elapsed).is_none() {
-            capture.output.notices.push(Notice::Delay(Some(PENDING_COMMITS)));
+            let grant = format!("GRANT pg_read_all_stats TO {};", identifier(&capture.config.connection.user));
+            let remedy = Remedy::sql("or let it see their state, as superuser", grant);
+            capture
+                .output
+                .notices
+                .push(Notice::Problems("delay", vec![Diagnostic::degraded(PENDING_COMMITS).with_remedy(remedy)]));
         }
         if !self.warned && now.elapsed > since + LONG_WAIT {
             self.warned = true;

@@ -8,6 +8,7 @@ use super::{
     repair::REPAIRED,
     start_plan::StartPlan,
     table_schemas::TableSchemas,
+    tables::Method,
 };
 use crate::{
     catalog::{TableId, TableInfo},
@@ -97,7 +98,7 @@ impl Capture {
         }
         self.planner.note_topics(captured);
         let (config, tables) = (&self.config.snapshot, &mut self.ledger.tables);
-        if config.new_tables == "off" {
+        if config.new_tables != "incremental" {
             tables.forget_captured();
         } else {
             // Newly captured tables need no separate request if a snapshot of all tables follows.
@@ -150,6 +151,13 @@ impl Capture {
         self.ledger.leave_snapshot();
         self.ledger.tables.request_while_streaming(in_chunks, whole);
         self.ledger.tables.has_named_whole()
+    }
+
+    /// The name of the joined table, if the blocking snapshot reads no other.
+    pub(crate) fn joined_table(&self) -> Option<&str> {
+        let Ledger { tables, members, .. } = &self.ledger;
+        let table = tables.waiting(Method::Whole).next()?;
+        (members.is_reading() && tables.whole_count() == 1).then_some(table.table.as_str())
     }
 
     /// The maximum number of sessions that read tables in full.

@@ -73,7 +73,7 @@ impl<'a> Change<'a> {
                 incomplete
             }
             Self::Update(old, cells) => {
-                let before = old.map(|old| table.decode(old, owner, None)).transpose()?;
+                let before = old.map(|old| table.decode_old(old, owner)).transpose()?;
                 let after = table.decode(cells, owner, old)?;
                 if let Some(held) = held {
                     if let Some(row) = &before {
@@ -86,7 +86,7 @@ impl<'a> Change<'a> {
                 incomplete
             }
             Self::Delete(old) => {
-                let row = table.decode(old, owner, None)?;
+                let row = table.decode_old(old, owner)?;
                 if let Some(held) = held {
                     held.drop_row(table, &row);
                 }

@@ -7,6 +7,7 @@ use super::{
     chunk::{ChunkOutcome, ChunkRequest},
     commits::DatabaseSnapshot,
     incomplete::{ReselectRequest, Reselected},
+    members::Member,
     mirror_read::ReadOutcome,
     output::Delivery,
     uncommitted::SpillCommand,
@@ -19,7 +20,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, TaskSignal};
 use levada_connector_cdc::mirror::Observation;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// A source of signals other than the signal table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +53,8 @@ pub(crate) enum Command {
     FetchSignals(Channel),
     /// Remove the fetched signals from their channel, because an offset now records their effect.
     ForgetSignals(Channel),
+    /// Get the publication's captured tables from the monitor: [`Response::Members`].
+    ListMembers,
     /// Access the spill file of a large transaction.
     Spill(SpillCommand),
     /// Use an SQL session.
@@ -67,6 +70,8 @@ pub(crate) enum Query {
     Describe(Relation),
     /// List the captured tables: [`Response::Captured`].
     Captured,
+    /// Check whether the transactions have ended that were writing to this table when it was published: [`Response::Writers`].
+    AwaitWriters(u32),
     /// Read the slot's xmin: [`Response::Xmin`].
     Xmin,
     /// Query which transactions are visible now: [`Response::Snapshot`].
@@ -107,6 +112,10 @@ pub(crate) enum Response {
     Described(Option<TableInfo>),
     /// The OID and name of every captured table.
     Captured(Vec<(u32, TableId)>),
+    /// The publication's captured tables.
+    Members(Arc<[Member]>),
+    /// The end of the WAL, if the writers have ended.
+    Writers(Option<u64>),
     /// The slot's xmin.
     Xmin(Option<i64>),
     /// Which transactions the query or the chunk's transaction sees.

@@ -63,10 +63,20 @@ pub(crate) fn evaluate(
         let text = "another database has this name, as after a restore".to_owned();
         return GapDecision::Gap { text, recreate_slot: true, foreign: true };
     }
+    // A failover was rolled back, or another standby was promoted (invariant 17).
+    if let Some(timeline) = position.timeline.filter(|then| *then != server.timeline && server.switched.is_none()) {
+        let text = format!(
+            "the stored position {stored} is on timeline {timeline}, which is not in the history of this server's timeline {}: \
+             changes were sent that it does not have, and others would be missed. Set snapshot.mode=when_needed to take a new \
+             snapshot",
+            server.timeline
+        );
+        return GapDecision::Gap { text, recreate_slot: true, foreign: false };
+    }
     if stored > server.end {
         let text = format!(
             "the server's log ends at {}, before the stored position {stored}: it was restored or lost its last \
-             changes. Reset the connector's offsets for a new snapshot",
+             changes. Set snapshot.mode=when_needed to take a new snapshot",
             server.end
         );
         return GapDecision::Gap { text, recreate_slot: true, foreign: false };
@@ -74,8 +84,8 @@ pub(crate) fn evaluate(
     if let Some(switched) = server.switched.filter(|switched| *switched < stored) {
         let text = format!(
             "the server continued at {switched} on timeline {}, before the stored position {stored}: changes \
-             between were sent that it does not have, and others in their place would be missed. Reset the \
-             connector's offsets for a new snapshot",
+             between were sent that it does not have, and others in their place would be missed. Set \
+             snapshot.mode=when_needed to take a new snapshot",
             server.timeline
         );
         return GapDecision::Gap { text, recreate_slot: true, foreign: false };
@@ -235,6 +245,9 @@ mod tests {
         is_gap(decision(&at(500), Some(&SlotState::at(600)), None, strict), &["0/258", "100 bytes"]);
         is_gap(decision(&at(500), Some(&SlotState::at(400)), Some(450), strict), &["timeline 2"]);
         is_gap(decision(&at(2000), Some(&SlotState::at(400)), None, strict), &["ends at"]);
+        let on = |timeline| Position { timeline: Some(timeline), ..at(500) };
+        is_gap(decision(&on(3), Some(&SlotState::at(400)), None, MismatchStrategy::TrustSlot), &["timeline 3"]);
+        assert_eq!(decision(&on(2), Some(&SlotState::at(400)), None, strict), GapDecision::Continue);
         let lost = SlotState { wal_status: "lost".to_owned(), confirmed: None, ..SlotState::at(0) };
         is_gap(decision(&at(500), Some(&lost), None, strict), &["max_slot_wal_keep_size"]);
         let other = Position { system: Some("2".to_owned()), ..at(500) };

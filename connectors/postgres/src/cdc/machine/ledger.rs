@@ -1,6 +1,6 @@
 //! Everything that a restart needs to know. [`Ledger::position`] builds every offset.
 
-use super::{now::WallTime, tables::Tables};
+use super::{members::Members, now::WallTime, tables::Tables};
 use crate::{
     event::{Moment, SnapshotMark, TransactionCount},
     lsn::Lsn,
@@ -19,6 +19,8 @@ pub(crate) struct Ledger {
     pub log: LogPosition,
     /// Which rows still have to be read.
     pub tables: Tables,
+    /// Which members of the publication were read.
+    pub members: Members,
     /// The upcoming changes that the initial snapshot already contains.
     pub covered: Option<Covered>,
     /// The next offset in each partition of the signal topic.
@@ -49,6 +51,7 @@ impl Ledger {
         Self {
             tables: Tables::restore(&stored),
             was_interrupted: stored.progress.is_some(),
+            members: Members(stored.loaded),
             log: stored.log,
             covered: stored.covered,
             signals: stored.signals,
@@ -72,6 +75,7 @@ impl Ledger {
     ) -> Position {
         let mut position = Position {
             log: self.log.clone(),
+            loaded: self.members.0.clone(),
             snapshot: self.snapshot,
             covered: self.covered.clone(),
             signals: self.signals.clone(),
@@ -91,6 +95,11 @@ impl Ledger {
     /// Notes that a signal's tables were requested. Returns false if it repeats the signal of the latest resynchronization.
     pub(crate) fn accept_request(&mut self, id: &str) -> bool {
         Resync::accept(&mut self.resync, id)
+    }
+
+    /// Whether a signal is that of the latest resynchronization.
+    pub(super) fn is_resync(&self, id: &str) -> bool {
+        self.resync.as_ref().is_some_and(|resync| resync.id == id)
     }
 
     /// Withdraws the confirmation of a signal that could not be executed.
@@ -137,6 +146,7 @@ impl Ledger {
     /// Ends the first snapshot.
     pub(crate) fn end_snapshot(&mut self, time: WallTime) {
         self.tables.end_whole();
+        self.members.end_read(true);
         (self.snapshot, self.log.micros) = (Some(true), time.micros());
     }
 

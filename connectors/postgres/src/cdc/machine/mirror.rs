@@ -17,7 +17,7 @@ use crate::{
     event::Moment,
     table::RowSource,
 };
-use levada_connector_api::ErrorKind;
+use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind};
 use levada_connector_cdc::mirror::{Observation, Phase};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -42,8 +42,8 @@ struct Deferred {
     since: Duration,
     /// Zero if a signal has asked for the next attempt.
     retry_at: Duration,
-    /// The report, once it is one.
-    problem: Option<String>,
+    /// The report, once it is one, and whether a row is the cause.
+    problem: Option<(Diagnostic, bool)>,
 }
 
 /// A scan that has changed no copy. Another one has no effect either, until the catalog or a copy changes.
@@ -195,7 +195,7 @@ impl Mirror {
         self.wake();
         let name = capture.planner.copies.fed_by(oid.into()).map(|copy| copy.qualified()).unwrap_or_default();
         let since = self.deferred.get(&oid).map_or(now.elapsed, |deferred| deferred.since);
-        let mut pause = REJECTED_RETRY;
+        let (mut pause, is_bad_row) = (REJECTED_RETRY, matches!(outcome, Err(Error::Data(_))));
         let (cause, is_rejected) = match outcome {
             Ok(ReadOutcome::Complete | ReadOutcome::Retyped) => {
                 // The held scan is older than the read.
@@ -214,12 +214,7 @@ impl Mirror {
             }
             Err(Error::Data(cause)) => {
                 pause = now.elapsed.saturating_sub(since).clamp(REJECTED_RETRY, MAX_BAD_ROW_RETRY);
-                (
-                    format!(
-                        "table {name} is stopped: {cause}. After you change the row, `levada resync` resumes the table"
-                    ),
-                    true,
-                )
+                (format!("table {name} is stopped: {cause}"), true)
             }
             Err(error @ Error::Server { .. }) => {
                 let is_rejected = error.kind() != ErrorKind::Retriable;
@@ -231,7 +226,10 @@ impl Mirror {
             }
             Err(error) => return Err(error),
         };
-        let problem = (is_rejected || now.elapsed > since + REPORT_AFTER).then_some(cause);
+        let problem = (is_rejected || now.elapsed > since + REPORT_AFTER).then(|| {
+            let kind = if is_rejected { DiagnosticKind::TABLE_STOPPED } else { DiagnosticKind::TABLE_NOT_CAPTURED };
+            (Diagnostic::degraded(cause).with_kind(kind).with_table(&name), is_bad_row)
+        });
         if problem.is_some() {
             capture.ledger.note_unread(name);
         }
@@ -245,7 +243,7 @@ impl Mirror {
         let stuck = self.deferred.iter().filter(|(_, read)| read.problem.is_some() && !read.retry_at.is_zero());
         capture.ledger.stuck = stuck.map(|(oid, _)| *oid).collect();
         let mut unread: Vec<_> = self.deferred.values().filter_map(|read| read.problem.clone()).collect();
-        unread.sort_unstable();
+        unread.sort_by(|(one, _), (other, _)| one.table.cmp(&other.table));
         unread.truncate(MAX_PROBLEMS);
         let held =
             capture.planner.copies.held().take(MAX_PROBLEMS).map(|(name, cause)| (name.to_owned(), cause.to_owned()));

@@ -14,6 +14,7 @@
 //! | [`ranges::Ranges`] | divides a table among sessions, and resumes its read |
 //! | [`Stream`] | turns the server's messages into events, and reads tables between its transactions |
 //! | [`mirror::Mirror`] | with `preset=mirror`: scans the catalog, and reads tables instead of a [`Snapshot`] |
+//! | [`joins::Joins`] | with `snapshot.new.tables=reload`: requests a [`Snapshot`] of each table that joins |
 //! | [`Feedback`] | schedules the status updates to the server |
 //! | [`Handover`] | turns deliveries into the runtime's batches, and tracks where the next reader resumes |
 //!
@@ -34,7 +35,9 @@ mod full_read;
 mod gap;
 mod handover;
 mod incomplete;
+mod joins;
 mod ledger;
+mod members;
 mod mirror;
 mod mirror_read;
 mod mirror_routes;
@@ -71,6 +74,7 @@ pub(crate) use gap::{ServerFacts, end_of_timeline};
 pub(crate) use handover::Handover;
 pub(super) use handover::Restart;
 pub(crate) use incomplete::{ReselectRequest, Reselected};
+pub(crate) use members::Member;
 pub(crate) use mirror_read::{LockedTable, MirrorRead, ReadOutcome};
 pub(crate) use now::{Now, WallTime};
 pub(crate) use output::{Delivery, Due, Notice};

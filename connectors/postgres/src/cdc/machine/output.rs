@@ -7,7 +7,7 @@ use crate::{
     event::{Batch, Emitter},
     table::RowError,
 };
-use levada_connector_api::{SourceOffset, packed::PolledRecord};
+use levada_connector_api::{Diagnostic, SourceOffset, packed::PolledRecord};
 use levada_connector_cdc::StreamEvent;
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
@@ -47,14 +47,14 @@ pub(crate) enum Notice {
     Info(String),
     /// Sets the reason for a stall in this part of the task's problems. `None` clears it.
     Stall(&'static str, Option<String>),
-    /// Sets the reason why tables are not read while the stream continues. `None` clears it.
-    Delay(Option<&'static str>),
+    /// Replaces this part of the task's problems.
+    Problems(&'static str, Vec<Diagnostic>),
     /// It goes to the table's history.
     Table(TableId, StreamEvent),
     /// Replaces the problems of a mirror.
     Mirror {
-        /// Why tables cannot be read.
-        unread: Vec<String>,
+        /// Why tables cannot be read, and whether a row is the cause.
+        unread: Vec<(Diagnostic, bool)>,
         /// The name of each held table, and the cause.
         held: Vec<(String, String)>,
     },

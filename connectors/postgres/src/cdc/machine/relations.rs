@@ -53,8 +53,8 @@ struct Lookup {
 pub(super) struct Relations {
     /// `None` for a table that is not captured.
     tables: HashMap<u32, Option<Arc<Table>>>,
-    /// The announcements of tables that have enum columns.
-    with_labels: HashMap<u32, Relation>,
+    /// What the plans of the captured tables were built from.
+    sources: HashMap<u32, (Relation, Option<TableInfo>)>,
     lookup: Option<Lookup>,
 }
 
@@ -83,9 +83,18 @@ impl Relations {
 
     /// Handles a row of transaction `xid` with a label that its table's plan lacks.
     pub(crate) fn relabel(&mut self, oid: u32, xid: Option<u32>, row: WaitingRow) -> Option<Command> {
-        let relation = self.with_labels.get(&oid)?.clone();
+        let relation = self.sources.get(&oid)?.0.clone();
         self.lookup = Some(Lookup { relation, xid, since: None, row: Some(row) });
         self.named(true)
+    }
+
+    /// Plans a table again, because a row has a null in a column that has become NOT NULL since.
+    pub(super) fn allow_nulls(&mut self, capture: &Capture, oid: u32, column: &str) -> Option<Arc<Table>> {
+        let (relation, info) = self.sources.get_mut(&oid)?;
+        info.as_mut()?.columns.iter_mut().find(|known| known.name == column && known.not_null)?.not_null = false;
+        let table = Arc::new(capture.planner.table(relation, info.as_ref()));
+        self.tables.insert(oid, Some(Arc::clone(&table)));
+        Some(table)
     }
 
     /// Looks up a mirrored table for a row of transaction `xid`. The response goes to [`Self::take_waiting`].
@@ -154,6 +163,7 @@ impl Relations {
     pub(crate) fn described(&mut self, capture: &mut Capture, info: Option<TableInfo>) -> Result<Option<WaitingRow>> {
         let Some(Lookup { relation, row, .. }) = self.lookup.take() else { return Ok(None) };
         let (oid, mut table) = (relation.oid, capture.planner.table(&relation, info.as_ref()));
+        self.sources.insert(oid, (relation.clone(), info.clone()));
         if let Some(row) = &row {
             if let Message::Insert(_, cells) | Message::Update(_, _, cells) = Message::parse(&row.message)? {
                 table.labels.learn(cells);
@@ -162,9 +172,7 @@ impl Relations {
             if let Some(warning) = capture.planner.note_topic(&table) {
                 capture.output.warn(warning);
             }
-            if table.labels.any() {
-                self.with_labels.insert(oid, relation.clone());
-            }
+            capture.ledger.members.use_name(&table.id.to_string());
             let fields = (0..table.value_schema.fields.len()).map(|field| table.field_column(field).to_owned());
             capture.output.note(&table.id, StreamEvent::Columns(fields.collect()));
             capture.table_schemas.announce(relation, info);

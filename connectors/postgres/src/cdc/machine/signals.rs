@@ -114,6 +114,8 @@ impl Signals {
         if !capture.ledger.accept_request(&id) {
             return;
         }
+        // No repair reaches a log of changes, so only a truncation removes the rows that the table has lost.
+        let reloads = capture.config.reloads_new_tables() && capture.ledger.is_resync(&id);
         let own = capture.config.snapshot.signal_table.as_deref();
         let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
         let (tables, is_confirmed) = (&mut capture.ledger.tables, request.is_confirmed);
@@ -122,6 +124,7 @@ impl Signals {
             (Ok(asked), _) if capture.config.preset.is_mirror() => {
                 request_of_mirror(capture, asked, method, is_confirmed);
             }
+            (Ok(asked), _) if reloads => capture.ledger.members.request(asked.into_iter().map(|asked| asked.table)),
             (Ok(asked), Method::InChunks) => tables.request_in_chunks(asked),
             (Ok(asked), Method::Whole) => tables.request_whole(asked),
             (Err(reason), _) => {

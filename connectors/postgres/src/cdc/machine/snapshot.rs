@@ -16,6 +16,7 @@ use crate::{
     offset::Covered,
     table::Table,
 };
+use levada_connector_cdc::StreamEvent;
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
@@ -138,6 +139,10 @@ impl Snapshot {
                 return SnapshotCommand::ListSeenCommits;
             }
         }
+        // A table without a key would get the rows twice that were inserted after the stream was paused.
+        if capture.joined_table().is_some() && !capture.ledger.was_interrupted {
+            return SnapshotCommand::ListSeenCommits;
+        }
         self.lock()
     }
 
@@ -191,6 +196,14 @@ impl Snapshot {
             let Capture { table_schemas, planner, output, .. } = capture;
             output.emitter.set_time(time.0);
             table_schemas.before_snapshot(&info, opening.sees_upto.0, &self.moment, planner, output);
+        }
+        if capture.ledger.members.take_truncation(&info.id.to_string()) {
+            let (output, moment) = (&mut capture.output, Moment { micros: time.micros(), ..self.moment.clone() });
+            output.emitter.set_time(time.0);
+            output.emitter.truncate(&table, &moment, &mut output.batch);
+            if output.emitter.skips("t") {
+                output.note(&info.id, StreamEvent::SkippedTruncation);
+            }
         }
         let filter = self.filters.remove(&info.oid);
         let check = SnapshotCommand::Check(Box::new(TablePlan::new(info, table, filter, &capture.planner)));

@@ -9,6 +9,7 @@ use super::{
     gap::{GapDecision, ServerFacts, end_of_timeline, evaluate},
     handover::Restart,
     ledger::Ledger,
+    members::{Member, Members},
     now::{Now, WallTime},
     snapshot::{Snapshot, SnapshotOpening, SnapshotSlot},
     start_plan::{StartPlan, course, mirror_course},
@@ -27,7 +28,7 @@ use crate::{
 };
 use levada_connector_api::{SourceOffset, SourcePartition};
 use levada_connector_cdc::{Continuity, mirror::Copies};
-use std::time::Duration;
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 /// The interval between checks for commits that wait for a standby.
 const HELD_COMMIT_PAUSE: Duration = Duration::from_millis(200);
@@ -84,7 +85,7 @@ pub(crate) struct Inspection {
 }
 
 /// The publication's settings, once it has the captured tables.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PublicationFacts {
     /// Its OID.
     pub number: Option<u32>,
@@ -92,6 +93,8 @@ pub(crate) struct PublicationFacts {
     pub has_generated: bool,
     /// Whether it publishes partitioned tables instead of their partitions.
     pub is_by_root: bool,
+    /// Its captured tables.
+    pub members: Arc<[Member]>,
 }
 
 /// A reader before its stream.
@@ -239,9 +242,11 @@ impl Start {
     pub(crate) fn published(&mut self, publication: PublicationFacts, time: WallTime) -> StartCommand {
         self.capture.planner.publishes_generated = publication.has_generated;
         self.capture.planner.publishes_roots = publication.is_by_root;
+        let has_run = self.stored().is_some() || self.inspection.slot.is_some();
         let stored = self.restart.position.take().unwrap_or_default();
         let mut ledger = Ledger::restore(stored, self.origin(), publication.number);
         ledger.database = self.inspection.server.database;
+        self.track_members(&mut ledger.members, &publication.members, has_run);
         self.capture.start(ledger, &self.course, &self.inspection.captured);
         let delayed = |command| StartCommand::Sleep(self.capture.config.snapshot.delay, Box::new(command));
         match (self.course.clone(), self.usable_slot()) {
@@ -275,6 +280,29 @@ impl Start {
         }
     }
 
+    /// Prepares `snapshot.new.tables=reload`. A snapshot skips the tables that are not published: they are read when they join.
+    fn track_members(&mut self, members: &mut Members, present: &[Member], has_run: bool) {
+        if !self.capture.config.reloads_new_tables() {
+            *members = Members::default();
+            return;
+        }
+        let oids: HashSet<_> = present.iter().map(|member| member.oid).collect();
+        self.inspection.captured.retain(|(oid, _)| oids.contains(oid));
+        match self.course {
+            StartPlan::Snapshot { keep_progress: false, .. } => {
+                // A table may have been published since the inspection.
+                let oids: HashSet<_> = self.inspection.captured.iter().map(|(oid, _)| *oid).collect();
+                let read: Vec<_> = present.iter().filter(|member| oids.contains(&member.oid)).cloned().collect();
+                members.begin_all(&read, has_run);
+            }
+            StartPlan::Resume if members.0.is_some() => return,
+            _ => members.track(present),
+        }
+        for member in present {
+            members.use_name(&member.name);
+        }
+    }
+
     /// The slot's position, if the plan can use the existing slot.
     fn usable_slot(&self) -> Option<Lsn> {
         self.inspection
@@ -288,6 +316,7 @@ impl Start {
     /// snapshot, and changes are not delayed.
     fn reads_while_streaming(&self) -> bool {
         self.capture.config.initial.while_streaming
+            && !self.capture.ledger.members.owes_truncations()
             && matches!(self.course, StartPlan::Snapshot { keep_progress: false, .. })
     }
 

@@ -14,6 +14,7 @@ use super::{
     command::{Channel, Command, MirrorResponse, Query, Response},
     commits::PendingCommits,
     frame_copier::FrameCopier,
+    joins::Joins,
     mirror::Mirror,
     mirror_routes::Route,
     now::{Now, WallTime},
@@ -33,7 +34,7 @@ use crate::{
     lsn::Lsn,
     net::Frame,
     pgoutput::{Message, Relation},
-    table::{RowSource, Table},
+    table::{RowError, RowSource, Table},
 };
 use levada_connector_api::Bytes;
 use std::{
@@ -56,6 +57,7 @@ enum Chore {
     FetchSignals,
     ForgetCommits,
     Mirror,
+    Joins,
     Chunk,
 }
 
@@ -67,6 +69,7 @@ const ROUND: &[Chore] = &[
     Chore::FetchSignals,
     Chore::ForgetCommits,
     Chore::Mirror,
+    Chore::Joins,
     Chore::Chunk,
 ];
 
@@ -82,6 +85,8 @@ pub(crate) struct Stream {
     relations: Relations,
     /// The state that only a mirror has.
     mirror: Option<Mirror>,
+    /// The state of `snapshot.new.tables=reload`.
+    joins: Option<Joins>,
     overlap: Overlap,
     commits: PendingCommits,
     backfill: Backfill,
@@ -127,6 +132,7 @@ impl Stream {
             transactions,
             relations: Relations::default(),
             mirror: capture.config.preset.is_mirror().then(Mirror::default),
+            joins: capture.config.reloads_new_tables().then(Joins::default),
             overlap: Overlap::new(capture.ledger.covered.as_ref()),
             commits,
             backfill: Backfill::default(),
@@ -311,23 +317,35 @@ impl Stream {
             capture.ledger.covered = None;
         }
         let moment = self.transactions.moment(&capture.ledger.log, lsn);
-        self.emit(change, table, owner, &moment)
+        self.emit(oid, change, table, owner, &moment)
     }
 
     /// Emits the events of a change. A mirror sends a column as text once it has a value that its schema cannot hold. If
     /// that does not help, only this table stops: its reload fails on the same row, and reports it.
-    fn emit(&mut self, change: Change<'_>, mut table: Arc<Table>, owner: &Bytes, moment: &Moment) -> Result<()> {
+    fn emit(
+        &mut self,
+        oid: u32,
+        change: Change<'_>,
+        mut table: Arc<Table>,
+        owner: &Bytes,
+        moment: &Moment,
+    ) -> Result<()> {
         while let Err(error) = change.emit(&mut self.capture, self.backfill.held.as_mut(), &table, owner, moment) {
             let Some((mirror, own)) = self.mirror.as_mut().zip(table.mirrored.as_ref()) else {
+                if let RowError::Null { column, .. } = &error
+                    && let Some(relaxed) = self.relations.allow_nulls(&self.capture, oid, column)
+                {
+                    table = relaxed;
+                    continue;
+                }
                 return self.capture.output.bad_row(&error);
             };
-            let oid = own.oid;
             if own.source == RowSource::Skipped {
                 self.capture.output.warn(format!("only mirroring sinks get a change, by a reload: {error}"));
                 break;
             }
             if !self.capture.planner.make_textual(&table, &error) {
-                if self.capture.output.bad_row(&error).is_ok() {
+                if !matches!(error, RowError::Null { .. }) && self.capture.output.bad_row(&error).is_ok() {
                     break;
                 }
                 self.capture.planner.copies.doubt(oid.into());
@@ -358,6 +376,9 @@ impl Stream {
         self.transactions.reached(end);
         if let Some(mirror) = &mut self.mirror {
             mirror.reached = mirror.reached.max(end);
+        }
+        if let Some(joins) = &mut self.joins {
+            joins.reached = joins.reached.max(end);
         }
         // The initial snapshot contains no commit after this position.
         self.capture.ledger.covered.take_if(|covered| end > covered.until);
@@ -404,6 +425,7 @@ impl Stream {
     /// When the next job is due that can only be done between two transactions; `None` within a transaction.
     fn round_due(&self) -> Option<Duration> {
         let others = self.backfill.deadline().into_iter().chain(self.mirror.as_ref().map(Mirror::deadline));
+        let others = others.chain(self.joins.as_ref().map(|joins| joins.due_at));
         self.transactions.is_between().then(|| others.fold(self.timers.signals.due(), Duration::min))
     }
 
@@ -503,6 +525,9 @@ impl Stream {
                 let work = |mirror: &mut Mirror| mirror.work(&mut self.capture, &mut self.backfill, moment, now);
                 self.commands.extend(self.mirror.as_mut().and_then(work));
             }
+            Chore::Joins if between => {
+                self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, now)));
+            }
             Chore::Chunk => self.commands.extend(self.backfill.try_chunk(&mut self.capture, between, now)),
             _ => {}
         }
@@ -548,7 +573,22 @@ impl Stream {
                 self.uncommitted.block_read(block);
                 Vec::new()
             }
-            Response::ReadWhole(read) => backfill::whole_read(capture, read)?,
+            Response::ReadWhole(mut read) => {
+                if let Some(joins) = self.joins.as_mut().filter(|_| capture.ledger.members.is_reading()) {
+                    read = joins.read(capture, read, now);
+                    self.overlap = Overlap::new(capture.ledger.covered.as_ref());
+                }
+                backfill::whole_read(capture, read)?
+            }
+            Response::Members(members) => {
+                Vec::from_iter(self.joins.as_mut().and_then(|joins| joins.listed(capture, &members, now)))
+            }
+            Response::Writers(until) => {
+                if let Some(joins) = &mut self.joins {
+                    joins.writers_checked(until, now);
+                }
+                Vec::new()
+            }
             Response::Signals(channel, signals) => {
                 self.signals.fetched(capture, channel, signals);
                 self.signals.follow(capture, &mut self.backfill)

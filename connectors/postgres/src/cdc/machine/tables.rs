@@ -8,7 +8,8 @@
 //! | `snapshot.while.streaming` | in chunks, or whole without a key | [`Tables::request_while_streaming`] |
 //! | a signal of type `blocking` | whole | [`Tables::request_whole`] |
 //! | a signal of type `incremental` | in chunks | [`Tables::request_in_chunks`] |
-//! | `snapshot.new.tables` | in chunks | [`Tables::request_new`] |
+//! | `snapshot.new.tables=incremental` | in chunks | [`Tables::request_new`] |
+//! | `snapshot.new.tables=reload` | whole | [`Tables::request_whole`] |
 //!
 //! A table that is requested again gets another entry, which waits for its turn. A table without an entry is streamed.
 
@@ -25,9 +26,9 @@ pub(crate) use levada_connector_capture::incremental::{IncrementalProgress, KeyC
 /// The progress of reading a table's rows. The table's changes are streamed in every state.
 ///
 /// ```text
-///             +--> ReadWhole ---------------+--> Streamed
-///  Waiting ---+--> ReadInChunks <--> PutOff +
-///             +-----------------------------+--> LeftOut
+///             +--> ReadWhole -----------------+--> Streamed
+///  Waiting ---+--> ReadInChunks <--> Deferred +
+///             +-------------------------------+--> Skipped
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TableState {
@@ -332,6 +333,11 @@ impl Tables {
     pub(crate) fn whole_finished(&self) -> impl Iterator<Item = &str> {
         let whole = self.entries.iter().filter(|entry| entry.method == Method::Whole);
         whole.filter(|entry| entry.state == TableState::Streamed).map(|entry| entry.requested.table.as_str())
+    }
+
+    /// How many tables the full read has.
+    pub(super) fn whole_count(&self) -> usize {
+        self.entries.iter().filter(|entry| entry.method == Method::Whole).count()
     }
 
     /// How many tables the full read has finished.

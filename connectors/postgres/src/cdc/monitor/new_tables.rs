@@ -12,7 +12,7 @@ use crate::{
     error::{Error, Result},
     net::Sql,
 };
-use levada_connector_api::{Diagnostic, ErrorKind};
+use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
 use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
@@ -34,8 +34,9 @@ pub(super) struct NewTables {
 /// A table that could not be added.
 #[derive(Debug)]
 struct Rejected {
-    /// The warning about it.
-    text: String,
+    problem: Diagnostic,
+    /// Whether the server would reject its updates and deletes.
+    is_unwritable: bool,
     /// Who owned it then.
     owner: Option<u32>,
     at: Instant,
@@ -59,11 +60,17 @@ impl NewTables {
         self.filtered && now.tables().is_some()
     }
 
+    /// Whether no table waits for another attempt.
+    pub(super) fn is_complete(&self) -> bool {
+        self.rejected.is_empty()
+    }
+
     /// Adds the captured tables that `now` lacks.
     pub(super) async fn follow(
         &mut self,
         settings: &Settings,
         sql: &Sql,
+        version: u32,
         now: &Published,
         captured: &[(u32, TableId)],
     ) -> Result<()> {
@@ -72,13 +79,13 @@ impl NewTables {
             captured.iter().filter(|(oid, _)| !published.contains_key(oid) || now.is_by_root(*oid)).collect();
         self.rejected.retain(|oid, _| missing.iter().any(|(missing, _)| missing == oid));
         if !missing.is_empty() {
-            self.add(settings, sql, now, &missing, published.len()).await?;
+            self.add(settings, sql, version, now, &missing, published.len()).await?;
         }
         let problems = self.rejected.values().filter(|rejected| !rejected.is_streamed);
-        let mut problems: Vec<_> = problems.map(|rejected| rejected.text.as_str()).collect();
-        problems.sort_unstable();
+        let mut problems: Vec<_> = problems.map(|rejected| &rejected.problem).collect();
+        problems.sort_by_key(|problem| &problem.table);
         problems.truncate(MAX_PROBLEMS);
-        settings.problems.set("new tables", problems.into_iter().map(Diagnostic::degraded).collect());
+        settings.problems.set("new tables", problems.into_iter().cloned().collect());
         Ok(())
     }
 
@@ -86,27 +93,38 @@ impl NewTables {
         &mut self,
         settings: &Settings,
         sql: &Sql,
+        version: u32,
         now: &Published,
         missing: &[&(u32, TableId)],
         published: usize,
     ) -> Result<()> {
         let owners = catalog::owners(sql, &missing.iter().map(|(oid, _)| *oid).collect::<Vec<_>>()).await?;
-        let unidentified = catalog::unidentified(sql, self.publication.name()).await?;
+        let unwritable = catalog::unwritable(sql, &settings.config, version).await?;
         let mut remaining_capacity = remaining_capacity(settings, published);
         for (oid, id) in missing.iter().copied() {
             let owner = owners.get(oid).copied();
             let is_streamed = now.is_by_root(*oid);
-            if unidentified.contains_key(oid) && !identified(settings, sql, id).await {
-                self.reject(settings, *oid, self.unidentified(id), owner, is_streamed);
+            let rejected = |problem: Diagnostic| {
+                let problem = problem.with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(id.to_string());
+                Rejected { problem, is_unwritable: false, owner, at: Instant::now(), is_streamed }
+            };
+            let adding = format!("{};", self.publication.adding(id));
+            if let Some(one) = unwritable.iter().find(|one| one.oid == *oid)
+                && !(one.part == *id && identified(settings, sql, id).await)
+            {
+                let problem = one
+                    .withheld(&settings.config)
+                    .with_remedy(Remedy::sql("Where its rows are only ever inserted, run", adding));
+                self.reject(settings, *oid, Rejected { is_unwritable: true, ..rejected(problem) });
                 continue;
             }
-            if self.rejected.get(oid).is_some_and(|rejected| !rejected.is_due(owner, &self.unidentified(id))) {
+            if self.rejected.get(oid).is_some_and(|rejected| !rejected.is_due(owner)) {
                 continue;
             }
             if remaining_capacity == 0 && !is_streamed {
                 let max = settings.config.capture.max_tables;
                 let text = format!("table {id} is not added: guardrail.collections.max={max} are captured");
-                self.reject(settings, *oid, text, owner, is_streamed);
+                self.reject(settings, *oid, rejected(Diagnostic::degraded(text)));
                 continue;
             }
             match self.publication.add(sql, id).await {
@@ -123,16 +141,10 @@ impl NewTables {
                         self.publication.name()
                     ));
                 }
-                Err(error) if is_streamed => {
-                    let (text, at) = (error.to_string(), Instant::now());
-                    self.rejected.insert(*oid, Rejected { text, owner, at, is_streamed });
-                }
-                Err(error @ Error::Server { .. }) if error.kind() != ErrorKind::Retriable => {
-                    let adding = self.publication.adding(id);
-                    let text = format!(
-                        "table {id} is new and its rows are not captured: {error}. Run as its owner: {adding};"
-                    );
-                    self.reject(settings, *oid, text, owner, is_streamed);
+                Err(error @ Error::Server { .. }) if is_streamed || error.kind() != ErrorKind::Retriable => {
+                    let problem =
+                        Diagnostic::degraded(format!("table {id} is new and its rows are not captured: {error}"));
+                    self.reject(settings, *oid, rejected(problem.with_remedy(Remedy::sql("Run as its owner", adding))));
                 }
                 Err(error) => return Err(error),
             }
@@ -140,33 +152,19 @@ impl NewTables {
         Ok(())
     }
 
-    /// The warning about a table whose UPDATEs and DELETEs would fail once it is published.
-    fn unidentified(&self, id: &TableId) -> String {
-        format!(
-            "table {id} is not in publication {}, and its rows are not captured: it has neither a primary key nor \
-             another replica identity, so that the server would reject every UPDATE and DELETE on it. Run as its \
-             owner: ALTER TABLE {} REPLICA IDENTITY FULL; it is added then. Where its rows are only ever inserted, \
-             run: {};",
-            self.publication.name(),
-            id.quoted(),
-            self.publication.adding(id)
-        )
-    }
-
     /// Records a table for a later retry. Warns if the reason is new, unless the table is streamed anyway.
-    fn reject(&mut self, settings: &Settings, oid: u32, text: String, owner: Option<u32>, is_streamed: bool) {
-        if !is_streamed && self.rejected.get(&oid).is_none_or(|rejected| rejected.text != text) {
-            settings.context.warn(&text);
+    fn reject(&mut self, settings: &Settings, oid: u32, rejected: Rejected) {
+        if !rejected.is_streamed && self.rejected.get(&oid).is_none_or(|known| known.problem != rejected.problem) {
+            settings.context.warn(&rejected.problem.to_string());
         }
-        self.rejected.insert(oid, Rejected { text, owner, at: Instant::now(), is_streamed });
+        self.rejected.insert(oid, rejected);
     }
 }
 
 impl Rejected {
-    /// Whether a retry may have a different result. `unidentified` is the warning for a missing replica identity. If
-    /// that was the reason, the retry is due, because the table now has one.
-    fn is_due(&self, owner: Option<u32>, unidentified: &str) -> bool {
-        self.owner != owner || self.text == unidentified || self.at.elapsed() >= RETRY_INTERVAL
+    /// Whether a retry of this table, which is writable now, may have a different result.
+    fn is_due(&self, owner: Option<u32>) -> bool {
+        self.owner != owner || self.is_unwritable || self.at.elapsed() >= RETRY_INTERVAL
     }
 }
 

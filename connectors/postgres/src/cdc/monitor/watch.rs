@@ -1,30 +1,23 @@
 //! The monitor's loop. It reports how much WAL the slot retains, and applies the configured policy when that is too
 //! much. It also checks the publication, finds new tables, and scans the catalog for changed ones.
 
-use super::{keyless, liveness::Liveness, locks::Locks, new_tables::NewTables};
+use super::{liveness::Liveness, tables::Tables};
 use crate::{
-    catalog::{self, Publication, REVISION_LIFETIME, Revision, Slot, SlotState},
-    cdc::{
-        server::{Change, Enrollment, Published},
-        settings::Settings,
-        shared::Shared,
-    },
+    catalog::{self, Slot, SlotState},
+    cdc::{settings::Settings, shared::Shared},
     config::RetainedPolicy,
-    doctor::{self, Facts, Finding, Severity},
     error::{Error, Result},
-    filter::Filters,
     lsn::Lsn,
-    net::{self, Credentials, Dialer, Sql},
+    net::{SourceServer, Sql},
 };
-use levada_connector_api::Diagnostic;
 use levada_connector_cdc::Continuity;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The part of the task's problems that is about how the server is set up.
-const SET_UP: &str = "set-up";
-/// The longest finding that becomes a problem as it is. The runtime truncates longer ones, which would cut off their SQL.
-const MAX_FINDING_BYTES: usize = 1900;
+/// SQLSTATE of a server that is shutting down or starting.
+const CANNOT_CONNECT_NOW: &str = "57P03";
+/// How long a stream may take to confirm its last changes to a server that is shutting down.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(8);
 /// Time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The number of consecutive checks without progress after which a slot counts as stalled.
@@ -68,8 +61,15 @@ impl Limit {
     }
 }
 
-/// Runs until the task has to fail, as when the slot retains too much, and returns that error.
-pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
+/// Why the monitor ends the reader.
+pub(crate) struct Failure {
+    pub error: Error,
+    /// Whether `slot.retained.policy` drops the slot.
+    pub drops_slot: bool,
+}
+
+/// Runs until the reader has to end, as when the slot retains too much.
+pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Failure {
     let config = &settings.config.streaming;
     let slot = Slot::new(config);
     let every = config.status_interval.clamp(REPORT_EVERY, Duration::from_secs(10));
@@ -77,22 +77,18 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
         Limit { max: config.retained_max, policy: config.retained_policy, alerted: false, confirmed: None, stood: 0 };
     let max = u64::try_from(limit.max).ok().filter(|max| *max > 0);
     let (mut session, mut looked) = (None, None::<Instant>);
-    let mut tables = Tables {
-        additions: NewTables::new(settings),
-        enrollment: Enrollment::new(settings),
-        filters: settings.config.filters(),
-        locks: Locks::default(),
-        enrolled: None,
-    };
+    let (mut tables, mut departed) = (Tables::new(settings), None::<Instant>);
     // The reader fails for the same reason, and reports the error.
     let Ok(mut silence) = Liveness::new(settings) else { return std::future::pending().await };
     loop {
         sleep(REPORT_EVERY).await;
-        if looked.is_none_or(|looked| looked.elapsed() >= every) {
+        if let Some(server) = shared.server.get()
+            && looked.is_none_or(|looked| looked.elapsed() >= every)
+        {
             looked = Some(Instant::now());
-            settings.table_changes.request_scan();
-            match silence.watched(check(settings, &slot, &mut session)).await {
+            match silence.watched(check(settings, server, &slot, &mut session)).await {
                 Ok(state) => {
+                    departed = None;
                     let step = state.as_ref().map_or(RetentionAction::Nothing, |state| limit.check(state));
                     let kept = state.as_ref().map_or(0, |state| state.retained);
                     shared.progress.set_log(state.map(|state| super::slot_gauges::log_state(slot.name(), &state, max)));
@@ -105,20 +101,37 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                     match step {
                         RetentionAction::Nothing => {}
                         RetentionAction::Alert => settings.context.warn(&text),
-                        RetentionAction::End => return ended(&text, limit.policy),
+                        RetentionAction::End => {
+                            return Failure {
+                                error: ended(&text, limit.policy),
+                                drops_slot: limit.policy == RetainedPolicy::Drop,
+                            };
+                        }
                     }
+                }
+                // A shutdown waits until the stream has confirmed everything or has ended, and a paused or blocked one
+                // confirms nothing (invariant 14).
+                Err(error) if matches!(error, Error::OtherServer) || error.code() == Some(CANNOT_CONNECT_NOW) => {
+                    if departed.get_or_insert_with(Instant::now).elapsed() >= SHUTDOWN_GRACE {
+                        return Failure { error, drops_slot: false };
+                    }
+                    (session, looked) = (None, None);
                 }
                 Err(error) => {
                     // The reader reports an unavailable server. The monitor only retries.
                     tracing::debug!(%error, "the slot can't be inspected");
                     shared.progress.set_log(None);
-                    session = None;
+                    if session.take().is_some() {
+                        looked = None;
+                    }
                 }
             }
             if let Some((sql, version)) = &session {
                 match silence.watched(tables.check(settings, shared, sql, *version)).await {
-                    Ok(None) => {}
-                    Ok(Some(gap)) => return settings.softened(gap),
+                    Ok(()) => {}
+                    Err(gap @ (Error::Gap(_) | Error::MirrorGap)) => {
+                        return Failure { error: settings.softened(gap), drops_slot: false };
+                    }
                     Err(error) => {
                         tracing::debug!(%error, "the publication can't be inspected");
                         session = None;
@@ -147,97 +160,14 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
     }
 }
 
-/// Checks the server's setup at a start, and reports all problems at once. A reader that starts `again` does not repeat
-/// the warnings.
-pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
-    let facts = Facts::load(sql, &settings.config, filters).await?;
-    let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts).await?;
-    settings
-        .problems
-        .set("masks", masks.iter().map(|mask| Diagnostic::note(format!("{}: {}", mask.key, mask.text))).collect());
-    let findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
-    let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
-    for finding in warnings.filter(|_| !again) {
-        settings.context.warn(&format!("{}: {}", finding.key, finding.text));
-    }
-    report_set_up(settings, &findings);
-    doctor::failure(&findings)
-}
-
-/// Reports the findings that cause missing changes as the task's problems.
-fn report_set_up(settings: &Settings, findings: &[Finding]) {
-    let missing = findings.iter().filter(|finding| finding.severity == Severity::Missing);
-    let problem = |Finding { key, text, .. }: &Finding| {
-        if text.len() <= MAX_FINDING_BYTES {
-            return Diagnostic::degraded(format!("{key}: {text}"));
-        }
-        let cause: String = text.chars().take_while(|c| *c != ';').take(MAX_FINDING_BYTES / 2).collect();
-        Diagnostic::degraded(format!("{key}: {cause}; `levada why` and `levada doctor` print the SQL that fixes this"))
-    };
-    settings.problems.set(SET_UP, missing.map(problem).collect());
-}
-
-/// What is known of the captured tables.
-struct Tables {
-    additions: NewTables,
-    enrollment: Enrollment,
-    filters: Filters,
-    locks: Locks,
-    /// The catalog's revision at the last check that left a mirror nothing to retry, and the time of that check.
-    enrolled: Option<(Revision, Instant)>,
-}
-
-impl Tables {
-    /// Checks the captured tables, and returns the task's error if changes are missing. A table is added to the
-    /// publication only once it is known to be new. Adding back a table that was removed would silently skip its
-    /// changes in between.
-    async fn check(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<Option<Error>> {
-        let config = &settings.config;
-        self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
-        if settings.problems.any(SET_UP) {
-            // Check the setup again, because the user may have fixed the reported problems.
-            let facts = Facts::load(sql, config, &self.filters).await?;
-            report_set_up(settings, &doctor::evaluate(config, &facts));
-        }
-        let revision = if config.preset.is_mirror() { Some(Revision::load(sql, version).await?) } else { None };
-        let is_current =
-            |(known, at): &(Revision, Instant)| Some(known) == revision.as_ref() && at.elapsed() < REVISION_LIFETIME;
-        if self.enrolled.as_ref().is_some_and(is_current) {
-            return Ok(None);
-        }
-        self.enrolled = None;
-        let Some(before) = shared.published() else { return Ok(None) };
-        let name = &config.streaming.publication_name;
-        let now = Published::load(sql, name, &self.filters).await?;
-        for change in now.compare(&before, sql, name, &self.filters).await? {
-            match change {
-                Change::Dropped(table) => settings.context.warn(&format!("captured table {table} was dropped")),
-                Change::Renamed(table, name) => settings.context.warn(&format!(
-                    "captured table {table} is {name} now, which table.include.list and the related keys do not \
-                     select: its changes are no longer captured"
-                )),
-                Change::Gap(error) => return Ok(Some(error)),
-            }
-        }
-        shared.set_published(now.clone());
-        if let Some(revision) = revision {
-            self.enrollment.enroll(settings, sql, version, &now).await?;
-            self.enrolled = self.enrollment.is_complete().then(|| (revision, Instant::now()));
-            return Ok(None);
-        }
-        if self.additions.follows(&now) {
-            let mut captured = Publication::new(&config.streaming).candidates(sql, version).await?;
-            captured.retain(|(_, id)| self.filters.table(&id.schema, &id.name));
-            self.additions.follow(settings, sql, &now, &captured).await?;
-        }
-        keyless::report(settings, sql, &now).await?;
-        Ok(None)
-    }
-}
-
-async fn check(settings: &Settings, slot: &Slot, session: &mut Option<(Sql, u32)>) -> Result<Option<SlotState>> {
+async fn check(
+    settings: &Settings,
+    server: &SourceServer,
+    slot: &Slot,
+    session: &mut Option<(Sql, u32)>,
+) -> Result<Option<SlotState>> {
     if session.is_none() {
-        let sql = connect(settings).await?;
+        let sql = server.connect(&settings.config).await?;
         let version = catalog::server_version(&sql).await?;
         *session = Some((sql, version));
     }
@@ -245,11 +175,6 @@ async fn check(settings: &Settings, slot: &Slot, session: &mut Option<(Sql, u32)
         Some((sql, version)) => slot.state(sql, *version).await,
         None => Ok(None),
     }
-}
-
-async fn connect(settings: &Settings) -> Result<Sql> {
-    let config = &settings.config;
-    net::connect(config, &Dialer::new(&config.connection)?, &Credentials::of(&config.connection)).await
 }
 
 fn ended(text: &str, policy: RetainedPolicy) -> Error {
@@ -266,19 +191,10 @@ fn ended(text: &str, policy: RetainedPolicy) -> Error {
     ))
 }
 
-/// Drops the slot if `slot.retained.policy` says so. The reader must have ended: a slot in use can't be dropped.
-pub(crate) async fn conclude(settings: &Settings) -> Result<()> {
-    let config = &settings.config.streaming;
-    if config.retained_policy != RetainedPolicy::Drop {
-        return Ok(());
-    }
-    drop_slot(settings).await
-}
-
 /// Drops the slot in a separate session, because the reader's may be in the middle of a query.
 pub(crate) async fn drop_slot(settings: &Settings) -> Result<()> {
     let slot = Slot::new(&settings.config.streaming);
-    let (sql, since) = (connect(settings).await?, Instant::now());
+    let (sql, since) = (SourceServer::open(&settings.config).await?.1, Instant::now());
     loop {
         match slot.drop(&sql).await {
             Err(error) if error.code() == Some("55006") && since.elapsed() < SLOT_RELEASE_TIMEOUT => {

@@ -9,7 +9,7 @@ use crate::{
     error::{Error, Result},
     filter::Filters,
     lsn::Lsn,
-    net::{self, Credentials, Dialer, Replication, Sql, application, literal},
+    net::{self, Lock, Replication, SourceServer, Sql, application, literal},
     pattern::Patterns,
     pgoutput::Relation,
     table::Table,
@@ -40,29 +40,28 @@ pub(crate) struct Database<'a> {
     pub writers: Writers,
     /// The session of a mirror's last read. A new one for each table would cost the server more than a small table does.
     pub spare: Cell<Option<Sql>>,
-    dialer: Dialer,
-    credentials: Credentials,
+    /// The server of all sessions.
+    pub server: SourceServer,
 }
 
 impl<'a> Database<'a> {
     /// Connects.
     pub(crate) async fn open(config: &'a SourceConfig) -> Result<Self> {
-        let (dialer, credentials) = (Dialer::new(&config.connection)?, Credentials::of(&config.connection));
-        let sql = net::connect(config, &dialer, &credentials).await?;
+        let (server, sql) = SourceServer::open(config).await?;
         let version = catalog::server_version(&sql).await?;
         let (slot, publication) = (Slot::new(&config.streaming), Publication::new(&config.streaming));
         let (writers, spare) = Default::default();
-        Ok(Self { config, sql, version, slot, publication, writers, spare, dialer, credentials })
+        Ok(Self { config, sql, version, slot, publication, writers, spare, server })
     }
 
     /// Opens a further SQL session.
     pub(crate) async fn connect(&self) -> Result<Sql> {
-        net::connect(self.config, &self.dialer, &self.credentials).await
+        self.server.connect(self.config).await
     }
 
     /// Opens a replication session in the name of a connector.
     pub(crate) async fn connect_replication(&self, connector: &str) -> Result<Replication> {
-        Replication::connect(&self.dialer, &self.credentials, &application(connector)).await
+        self.server.connect_replication(&application(connector)).await
     }
 
     /// Creates the slot without a snapshot. With `replace`, an existing slot is dropped first. Returns where its stream
@@ -272,9 +271,14 @@ impl<'a> Database<'a> {
     pub(crate) async fn run_heartbeat_query(&self, query: &str) -> Result<()> {
         let action = "heartbeat.action.query failed";
         let (lock, statement) = (HEARTBEAT_LOCK_TIMEOUT.as_millis(), HEARTBEAT_TIMEOUT.as_millis());
-        self.sql.execute(action, &format!("SET lock_timeout = {lock}; SET statement_timeout = {statement}")).await?;
+        self.sql
+            .execute(
+                action,
+                &format!("BEGIN; SET LOCAL lock_timeout = {lock}; SET LOCAL statement_timeout = {statement}"),
+            )
+            .await?;
         self.sql.execute(action, query).await?;
-        self.sql.execute(action, "RESET lock_timeout; RESET statement_timeout").await
+        self.sql.execute(action, "COMMIT").await
     }
 }
 
@@ -290,7 +294,7 @@ pub(super) async fn snapshot_text(sql: &Sql, version: u32, before: &str) -> Resu
     Ok(row.as_ref().and_then(|row| row.get(0)).unwrap_or_default().to_owned())
 }
 
-/// Sets the replica identities of `replica.identity.autoset.values`, and returns whether there were any.
+/// Sets the replica identities of `replica.identity.autoset.values`, and returns whether any has changed.
 pub(crate) async fn set_replica_identities(config: &SourceConfig, sql: &Sql, tables: &[&TableId]) -> Result<bool> {
     let mut any = false;
     for entry in config.streaming.replica_identity.as_deref().unwrap_or_default() {
@@ -300,7 +304,17 @@ pub(crate) async fn set_replica_identities(config: &SourceConfig, sql: &Sql, tab
         for id in tables.iter().filter(|id| pattern.matches(&id.to_string())) {
             let action = format!("the replica identity of {id} can't be set");
             let query = format!("ALTER TABLE {} REPLICA IDENTITY {identity}", id.quoted());
-            sql.execute(&action, &query).await?;
+            let present = format!(
+                "SELECT CASE c.relreplident WHEN 'f' THEN 'FULL' WHEN 'd' THEN 'DEFAULT' WHEN 'n' THEN 'NOTHING' ELSE \
+                 (SELECT 'USING INDEX \"' || x.relname || '\"' FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid \
+                 WHERE i.indrelid = c.oid AND i.indisreplident) END FROM pg_class c WHERE c.oid = to_regclass({})",
+                literal(&id.quoted())
+            );
+            // The statement locks the table even if it changes nothing.
+            if sql.row(&action, &present).await?.is_none_or(|row| row.get(0) == Some(identity.as_str())) {
+                continue;
+            }
+            sql.alter(&action, Lock::AccessExclusive, &query).await?;
             any = true;
         }
     }

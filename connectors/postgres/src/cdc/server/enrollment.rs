@@ -1,28 +1,23 @@
-//! Keeps the tables of a mirror in its publication, each with a replica identity that lets a sink find its rows.
+//! Keeps the captured tables in the publication, but only while the server accepts their updates and deletes (invariant 14).
 //!
-//! The server rejects updates and deletes on a published table without one. So a table gets `REPLICA IDENTITY FULL` before it is
-//! published, and as soon as it loses its key, even if it is no longer captured.
+//! A mirror gives a table `REPLICA IDENTITY FULL` before it is published, and as soon as it loses its key, even if it is no longer
+//! captured. A table that stays unwritable is removed from a `filtered` publication, and reported.
 
-use super::published::Published;
+use super::{database::set_replica_identities, published::Published};
 use crate::{
-    catalog::{self, Identification, Publication, TableId},
+    catalog::{self, Identification, Publication, TableId, Unwritable},
     cdc::settings::Settings,
-    config::{GuardrailAction, PublicationMode},
+    config::{GuardrailAction, PublicationMode, own_name},
     doctor,
     error::{Error, Result},
     filter::Filters,
     mask::Masks,
-    net::Sql,
+    net::{Lock, Sql},
 };
-use levada_connector_api::{Diagnostic, ErrorKind};
-use std::{
-    collections::{BTreeSet, HashMap},
-    time::Duration,
-};
+use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
+use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
-/// How long a statement waits for a lock, in milliseconds. The application's queries queue behind it meanwhile.
-const LOCK_TIMEOUT_MS: u32 = 300;
 /// The pauses after a statement that timed out, and after one that the server rejected.
 const LOCKED_RETRY: Duration = Duration::from_secs(2);
 const REJECTED_RETRY: Duration = Duration::from_secs(5);
@@ -35,43 +30,62 @@ fn has_namesake(id: &TableId, tables: &HashMap<u32, TableId>) -> bool {
         && tables.values().any(|other| other != id && other.to_string() == id.to_string())
 }
 
+/// Why a table is not enrolled.
+struct Failure {
+    /// `None` if only a change of the catalog can help.
+    retry_at: Option<Instant>,
+    /// A single lock timeout is none.
+    problem: Option<Diagnostic>,
+}
+
 /// The tables that could not be enrolled.
 pub(crate) struct Enrollment {
     filters: Filters,
     masks: Masks,
-    /// When each is retried, and its problem. A single lock timeout is none.
-    failed: HashMap<u32, (Instant, Option<String>)>,
+    /// By OID.
+    failed: HashMap<u32, Failure>,
+    /// Whether a lock has kept a table from being removed, or from getting its configured replica identity.
+    was_blocked: bool,
 }
 
 impl Enrollment {
     pub(crate) fn new(settings: &Settings) -> Self {
-        Self { filters: settings.config.filters(), masks: Masks::new(&settings.raw), failed: HashMap::new() }
+        Self {
+            filters: settings.config.filters(),
+            masks: Masks::new(&settings.raw),
+            failed: HashMap::new(),
+            was_blocked: false,
+        }
     }
 
     /// Whether no table waits for another attempt.
     pub(crate) fn is_complete(&self) -> bool {
-        self.failed.is_empty()
+        !self.was_blocked && self.failed.values().all(|failure| failure.retry_at.is_none())
     }
 
-    /// Sets the missing replica identities, and adds the captured tables to a `filtered` publication. `now` is what it has.
+    /// Sets the missing replica identities, and updates a `filtered` publication. `now` is what it has. Fails with
+    /// [`Error::MirrorGap`] after it has removed a mirrored table, so that the next reader records the gap.
     pub(crate) async fn enroll(&mut self, settings: &Settings, sql: &Sql, version: u32, now: &Published) -> Result<()> {
         let (config, signals) = (&settings.config, settings.config.snapshot.source_table());
-        let publication = Publication::new(&config.streaming);
+        let (publication, is_mirror) = (Publication::new(&config.streaming), config.preset.is_mirror());
+        let is_filtered = config.streaming.publication_mode == PublicationMode::Filtered && now.tables().is_some();
         let mut captured: HashMap<_, _> = publication.candidates(sql, version).await?.into_iter().collect();
         captured.retain(|_, id| self.filters.table(&id.schema, &id.name) || signals.as_ref() == Some(id));
-        let abandoned = self.abandoned(settings, sql, version).await?;
-        captured.extend(abandoned.clone());
+        let mut unwritable = self.unwritable(settings, sql, version, &captured).await?;
+        let abandoned = unwritable.iter().filter(|one| is_mirror && is_filtered && now.contains(one.oid));
+        captured.extend(abandoned.map(|one| (one.oid, one.table.clone())));
         let max = usize::try_from(config.capture.max_tables).ok();
         let max = max.filter(|max| *max > 0 && config.capture.max_tables_action == GuardrailAction::Fail);
-        let (mut earlier, mut count) =
-            (std::mem::take(&mut self.failed), now.tables().map_or(0, |tables| tables.len()));
+        let (mut earlier, mut count) = (std::mem::take(&mut self.failed), now.members.len());
         for table in catalog::identifications(sql, captured.keys().copied()).await? {
             let Some(id) = captured.get(&table.oid) else { continue };
-            let is_missing = signals.as_ref() != Some(id)
-                && !abandoned.contains_key(&table.oid)
-                && now.tables().is_some_and(|tables| !tables.contains_key(&table.oid));
-            let adds = is_missing && config.streaming.publication_mode == PublicationMode::Filtered;
-            let mut statements = self.identities_to_set(&table, id);
+            let adds = is_filtered && !now.contains(table.oid);
+            let mut statements = if is_mirror { self.identities_to_set(&table, id) } else { Vec::new() };
+            let lock = if statements.is_empty() { Lock::ShareUpdateExclusive } else { Lock::AccessExclusive };
+            let action = format!("table {id} is not {}", if is_mirror { "mirrored" } else { "captured" });
+            let problem = |text: String| {
+                Diagnostic::degraded(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(id.to_string())
+            };
             let obstacle = if adds && has_namesake(id, &captured) {
                 Some("another table has the same qualified name, because of a dot in it; rename one".to_owned())
             } else if table.has_virtual && !statements.is_empty() {
@@ -80,30 +94,32 @@ impl Enrollment {
                 max.filter(|max| adds && count >= *max)
                     .map(|max| format!("guardrail.collections.max={max} are captured"))
             };
-            let cause = if statements.is_empty() || is_missing {
-                "is not mirrored"
-            } else {
-                "has no usable key, so it is not mirrored, and the server may reject its UPDATEs and DELETEs"
-            };
+            let stays =
+                unwritable.iter().find(|one| one.oid == table.oid && (statements.is_empty() || !one.needs_full));
+            let obstacle = obstacle
+                .map(|text| problem(format!("{action}: {text}")))
+                .or_else(|| stays.map(|one| one.withheld(config)));
             statements.extend(adds.then(|| publication.adding_only(id)));
-            let failure = match (earlier.remove(&table.oid), obstacle) {
+            let failure = match earlier.remove(&table.oid) {
+                _ if obstacle.is_some() => Failure { retry_at: None, problem: obstacle },
                 _ if statements.is_empty() => continue,
-                (_, Some(obstacle)) => (Instant::now(), Some(format!("table {id} is not mirrored: {obstacle}"))),
-                (Some(failure), None) if failure.0 > Instant::now() => failure,
-                (earlier, None) => {
-                    let statements = statements.join("; ");
-                    let limited = format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; {statements}");
-                    match sql.execute(&format!("table {id} {cause}"), &limited).await {
+                Some(failure) if failure.retry_at > Some(Instant::now()) => failure,
+                earlier => {
+                    let statements = format!("{};", statements.join("; "));
+                    match sql.alter(&action, lock, &statements).await {
                         Ok(()) => {
                             tracing::info!(connector = settings.context.connector(), "ran: {statements}");
                             count += usize::from(adds);
+                            unwritable.retain(|one| one.oid != table.oid);
                             continue;
                         }
                         Err(error @ Error::Server { .. }) => {
                             let is_transient = error.kind() == ErrorKind::Retriable;
-                            let text = format!("{error}. Run as its owner: {statements};");
-                            let pause = if is_transient { LOCKED_RETRY } else { REJECTED_RETRY };
-                            (Instant::now() + pause, (!is_transient || earlier.is_some()).then_some(text))
+                            let problem =
+                                problem(error.to_string()).with_remedy(Remedy::sql("Run as its owner", statements));
+                            let retry_at =
+                                Some(Instant::now() + if is_transient { LOCKED_RETRY } else { REJECTED_RETRY });
+                            Failure { retry_at, problem: (!is_transient || earlier.is_some()).then_some(problem) }
                         }
                         Err(error) => return Err(error),
                     }
@@ -111,32 +127,70 @@ impl Enrollment {
             };
             self.failed.insert(table.oid, failure);
         }
-        let mut problems: Vec<_> = self.failed.values().filter_map(|(_, text)| text.as_deref()).collect();
-        problems.sort_unstable();
-        settings
-            .problems
-            .set("enrollment", problems.into_iter().take(MAX_PROBLEMS).map(Diagnostic::degraded).collect());
-        let unlogged = doctor::unlogged(sql, &self.filters).await?.into_iter().take(MAX_PROBLEMS);
-        let problem = |(text, is_copied)| if is_copied { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
-        settings.problems.set("unlogged tables", unlogged.map(problem).collect());
-        Ok(())
+        self.report(settings, sql).await?;
+        if is_filtered { self.unpublish(settings, sql, &captured, &unwritable).await } else { Ok(()) }
     }
 
-    /// The tables in a `filtered` publication that are no longer captured, and whose updates the server rejects.
-    async fn abandoned(&self, settings: &Settings, sql: &Sql, version: u32) -> Result<HashMap<u32, TableId>> {
-        let streaming = &settings.config.streaming;
-        if streaming.publication_mode != PublicationMode::Filtered {
-            return Ok(HashMap::new());
+    /// The unwritable tables, once `replica.identity.autoset.values` is applied to the `captured` ones.
+    async fn unwritable(
+        &mut self,
+        settings: &Settings,
+        sql: &Sql,
+        version: u32,
+        captured: &HashMap<u32, TableId>,
+    ) -> Result<Vec<Unwritable>> {
+        let (config, mut is_outdated) = (&settings.config, false);
+        let found = catalog::unwritable(sql, config, version).await?;
+        self.was_blocked = false;
+        for one in found.iter().filter(|one| captured.contains_key(&one.oid)) {
+            is_outdated |= self.tolerating(set_replica_identities(config, sql, &[&one.part]).await)? == Some(true);
         }
-        let mut tables = catalog::unidentified(sql, &streaming.publication_name).await?;
-        tables.retain(|_, id| !self.filters.table(&id.schema, &id.name));
-        if !tables.is_empty() {
-            let publication = Publication::new(streaming);
-            let is_filtered = publication.state(sql, version).await?.is_some_and(|state| !state.all_tables);
-            let published: BTreeSet<_> = publication.tables(sql, version).await?.into_iter().collect();
-            tables.retain(|_, id| is_filtered && published.contains(id));
+        if is_outdated { catalog::unwritable(sql, config, version).await } else { Ok(found) }
+    }
+
+    /// Removes the tables that stay unwritable. Those that are not captured are removed only from a publication that is named
+    /// after this connector, because another one may need them.
+    async fn unpublish(
+        &mut self,
+        settings: &Settings,
+        sql: &Sql,
+        captured: &HashMap<u32, TableId>,
+        unwritable: &[Unwritable],
+    ) -> Result<()> {
+        let publication = Publication::new(&settings.config.streaming);
+        let (is_own, mut has_gap) = (publication.name() == own_name(&settings.raw), false);
+        for (oid, id) in publication.listed(sql).await? {
+            let has_failed = self.failed.get(&oid).is_some_and(|failure| failure.problem.is_some());
+            let is_harmed = has_failed && unwritable.iter().any(|one| one.oid == oid);
+            let is_captured = self.filters.table(&id.schema, &id.name);
+            let is_unwanted = is_own && !is_captured && !captured.contains_key(&oid);
+            if (is_harmed || is_unwanted) && self.tolerating(publication.remove(sql, &id).await)?.is_some() {
+                tracing::info!(connector = settings.context.connector(), "removed table {id} from the publication");
+                has_gap |= is_captured;
+            }
         }
-        Ok(tables)
+        if has_gap && settings.config.preset.is_mirror() { Err(Error::MirrorGap) } else { Ok(()) }
+    }
+
+    /// Turns the server's rejection of a statement into `None`. The table is reported for the state in which it stays.
+    fn tolerating<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error @ Error::Server { .. }) => {
+                tracing::debug!(%error, "a table stays as it is");
+                self.was_blocked |= error.kind() == ErrorKind::Retriable;
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    async fn report(&self, settings: &Settings, sql: &Sql) -> Result<()> {
+        let mut problems: Vec<_> = self.failed.values().filter_map(|failure| failure.problem.as_ref()).collect();
+        problems.sort_by_key(|problem| &problem.table);
+        settings.problems.set("enrollment", problems.into_iter().take(MAX_PROBLEMS).cloned().collect());
+        let unlogged = doctor::unlogged(sql, &settings.config, &self.filters).await?;
+        settings.problems.set("unlogged tables", unlogged.into_iter().take(MAX_PROBLEMS).collect());
+        Ok(())
     }
 
     fn identities_to_set(&self, table: &Identification, id: &TableId) -> Vec<String> {

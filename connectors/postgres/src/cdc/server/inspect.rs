@@ -38,7 +38,9 @@ pub(crate) async fn inspect_server(
     {
         server.republished = Some(publication.name().to_owned());
     }
-    if let Some(before) = position.and_then(|position| position.published.as_ref()) {
+    if let Some(before) =
+        position.and_then(|position| position.published.as_ref()).filter(|_| !config.reloads_new_tables())
+    {
         let lost = Published::load(sql, publication.name(), filters).await?.lost(sql, before, &captured).await?;
         server.unpublished = lost.iter().map(TableId::quoted).collect();
     }
@@ -57,21 +59,22 @@ pub(crate) async fn publish(
     filters: &Filters,
 ) -> Result<(PublicationFacts, Published)> {
     let Database { config, sql, version, publication, .. } = database;
-    if config.preset.is_mirror() {
+    let unwritable = catalog::unwritable(sql, config, *version).await?;
+    if config.enrolls_tables() {
         // The replica identities come first, because a new publication of all tables has the tables at once.
         if publication.state(sql, *version).await?.is_none() {
             Enrollment::new(settings).enroll(settings, sql, *version, &Published::default()).await?;
         }
-        publication.ensure_for_mirror(sql, *version, tables, config.snapshot.source_table()).await?;
+        publication.ensure_empty(sql, *version, tables, config.snapshot.source_table(), &unwritable).await?;
         let published = Published::load(sql, publication.name(), filters).await?;
         Enrollment::new(settings).enroll(settings, sql, *version, &published).await?;
     } else {
-        publication.ensure(sql, *version, tables).await?;
+        publication.ensure(sql, *version, tables, &unwritable).await?;
     }
     let (number, has_generated, is_by_root) =
         (publication.number(), publication.shows_stored(), publication.is_by_root());
     let published = Published::load(sql, publication.name(), filters).await?;
-    Ok((PublicationFacts { number, has_generated, is_by_root }, published))
+    Ok((PublicationFacts { number, has_generated, is_by_root, members: published.members.clone() }, published))
 }
 
 /// Queries the server's identity and, if the stored `position` is on another timeline, where that timeline ended.

@@ -6,6 +6,7 @@
 
 use crate::{
     catalog::{TableId, number, shown, text},
+    cdc::machine::Member,
     error::{Error, Result},
     filter::Filters,
     net::{Sql, identifier, literal},
@@ -26,6 +27,10 @@ pub(crate) struct Published {
     by_root: BTreeSet<u32>,
     /// Their OIDs, as stored in the offset.
     numbers: Option<Arc<BTreeSet<u32>>>,
+    /// The OIDs of all its tables.
+    all: BTreeSet<u32>,
+    /// Its captured tables, also in a publication of all tables.
+    pub members: Arc<[Member]>,
 }
 
 /// What happened to a captured table that is no longer in the publication.
@@ -35,7 +40,9 @@ pub(crate) enum Change {
     Dropped(String),
     /// It was renamed, and the filters do not select its new name.
     Renamed(String, String),
-    /// Changes are missing.
+    /// It was removed from the publication, so its changes are missing.
+    Unpublished(Error),
+    /// The publication is gone.
     Gap(Error),
 }
 
@@ -49,26 +56,33 @@ impl Published {
         );
         let Some(row) = sql.row(action, &query).await? else { return Ok(Self::default()) };
         let own = number(&row, 0)?;
-        if text(&row, 1)? == "t" {
-            return Ok(Self { number: Some(own), ..Self::default() });
-        }
+        let is_of_all = text(&row, 1)? == "t";
         let query = format!(
-            "SELECT shown.oid, schemaname, tablename, relispartition AND NOT EXISTS \
-             (SELECT FROM pg_publication_rel r WHERE r.prrelid = shown.oid AND r.prpubid = {own}) FROM ({}) shown \
-             JOIN pg_class c ON c.oid = shown.oid",
+            "SET LOCAL jit = off; SELECT shown.oid, schemaname, tablename, relispartition AND r.oid IS NULL, coalesce(r.oid, 0) \
+             FROM ({}) shown JOIN pg_class c ON c.oid = shown.oid \
+             LEFT JOIN pg_publication_rel r ON r.prrelid = shown.oid AND r.prpubid = {own} ORDER BY 2, 3",
             shown(name, number(&row, 2)?)
         );
-        let (mut tables, mut by_root) = (BTreeMap::new(), BTreeSet::new());
+        let (mut tables, mut by_root, mut all, mut members) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeSet::new(), Vec::new());
         for row in sql.rows(action, &query).await? {
-            let id = TableId { schema: text(&row, 1)?.to_owned(), name: text(&row, 2)?.to_owned() };
+            let (oid, id) =
+                (number(&row, 0)?, TableId { schema: text(&row, 1)?.to_owned(), name: text(&row, 2)?.to_owned() });
+            all.insert(oid);
             if filters.table(&id.schema, &id.name) {
-                let oid = number(&row, 0)?;
                 by_root.extend((text(&row, 3)? == "t").then_some(oid));
+                members.push(Member::new(oid, &id, number(&row, 4)?));
                 tables.insert(oid, id);
             }
         }
-        let numbers = Some(Arc::new(tables.keys().copied().collect()));
-        Ok(Self { number: Some(own), tables: Some(tables), by_root, numbers })
+        let tables = (!is_of_all).then_some(tables);
+        let numbers = tables.as_ref().map(|tables| Arc::new(tables.keys().copied().collect()));
+        Ok(Self { number: Some(own), tables, by_root, numbers, all, members: members.into() })
+    }
+
+    /// Whether it has a table, captured or not.
+    pub(crate) fn contains(&self, oid: u32) -> bool {
+        self.all.contains(&oid)
     }
 
     /// The OIDs of its captured tables. `None` if it does not exist, or is a publication of all tables and so cannot
@@ -135,7 +149,7 @@ async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters
     if !filters.table(&id.schema, &id.name) {
         return Ok(Change::Renamed(table, id.quoted()));
     }
-    Ok(Change::Gap(Error::Gap(format!(
+    Ok(Change::Unpublished(Error::Gap(format!(
         "table {table} is captured and not in publication {publication} any more: its changes are missing from then on. Run \
          ALTER PUBLICATION {} ADD TABLE {table} and reset the connector's offsets for a new snapshot, or leave it out by \
          table.exclude.list",
@@ -146,16 +160,16 @@ async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters
 /// Whether a table's rows are published under another name: through a published table that it was attached to, or
 /// through its own partitions.
 async fn is_published_indirectly(sql: &Sql, oid: u32, now: &BTreeMap<u32, TableId>) -> Result<bool> {
-    let query = format!("SELECT relid FROM pg_partition_tree({oid}::oid) WHERE isleaf AND relid <> {oid}::oid");
+    let query = format!(
+        "SELECT c.oid FROM pg_class c WHERE c.relispartition AND c.relkind <> 'p' AND c.oid <> {oid}::oid \
+         AND {oid}::oid IN (SELECT relid::oid FROM pg_partition_ancestors(c.oid))"
+    );
     let below = sql.rows("a table's partitions can't be read", &query).await?;
     let below: Vec<u32> = below.iter().map(|row| number(row, 0)).collect::<Result<_>>()?;
     if !below.is_empty() && below.iter().all(|oid| now.contains_key(oid)) {
         return Ok(true);
     }
-    let query = format!(
-        "WITH RECURSIVE up(oid) AS (SELECT inhparent FROM pg_inherits WHERE inhrelid = {oid} \
-         UNION SELECT i.inhparent FROM pg_inherits i JOIN up ON i.inhrelid = up.oid) SELECT oid FROM up"
-    );
+    let query = format!("SELECT relid::oid FROM pg_partition_ancestors({oid}::oid)");
     for row in sql.rows("a table's place among partitions can't be read", &query).await? {
         if now.contains_key(&number(&row, 0)?) {
             return Ok(true);

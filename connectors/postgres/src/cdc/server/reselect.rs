@@ -77,14 +77,14 @@ async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: 
     Ok(key.map(|key| Names { table: own_rows(&info), fields: request.fields.iter().map(field).collect(), key }))
 }
 
-async fn read(database: &Database<'_>, request: &ReselectRequest) -> Result<Reselected> {
-    let (names, setup) = match &request.table.mirrored {
-        Some(own) => (present_names(database, request, own).await?, Some("SET row_security = off")),
-        None => (Some(announced_names(request)), None),
+async fn read(database: &mut Database<'_>, request: &ReselectRequest) -> Result<Reselected> {
+    let names = match &request.table.mirrored {
+        Some(own) => present_names(database, request, own).await?,
+        None => Some(announced_names(request)),
     };
     let Some(names) = names else { return Ok(Reselected::default()) };
-    if let Some(setup) = setup {
-        database.sql.execute("row security can't be turned off", setup).await?;
+    if request.table.mirrored.is_some() {
+        database.sql.set("row security can't be turned off", &["row_security = off"]).await?;
     }
     let action = format!("values of table {} can't be read again", request.table.id);
     let (mut bytes, mut read) = (0, Reselected::default());

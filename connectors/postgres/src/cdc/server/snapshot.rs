@@ -51,11 +51,22 @@ impl SnapshotSession {
         Ok((session, SnapshotOpening { tx_id, start, sees_upto, overlaps_stream }))
     }
 
-    /// Begins the transaction of a blocking snapshot. Returns a transaction id for the events.
-    pub(crate) async fn begin_blocking(database: &Database<'_>) -> Result<(Self, Option<i64>)> {
+    /// Begins the transaction of a blocking snapshot. Returns a transaction id for the events. A `joined` table is locked first, as
+    /// by [`Self::begin_locked`], because the migration that created it may still be running.
+    pub(crate) async fn begin_blocking(
+        database: &Database<'_>,
+        joined: Option<&TableId>,
+    ) -> Result<(Self, Option<i64>)> {
         let session = Self::open(database).await?;
         let tx_id = session.transaction_id().await?;
         session.begin(None).await?;
+        if let Some(table) = joined {
+            let lock = format!(
+                "SET LOCAL lock_timeout = {MIRROR_LOCK_TIMEOUT_MS}; LOCK TABLE {} IN ACCESS SHARE MODE",
+                table.quoted()
+            );
+            session.sql.execute(&format!("table {table} can't be read"), &lock).await?;
+        }
         Ok((session, tx_id))
     }
 
@@ -136,7 +147,7 @@ impl SnapshotSession {
         }
         let names: Vec<_> = tables.iter().map(TableId::quoted).collect();
         let query = format!(
-            "SET lock_timeout = {}; LOCK TABLE {} IN ACCESS SHARE MODE",
+            "SET LOCAL lock_timeout = {}; LOCK TABLE {} IN ACCESS SHARE MODE",
             config.snapshot.lock_timeout.as_millis(),
             names.join(", ")
         );

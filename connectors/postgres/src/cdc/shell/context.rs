@@ -8,7 +8,7 @@ use crate::{
     },
     error::Result,
 };
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -56,14 +56,24 @@ impl<'a> Context<'a> {
                 Notice::Warning(text) => context.warn(&text),
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
                 Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Diagnostic::stalled))),
-                Notice::Delay(text) => problems.set("delay", Vec::from_iter(text.map(Diagnostic::degraded))),
+                Notice::Problems(part, found) => problems.set(part, found),
                 Notice::Table(table, event) => table_changes.streamed(&table, event),
                 Notice::Mirror { unread, held } => {
-                    let connector = context.connector();
-                    let held = held.into_iter().map(|(table, cause)| {
-                        format!("table {table} is held: {cause}. Run `levada resync {connector} {table}` to overwrite its copy")
+                    let resync = |instruction: &str, table: &str| {
+                        Remedy::levada(instruction, "resync", &[context.connector(), table], &[])
+                    };
+                    let unread = unread.into_iter().map(|(mut problem, is_bad_row)| {
+                        let table = problem.table.as_deref().filter(|_| is_bad_row);
+                        problem.remedies.extend(table.map(|table| resync("After you change the row, run", table)));
+                        problem
                     });
-                    problems.set("mirror", unread.into_iter().chain(held).map(Diagnostic::degraded).collect());
+                    let held = held.into_iter().map(|(table, cause)| {
+                        Diagnostic::degraded(format!("table {table} is held: {cause}"))
+                            .with_kind(DiagnosticKind::TABLE_HELD)
+                            .with_remedy(resync("To overwrite its copy, run", &table))
+                            .with_table(table)
+                    });
+                    problems.set("mirror", unread.chain(held).collect());
                 }
             }
         }

@@ -17,7 +17,7 @@ use crate::{
     error::{Error, Result},
     stall_probe,
 };
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, Remedy};
 use std::time::Duration;
 
 /// How long the creation of the slot may take before it is reported.
@@ -31,6 +31,7 @@ pub(crate) async fn run(settings: &Settings, shared: &Shared, restart: Restart) 
 async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
     let (around, connector) = (Context::new(settings, shared), settings.context.connector());
     let mut database = Database::open(&settings.config).await?;
+    shared.server.get_or_init(|| database.server.clone());
     let mut capture = Capture::new(&settings.config, &settings.raw, settings.context.task(), &settings.run_id);
     catalog::load_types(&database.sql, &mut capture.planner.types).await?;
     stall_probe::clear(&settings.problems);
@@ -47,9 +48,12 @@ async fn reporting_wait<T>(settings: &Settings, mut creation: impl Future<Output
         return created;
     }
     let text = "no table is read yet: the server creates the replication slot once the write transactions that were open \
-                before it have ended, in any database. Wait for them, or end them; to list them, run: SELECT pid, usename, \
-                datname FROM pg_stat_activity WHERE backend_xid IS NOT NULL";
-    settings.problems.set("creation", vec![Diagnostic::degraded(text)]);
+                before it have ended, in any database. Wait for them, or end them";
+    let list = Remedy::sql(
+        "to list them, run",
+        "SELECT pid, usename, datname FROM pg_stat_activity WHERE backend_xid IS NOT NULL",
+    );
+    settings.problems.set("creation", vec![Diagnostic::degraded(text).with_remedy(list)]);
     let created = creation.await;
     settings.problems.set("creation", Vec::new());
     created

@@ -138,6 +138,7 @@ impl Driver<'_> {
             Command::ForgetSignals(Channel::File) => {
                 self.signal_file.forget().map_err(|error| crate::error::Error::Setup(error.to_string()))?;
             }
+            Command::ListMembers => return Ok(Some(Response::Members(shared.members()))),
             Command::Spill(command) => return Ok(self.spill_files.execute(command)?.map(Response::Block)),
             Command::Query(query) => {
                 let response = Box::pin(run_query(self.around, &mut self.database, &mut self.machine.capture, query));
@@ -191,6 +192,14 @@ async fn run_query(
             table_changes.scan(&database.sql, database.version, Continuity::Streamed, problems).await?;
             Response::Captured(database.captured(planner.filters()).await?)
         }
+        Query::AwaitWriters(oid) => {
+            database.reconnect_if_closed().await?;
+            if !database.writers.have_ended(&database.sql, oid).await? {
+                return Ok(Some(Response::Writers(None)));
+            }
+            database.writers.forget(oid);
+            Response::Writers(Some(database.end_of_log().await?.0))
+        }
         Query::Xmin => Response::Xmin(database.xmin().await?),
         Query::Snapshot => Response::Snapshot(database.snapshot().await?),
         Query::CountUncommitted { xids, since } => {
@@ -203,7 +212,9 @@ async fn run_query(
         Query::ReadWhole(moment) => {
             let read = Box::pin(async {
                 let captured = database.captured(capture.planner.filters()).await?;
-                let (session, tx_id) = SnapshotSession::begin_blocking(database).await?;
+                let joined =
+                    capture.joined_table().and_then(|name| captured.iter().find(|(_, id)| id.to_string() == name));
+                let (session, tx_id) = SnapshotSession::begin_blocking(database, joined.map(|(_, id)| id)).await?;
                 let machine = Snapshot::blocking(capture, &captured, moment, tx_id, database.version);
                 snapshot::read(around, database, session, machine, capture).await
             });

@@ -161,7 +161,7 @@ fn a_hot_standby_is_read_like_any_other_server() {
     primary.stop();
     let mut standby = Server::copy_of(&primary);
     std::fs::write(standby.data().join("standby.signal"), "").unwrap();
-    standby.set(&[&format!("primary_conninfo=host=127.0.0.1 port={} user=postgres", primary.port())]);
+    standby.set(&["timezone=UTC", &format!("primary_conninfo=host=127.0.0.1 port={} user=postgres", primary.port())]);
     primary.launch();
     standby.launch();
     assert_eq!(standby.sql("SELECT pg_is_in_recovery()"), "t");

@@ -38,6 +38,11 @@ impl Server {
 
     /// Starts the first task of the given class.
     pub(crate) fn query_of(&self, class: &str, keys: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
+        // A query source reads local times in the database's zone, and the tests write them in UTC.
+        let has_zone = "EXISTS (SELECT FROM pg_db_role_setting WHERE setconfig::text ILIKE '%timezone%')";
+        if self.sql(&format!("SELECT pg_is_in_recovery() OR {has_zone}")) == "f" {
+            self.sql("ALTER DATABASE d SET timezone = 'UTC'");
+        }
         let mut connector = connector(class);
         let run = SourceRun::start(&mut *connector, self.query_config(keys), offsets);
         run.unwrap_or_else(|error| panic!("{error}"))

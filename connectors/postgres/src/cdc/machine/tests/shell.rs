@@ -217,7 +217,7 @@ impl Shell<'_> {
             StartCommand::FindHolder => start.holder_found(self.setup.holder.clone())?,
             StartCommand::Publish(_) => {
                 let is_by_root = self.server.partition.is_some();
-                start.published(PublicationFacts { number: Some(1), has_generated: false, is_by_root }, time)
+                start.published(PublicationFacts { number: Some(1), is_by_root, ..PublicationFacts::default() }, time)
             }
             StartCommand::ListHeldCommits => start.held_commits_listed(&self.setup.held_commits, time),
             StartCommand::CreateSlot { .. } => start.slot_created(Lsn(self.server.create_slot()), time),
@@ -472,6 +472,7 @@ impl Shell<'_> {
                 response =
                     Some(Response::Block(Bytes::copy_from_slice(&streaming.files[&xid][at as usize..][..length])));
             }
+            Command::ListMembers => {}
             Command::Spill(SpillCommand::Remove(xid)) => drop(streaming.files.remove(&xid).expect("a file")),
             Command::Query(query) => {
                 step = match query {
@@ -535,6 +536,7 @@ impl Shell<'_> {
                 Response::HeartbeatFailed
             }
             Query::Heartbeat(_) => return None,
+            Query::AwaitWriters(_) => Response::Writers(None),
             Query::Mirror(query) => Response::Mirror(self.query_mirror(streaming, query)?),
         })
     }

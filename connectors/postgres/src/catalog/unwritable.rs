@@ -1,0 +1,148 @@
+//! Finds the tables whose updates and deletes the server rejects while they are in a publication (invariant 14).
+
+use super::{number, text};
+use crate::{
+    config::SourceConfig,
+    error::Result,
+    net::{Sql, literal},
+    quoting::TableId,
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+
+/// Why the server rejects the writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    NoIdentity,
+    /// Since PostgreSQL 18, a replica identity must not have a generated column that is not published.
+    GeneratedColumn,
+    ColumnList,
+    RowFilter,
+}
+
+/// A table that cannot be published safely.
+#[derive(Clone, Debug)]
+pub(crate) struct Unwritable {
+    /// The OID of `table`.
+    pub oid: u32,
+    /// `part` itself, or one of its partitioned ancestors. Publishing it also publishes `part`.
+    pub table: TableId,
+    /// The table or partition whose writes fail.
+    pub part: TableId,
+    pub cause: Cause,
+    /// Whether `REPLICA IDENTITY FULL` resolves it.
+    pub needs_full: bool,
+    /// Whether it has a usable primary key that is not its replica identity.
+    pub has_spare_key: bool,
+}
+
+impl Unwritable {
+    /// The statement that resolves it, unless the user has to choose columns.
+    pub(crate) fn fix(&self) -> Option<String> {
+        let identity = if self.needs_full { "FULL" } else { "DEFAULT" };
+        (self.needs_full || self.has_spare_key)
+            .then(|| format!("ALTER TABLE {} REPLICA IDENTITY {identity};", self.part.quoted()))
+    }
+
+    /// The cause as a clause, with the advice that [`Self::fix`] cannot give.
+    pub(crate) fn reason(&self) -> String {
+        let cause = match self.cause {
+            Cause::NoIdentity => "has neither a primary key nor another replica identity",
+            Cause::GeneratedColumn => "has a generated column in its replica identity that is not published",
+            Cause::ColumnList => "is published with a column list that does not cover its replica identity",
+            Cause::RowFilter => "is published with a row filter on columns outside its replica identity",
+        };
+        let advice = match self.cause {
+            _ if self.fix().is_some() => "",
+            Cause::NoIdentity | Cause::GeneratedColumn => "; give it a primary key without generated columns",
+            Cause::ColumnList | Cause::RowFilter => "; publish the whole table",
+        };
+        let subject = if self.part == self.table { "it".to_owned() } else { format!("its partition {}", self.part) };
+        format!("{subject} {cause}{advice}")
+    }
+
+    /// Reports that the table is in the publication.
+    pub(crate) fn blocked(&self, publication: &str) -> Diagnostic {
+        let table = &self.table;
+        let what = format!(
+            "PostgreSQL rejects every UPDATE and DELETE on table {table} while it is in publication {publication}"
+        );
+        self.diagnostic(DiagnosticKind::WRITES_BLOCKED, &what)
+    }
+
+    /// Reports that the table is kept out of the publication.
+    pub(crate) fn withheld(&self, config: &SourceConfig) -> Diagnostic {
+        let (table, verb) = (&self.table, if config.preset.is_mirror() { "mirrored" } else { "captured" });
+        let what =
+            format!("table {table} is not {verb}, because PostgreSQL would reject every UPDATE and DELETE on it");
+        self.diagnostic(DiagnosticKind::TABLE_NOT_CAPTURED, &what)
+    }
+
+    fn diagnostic(&self, kind: DiagnosticKind, what: &str) -> Diagnostic {
+        let mut diagnostic = Diagnostic::degraded(format!("{what}: {}", self.reason()))
+            .with_kind(kind)
+            .with_table(self.table.to_string());
+        diagnostic.remedies.extend(self.fix().map(|fix| Remedy::sql("Run as its owner", fix)));
+        diagnostic
+    }
+}
+
+/// Checks all user tables against the source's publication, or the one that it would create, whether they are in it or not.
+pub(crate) async fn unwritable(sql: &Sql, config: &SourceConfig, version: u32) -> Result<Vec<Unwritable>> {
+    let mut found = Vec::new();
+    for row in sql.rows("the tables' replica identities can't be read", &query(config, version)).await? {
+        let id = |at: usize| -> Result<TableId> {
+            Ok(TableId { schema: text(&row, at)?.to_owned(), name: text(&row, at + 1)?.to_owned() })
+        };
+        let cause = match text(&row, 5)? {
+            "generated" => Cause::GeneratedColumn,
+            "list" => Cause::ColumnList,
+            "filter" => Cause::RowFilter,
+            _ => Cause::NoIdentity,
+        };
+        let (needs_full, has_spare_key) = (text(&row, 6)? == "t", text(&row, 7)? == "t");
+        found.push(Unwritable { oid: number(&row, 4)?, table: id(0)?, part: id(2)?, cause, needs_full, has_spare_key });
+    }
+    Ok(found)
+}
+
+/// It takes no table lock. `f.key` has the columns of the replica identity, and `f.unsent` the generated ones that are not published.
+fn query(config: &SourceConfig, version: u32) -> String {
+    let index = |condition: &str| {
+        format!(
+            "(SELECT (i.indkey::int2[])[0:i.indnkeyatts - 1] FROM pg_index i WHERE i.indrelid = c.oid AND i.{condition} \
+             AND i.indisvalid AND i.indimmediate LIMIT 1)"
+        )
+    };
+    let columns = |condition: &str| {
+        format!(
+            "ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND {condition})"
+        )
+    };
+    let (list, filter) =
+        if version >= 150_000 { ("r.prattrs::int2[]", "r.prqual::text") } else { ("NULL::int2[]", "NULL") };
+    let is_sent = format!("coalesce(attnum = ANY ({list}), p.pubgencols = 's', {})", config.enrolls_tables());
+    let is_unsent = format!("(attgenerated = 'v' OR attgenerated = 's' AND NOT {is_sent})");
+    let unsent = columns(if version >= 180_000 { &is_unsent } else { "false" });
+    let (primary, chosen, all) = (index("indisprimary"), index("indisreplident"), columns("true"));
+    format!(
+        "SET LOCAL jit = off; \
+         WITH facts AS MATERIALIZED (SELECT c.oid, c.relnamespace, c.relname, c.relreplident, {primary} AS primary_key, \
+         CASE c.relreplident WHEN 'd' THEN {primary} WHEN 'i' THEN {chosen} WHEN 'f' THEN {all} END AS key, \
+         {unsent} AS unsent, {list} AS list, \
+         ARRAY(SELECT m[1]::int2 FROM regexp_matches({filter}, ':varattno ([0-9]+)', 'g') m) AS filtered \
+         FROM pg_class c LEFT JOIN pg_publication p ON p.pubname = {} \
+         LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid \
+         WHERE c.relpersistence = 'p' AND c.oid >= 16384 AND (p.pubupdate OR p.pubdelete) IS NOT FALSE \
+         AND (c.relkind = 'r' OR c.relkind = 'p' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid))), \
+         causes AS (SELECT *, CASE WHEN key IS NULL THEN 'identity' WHEN key && unsent THEN 'generated' \
+         WHEN list IS NOT NULL AND (relreplident = 'f' OR NOT key <@ list) THEN 'list' \
+         WHEN NOT filtered <@ key THEN 'filter' END AS cause FROM facts) \
+         SELECT n.nspname, o.relname, (SELECT nspname FROM pg_namespace WHERE oid = f.relnamespace), f.relname, o.oid, f.cause, \
+         f.unsent = '{{}}' AND f.list IS NULL, (NOT f.primary_key && f.unsent AND f.filtered <@ f.primary_key \
+         AND f.primary_key <@ coalesce(f.list, f.primary_key)) IS TRUE \
+         FROM causes f LEFT JOIN LATERAL pg_partition_ancestors(f.oid) a ON true \
+         JOIN pg_class o ON o.oid = coalesce(a.relid::oid, f.oid) JOIN pg_namespace n ON n.oid = o.relnamespace \
+         WHERE f.cause IS NOT NULL ORDER BY 1, 2, 3, 4",
+        literal(&config.streaming.publication_name)
+    )
+}

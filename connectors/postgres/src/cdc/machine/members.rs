@@ -1,0 +1,131 @@
+//! Tracks which members of the publication were read, for `snapshot.new.tables=reload`.
+
+use crate::{catalog::TableId, offset::Loaded};
+use levada_connector_capture::fingerprint;
+use std::collections::BTreeSet;
+
+/// The number of remembered names (invariant 9). Once it is reached, every name counts as used.
+const MAX_NAMES: usize = 2000;
+
+/// A captured table in the publication.
+#[derive(Clone, Debug)]
+pub(crate) struct Member {
+    pub oid: u32,
+    /// `schema.table`.
+    pub name: String,
+    /// It changes when the table is renamed, replaced or published again, because its topic then lacks changes.
+    pub token: u32,
+}
+
+impl Member {
+    /// `entry` is the OID of the table's row in `pg_publication_rel`, or 0.
+    pub(crate) fn new(oid: u32, id: &TableId, entry: u32) -> Self {
+        Self { oid, name: id.to_string(), token: fingerprint::of_text(&format!("{oid} {entry} {id}")) as u32 }
+    }
+}
+
+/// The state, which exists only with that setting.
+#[derive(Debug, Default)]
+pub(crate) struct Members(pub Option<Loaded>);
+
+impl Members {
+    /// Starts to track, unless that has begun. The `present` members need no read then.
+    pub(super) fn track(&mut self, present: &[Member]) {
+        self.0.get_or_insert_with(|| Loaded { members: tokens(present), ..Loaded::default() });
+    }
+
+    /// Notes that a snapshot reads all `present` members. If an earlier run may have sent rows, it `truncates` them first.
+    pub(super) fn begin_all(&mut self, present: &[Member], truncates: bool) {
+        let loaded = self.0.get_or_insert_default();
+        (loaded.members, loaded.reading) = (tokens(present), None);
+        loaded.to_truncate = present.iter().filter(|_| truncates).map(|member| member.name.clone()).collect();
+    }
+
+    /// Notes that the topic of a table may get rows. Returns whether it may have had some before.
+    pub(super) fn use_name(&mut self, name: &str) -> bool {
+        self.0.as_mut().is_some_and(|Loaded { used_names, .. }| {
+            used_names.len() >= MAX_NAMES || !used_names.insert(fingerprint::of_text(name) as u32)
+        })
+    }
+
+    /// Requests tables, which are then read as if they had joined again.
+    pub(super) fn request(&mut self, names: impl Iterator<Item = String>) {
+        if let Some(loaded) = &mut self.0 {
+            loaded.requested.extend(names);
+        }
+    }
+
+    /// Withdraws the requests for tables that are not among the `present` members, and returns their names.
+    pub(super) fn take_absent(&mut self, present: &[Member]) -> BTreeSet<String> {
+        let Some(loaded) = &mut self.0 else { return BTreeSet::new() };
+        let mut absent = std::mem::take(&mut loaded.requested);
+        loaded.requested.extend(present.iter().filter_map(|member| absent.take(&member.name)));
+        absent
+    }
+
+    /// Forgets the members that have left, and returns those of the `present` ones that have to be read.
+    pub(super) fn unread<'a>(&mut self, present: &'a [Member], is_wanted: impl Fn(&str) -> bool) -> Vec<&'a Member> {
+        let Some(loaded) = &mut self.0 else { return Vec::new() };
+        loaded.members = &loaded.members & &tokens(present);
+        let is_new = |member: &Member| !loaded.members.contains(&member.token) && is_wanted(&member.name);
+        present.iter().filter(|member| is_new(member) || loaded.requested.contains(&member.name)).collect()
+    }
+
+    /// Notes that the blocking snapshot reads a member.
+    pub(super) fn begin_read(&mut self, member: &Member) {
+        let is_used = self.use_name(&member.name);
+        if let Some(loaded) = &mut self.0 {
+            loaded.members.remove(&member.token);
+            loaded.requested.remove(&member.name);
+            loaded.reading = Some(member.token);
+            loaded.to_truncate.extend(is_used.then(|| member.name.clone()));
+        }
+    }
+
+    /// Whether the blocking snapshot reads a member.
+    pub(super) fn is_reading(&self) -> bool {
+        self.0.as_ref().is_some_and(|loaded| loaded.reading.is_some())
+    }
+
+    /// Whether a truncation has to precede the rows of any table.
+    pub(super) fn owes_truncations(&self) -> bool {
+        self.0.as_ref().is_some_and(|loaded| !loaded.to_truncate.is_empty())
+    }
+
+    /// Whether a truncation has to precede the rows of this table. It counts as sent.
+    pub(super) fn take_truncation(&mut self, name: &str) -> bool {
+        self.0.as_mut().is_some_and(|loaded| loaded.to_truncate.remove(name))
+    }
+
+    /// Ends a snapshot. Unless it `is_complete`, its member is still unread.
+    pub(super) fn end_read(&mut self, is_complete: bool) {
+        if let Some(loaded) = &mut self.0 {
+            loaded.members.extend(loaded.reading.take().filter(|_| is_complete));
+            loaded.to_truncate.clear();
+        }
+    }
+}
+
+fn tokens(members: &[Member]) -> BTreeSet<u32> {
+    members.iter().map(|member| member.token).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_read_until_that_succeeds_and_truncated_once_its_name_was_used() {
+        let member = |entry| [Member::new(1, &TableId { schema: "s".to_owned(), name: "t".to_owned() }, entry)];
+        let mut members = Members::default();
+        members.track(&[]);
+        for (entry, is_truncated, is_complete) in [(7, false, false), (7, true, true), (8, true, true)] {
+            let present = member(entry);
+            assert_eq!(members.unread(&present, |_| true).len(), 1);
+            members.begin_read(&present[0]);
+            assert_eq!([members.take_truncation("s.t"), members.take_truncation("s.t")], [is_truncated, false]);
+            members.end_read(is_complete);
+            assert_eq!(members.unread(&present, |_| true).is_empty(), is_complete);
+        }
+    }
+}

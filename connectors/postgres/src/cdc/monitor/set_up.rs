@@ -1,0 +1,47 @@
+//! Runs the doctor's checks for a task: at each start, and again when the catalog has changed.
+
+use crate::{
+    cdc::settings::Settings,
+    doctor::{self, Facts, Finding, Severity},
+    error::Result,
+    filter::Filters,
+    net::Sql,
+};
+use levada_connector_api as api;
+
+/// The part of the task's problems that is about how the server is set up.
+pub(super) const SET_UP: &str = "set-up";
+
+/// Checks the server's setup at a start, and reports all problems at once. A reader that starts `again` does not repeat
+/// the warnings.
+pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
+    let facts = Facts::load(sql, &settings.config, filters).await?;
+    let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts).await?;
+    settings.problems.set("masks", masks.iter().map(|mask| problem(mask, api::Severity::Note)).collect());
+    let mut findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
+    findings.extend(doctor::unmatched(sql, &settings.raw, &findings).await?);
+    let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
+    for finding in warnings.filter(|_| !again) {
+        settings.context.warn(&finding.to_string());
+    }
+    report(settings, &findings);
+    doctor::failure(&findings)
+}
+
+/// Checks the setup of a running task.
+pub(super) async fn reexamine(settings: &Settings, sql: &Sql, filters: &Filters) -> Result<()> {
+    report(settings, &doctor::evaluate(&settings.config, &Facts::load(sql, &settings.config, filters).await?));
+    Ok(())
+}
+
+/// Reports the findings that cause missing changes as the task's problems.
+fn report(settings: &Settings, findings: &[Finding]) {
+    let missing = findings.iter().filter(|finding| matches!(finding.severity, Severity::Missing | Severity::Unfit));
+    settings.problems.set(SET_UP, missing.map(|finding| problem(finding, api::Severity::Degraded)).collect());
+}
+
+fn problem(finding: &Finding, severity: api::Severity) -> api::Diagnostic {
+    let mut problem = finding.diagnostic.clone().with_severity(severity);
+    problem.message = format!("{}: {}", finding.key, problem.message);
+    problem
+}

@@ -1,0 +1,127 @@
+//! Checks the publication and its tables whenever the catalog has changed.
+
+use super::{
+    locks::Locks,
+    new_tables::NewTables,
+    set_up::{SET_UP, reexamine},
+};
+use crate::{
+    catalog::{self, Publication, REVISION_LIFETIME, Revision},
+    cdc::{
+        server::{Change, Enrollment, Published},
+        settings::Settings,
+        shared::Shared,
+    },
+    doctor,
+    error::Result,
+    filter::Filters,
+    net::Sql,
+};
+use levada_connector_cdc::Continuity;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The time from a change of the catalog to the doctor's checks. A migration may publish its new table meanwhile.
+const EXAMINE_AFTER: Duration = Duration::from_secs(2);
+/// The maximum number of unwritable tables that are named.
+const MAX_PROBLEMS: usize = 20;
+
+/// What is known of the captured tables.
+pub(super) struct Tables {
+    additions: NewTables,
+    enrollment: Enrollment,
+    filters: Filters,
+    locks: Locks,
+    /// The catalog's revision at the last check that left nothing to retry, and the time of that check.
+    checked: Option<(Revision, Instant)>,
+    /// When the doctor's checks are due.
+    examine_at: Option<Instant>,
+}
+
+impl Tables {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            additions: NewTables::new(settings),
+            enrollment: Enrollment::new(settings),
+            filters: settings.config.filters(),
+            locks: Locks::default(),
+            checked: None,
+            examine_at: None,
+        }
+    }
+
+    /// Checks the captured tables. Fails with a gap if changes are missing.
+    pub(super) async fn check(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<()> {
+        let config = &settings.config;
+        self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
+        let standby = doctor::synchronous_standby(sql, config, settings.context.connector()).await?;
+        settings.problems.set("synchronous standby", Vec::from_iter(standby));
+        let revision = Revision::load(sql, version).await?;
+        self.checked.take_if(|(known, at)| *known != revision || at.elapsed() >= REVISION_LIFETIME);
+        if self.checked.is_none()
+            && let Some(before) = shared.published()
+        {
+            let delay = if settings.problems.any(SET_UP) { Duration::ZERO } else { EXAMINE_AFTER };
+            self.examine_at.get_or_insert(Instant::now() + delay);
+            settings.table_changes.request_scan();
+            Box::pin(self.follow(settings, shared, sql, version, &before)).await?;
+            let is_complete = self.enrollment.is_complete() && self.additions.is_complete();
+            self.checked = is_complete.then(|| (revision, Instant::now()));
+        }
+        if self.examine_at.is_some_and(|at| at <= Instant::now()) {
+            reexamine(settings, sql, &self.filters).await?;
+            self.examine_at = None;
+        }
+        Ok(())
+    }
+
+    /// Updates the publication. A table is added only once it is known to be new. Adding back a table that was removed would
+    /// silently skip its changes in between, unless the source reloads or reports it.
+    async fn follow(
+        &mut self,
+        settings: &Settings,
+        shared: &Shared,
+        sql: &Sql,
+        version: u32,
+        before: &Published,
+    ) -> Result<()> {
+        let (config, name) = (&settings.config, &settings.config.streaming.publication_name);
+        let now = Published::load(sql, name, &self.filters).await?;
+        for change in now.compare(before, sql, name, &self.filters).await? {
+            match change {
+                Change::Dropped(table) => settings.context.warn(&format!("captured table {table} was dropped")),
+                Change::Renamed(table, name) => settings.context.warn(&format!(
+                    "captured table {table} is {name} now, which table.include.list and the related keys do not \
+                     select: its changes are no longer captured"
+                )),
+                Change::Unpublished(_) if config.tolerates_unpublishing() => {
+                    settings.table_changes.scan(sql, version, Continuity::Streamed, &settings.problems).await?;
+                }
+                Change::Unpublished(error) | Change::Gap(error) => return Err(error),
+            }
+        }
+        shared.set_published(now.clone());
+        if config.enrolls_tables() {
+            self.enrollment.enroll(settings, sql, version, &now).await?;
+        } else if self.additions.follows(&now) {
+            let mut captured = Publication::new(&config.streaming).candidates(sql, version).await?;
+            captured.retain(|(_, id)| self.filters.table(&id.schema, &id.name));
+            self.additions.follow(settings, sql, version, &now, &captured).await?;
+        }
+        self.report_blocked_writes(settings, sql, version).await
+    }
+
+    /// Reports each table of the publication, captured or not, whose updates and deletes fail (invariant 14).
+    async fn report_blocked_writes(&self, settings: &Settings, sql: &Sql, version: u32) -> Result<()> {
+        let name = &settings.config.streaming.publication_name;
+        let mut blocked = catalog::unwritable(sql, &settings.config, version).await?;
+        if !blocked.is_empty() {
+            let now = Published::load(sql, name, &self.filters).await?;
+            blocked.retain(|one| now.contains(one.oid));
+        }
+        settings
+            .problems
+            .set("blocked writes", blocked.iter().take(MAX_PROBLEMS).map(|one| one.blocked(name)).collect());
+        Ok(())
+    }
+}

@@ -1,0 +1,138 @@
+//! Chooses the server of a CDC source among its hosts, and keeps all sessions of a reader on it. A table that was read from
+//! another server than the stream's could lack changes that the stream has already sent (invariant 17).
+
+use super::{
+    dial::{Dialer, is_local_to_host},
+    pooled::setting_of,
+    replication::Replication,
+    session::Credentials,
+    sql::Sql,
+};
+use crate::{
+    config::SourceConfig,
+    error::{Error, Result},
+    quoting::literal,
+};
+
+/// A standby has its primary's system identifier, but another start time.
+const INSTANCE: &str = "SELECT extract(epoch FROM pg_postmaster_start_time())::numeric(20, 3)";
+const IDENTIFY: &str = "the server can't be identified";
+const STATEMENT_FAILED: &str = "a statement of database.initial.statements failed";
+const SYNTAX_ERROR: &str = "42601";
+
+/// One run of one server.
+#[derive(Clone)]
+pub(crate) struct SourceServer {
+    dialer: Dialer,
+    credentials: Credentials,
+    instance: String,
+    /// Whether it is a standby without a slot from which this source can stream.
+    pub is_bystander: bool,
+}
+
+impl SourceServer {
+    /// Finds the server, and opens a session with the configured statements run.
+    pub(crate) async fn open(config: &SourceConfig) -> Result<(Self, Sql)> {
+        let (server, sql) = Box::pin(Self::find(config)).await?;
+        Ok((server, prepared(config, sql).await?))
+    }
+
+    /// Like [`Self::open`], for validation, which must change nothing. Of the configured statements, it runs only those
+    /// that change a setting such as the role, and checks the syntax of the others.
+    pub(crate) async fn open_to_validate(config: &SourceConfig) -> Result<(Self, Sql)> {
+        let (server, mut sql) = Box::pin(Self::find(config)).await?;
+        // A semicolon may separate further statements.
+        for statement in initial_statements(config).iter().filter(|statement| !statement.contains(';')) {
+            let command = statement.split_whitespace().next().unwrap_or_default();
+            if command.eq_ignore_ascii_case("set") || command.eq_ignore_ascii_case("reset") {
+                run_initial(&mut sql, statement).await?;
+                continue;
+            }
+            match sql.describe(STATEMENT_FAILED, statement).await {
+                // It may use a table that an earlier statement would have created.
+                Err(Error::Server { code, .. }) if code != SYNTAX_ERROR => {}
+                described => drop(described.map_err(|error| error.with_key("database.initial.statements"))?),
+            }
+        }
+        Ok((server, sql))
+    }
+
+    /// Takes the first host that responds. A standby without the slot yields to a later host that has it, and for a
+    /// source that alters its publication, to any primary.
+    async fn find(config: &SourceConfig) -> Result<(Self, Sql)> {
+        let mut fallback = Err(Error::Setup("database.hostname names no host".to_owned()));
+        for dialer in Dialer::new(&config.connection)?.each_host() {
+            match Self::probe(config, dialer).await {
+                Ok((server, sql, has_slot)) => {
+                    if !server.is_bystander && (has_slot || fallback.is_err() || config.enrolls_tables()) {
+                        return Ok((server, sql));
+                    }
+                    fallback = fallback.or(Ok((server, sql)));
+                }
+                Err(error) if is_local_to_host(&error) => fallback = fallback.or(Err(error)),
+                Err(error) => return fallback.or(Err(error)),
+            }
+        }
+        fallback
+    }
+
+    async fn probe(config: &SourceConfig, dialer: Dialer) -> Result<(Self, Sql, bool)> {
+        let credentials = Credentials::of(&config.connection);
+        let sql = connect(config, &dialer, &credentials).await?;
+        // A slot that is synchronized from the primary cannot be streamed. That column exists since PostgreSQL 17.
+        let query = format!(
+            "{INSTANCE}, pg_is_in_recovery(), EXISTS (SELECT FROM pg_replication_slots s WHERE slot_name = {} \
+             AND NOT (pg_is_in_recovery() AND to_jsonb(s) @> '{{\"synced\": true}}'))",
+            literal(&config.streaming.slot_name)
+        );
+        let row = sql.row(IDENTIFY, &query).await?;
+        let field = |index: usize| row.as_ref().and_then(|row| row.get(index)).unwrap_or_default();
+        let (instance, has_slot) = (field(0).to_owned(), field(2) == "t");
+        Ok((Self { dialer, credentials, instance, is_bystander: field(1) == "t" && !has_slot }, sql, has_slot))
+    }
+
+    /// Opens a further SQL session, with the configured statements run.
+    pub(crate) async fn connect(&self, config: &SourceConfig) -> Result<Sql> {
+        let sql = connect(config, &self.dialer, &self.credentials).await?;
+        self.check(sql.row(IDENTIFY, INSTANCE).await?.as_ref().and_then(|row| row.get(0)))?;
+        prepared(config, sql).await
+    }
+
+    /// Opens a replication session, which the server lists as `application`.
+    pub(crate) async fn connect_replication(&self, application: &str) -> Result<Replication> {
+        let mut replication = Replication::connect(&self.dialer, &self.credentials, application).await?;
+        self.check(replication.query(IDENTIFY, INSTANCE).await?.first().and_then(|row| row.first()?.as_deref()))?;
+        Ok(replication)
+    }
+
+    fn check(&self, instance: Option<&str>) -> Result<()> {
+        if instance == Some(&self.instance) { Ok(()) } else { Err(Error::OtherServer) }
+    }
+}
+
+async fn connect(config: &SourceConfig, dialer: &Dialer, credentials: &Credentials) -> Result<Sql> {
+    let timeout = Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero());
+    Box::pin(Sql::connect(dialer, credentials, timeout)).await
+}
+
+fn initial_statements(config: &SourceConfig) -> Vec<String> {
+    // `;;` is a semicolon within a statement.
+    let mark = "\u{0}";
+    let statements = config.connection.initial_statements.as_deref().unwrap_or_default().replace(";;", mark);
+    statements.split(';').map(str::trim).filter(|text| !text.is_empty()).map(|text| text.replace(mark, ";")).collect()
+}
+
+async fn prepared(config: &SourceConfig, mut sql: Sql) -> Result<Sql> {
+    for statement in initial_statements(config) {
+        run_initial(&mut sql, &statement).await?;
+    }
+    Ok(sql)
+}
+
+async fn run_initial(sql: &mut Sql, statement: &str) -> Result<()> {
+    let result = match setting_of(statement) {
+        Some(setting) => sql.set(STATEMENT_FAILED, &[setting]).await,
+        None => sql.execute(STATEMENT_FAILED, statement).await,
+    };
+    result.map_err(|error| error.with_key("database.initial.statements"))
+}

@@ -1,0 +1,103 @@
+//! `preset=changes`: exact values, and tables that join and leave the publication.
+
+use crate::{footprint::remedy, json::json, server::Server};
+use levada_connector_api::{
+    DiagnosticKind, TaskSignal,
+    testkit::{Offsets, SourceRun},
+};
+use serde_json::json;
+
+fn server(tables: &str) -> Server {
+    let server = Server::start();
+    server.create_app_role();
+    server.app(tables);
+    server
+}
+
+/// The table, operation and id of the next events.
+fn events(run: &mut SourceRun, count: usize) -> Vec<String> {
+    let values = run.take(count).unwrap().into_iter().map(|record| json(&record.value));
+    values
+        .map(|value| format!("{} {} {}", value["source"]["table"], value["op"], value["after"]["id"]).replace('"', ""))
+        .collect()
+}
+
+#[test]
+fn values_are_complete_and_only_captured_tables_are_published() {
+    let server = server(
+        "CREATE TABLE t (id int PRIMARY KEY, status text DEFAULT 'paid', big text, имя int, год int);
+         ALTER TABLE t ALTER big SET STORAGE EXTERNAL; INSERT INTO t VALUES (1, 'new', repeat('x', 9000), 2, 3);
+         CREATE TABLE other (v int)",
+    );
+    let mut run = server.preset_source("changes", &[("table.include.list", "public.t")], &Offsets::default());
+    assert_eq!(events(&mut run, 1), ["t r 1"]);
+    server.app("UPDATE t SET status = NULL; DELETE FROM other");
+    let after = &json(&run.take(1).unwrap()[0].value)["after"];
+    assert_eq!(*after, json!({"id": 1, "status": null, "big": "x".repeat(9000), "___": 2, "____5": 3}));
+    server.app("DELETE FROM t; TRUNCATE t");
+    assert_eq!(events(&mut run, 2), ["t d null", "t t null"]);
+    assert_eq!(server.sql("SELECT slot_name FROM pg_replication_slots"), "levada_changes_p");
+    assert_eq!((server.published().as_str(), run.context.diagnostics()), ("t", Vec::new()));
+    server.app("ALTER TABLE t RENAME TO old");
+    run.poll_until(|_| server.published().is_empty());
+    run.stop();
+}
+
+#[test]
+fn a_table_that_loses_its_key_is_unpublished_and_rejoins_after_a_truncation() {
+    let server = server("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2)");
+    let mut run = server.preset_source("changes", &[], &Offsets::default());
+    assert!(run.poll_until(|_| server.last_source_streams()).is_empty());
+    server.app("UPDATE t SET id = id; ALTER TABLE t ADD PRIMARY KEY (id)");
+    assert_eq!(events(&mut run, 2), ["t r 1", "t r 2"]);
+    server.app("ALTER TABLE t DROP CONSTRAINT t_pkey");
+    run.poll_until(|_| server.published().is_empty());
+    server.app("DELETE FROM t WHERE id = 1");
+    server.app(&remedy(&mut run, &DiagnosticKind::TABLE_NOT_CAPTURED, Some("public.t")));
+    assert_eq!(events(&mut run, 2), ["t t null", "t r 2"]);
+    run.poll_until(|run| run.context.diagnostics().is_empty());
+    run.stop();
+}
+
+#[test]
+fn a_swapped_table_is_read_after_the_backlog_of_the_old_one_and_a_resync_reloads_it() {
+    let server = server("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    let (offsets, keys) = (Offsets::default(), [("signal.poll.interval.ms", "100")]);
+    let mut run = server.preset_source("changes", &keys, &offsets);
+    assert_eq!(events(&mut run, 1), ["t r 1"]);
+    run.commit().unwrap();
+    run.stop();
+    server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
+    server.app("INSERT INTO t VALUES (2); DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (3)");
+    let mut run = server.preset_source("changes", &keys, &offsets);
+    assert_eq!(events(&mut run, 3), ["t c 2", "t t null", "t r 3"]);
+    let text = json!({"type": "execute-snapshot", "data": {"data-collections": ["public.t"]}}).to_string();
+    run.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text, next: None });
+    assert_eq!(events(&mut run, 2), ["t t null", "t r 3"]);
+    run.commit().unwrap();
+    let history = offsets.get(json!({"server": "p", "levada_table": "public.t"}).as_object().unwrap()).unwrap();
+    assert_eq!(history.get("levada_changes"), None);
+    run.stop();
+}
+
+#[test]
+fn a_joining_table_waits_for_its_writers_without_delaying_others() {
+    let server =
+        server("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY); INSERT INTO a VALUES (1)");
+    let offsets = Offsets::default();
+    let mut run = server.preset_source("changes", &[("table.include.list", "public.a")], &offsets);
+    assert_eq!(events(&mut run, 1), ["a r 1"]);
+    run.commit().unwrap();
+    run.stop();
+    server.wait_for("SELECT FROM pg_replication_slots WHERE NOT active");
+    let writer = server.transaction("INSERT INTO t VALUES (5)");
+    let mut run = server.preset_source("changes", &[], &offsets);
+    run.poll_until(|_| {
+        server.sql("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'WITH RECURSIVE tree%'") == "1"
+    });
+    server.app("INSERT INTO a VALUES (2)");
+    assert_eq!(events(&mut run, 1), ["a c 2"]);
+    writer.commit();
+    assert_eq!(events(&mut run, 1), ["t r 5"]);
+    run.stop();
+}
