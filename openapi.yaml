@@ -88,7 +88,7 @@ paths:
       responses:
         "201":
           description: Created
-          headers: {Location: {description: URL of the connector, schema: {type: string}}}
+          headers: {Location: {description: URL of the connector, schema: {type: string}}, Levada-Finding: {$ref: "#/components/headers/Finding"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -124,8 +124,8 @@ paths:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
       responses:
-        "200": {description: Replaced, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
-        "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
+        "200": {description: Replaced, headers: {Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
+        "201": {description: Created, headers: {Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "415": {$ref: "#/components/responses/UnsupportedMediaType"}
     patch:
@@ -135,7 +135,7 @@ paths:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
       responses:
-        "200": {description: Merged, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
+        "200": {description: Merged, headers: {Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "404": {$ref: "#/components/responses/NotFound"}
 
@@ -375,6 +375,13 @@ paths:
         "400": {$ref: "#/components/responses/BadRequest"}
         "404": {$ref: "#/components/responses/NotFound"}
 
+  /openapi.yaml:
+    get:
+      operationId: getOpenApi
+      summary: This document
+      responses:
+        "200": {description: OK, content: {application/yaml: {schema: {type: string}}}}
+
   /v1/routes:
     get:
       operationId: listRoutes
@@ -583,6 +590,7 @@ paths:
                     causes: {type: array, items: {type: string}}
                     cause_kinds: {$ref: "#/components/schemas/CauseKinds"}
                     findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
+                    problems: {$ref: "#/components/schemas/Problems"}
                     tasks: {type: integer, minimum: 0}
                     records_per_second: {type: [number, "null"], description: over the last 10 s}
                     lag: {type: [integer, "null"], description: Records that a sink's group has not committed}
@@ -615,6 +623,8 @@ paths:
                   causes: {type: array, items: {type: string}}
                   cause_kinds: {$ref: "#/components/schemas/CauseKinds"}
                   findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
+                  problems: {$ref: "#/components/schemas/Problems"}
+                  dismissed: {type: array, items: {type: string}, description: The ids of the dismissed problems}
                   lag: {type: [integer, "null"], description: Records that a sink's group has not committed, also while no task runs}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
                   changed_tables: {type: integer, minimum: 0, description: The tables that a source reports as changed without row events}
@@ -649,6 +659,24 @@ paths:
       summary: Validate the stored configuration again, with warnings as well as errors
       responses:
         "200": {$ref: "#/components/responses/Findings"}
+        "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/connectors/{connector}/dismissals/{finding}:
+    parameters:
+      - {$ref: "#/components/parameters/connector"}
+      - {name: finding, in: path, required: true, description: The id of a problem in the connector's health, schema: {type: string}}
+    put:
+      operationId: dismissFinding
+      summary: Hide a finding or a known gap
+      responses:
+        "204": {description: Dismissed}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+    delete:
+      operationId: restoreFinding
+      summary: Show a dismissed problem again
+      responses:
+        "204": {description: Restored}
         "404": {$ref: "#/components/responses/NotFound"}
 
   /v1/connectors/{connector}/lost-records:
@@ -867,7 +895,7 @@ paths:
         required: true
         content: {application/json: {schema: {type: object, required: [version], properties: {version: {type: integer}}, additionalProperties: false}}}
       responses:
-        "200": {description: Replaced, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
+        "200": {description: Replaced, headers: {Levada-Finding: {$ref: "#/components/headers/Finding"}}, content: {application/json: {schema: {$ref: "#/components/schemas/ConnectorInfo"}}}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "404": {$ref: "#/components/responses/NotFound"}
 
@@ -1878,6 +1906,11 @@ components:
     logger: {name: logger, in: path, required: true, description: Name of the logger, schema: {type: string}}
     plugin: {name: plugin, in: path, required: true, description: "Full class, simple class, or alias", schema: {type: string}}
 
+  headers:
+    Finding:
+      description: "One header for each finding, as `ID in CONNECTOR: TEXT`. Control characters, `%` and all that is not ASCII are percent-encoded."
+      schema: {type: string}
+
   responses:
     Findings:
       description: All findings, errors first; `key` is null for one that concerns no single key
@@ -1898,6 +1931,7 @@ components:
                   properties:
                     key: {type: [string, "null"]}
                     severity: {enum: [error, warning]}
+                    kind: {$ref: "#/components/schemas/ProblemKind"}
                     message: {type: string}
                   additionalProperties: false
             additionalProperties: false
@@ -1993,10 +2027,52 @@ components:
         placement: {enum: [static, dylib, process, java], description: Where it runs by default}
         location: {type: [string, "null"], description: Its library or jar}
       additionalProperties: false
+    ProblemKind:
+      type: object
+      required: [name, impact]
+      properties:
+        name: {type: string, description: "For example `converter_mismatch`; plugins add their own"}
+        impact: {enum: [none, missing_data, wrong_data, exposed_data, database_harm, unknown]}
+    Problems:
+      type: array
+      description: The causes and then the findings, as data
+      items:
+        type: object
+        required: [id, text, actions, dismissible, diagnostic]
+        properties:
+          id: {type: string}
+          text: {type: string, description: The message and the remedies in one line}
+          actions: {type: array, items: {type: string}, description: "Each remedy's SQL, or its command with quotes for a shell"}
+          dismissible: {type: boolean}
+          diagnostic:
+            type: object
+            required: [severity, kind, message, remedies]
+            properties:
+              severity: {enum: [note, degraded, stalled]}
+              kind: {$ref: "#/components/schemas/ProblemKind"}
+              table: {type: [string, "null"]}
+              topic: {type: [string, "null"]}
+              key: {type: [string, "null"]}
+              task: {type: [integer, "null"]}
+              occurrence: {type: [string, "null"], description: Distinguishes problems with the same kind and subject}
+              message: {type: string}
+              remedies:
+                type: array
+                items:
+                  type: object
+                  required: [instruction, action]
+                  properties:
+                    instruction: {type: string}
+                    action:
+                      type: object
+                      description: Has one of its members
+                      properties:
+                        sql: {type: string}
+                        command: {type: array, items: {type: string}, description: The program and its arguments}
     CauseKinds:
       type: array
       description: The kind of each element of causes, in the same order. Later releases may add kinds
-      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs, table_changed, cluster_unavailable]}
+      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs, table_changed, cluster_unavailable, misconfigured]}
     Dismissal:
       type: object
       properties:

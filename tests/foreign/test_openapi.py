@@ -43,7 +43,7 @@ class Recorder(connect.Connect):
 
     def call(self, method, path, body=None, raw=None, headers=None, timeout=100):
         data_headers = headers
-        answer = super().call(method, path, body, raw, data_headers, timeout) if path != "/metrics" else self._text(method, path)
+        answer = super().call(method, path, body, raw, data_headers, timeout) if path not in ("/metrics", "/openapi.yaml") else self._text(method, path)
         template = next(t for t, pattern in PATTERNS if pattern.match(path.split("?")[0]))
         operation = DOCUMENT["paths"][template][method.lower()]
         status = str(answer.status)
@@ -90,7 +90,7 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     worker, name, path, topic = Recorder(rest), unique("openapi"), scratch / "in.txt", unique("openapi")
     path.write_text("one\ntwo\n")
     config = connect.file_source(path, topic)
-    for get in ("/", "/health", "/health/live", "/health/ready", "/metrics", "/admin/loggers", "/admin/loggers/root", "/v1/routes", "/v1/plugins", "/v1/connectors", "/connectors", "/connector-plugins", "/connector-plugins?connectorsOnly=false"):
+    for get in ("/", "/health", "/health/live", "/health/ready", "/metrics", "/openapi.yaml", "/admin/loggers", "/admin/loggers/root", "/v1/routes", "/v1/plugins", "/v1/connectors", "/connectors", "/connector-plugins", "/connector-plugins?connectorsOnly=false"):
         assert worker.get(get).status == 200
     assert worker.get("/v1/plugins/FileStreamSource/schema?file=true").status == 200
     assert worker.get("/v1/plugins/none/schema").status == 404
@@ -119,6 +119,13 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("POST", f"/v1{base}/compare", {"topic": topic, "file": "other"}).body == {"equal": ["topic"]}
     assert worker.call("POST", f"/v1{base}/compare", {"topic": []}).status == 400
     assert worker.call("POST", "/v1/connectors/absent/compare", {}).status == 404
+    unknown = worker.call("PATCH", f"{base}/config", {"batch.sise": 1}).headers["Levada-Finding"].split()[0]
+    assert [worker.call(method, f"/v1{base}/dismissals/{finding}").status for finding in (unknown, "none") for method in ("PUT", "DELETE")] == [204, 204, 404, 404]
+    assert worker.get(f"/v1{base}/health").body["problems"][0]["id"] == unknown
+    hide = {"transforms": "r", "transforms.r.type": "org.apache.kafka.connect.transforms.ReplaceField$Key", "transforms.r.exlude": "a"}
+    misspelled = worker.call("PATCH", f"{base}/config", hide).headers["Levada-Finding"].split()[0]
+    assert worker.put(f"/v1{base}/dismissals/{misspelled}").status == 400
+    assert worker.call("PATCH", f"{base}/config", dict.fromkeys(hide)).status == 200
     assert worker.call("DELETE", f"/v1{base}/lost-records").status == 204
     assert worker.call("DELETE", "/v1/connectors/absent/lost-records").status == 404
     assert worker.get(f"/v1{base}/table-changes").body == []

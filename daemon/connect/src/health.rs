@@ -7,7 +7,7 @@ use super::{
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
 use levada_bus::LostRecords;
-use levada_connector_api::{Diagnostic, Severity, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity, TopicPartition};
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,8 @@ pub enum CauseKind {
     TableChanged,
     /// The worker's node has no quorum, or the worker cannot join its group, so it runs no tasks.
     ClusterUnavailable,
+    /// The configuration does not hide data that it was meant to hide.
+    Misconfigured,
     /// A kind that a newer node has sent, or that an older node has not named.
     #[serde(other)]
     Unknown,
@@ -139,6 +141,32 @@ impl Health {
         }
     }
 
+    /// Adds what the checks of the configuration have found, unless a task reports the same.
+    pub(crate) fn add_checks<'a>(&mut self, checks: impl Iterator<Item = &'a Diagnostic>) {
+        for found in checks {
+            let is_same = |known: &Diagnostic| {
+                known.task.is_some()
+                    && known.kind == found.kind
+                    && (found.table.is_none() || known.table == found.table)
+            };
+            if found.severity != Severity::Note {
+                self.degrade(CauseKind::Misconfigured.of(found.clone()));
+            } else if !(found.has_impact() && self.diagnostics().any(is_same)) {
+                self.findings.push(found.clone());
+            }
+        }
+    }
+
+    /// Removes the findings and gaps with these ids.
+    pub(crate) fn dismiss(&mut self, ids: &[String]) {
+        let is_open = |found: &Diagnostic| ids.is_empty() || !is_dismissible(found) || !ids.contains(&found.id());
+        self.findings.retain(is_open);
+        self.causes.retain(|cause| is_open(&cause.diagnostic));
+        if self.state == HealthState::Degraded && self.causes.is_empty() {
+            self.state = HealthState::Healthy;
+        }
+    }
+
     /// The message of each cause.
     pub fn cause_messages(&self) -> Vec<String> {
         self.causes.iter().map(Cause::message).collect()
@@ -159,6 +187,15 @@ impl Health {
         self.causes.iter().map(|cause| cause.kind).collect()
     }
 }
+
+/// Whether users may dismiss a problem. One that affects the health must be fixed, except for a gap, which lies in the past
+/// (invariants 11 and 17).
+pub fn is_dismissible(found: &Diagnostic) -> bool {
+    found.severity == Severity::Note || found.kind == DiagnosticKind::GAP
+}
+
+/// The user has asked for this with `errors.tolerance=all`, so it has no impact.
+const SKIPPED_RECORDS: DiagnosticKind = DiagnosticKind::new("skipped_records", Impact::None);
 
 /// A longer call into a connector is a stall. The limit is below the 10 s within which a stall must be visible
 /// (invariant 11).
@@ -237,7 +274,11 @@ pub fn derive(
         let FailedRecords { total, stage, error, .. } =
             health.failed_records.as_ref().filter(|failed| !failed.is_majority)?;
         let failed = counted(total, "record failed and was", "records failed and were");
-        Some(Diagnostic::note(format!("{failed} skipped, the last one in {stage}: {error}")).with_task(*number))
+        Some(
+            Diagnostic::note(format!("{failed} skipped, the last one in {stage}: {error}"))
+                .with_kind(SKIPPED_RECORDS)
+                .with_task(*number),
+        )
     }));
     Health { state, causes, findings }
 }

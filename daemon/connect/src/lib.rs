@@ -8,6 +8,7 @@ pub mod health;
 pub mod herder;
 pub mod history;
 pub mod metrics;
+pub mod pipeline;
 pub mod plugin;
 pub mod preset;
 pub mod preview;

@@ -74,7 +74,8 @@ fn created(rest: &RestState, headers: &HeaderMap, name: &str, body: Value) -> Re
     let scheme = rest.advertised_url.split(':').next().unwrap_or("http");
     let base = host.map_or_else(|| rest.advertised_url.clone(), |host| format!("{scheme}://{host}"));
     let location = format!("{base}/connectors/{}", utf8_percent_encode(name, SEGMENT));
-    (StatusCode::CREATED, [(header::LOCATION, location)], Json(body)).into_response()
+    (StatusCode::CREATED, [(header::LOCATION, location)], crate::findings::headers(rest, name), Json(body))
+        .into_response()
 }
 
 /// The configuration with the connector's name in it.
@@ -135,7 +136,11 @@ pub(crate) async fn put_config(
     let config = auth::reveal(&rest, name, with_name(dto::parse_config(body)?, name)?)?;
     let (new, info) = rest.herder.put_config(name, &config).await?;
     let body = dto::connector(&rest.shown(info));
-    Ok(if new { created(&rest, &headers, name, body) } else { Json(body).into_response() })
+    Ok(if new {
+        created(&rest, &headers, name, body)
+    } else {
+        (crate::findings::headers(&rest, name), Json(body)).into_response()
+    })
 }
 
 /// `PATCH /connectors/{connector}/config`.
@@ -143,14 +148,14 @@ pub(crate) async fn patch_config(
     State(rest): State<RestState>,
     params: Params,
     JsonBody(body): JsonBody,
-) -> Result<Json<Value>> {
+) -> Result<(HeaderMap, Json<Value>)> {
     let name = params.get(0);
     let patch = auth::reveal(&rest, name, dto::parse_config(body)?)?;
     if patch.contains_key("name") {
         with_name(patch.clone(), name)?;
     }
     let info = rest.herder.patch_config(name, &patch).await?;
-    Ok(Json(dto::connector(&rest.shown(info))))
+    Ok((crate::findings::headers(&rest, name), Json(dto::connector(&rest.shown(info)))))
 }
 
 /// `DELETE /connectors/{connector}`.

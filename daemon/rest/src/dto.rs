@@ -100,7 +100,12 @@ pub(crate) fn parse_create(body: Value) -> Result<CreateRequest, RestError> {
     let mut body = object(body)?;
     if let Some(unknown) = body.keys().find(|key| !["name", "config", "initial_state"].contains(&key.as_str())) {
         let known = "\"name\", \"config\", \"initial_state\"";
-        return Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\"; expected one of {known}")));
+        let fix = if body.contains_key("connector.class") {
+            ". Send {\"name\": NAME, \"config\": {...}}, or PUT this body to /connectors/NAME/config"
+        } else {
+            ""
+        };
+        return Err(RestError::bad_request(format!("Unrecognized field \"{unknown}\"; expected one of {known}{fix}")));
     }
     let name = match body.remove("name") {
         None | Some(Value::Null) => String::new(),
@@ -133,6 +138,9 @@ pub fn parse_config(value: Value) -> Result<RawConfig, RestError> {
     };
     let entry = |(key, value): (String, Value)| match value {
         Value::Null => Ok((key, None)),
+        Value::Object(_) if key == "config" => Err(RestError::bad_request(
+            "this is a body for POST /connectors; here, send only the object inside \"config\"",
+        )),
         value => match text(value) {
             Some(text) => Ok((key, Some(text))),
             None => Err(RestError::bad_request(format!("the value of \"{key}\" must be a string, number or boolean"))),

@@ -98,7 +98,8 @@ impl<S: Send + Sync> FromRequest<S> for OptionalJsonBody {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, RestError> {
         if !is_json(request.headers()) {
-            return Err(RestError::http(StatusCode::UNSUPPORTED_MEDIA_TYPE));
+            let message = "HTTP 415 Unsupported Media Type: the body must be JSON; with curl, add -H 'Content-Type: application/json'";
+            return Err(RestError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
         }
         let body = Bytes::from_request(request, state).await.map_err(|rejection| {
             let status = rejection.status();
@@ -107,11 +108,30 @@ impl<S: Send + Sync> FromRequest<S> for OptionalJsonBody {
         if body.iter().all(u8::is_ascii_whitespace) {
             return Ok(Self(None));
         }
-        let value = serde_json::from_slice(&body);
-        let value =
-            value.map_err(|error| RestError::bad_request(format!("the request body is not valid JSON: {error}")));
+        // Editors on Windows start a file with a byte order mark.
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+        let value = serde_json::from_slice(body);
+        let value = value.map_err(|error| {
+            RestError::bad_request(format!("the request body is not valid JSON: {}", json_error(body, &error)))
+        });
         value.map(|value| Self(Some(value)))
     }
+}
+
+/// Describes a syntax error in `json`, with the fix for the usual mistakes.
+pub fn json_error(json: &[u8], error: &serde_json::Error) -> String {
+    let line = json.split(|byte| *byte == b'\n').nth(error.line().saturating_sub(1)).unwrap_or_default();
+    let (before, rest) = line.split_at(error.column().saturating_sub(1).min(line.len()));
+    let fix = match rest {
+        _ if json.starts_with(&[0xff, 0xfe]) || json.starts_with(&[0xfe, 0xff]) => {
+            "; it is UTF-16, so save it as UTF-8"
+        }
+        [b'/', b'/' | b'*', ..] | [b'#', ..] => "; JSON has no comments, so remove the comment",
+        [b'\'', ..] => "; JSON strings need double quotes",
+        _ if before.ends_with(b"\\") => "; in a JSON string, write each backslash twice",
+        _ => "",
+    };
+    format!("{error}{fix}")
 }
 
 /// A body without a content type is treated as JSON.
@@ -125,6 +145,21 @@ fn is_json(headers: &HeaderMap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_syntax_error_names_its_fix() {
+        for (json, fix) in [
+            ("{\n  \"a\": 1, // why\n}", "remove the comment"),
+            ("# why\n{}", "remove the comment"),
+            ("{\"a\": 1 /* why */}", "remove the comment"),
+            (r#"{"topics.regex": "shop\..*"}"#, "each backslash twice"),
+            ("{'a': 1}", "double quotes"),
+            ("{\"a\": ", "column 6"),
+        ] {
+            let message = json_error(json.as_bytes(), &serde_json::from_str::<Value>(json).unwrap_err());
+            assert!(message.ends_with(fix), "{message}");
+        }
+    }
 
     #[test]
     fn a_query_keeps_repeated_names_and_decodes() {

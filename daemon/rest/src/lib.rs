@@ -16,6 +16,7 @@ mod diagnostics;
 mod dto;
 mod error;
 mod extract;
+mod findings;
 mod forward;
 mod groups;
 mod health;
@@ -45,6 +46,7 @@ mod verifications;
 mod worker;
 
 pub use dto::parse_config;
+pub use extract::json_error;
 pub use forward::Peers;
 pub use health::LogHealth;
 pub use hosts::AllowedHosts;

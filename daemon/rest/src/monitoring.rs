@@ -9,10 +9,7 @@ use super::{
 };
 use crate::admin::queue_of;
 use axum::{Json, extract::State};
-use levada_connect::{
-    history::{self, INTERVAL, Running},
-    validate,
-};
+use levada_connect::history::{self, INTERVAL, Running};
 use std::collections::BTreeSet;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -44,7 +41,7 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
             causes: health.cause_messages(),
             cause_kinds: health.cause_kinds(),
             problems: health.diagnostics().map(crate::v1::Problem::from).collect(),
-            findings: [health.finding_messages(), unknown_keys(&rest, &name)].concat(),
+            findings: health.finding_messages(),
             tasks: status.map_or(0, |status| status.tasks.len()),
             records_per_second: latest.records_per_second.map(rounded),
             lag: view.positions(&name).map(|positions| positions.lag()),
@@ -79,15 +76,6 @@ pub(super) fn snapshot_progress(running: &Running, name: &str) -> Option<Snapsho
         rows_total: progress.rows.and_then(|rows| rows.total),
         phase: progress.phase,
     })
-}
-
-/// Warnings about the keys of a stored configuration that nothing reads.
-pub(super) fn unknown_keys(rest: &RestState, name: &str) -> Vec<String> {
-    let view = rest.herder.view();
-    let Some(config) = view.describe(name).map(|connector| connector.config) else { return Vec::new() };
-    let Some((plugin, _)) = view.plugin_of(name) else { return Vec::new() };
-    [validate::unknown_keys(&plugin, &*rest.converters, &config), validate::placement_findings(&plugin, &config)]
-        .concat()
 }
 
 /// Where a connector runs, and the library or jar that it comes from.

@@ -110,6 +110,7 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
     });
     Ok(Json(ConnectorHealth {
         verification,
+        dismissed: view.dismissals(name),
         placement,
         location,
         name: name.to_owned(),
@@ -117,7 +118,7 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         causes: health.cause_messages(),
         cause_kinds: health.cause_kinds(),
         problems: health.diagnostics().map(crate::v1::Problem::from).collect(),
-        findings: [health.finding_messages(), monitoring::unknown_keys(&rest, name)].concat(),
+        findings: health.finding_messages(),
         unsent_dead_letters: rest.unsent.of(name),
         changed_tables: rest.herder.view().changed_tables(name).len(),
         lag: positions.map(|positions| positions.lag()),

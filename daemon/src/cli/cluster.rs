@@ -121,8 +121,11 @@ async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeRespon
     let links = Links::new("levada-cluster", login);
     links.set_tls(tls);
     let response = links.ask(&address, request, TIMEOUT).await;
-    response
-        .map_err(|error| CliError::runtime(format!("{error}. Is it running? Select another node with --node{hint}")))
+    response.map_err(|error| {
+        CliError::runtime(format!(
+            "{error}. Is it running? Start a node with `levada serve`, or select another with --node{hint}"
+        ))
+    })
 }
 
 fn output(status: &ClusterStatus) -> Output {

@@ -52,7 +52,7 @@ pub(super) enum PluginsCommand {
         #[arg(add = ArgValueCandidates::new(complete::plugins))]
         plugin: String,
     },
-    /// Unpack a Java plugin into the plugin.path of the node on this machine, and load it
+    /// Copy a native library or unpack a Java plugin into the plugin.path of the node on this machine, and load it
     Install(install::InstallArgs),
     /// Load new, replaced and removed libraries and jars on one node, and restart the connectors that use them
     Reload,

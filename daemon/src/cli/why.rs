@@ -10,7 +10,8 @@ use clap::Args;
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
 use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
-use levada_connect::health::{cause, shell_word};
+use levada_connect::{health::cause, validate::Finding};
+use levada_connector_api::{Action, DiagnosticKind, Impact};
 use levada_env::time::{self, Duration};
 use levada_rest::v1::{CauseKind, ConnectorEvent, ConnectorEvents, FindingList};
 use serde_json::{Value as Json, json};
@@ -23,10 +24,6 @@ const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 /// error more likely means an outage.
 const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
 
-/// The words with which a check prescribes a change on the server, such as a setting or a grant. Such an error has a key too,
-/// but no value of that key helps.
-const SERVER_FIXES: [&str; 2] = ["as administrator", "as superuser"];
-
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -36,7 +33,7 @@ const SERVER_FIXES: [&str; 2] = ["as administrator", "as superuser"];
 
 The cluster's problems come first. With -o json, yaml or name they go to standard error, unless you pass --cluster.")]
 pub(super) struct WhyArgs {
-    /// Connector [default: all that are unhealthy or report changed tables]
+    /// Connector or mirror [default: all that are unhealthy, or put data or a database at risk]
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub name: Option<String>,
 
@@ -51,8 +48,8 @@ pub(super) struct WhyArgs {
 /// A connector's state, with advice.
 struct Diagnosis {
     found: Overview,
-    /// The current findings of the configuration check: severity, key and message.
-    check: Vec<(String, String, String)>,
+    /// The current findings of the configuration check.
+    check: Vec<Finding>,
     advice: Vec<String>,
 }
 
@@ -120,8 +117,12 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
     } else {
         let connectors = overview(rest).await?;
         let count = connectors.len();
-        let needs_attention =
-            |found: &Overview| is_unhealthy(&found.health) || found.unsent_note().is_some() || found.changed_tables > 0;
+        let needs_attention = |found: &Overview| {
+            is_unhealthy(&found.health)
+                || found.unsent_note().is_some()
+                || found.changed_tables > 0
+                || found.problems.iter().any(|problem| problem.diagnostic.has_impact())
+        };
         for found in connectors.into_iter().filter(needs_attention) {
             all.push(diagnose(rest, found).await);
         }
@@ -146,28 +147,41 @@ fn is_unhealthy(health: &str) -> bool {
 }
 
 async fn diagnose(rest: &Rest, mut found: Overview) -> Diagnosis {
-    if found.health == "STARTING" {
-        let response = rest.get(&["v1", "connectors", &found.name, "events"]).await.unwrap_or_default();
-        found.findings.extend(last_failure(&decode::<ConnectorEvents>(&response).unwrap_or_default().events));
-    }
     // This also contacts the servers that the configuration names. If it fails, the diagnosis uses the causes alone.
     let response = match found.health.as_str() {
         "PAUSED" => None,
         _ if found.cause_kinds.contains(&CauseKind::ClusterUnavailable) => None,
         _ => rest.get(&["v1", "connectors", &found.name, "findings"]).await.ok(),
     };
+    // The check has also renewed the node's warnings, so one that the user has just fixed is gone.
+    if response.is_some()
+        && let Ok(current) = overview_of(rest, &found.name).await
+    {
+        found = Overview { since: found.since, records_per_second: found.records_per_second, ..current };
+    }
+    if found.health == "STARTING" {
+        let response = rest.get(&["v1", "connectors", &found.name, "events"]).await.unwrap_or_default();
+        found.findings.extend(last_failure(&decode::<ConnectorEvents>(&response).unwrap_or_default().events));
+    }
     let findings = response.and_then(|response| decode::<FindingList>(&response).ok()).unwrap_or_default().findings;
     let check: Vec<_> = findings
         .into_iter()
         // A running configuration may still have errors under rules that were added after it was stored.
-        .filter(|finding| found.health != "HEALTHY" || finding.severity == "error")
-        .filter(|finding| !found.findings.contains(&finding.message))
-        .map(|finding| (finding.severity, finding.key.unwrap_or_default(), finding.message))
+        .filter(|finding| {
+            found.health != "HEALTHY" || finding.severity == "error" || finding.kind.impact() != Impact::None
+        })
+        .filter(|finding| !is_reported(&found, finding))
         .collect();
-    let errors = check.iter().filter(|(severity, ..)| severity == "error");
-    let errors: Vec<_> = errors.map(|(_, key, message)| (&**key, &**message)).collect();
+    let errors: Vec<_> = check.iter().filter(|finding| finding.severity == "error").collect();
     let advice = advice(&found, &errors);
     Diagnosis { found, check, advice }
+}
+
+/// Whether the connector's health already has a finding of the check.
+fn is_reported(found: &Overview, finding: &Finding) -> bool {
+    let is_typed_warning = finding.severity != "error" && finding.kind != DiagnosticKind::OTHER;
+    found.findings.contains(&finding.message)
+        || is_typed_warning && found.problems.iter().any(|problem| problem.diagnostic.kind == finding.kind)
 }
 
 /// The last failure of the current configuration. While a connector restarts, its statuses no longer have the trace.
@@ -178,55 +192,68 @@ fn last_failure(events: &[ConnectorEvent]) -> Option<String> {
     Some(format!("it last failed at {at:.0}: {}", cause(Some(&failure.text))))
 }
 
-/// The steps that the user should take, in order. `errors` has the key and the message of each error of the check.
-fn advice(found: &Overview, errors: &[(&str, &str)]) -> Vec<String> {
-    let name = shell_word(&found.name);
+/// The steps that the user should take, in order. `errors` are those of the check.
+fn advice(found: &Overview, errors: &[&Finding]) -> Vec<String> {
+    let command = |subcommand, options: &[&str]| Action::levada(subcommand, &[&found.name], options);
     let failed = found.tasks.iter().any(|task| task.state == "FAILED") || found.state == "FAILED";
-    let (of_server, of_keys): (Vec<_>, Vec<_>) =
-        errors.iter().copied().partition(|(_, message)| SERVER_FIXES.iter().any(|words| message.contains(words)));
-    let mut steps: Vec<_> = of_server.iter().map(|(_, message)| format!("Fix the server: {message}")).collect();
+    let (of_server, of_keys): (Vec<&Finding>, Vec<_>) =
+        errors.iter().partition(|error| error.kind == DiagnosticKind::SERVER_SETUP);
+    let mut steps: Vec<_> = of_server.iter().map(|error| format!("Fix the server: {}", error.message)).collect();
+    let causes = || found.problems.iter().take(found.causes.len());
+    let has_remedies = causes().any(|cause| !cause.actions.is_empty());
+    let only = |kind| !found.cause_kinds.is_empty() && found.cause_kinds.iter().all(|own| *own == kind);
     match found.health.as_str() {
         "PAUSED" | "STOPPED" => {
-            steps.push(format!("This state was requested. To resume it: levada connectors resume {name}"));
+            steps.push(format!("This state was requested. To resume it: {}", command("connectors resume", &[])));
         }
-        "STARTING" => steps.push(format!("If it does not start soon, check its log: levada logs {name}")),
+        "STARTING" => steps.push(format!("If it does not start soon, check its log: {}", command("logs", &[]))),
         "HEALTHY" => {}
-        _ if !found.cause_kinds.is_empty() && found.cause_kinds.iter().all(|kind| *kind == CauseKind::TableChanged) => {
+        _ if only(CauseKind::TableChanged) => {
             // A limit of deletes is right for one table only.
-            steps.push(if found.kind == "sink" || found.causes.iter().any(|cause| cause.contains("--max-deletes")) {
+            let has_limit = causes().flat_map(|cause| &cause.diagnostic.remedies).any(|remedy| {
+                matches!(&remedy.action, Action::Command(words) if words.iter().any(|word| word == "--max-deletes"))
+            });
+            steps.push(if found.kind == "sink" || has_limit {
                 "Run the `levada resync` commands above.".to_owned()
             } else {
-                format!("Resynchronize the reported tables: levada resync {name}")
+                format!("Resynchronize the reported tables: {}", command("resync", &[]))
             });
         }
         _ => {
             // A task retries only transient errors, and the check then fails for the same reason.
             let is_outage = (!failed && cause_kinds(found).contains(&CauseKind::Retrying))
-                || of_keys.iter().all(|(key, _)| ADDRESS_KEYS.contains(key));
-            let change = format!("levada connectors config {name} --set KEY=VALUE");
+                || of_keys.iter().all(|error| ADDRESS_KEYS.contains(&error.key.as_deref().unwrap_or_default()));
+            let change = command("connectors config", &["--set", "KEY=VALUE"]);
             if of_keys.is_empty() {
-                steps.extend(errors.is_empty().then(|| "Fix the cause above.".to_owned()));
+                steps.extend((errors.is_empty() && !has_remedies).then(|| "Fix the cause above.".to_owned()));
             } else if is_outage {
                 steps.push("Check that the server is running, reachable and accepting connections.".to_owned());
                 steps.push(format!("Only if its address is wrong or has changed: {change}"));
             } else {
                 steps.push(format!("Fix the configuration: {change}"));
             }
+            if has_remedies {
+                steps.push("Where a cause names a command or SQL, run it.".to_owned());
+            }
             if failed {
-                steps.push(format!("Then restart the failed tasks: levada connectors restart {name} --failed"));
-            } else if found.causes.iter().any(|cause| cause.contains("`levada resync")) {
-                // A connector's own reports all have one kind, so only the text shows that a table waits for the user.
-                steps.push("Where a cause names `levada resync`, run that command.".to_owned());
-            } else if cause_kinds(found) != [CauseKind::TargetDiffers] {
+                steps.push(format!("Then restart the failed tasks: {}", command("connectors restart", &["--failed"])));
+            } else if !has_remedies && !only(CauseKind::TargetDiffers) {
                 steps.push("It then resumes automatically.".to_owned());
             }
             if cause_kinds(found).contains(&CauseKind::Hung) {
-                steps.push(format!("If it still hangs, restart it: levada connectors restart {name}"));
+                steps.push(format!("If it still hangs, restart it: {}", command("connectors restart", &[])));
             }
         }
     }
     if found.unsent_note().is_some() {
-        steps.push(format!("See why its dead letter records failed: levada dlq list {name}"));
+        steps.push(format!("See why its dead letter records failed: {}", command("dlq list", &[])));
+    }
+    for problem in found.problems.iter().filter(|problem| problem.dismissible && problem.diagnostic.has_impact()) {
+        let found_in = &problem.diagnostic;
+        let subject = [&found_in.table, &found_in.topic, &found_in.key].into_iter().flatten().next();
+        let about = subject.map(|subject| format!(" about {subject}")).unwrap_or_default();
+        let dismissal = Action::levada("connectors dismiss", &[&found.name, &problem.id], &[]);
+        steps.push(format!("Fix the finding{about}, or accept it: {dismissal}"));
     }
     steps
 }
@@ -247,7 +274,7 @@ impl Diagnosis {
         let check = self
             .check
             .iter()
-            .map(|(severity, key, message)| json!({ "severity": severity, "key": key, "message": message }));
+            .map(|Finding { severity, key, message, .. }| json!({ "severity": severity, "key": key.as_deref().unwrap_or_default(), "message": message }));
         data["check"] = check.collect();
         data["advice"] = json!(self.advice);
         data
@@ -270,9 +297,9 @@ impl Diagnosis {
         part("Findings:", &mut found.findings.iter().cloned().chain(found.unsent_note()));
         part(
             "Configuration:",
-            &mut check.iter().map(|(severity, key, message)| match key.as_str() {
-                "" => format!(" {severity}: {message}"),
-                key => format!(" {severity} in {key}: {message}"),
+            &mut check.iter().map(|Finding { severity, key, message, .. }| match key {
+                None => format!(" {severity}: {message}"),
+                Some(key) => format!(" {severity} in {key}: {message}"),
             }),
         );
         part("What to do:", &mut advice.iter().cloned());
@@ -284,6 +311,11 @@ impl Diagnosis {
 mod tests {
     use super::*;
     use crate::cli::connectors::Task;
+    use levada_connector_api::{Diagnostic, Remedy};
+
+    fn error(key: &str, message: &str) -> Finding {
+        Finding { key: Some(key.into()), severity: "error".into(), message: message.into(), ..Finding::default() }
+    }
 
     #[test]
     fn a_restarting_connector_shows_its_failure_until_it_is_reconfigured() {
@@ -307,7 +339,7 @@ mod tests {
         };
         let steps = advice(&found, &[]);
         assert!(steps[1].ends_with("levada connectors restart 'a b' --failed"), "{steps:?}");
-        let one = Diagnosis { found, check: vec![("error".into(), "file".into(), "is missing".into())], advice: steps };
+        let one = Diagnosis { found, check: vec![error("file", "is missing")], advice: steps };
         let text = one.text(false);
         assert!(text.starts_with("a b is FAILED\n  Cause:        task 0: no such file\n"), "{text}");
         let hangs = Overview {
@@ -334,12 +366,19 @@ mod tests {
 
     #[test]
     fn a_held_table_does_not_resume_automatically() {
-        let last = |cause: &str| {
-            let (causes, cause_kinds) = (vec![cause.into()], vec![CauseKind::Reported]);
-            advice(&Overview { health: "DEGRADED".into(), causes, cause_kinds, ..Overview::default() }, &[]).pop()
+        let last = |cause: Diagnostic| {
+            let (causes, cause_kinds, problems) =
+                (vec![cause.to_string()], vec![CauseKind::Reported], vec![(&cause).into()]);
+            advice(&Overview { health: "DEGRADED".into(), causes, cause_kinds, problems, ..Overview::default() }, &[])
+                .pop()
         };
-        assert!(last("table a is held. Run `levada resync shop a`").unwrap().contains("levada resync"));
-        assert_eq!(last("the disk is full").unwrap(), "It then resumes automatically.");
+        let held =
+            Diagnostic::degraded("table a is held").with_remedy(Remedy::levada("Run", "resync", &["shop", "a"], &[]));
+        assert_eq!(last(held).unwrap(), "Where a cause names a command or SQL, run it.");
+        assert_eq!(
+            last(Diagnostic::degraded("the disk of `levada resync` is full")).unwrap(),
+            "It then resumes automatically."
+        );
     }
 
     #[test]
@@ -351,7 +390,7 @@ mod tests {
                 cause_kinds: vec![kind],
                 ..Overview::default()
             };
-            advice(&found, &[(key, "")]).remove(0)
+            advice(&found, &[&error(key, "")]).remove(0)
         };
         assert!(first("RUNNING", CauseKind::Retrying, "iceberg.catalog.uri").starts_with("Check that the server"));
         assert!(first("FAILED", CauseKind::Failed, "database.hostname").starts_with("Check that the server"));
@@ -362,7 +401,7 @@ mod tests {
     fn a_setting_of_the_server_is_no_error_in_its_key() {
         let found = Overview { health: "FAILED".into(), state: "FAILED".into(), ..Overview::default() };
         let message = "wal_level is replica; run as superuser: ALTER SYSTEM SET wal_level = 'logical'";
-        let steps = advice(&found, &[("plugin.name", message)]);
+        let steps = advice(&found, &[&Finding { kind: DiagnosticKind::SERVER_SETUP, ..error("plugin.name", message) }]);
         assert!(
             matches!(&steps[..], [fix, restart] if fix.ends_with(message) && restart.contains("--failed")),
             "{steps:?}"
@@ -386,10 +425,5 @@ mod tests {
         assert!(advises_restart(json!({"causes": ["task 0: its thread hangs in connector code"]})));
         assert!(advises_restart(json!({"causes": ["task 0: put has been running for 9 s"]})));
         assert!(!advises_restart(json!({"causes": ["task 0: 5 records behind and no progress for 60 s"]})));
-    }
-
-    #[test]
-    fn a_name_is_one_word_for_the_shell() {
-        assert_eq!([shell_word("a-b"), shell_word("-x"), shell_word("it's")], ["a-b", "'-x'", "'it'\\''s'"]);
     }
 }

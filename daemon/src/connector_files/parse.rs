@@ -3,7 +3,7 @@
 use super::{Definition, LoadError, parse_state, yaml};
 use levada_connect::validate::RawConfig;
 use levada_java::properties;
-use levada_rest::parse_config;
+use levada_rest::{json_error, parse_config};
 use serde_json::Value as Json;
 
 /// One connector of a file, before it is checked.
@@ -20,7 +20,7 @@ pub(super) fn parse(origin: &str, text: &str) -> Result<Vec<Definition>, LoadErr
     let text = text.trim_start_matches('\u{feff}');
     let entries = if is_yaml(origin, text) {
         yaml::parse(text).map_err(|cause| LoadError::invalid(origin, format!("invalid YAML: {cause}")))?
-    } else if has_extension(origin, &["json"]) && text.trim().is_empty() || text.trim_start().starts_with(['{', '[']) {
+    } else if is_json(origin, text) {
         json(origin, text)?
     } else {
         let config = properties::parse(text).into_iter().map(|(key, value)| (key, Some(value))).collect();
@@ -40,9 +40,17 @@ fn is_yaml(origin: &str, text: &str) -> bool {
         || !has_extension(origin, &["json", "properties"]) && text.lines().any(is_marker)
 }
 
+/// Whether the text is meant as JSON, even if it starts with a comment.
+fn is_json(origin: &str, text: &str) -> bool {
+    let first =
+        text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#') && !line.starts_with("//"));
+    first
+        .map_or_else(|| has_extension(origin, &["json"]), |line| line.starts_with(['{', '[']) || line.starts_with("/*"))
+}
+
 fn json(origin: &str, text: &str) -> Result<Vec<Entry>, LoadError> {
-    let value =
-        serde_json::from_str(text).map_err(|cause| LoadError::invalid(origin, format!("invalid JSON: {cause}")));
+    let value = serde_json::from_str(text)
+        .map_err(|cause| LoadError::invalid(origin, format!("invalid JSON: {}", json_error(text.as_bytes(), &cause))));
     let values = match value? {
         Json::Array(values) => values,
         value => vec![value],

@@ -3,17 +3,17 @@
 use super::{NodeError, external, plugins, worker};
 use crate::config::Settings;
 use levada_connect::{
-    config_provider::Providers,
+    pipeline::{self, End, Profile},
     plugin::Registry,
-    validate::{self, FindingList, Policy, RawConfig},
+    validate::{self, FindingList, RawConfig},
+    worker::WorkerOptions,
 };
 use levada_env::Env;
 
 /// Validates configurations as a node with these settings would.
 pub(crate) struct Doctor {
     registry: Registry,
-    providers: Providers,
-    policy: Policy,
+    options: WorkerOptions,
 }
 
 impl Doctor {
@@ -22,20 +22,23 @@ impl Doctor {
         let registry = plugins::registry(env, settings).await?;
         let providers = worker::providers(env, settings)?;
         let has_broker = external::servers(env, settings).is_none();
-        let policy = worker::options(env, settings, String::new(), providers.clone(), None, has_broker)?.policy;
-        Ok(Self { registry, providers, policy })
+        let options = worker::options(env, settings, String::new(), providers, None, has_broker)?;
+        Ok(Self { registry, options })
     }
 
     /// All findings, as `/v1/connectors/{connector}/findings` returns them. It blocks on external systems, so it must
     /// not run on a runtime thread.
     pub(crate) fn examine(&self, config: &RawConfig) -> Result<FindingList, NodeError> {
-        let checked =
-            validate::validate(&self.registry, &worker::ConverterCatalog, &self.policy, &self.providers, config);
+        let WorkerOptions { policy, providers, .. } = &self.options;
+        let checked = validate::validate(&self.registry, &worker::ConverterCatalog, policy, providers, config);
         let validation = checked.map_err(|error| NodeError::Config(error.to_string()))?;
-        let advice = match validation.error_count() {
-            0 => validate::advice(&validation.plugin, self.policy.presets(), &self.providers, config),
-            _ => Vec::new(),
-        };
-        Ok(validation.findings(&advice))
+        if validation.error_count() > 0 {
+            return Ok(validation.findings(&[]));
+        }
+        let (plugin, stored) = (&validation.plugin, validate::without_nulls(config));
+        let advice = validate::advice(plugin, policy.presets(), providers, &stored);
+        let profile = Profile::declared(plugin, &worker::ConverterCatalog, &self.options, &stored);
+        let end = End::new(profile.map_err(|error| NodeError::Config(error.message))?.into(), advice);
+        Ok(validation.findings(&pipeline::check(&[end]).concat()))
     }
 }

@@ -184,6 +184,7 @@ impl Node {
         let registry = levada_connect::schemas::for_converters(Arc::clone(&schemas), tokio::runtime::Handle::current());
         herder.schedule_verifications(registry.clone());
         herder.watch_table_changes(registry);
+        herder.watch_pipelines();
         let log_health = log_health(broker.clone(), herder.clone());
         let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
         let sources = metrics::WorkerSources { herder: herder.clone(), abandoned, unsent: Arc::clone(&unsent) };

@@ -7,6 +7,7 @@ use super::{
     view::View,
 };
 use crate::{
+    pipeline::End,
     plugin::{Lifetime, Origin},
     preview::{self, Preview, PreviewError},
     store::{ConnectorStatus, OffsetStore, StatusKey, TargetState},
@@ -95,23 +96,6 @@ impl HerderHandle {
         Ok(checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??)
     }
 
-    /// All validation errors, and warnings about settings that may be unintended.
-    pub async fn findings(&self, config: &RawConfig) -> Result<validate::FindingList, HerderError> {
-        let validation = self.validate(config).await?;
-        if validation.error_count() > 0 {
-            return Ok(validation.findings(&[]));
-        }
-        let (plugin, providers, raw) = (Arc::clone(&validation.plugin), self.options.providers.clone(), config.clone());
-        let presets = self.options.policy.presets();
-        let advise = move || {
-            let _label = ThreadLabel::new(VALIDATION_LABEL);
-            Ok(validate::advice(&plugin, presets, &providers, &raw))
-        };
-        let advice = self.worker.calls().call("validate", advise).await;
-        let advice = advice.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))?;
-        Ok(validation.findings(&advice))
-    }
-
     /// The findings that need no connection to a server.
     pub async fn offline_findings(&self, config: &RawConfig) -> Result<validate::FindingList, HerderError> {
         let mut validation = self.validate_under(self.options.policy.offline(), config).await?;
@@ -139,7 +123,7 @@ impl HerderHandle {
         Box::pin(self.previews.run(self.worker.calls(), node, request))
     }
 
-    async fn checked(&self, name: &str, raw: &RawConfig) -> Result<Config, HerderError> {
+    async fn checked(&self, name: &str, raw: &RawConfig) -> Result<(Config, Option<End>), HerderError> {
         let validation = self.validate(raw).await?;
         if let Some(rejection) = validation.rejection() {
             return Err(HerderError::BadRequest(rejection));
@@ -148,7 +132,9 @@ impl HerderHandle {
             tracing::warn!(connector = name, "{warning}");
             self.view.events.add(name, "warning", None, warning.clone());
         }
-        Ok(raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect())
+        let config = validate::without_nulls(raw);
+        let examined = self.examine(&config).await;
+        Ok((config, examined))
     }
 
     /// Creates a connector.
@@ -158,10 +144,11 @@ impl HerderHandle {
         config: &RawConfig,
         target: Option<TargetState>,
     ) -> Result<ConnectorDescription, HerderError> {
-        let config = self.checked(name, config).await?;
+        let (config, examined) = self.checked(name, config).await?;
         let put =
             |reply| Command::Put { name: name.to_owned(), config, target, create_only: true, expected: None, reply };
         self.request(put).await?;
+        self.adopt(examined).await;
         self.describe(name)
     }
 
@@ -171,7 +158,7 @@ impl HerderHandle {
         name: &str,
         config: &RawConfig,
     ) -> Result<(bool, ConnectorDescription), HerderError> {
-        let config = self.checked(name, config).await?;
+        let (config, examined) = self.checked(name, config).await?;
         let put = |reply| Command::Put {
             name: name.to_owned(),
             config,
@@ -181,6 +168,7 @@ impl HerderHandle {
             reply,
         };
         let created = self.request(put).await?;
+        self.adopt(examined).await;
         Ok((created, self.describe(name)?))
     }
 
@@ -189,7 +177,7 @@ impl HerderHandle {
         for _ in 0..PATCH_TRIES {
             let known = self.view.config_of(name)?;
             let merged = merge(&known, patch);
-            let config = self.checked(name, &merged).await?;
+            let (config, examined) = self.checked(name, &merged).await?;
             let put = |reply| Command::Put {
                 name: name.to_owned(),
                 config,
@@ -201,7 +189,10 @@ impl HerderHandle {
             match self.request(put).await {
                 Err(HerderError::Conflict) => {}
                 Err(error) => return Err(error),
-                Ok(_) => return self.describe(name),
+                Ok(_) => {
+                    self.adopt(examined).await;
+                    return self.describe(name);
+                }
             }
         }
         Err(HerderError::Conflict)
@@ -215,6 +206,7 @@ impl HerderHandle {
     pub async fn delete(&self, name: &str) -> Result<(), HerderError> {
         let is_sink = self.view.describe(name).is_some_and(|connector| connector.kind == "sink");
         self.request(|reply| Command::Delete { name: name.to_owned(), reply }).await?;
+        self.forget_findings(name).await;
         self.forget_verifications(name).await;
         if is_sink {
             self.forget_reviews(name).await;

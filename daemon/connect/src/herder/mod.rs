@@ -21,6 +21,7 @@ mod model;
 mod offsets;
 mod operation;
 mod outage;
+mod pipeline_checks;
 mod plan;
 mod positions;
 mod progress;
@@ -149,6 +150,9 @@ impl Herder {
             verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),
             changed_tables: RwLock::default(),
             resyncs: parking_lot::Mutex::default(),
+            profiles: RwLock::default(),
+            pipeline_findings: RwLock::default(),
+            dismissing: tokio::sync::Mutex::default(),
             outage: outage::Outage::default(),
             presets: self.options.policy.presets(),
         });

@@ -80,6 +80,15 @@ impl SinkPositions {
         u64::try_from(position.end.saturating_sub(next)).unwrap_or(0)
     }
 
+    /// The topics that the sink reads. One of `named` counts as existing until a poll has missed it.
+    pub(super) fn existing_topics(&self, named: &[String]) -> Vec<String> {
+        if !named.is_empty() {
+            return named.iter().filter(|topic| !self.missing.contains(topic)).cloned().collect();
+        }
+        let topics: BTreeSet<&str> = self.partitions.iter().map(|position| &*position.partition.topic).collect();
+        topics.into_iter().map(str::to_owned).collect()
+    }
+
     /// The total lag of all partitions.
     pub fn lag(&self) -> u64 {
         self.partitions.iter().map(|position| self.lag_of(position)).sum()
@@ -99,7 +108,6 @@ impl SinkPositions {
 
     /// Warnings that do not affect the health, one line each.
     pub fn findings(&self) -> Vec<String> {
-        let missing = self.missing.iter().map(|topic| format!("topic {topic} does not exist; the sink waits for it"));
         let deleted = self.partitions.iter().filter_map(|position| {
             let next = position.committed.filter(|next| *next < position.start)?;
             let (partition, count) = (&position.partition, position.start - next);
@@ -112,7 +120,7 @@ impl SinkPositions {
             ))
         });
         let at_risk = self.standstills.values().filter_map(|standstill| standstill.warning.clone());
-        missing.chain(deleted).chain(at_risk).collect()
+        deleted.chain(at_risk).collect()
     }
 }
 

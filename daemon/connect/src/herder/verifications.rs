@@ -107,8 +107,8 @@ impl HerderHandle {
     pub(super) async fn forget_verifications(&self, sink: &str) {
         let (run, statuses) = (self.view.verifications.lock().remove(sink), &self.view.statuses);
         run.inspect(|run| run.cancel());
-        if statuses.notes.result(sink).is_some()
-            && let Err(error) = statuses.write_notes(vec![statuses.notes.set_result(sink, None)]).await
+        if statuses.notes.results.get(sink).is_some()
+            && let Err(error) = statuses.write_notes(vec![statuses.notes.results.set(sink, None)]).await
         {
             tracing::warn!(connector = sink, %error, "the result of the last verification could not be removed");
         }
@@ -127,7 +127,7 @@ impl HerderHandle {
                     let interval = view.setting(&name, INTERVAL_KEY).and_then(|text| text.trim().parse::<i64>().ok());
                     let Some(interval) = interval.filter(|interval| *interval > 0) else { continue };
                     let cancelled = herder.verification(&name).and_then(|run| run.report().finished_ms);
-                    let last = view.statuses.notes.result(&name).map(|last| last.finished_ms).max(cancelled);
+                    let last = view.statuses.notes.results.get(&name).map(|last| last.finished_ms).max(cancelled);
                     let is_due = now - last.unwrap_or(*first_seen.entry(name.clone()).or_insert(now)) >= interval;
                     if is_due
                         && view.target_state(&name) == Some(TargetState::Started)
@@ -179,8 +179,8 @@ fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableRepor
     if control.is_cancelled() {
         report.state = State::Cancelled;
     } else if is_compared || !is_partial {
-        let last = verdicts::updated(statuses.notes.result(sink), &report, is_partial);
-        let stored = statuses.write_notes(vec![statuses.notes.set_result(sink, Some(last))]);
+        let last = verdicts::updated(statuses.notes.results.get(sink), &report, is_partial);
+        let stored = statuses.write_notes(vec![statuses.notes.results.set(sink, Some(last))]);
         if let Err(error) = block_on(&services.schemas.runtime, stored) {
             tracing::warn!(connector = sink, %error, "the result of a verification could not be stored");
         }

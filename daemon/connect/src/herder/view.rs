@@ -25,11 +25,13 @@ use crate::{
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::{Config, Diagnostic};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
 use levada_env::{Instant, time::Duration};
 use parking_lot::RwLock;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;
+
+const UNFOLLOWED_MIRROR: DiagnosticKind = DiagnosticKind::new("unfollowed_mirror", Impact::WrongData);
 
 /// The herder's read side. Only the herder writes.
 pub struct View {
@@ -56,6 +58,12 @@ pub struct View {
     pub(super) changed_tables: RwLock<BTreeMap<String, Vec<ChangedTable>>>,
     /// The latest resynchronization of each source on this worker.
     pub(super) resyncs: parking_lot::Mutex<BTreeMap<String, Arc<ResyncRun>>>,
+    /// What each connector declares.
+    pub(super) profiles: RwLock<BTreeMap<String, crate::pipeline::End>>,
+    /// What the last comparison of the profiles has found for each connector.
+    pub(super) pipeline_findings: RwLock<BTreeMap<String, Vec<Diagnostic>>>,
+    /// Held while a dismissal is stored.
+    pub(super) dismissing: tokio::sync::Mutex<()>,
     pub(super) outage: Outage,
     pub(super) presets: Presets,
 }
@@ -251,11 +259,18 @@ impl View {
                 "source {source} has preset=mirror, and does not report the migrations that a sink with the preset follows, such \
                  as a renamed column or a swapped table. This sink's tables would become out of date; set preset=mirror on it too"
             )
-        }).map(Diagnostic::note));
+        }).map(|message| Diagnostic::note(message).with_kind(UNFOLLOWED_MIRROR)));
+        health.add_checks(self.pipeline_findings.read().get(name).into_iter().flatten());
+        health.dismiss(&self.dismissals(name));
         if let Some(cause) = self.outage.cause() {
             health.report_outage(cause);
         }
         (tasks, health)
+    }
+
+    /// The ids of the findings that users have dismissed.
+    pub fn dismissals(&self, name: &str) -> Vec<String> {
+        self.statuses.notes.dismissals.get(name).unwrap_or_default()
     }
 
     /// A source with `preset=mirror` whose tables this sink keeps by key, although it lacks the preset.
@@ -291,7 +306,7 @@ impl View {
 
     /// What the verifications of a sink have found, on any worker.
     pub(crate) fn last_verification(&self, name: &str) -> Option<crate::store::LastVerification> {
-        self.statuses.notes.result(name)
+        self.statuses.notes.results.get(name)
     }
 
     /// A sink's consumer group positions. `None` for a source, and before the first poll.

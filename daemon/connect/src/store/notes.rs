@@ -1,14 +1,14 @@
-//! Levada's own records in the status topic: the last verification of each sink, and requests to tasks on other workers.
-//! Earlier releases skip their keys.
+//! Levada's own records in the status topic: the last verification of each sink, the warnings and dismissed findings of each
+//! connector, and requests to tasks on other workers. Earlier releases skip their keys.
 
 use levada_bus::WriteRecord;
+use levada_connector_api::Diagnostic;
 use levada_verify::Verdict;
 use parking_lot::RwLock;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 use tokio::sync::broadcast;
 
-const RESULT: &str = "levada-verification-";
 const REQUEST: &str = "levada-request-";
 
 /// What the verifications of a sink have found. It has no keys or values of rows.
@@ -33,16 +33,62 @@ pub(crate) struct TaskRequest {
     pub signal: Option<(String, String)>,
 }
 
+/// One kind of note, of which each connector has at most one.
+pub(crate) struct PerConnector<T> {
+    prefix: &'static str,
+    values: RwLock<BTreeMap<String, T>>,
+}
+
+impl<T: Clone + PartialEq + Serialize + DeserializeOwned> PerConnector<T> {
+    fn new(prefix: &'static str) -> Self {
+        Self { prefix, values: RwLock::default() }
+    }
+
+    fn apply(&self, key: &str, value: Option<&[u8]>) {
+        if let Some(connector) = key.strip_prefix(self.prefix) {
+            self.set(connector, value.and_then(|value| serde_json::from_slice(value).ok()));
+        }
+    }
+
+    pub(crate) fn get(&self, connector: &str) -> Option<T> {
+        self.values.read().get(connector).cloned()
+    }
+
+    /// Sets or removes a note, and returns the record that stores this.
+    pub(crate) fn set(&self, connector: &str, value: Option<T>) -> WriteRecord {
+        let stored = record(self.prefix, connector, value.as_ref());
+        match value {
+            Some(value) => self.values.write().insert(connector.to_owned(), value),
+            None => self.values.write().remove(connector),
+        };
+        stored
+    }
+
+    /// As [`Self::set`], without a record if the note is unchanged.
+    pub(crate) fn change(&self, connector: &str, value: Option<T>) -> Option<WriteRecord> {
+        (self.get(connector) != value).then(|| self.set(connector, value))
+    }
+}
+
 /// The replayed notes.
 pub(crate) struct Notes {
-    results: RwLock<BTreeMap<String, LastVerification>>,
+    pub results: PerConnector<LastVerification>,
+    /// What the connector's advice last found on its servers.
+    pub warnings: PerConnector<Vec<Diagnostic>>,
+    /// The ids of the dismissed findings, oldest first.
+    pub dismissals: PerConnector<Vec<String>>,
     /// The requests that have arrived. A slow receiver loses some.
     pub requests: broadcast::Sender<TaskRequest>,
 }
 
 impl Default for Notes {
     fn default() -> Self {
-        Self { results: RwLock::default(), requests: broadcast::Sender::new(64) }
+        Self {
+            results: PerConnector::new("levada-verification-"),
+            warnings: PerConnector::new("levada-warnings-"),
+            dismissals: PerConnector::new("levada-dismissals-"),
+            requests: broadcast::Sender::new(64),
+        }
     }
 }
 
@@ -55,28 +101,15 @@ impl Notes {
     /// Applies a record of the status topic, if it is a note.
     pub(super) fn apply(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let Some(key) = key.and_then(|key| std::str::from_utf8(key).ok()) else { return };
-        if let Some(sink) = key.strip_prefix(RESULT) {
-            self.set_result(sink, value.and_then(|value| serde_json::from_slice(value).ok()));
-        } else if key.starts_with(REQUEST)
+        self.results.apply(key, value);
+        self.warnings.apply(key, value);
+        self.dismissals.apply(key, value);
+        if key.starts_with(REQUEST)
             && let Some(request) = value.and_then(|value| serde_json::from_slice(value).ok())
         {
             // It fails only while the herder starts or stops.
             let _ = self.requests.send(request);
         }
-    }
-
-    pub(crate) fn result(&self, sink: &str) -> Option<LastVerification> {
-        self.results.read().get(sink).cloned()
-    }
-
-    /// Sets or removes a result, and returns the record that stores this.
-    pub(crate) fn set_result(&self, sink: &str, result: Option<LastVerification>) -> WriteRecord {
-        let stored = record(RESULT, sink, result.as_ref());
-        match result {
-            Some(result) => self.results.write().insert(sink.to_owned(), result),
-            None => self.results.write().remove(sink),
-        };
-        stored
     }
 }
 

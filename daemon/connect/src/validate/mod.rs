@@ -19,10 +19,11 @@ pub use exactly_once::ExactlyOnceSources;
 pub(crate) use exactly_once::Transactions;
 pub use findings::{Finding, FindingList};
 pub(crate) use items::{Item, Items};
-pub use plugin_checks::placement_findings;
+pub(crate) use plugin_checks::placement_findings;
 pub(crate) use restrictions::reserved_topic_text;
 pub use restrictions::{LocalFiles, Restrictions, USUAL_CONFIG_TOPIC};
-pub use unknown::unknown_keys;
+pub use unknown::needs_attention;
+pub(crate) use unknown::{UNKNOWN_KEY, unknown_keys};
 
 use crate::{
     config_provider::{Providers, Resolved},
@@ -31,13 +32,18 @@ use crate::{
     stages::{PluginStages, with_password_keys},
 };
 use indexmap::IndexMap;
-use levada_connector_api::{Config, ConfigDef, ConnectorKind, Diagnostic};
+use levada_connector_api::{Config, ConfigDef, ConnectorKind, Diagnostic, config::nearest_within};
 use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
 /// A configuration as it was posted; null values are still there.
 pub type RawConfig = IndexMap<String, Option<String>>;
+
+/// A posted configuration as it is stored.
+pub fn without_nulls(raw: &RawConfig) -> Config {
+    raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect()
+}
 
 /// The information about converters that validation needs.
 pub trait Converters: Send + Sync {
@@ -177,7 +183,7 @@ pub fn validate(
     raw: &RawConfig,
 ) -> Result<Validation, ValidateError> {
     let class = class_of(raw)?;
-    let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+    let stored = without_nulls(raw);
     let plugin = &registry.placed(&stored, Lifetime::Request).map_err(|error| unknown_class(registry, error))?;
     let (resolved, unresolved) = resolve(providers, &stored);
     let effective = policy.presets().apply(plugin, resolved.config.clone()).map_err(|error| {
@@ -229,7 +235,7 @@ pub fn validate(
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
-    let mut warnings = unknown_keys(plugin, converters, selected);
+    let mut warnings: Vec<_> = unknown_keys(plugin, converters, selected).iter().map(ToString::to_string).collect();
     warnings.append(&mut slips);
     Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings })
 }
@@ -243,9 +249,8 @@ pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
 
 /// A plugin's warnings about a configuration, each with its key. Runs plugin code, so call it outside the herder's
 /// loop.
-pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, raw: &RawConfig) -> Vec<Diagnostic> {
-    let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
-    let (resolved, _) = resolve(providers, &stored);
+pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, stored: &Config) -> Vec<Diagnostic> {
+    let (resolved, _) = resolve(providers, stored);
     let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
     // Validation reports a failure of the preset.
     let Ok(effective) = presets.apply(plugin, resolved.config.clone()) else { return Vec::new() };
@@ -318,5 +323,20 @@ fn class_of(raw: &RawConfig) -> Result<String, ValidateError> {
 fn unknown_class(registry: &Registry, error: NotFound) -> ValidateError {
     let NotFound::Unknown { class, hints } = error else { return ValidateError::Unusable(error) };
     let available: Vec<&str> = registry.plugins().iter().map(|plugin| plugin.info.class.as_str()).collect();
+    let hints =
+        hints + &nearest_class(registry, &class).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
     ValidateError::UnknownClass { class, available: available.join(", "), hints }
+}
+
+/// The class that a misspelled name resembles. Packages are ignored, because their length would hide real differences.
+fn nearest_class<'a>(registry: &'a Registry, name: &str) -> Option<&'a str> {
+    fn simple(class: &str) -> &str {
+        class.rsplit('.').next().unwrap_or(class)
+    }
+    let names =
+        registry.plugins().iter().flat_map(|plugin| [&plugin.info.class].into_iter().chain(&plugin.info.aliases));
+    let short = |class: &'a String| simple(class).trim_end_matches("Connector");
+    let meant = nearest_within(simple(name).trim_end_matches("Connector"), names.clone().map(short), 2)
+        .or_else(|| nearest_within(simple(name), names.clone().map(|class| simple(class)), 2))?;
+    names.into_iter().find(|class| short(class) == meant || simple(class) == meant).map(String::as_str)
 }

@@ -2,10 +2,17 @@
 
 use super::{Converters, all_keys, base_def, is_worker_key};
 use crate::plugin::{Placement, Plugin};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, config::UnknownKey};
 
-/// One warning for each such key, with the nearest known one. Runs no plugin code.
-pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Config) -> Vec<String> {
+pub(crate) const UNKNOWN_KEY: DiagnosticKind = DiagnosticKind::new("unknown_key", Impact::None);
+
+/// Whether a user who has just stored a configuration should see this finding.
+pub fn needs_attention(finding: &Diagnostic) -> bool {
+    finding.has_impact() || finding.kind == UNKNOWN_KEY
+}
+
+/// Each such key, with the nearest known one. Runs no plugin code.
+pub(crate) fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Config) -> Vec<UnknownKey> {
     let (base, own) = (base_def(plugin.info.kind), &plugin.info.config_def);
     let is_known = |key: &str| {
         is_worker_key(key)
@@ -38,5 +45,5 @@ pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Confi
             unknown.push(found);
         }
     }
-    unknown.iter().map(ToString::to_string).collect()
+    unknown
 }

@@ -4,6 +4,7 @@
 //! restarts, changes or deletes it.
 
 use crate::plugin::Failure;
+use levada_connector_api::Action;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
@@ -64,7 +65,8 @@ impl Holds {
         self.state.lock().held.get(name).map_or(Ok(()), |reason| {
             Err(Failure::connect(format!(
                 "the connector is held to end a crash loop: {reason}. To release it, change its configuration or restart it: \
-                 `levada connectors restart {name}`, or POST /connectors/{name}/restart?includeTasks=true"
+                 `{}`, or POST /connectors/{name}/restart?includeTasks=true",
+Action::levada("connectors restart", &[name], &[])
             )))
         })
     }

@@ -61,9 +61,11 @@ impl Peers {
         }
         let mut response = Response::new(Bytes::from(bytes));
         *response.status_mut() = reply.status();
-        for name in [header::CONTENT_TYPE, header::LOCATION, header::ALLOW, header::WWW_AUTHENTICATE] {
-            if let Some(value) = reply.headers().get(&name) {
-                response.headers_mut().insert(name, value.clone());
+        for name in
+            [header::CONTENT_TYPE, header::LOCATION, header::ALLOW, header::WWW_AUTHENTICATE, crate::v1::FINDING_HEADER]
+        {
+            for value in reply.headers().get_all(&name) {
+                response.headers_mut().append(&name, value.clone());
             }
         }
         Ok(response)

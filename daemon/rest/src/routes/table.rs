@@ -4,10 +4,11 @@
 
 use super::route::{Route, resources, routes};
 use crate::{
-    config_history, connectors, dead_letters, definition, diagnostics, groups, health, mirrors, monitoring, plugins,
-    preview, records, registry, resync, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications, worker,
+    config_history, connectors, dead_letters, definition, diagnostics, findings, groups, health, mirrors, monitoring,
+    plugins, preview, records, registry, resync, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications,
+    worker,
 };
-use axum::Json;
+use axum::{Json, http::header, response::IntoResponse};
 
 /// Kafka Connect's API, and Levada's own under `/v1`.
 pub(crate) static API: &[Route] = routes! {
@@ -43,6 +44,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/admin/loggers" => worker::loggers, Read, Local;
     GET    "/admin/loggers/{logger}" => worker::logger, Read, Local;
     PUT    "/admin/loggers/{logger}" => worker::set_logger, Admin, Local;
+    GET    "/openapi.yaml" => openapi, Read, Local;
     GET    "/v1/routes" => list, Read, Local;
     POST   "/v1/preview" => preview::preview, Admin, Local;
     GET    "/v1/plugins" => plugins::origins, Read, Local;
@@ -52,6 +54,8 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors" => monitoring::connectors, Read, Overview;
     GET    "/v1/connectors/{connector}/health" => worker::connector_health, Read, Owner;
     GET    "/v1/connectors/{connector}/findings" => connectors::findings, Read, Owner;
+    PUT    "/v1/connectors/{connector}/dismissals/{finding}" => findings::dismiss, Operate, Owner;
+    DELETE "/v1/connectors/{connector}/dismissals/{finding}" => findings::restore, Operate, Owner;
     DELETE "/v1/connectors/{connector}/lost-records" => connectors::acknowledge_lost_records, Operate, Owner;
     GET    "/v1/connectors/{connector}/progress" => worker::progress, Read, Owner;
     GET    "/v1/connectors/{connector}/events" => worker::events, Read, Owner;
@@ -157,4 +161,9 @@ async fn list() -> Json<Vec<RouteEntry>> {
     let entries =
         resources(API).map(|resource| RouteEntry { path: resource.path(), methods: resource.methods().collect() });
     Json(entries.collect())
+}
+
+/// `GET /openapi.yaml`.
+async fn openapi() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/yaml")], include_str!("../../../../openapi.yaml"))
 }

@@ -54,6 +54,7 @@ files! {
     "new-mirror.js": SCRIPT,
     "pipeline.js": SCRIPT,
     "preview.js": SCRIPT,
+    "problems.js": SCRIPT,
     "records.js": SCRIPT,
     "resync.js": SCRIPT,
     "schema-edit.js": SCRIPT,

@@ -1,9 +1,13 @@
 //! Bodies of `/v1/connectors`.
 
-use levada_connect::health::CauseKind;
+use axum::http::HeaderName;
+use levada_connect::health::{CauseKind, is_dismissible};
 use levada_connector_api::{Config, Diagnostic};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+/// The response header that names one finding. Kafka Connect's response bodies have no member for them.
+pub const FINDING_HEADER: HeaderName = HeaderName::from_static("levada-finding");
 
 /// A cause or a finding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,13 +16,23 @@ pub struct Problem {
     pub id: String,
     /// The message and the remedies in one line, with commands quoted for a shell.
     pub text: String,
+    /// Each remedy's SQL or command, ready to paste.
+    pub actions: Vec<String>,
+    /// Whether it can be dismissed.
+    pub dismissible: bool,
     /// Its kind, subject, message and remedies.
     pub diagnostic: Diagnostic,
 }
 
 impl From<&Diagnostic> for Problem {
     fn from(diagnostic: &Diagnostic) -> Self {
-        Self { id: diagnostic.id(), text: diagnostic.to_string(), diagnostic: diagnostic.clone() }
+        Self {
+            id: diagnostic.id(),
+            text: diagnostic.to_string(),
+            actions: diagnostic.remedies.iter().map(|remedy| remedy.action.to_string()).collect(),
+            dismissible: is_dismissible(diagnostic),
+            diagnostic: diagnostic.clone(),
+        }
     }
 }
 
@@ -139,6 +153,8 @@ pub struct ConnectorHealth {
     pub unsent_dead_letters: Option<u64>,
     /// The tables that a source reports as changed without row events.
     pub changed_tables: usize,
+    /// The ids of the problems that users have dismissed.
+    pub dismissed: Vec<String>,
     /// The tasks that run on this worker.
     pub tasks: Vec<TaskHealth>,
     /// `None` unless a snapshot is running.

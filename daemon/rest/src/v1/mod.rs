@@ -13,7 +13,7 @@ mod worker;
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
     ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
-    Dismissal, LogLine, Problem, SnapshotProgress, VerificationSummary,
+    Dismissal, FINDING_HEADER, LogLine, Problem, SnapshotProgress, VerificationSummary,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub(crate) use dead_letters::ConnectorDeadLetters;

@@ -2,19 +2,18 @@
 //! connectors are deleted last.
 
 use super::{
-    ApplyArgs, ConfigArgs, CreateArgs, Saving, Waiting, Wanted, deployed, diff,
+    ApplyArgs, ConfigArgs, CreateArgs, Saving, Waiting, Wanted, deployed, diff, findings,
     lifecycle::{self, Step},
     plan::{Action, Plan},
     sink_topics, validate, wait,
 };
 use crate::cli::{
     CliError,
-    output::{Format, Output, Table, clean, confirm, painted, print, say},
-    remote::{Rest, decode},
+    output::{Format, Output, Table, confirm, painted, print, say},
+    remote::Rest,
 };
 use crate::connector_files::{Definition, parse_state, state_name};
 use levada_connect::{store::TargetState, validate::RawConfig};
-use levada_rest::v1::ConnectorHealth;
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -36,7 +35,9 @@ pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> 
         post(rest, &definition.name, config, state).await?;
         created.push((definition.name, state));
     }
-    wait_for_all(rest, &created, &create.waiting).await?;
+    let waited = wait_for_all(rest, &created, &create.waiting).await;
+    findings::warn(rest, created.iter().map(|(name, _)| name.as_str()).collect()).await;
+    waited?;
     print_names(created.into_iter().map(|(name, _)| name).collect(), format)
 }
 
@@ -121,7 +122,9 @@ async fn reconcile(
         saved.map_err(|error| validate::of_connector(&plan.name, error))?;
     }
     let changed: Vec<_> = changes.into_iter().map(|(plan, _)| (plan.name, plan.state)).collect();
-    wait_for_all(rest, &changed, waiting).await?;
+    let waited = wait_for_all(rest, &changed, waiting).await;
+    findings::warn(rest, definitions.iter().map(|definition| definition.name.as_str()).collect()).await;
+    waited?;
     if !deletions.is_empty() {
         // A replacement that an earlier run created is unchanged now, and may still be failing.
         wait_for_all(rest, &unchanged, waiting).await?;
@@ -141,7 +144,6 @@ async fn post(rest: &Rest, name: &str, config: &RawConfig, state: TargetState) -
     }
     rest.call(Method::POST, &["connectors"], &[], Some(&body)).await?;
     say(&format!("{name} is created"));
-    warn_of_unknown_keys(rest, name).await;
     Ok(())
 }
 
@@ -156,7 +158,6 @@ async fn update(rest: &Rest, plan: &Plan, config: &RawConfig) -> Result<(), CliE
     if !plan.changes.is_empty() {
         rest.put(&["connectors", name, "config"], Some(&json!(config))).await?;
         say(&format!("{name} is changed"));
-        warn_of_unknown_keys(rest, name).await;
     }
     if step == Some(Step::Resume) {
         lifecycle::perform(rest, Step::Resume, name).await?;
@@ -179,20 +180,6 @@ pub(super) async fn wait_for_all(
         wait(rest, name, Wanted::from(*state), waiting).await?;
     }
     Ok(())
-}
-
-/// The REST API reports findings as strings without a code, so this is the one place that decodes their kind.
-fn is_unknown_key(finding: &str) -> bool {
-    finding.starts_with("unknown configuration key")
-}
-
-/// Connect's API silently accepts unknown keys, so Levada reports them as findings.
-async fn warn_of_unknown_keys(rest: &Rest, name: &str) {
-    let response = rest.get(&["v1", "connectors", name, "health"]).await.unwrap_or_default();
-    let findings = decode::<ConnectorHealth>(&response).unwrap_or_default().findings;
-    for finding in findings.iter().filter(|finding| is_unknown_key(finding)) {
-        say(&format!("warning: {}", clean(finding)));
-    }
 }
 
 /// Prints the connector names in the machine-readable formats. In the table format, the messages were already printed.

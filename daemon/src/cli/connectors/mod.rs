@@ -5,6 +5,7 @@ pub(super) mod deployed;
 mod diff;
 mod effects;
 mod export;
+mod findings;
 mod history;
 mod lifecycle;
 mod overview;
@@ -84,6 +85,8 @@ pub(super) enum ConnectorsCommand {
     Rollback(RollbackArgs),
     /// Show a connector's configuration, or change single keys
     Config(ConfigArgs),
+    /// Hide findings that you accept, such as a known gap
+    Dismiss(findings::DismissArgs),
     /// Delete connectors; their offsets are kept
     Delete {
         #[command(flatten)]
@@ -271,6 +274,7 @@ pub(super) fn run(arguments: &ConnectorsArgs) -> Result<(), CliError> {
             ConnectorsCommand::History { name } => history::list(&rest, name, format).await,
             ConnectorsCommand::Rollback(rollback) => history::rollback(&rest, rollback).await,
             ConnectorsCommand::Config(config) => apply::config(&rest, config, format).await,
+            ConnectorsCommand::Dismiss(arguments) => findings::dismiss(&rest, arguments).await,
             ConnectorsCommand::Delete { names, .. } => lifecycle::run(&rest, lifecycle::Step::Delete, names).await,
             ConnectorsCommand::Pause(names) => lifecycle::run(&rest, lifecycle::Step::Pause, names).await,
             ConnectorsCommand::Resume(names) => lifecycle::run(&rest, lifecycle::Step::Resume, names).await,

@@ -5,7 +5,7 @@ use crate::cli::{
     output::units,
     remote::{Rest, decode},
 };
-use levada_rest::v1::{CauseKind, ConnectorHealth, ConnectorSummary, SnapshotProgress};
+use levada_rest::v1::{CauseKind, ConnectorHealth, ConnectorSummary, Problem, SnapshotProgress};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde::Serialize;
@@ -26,6 +26,8 @@ pub(in crate::cli) struct Overview {
     #[serde(skip)]
     pub(in crate::cli) cause_kinds: Vec<CauseKind>,
     pub(in crate::cli) findings: Vec<String>,
+    /// The causes and findings as data. Empty if the node does not send them.
+    pub(in crate::cli) problems: Vec<Problem>,
     /// Connect's own state.
     pub(in crate::cli) state: String,
     pub(in crate::cli) class: String,
@@ -128,6 +130,7 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
              causes,
              cause_kinds,
              findings,
+             problems,
              lag,
              unsent_dead_letters,
              changed_tables,
@@ -142,6 +145,7 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
             causes,
             cause_kinds,
             findings,
+            problems,
             lag,
             unsent_dead_letters,
             changed_tables,
@@ -177,6 +181,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         causes,
         cause_kinds,
         findings,
+        problems,
         records_per_second,
         lag,
         unsent_dead_letters,
@@ -196,6 +201,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         causes,
         cause_kinds,
         findings,
+        problems,
         state,
         class,
         placement,

@@ -1,4 +1,4 @@
-//! `levada plugins install`: unpacks a download into `plugin.path` and reloads. If the node finds no usable plugin in it,
+//! `levada plugins install`: copies a library or unpacks a download into `plugin.path` and reloads. If the node finds no usable plugin in it,
 //! the directory is restored.
 //!
 //! The command writes local files. No route accepts code, so that access to the REST API does not allow running any.
@@ -26,7 +26,7 @@ const MAX_FILE_BYTES: u64 = 2 << 30;
 /// `levada plugins install`.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct InstallArgs {
-    /// A .zip, .tar.gz, .tgz, .tar or .jar file; the plugin's directory gets its name
+    /// A native library (.so), or a .zip, .tar.gz, .tgz, .tar or .jar file whose name the plugin's directory gets
     pub file: PathBuf,
 
     /// The directory of plugin.path, as this machine sees it [default: the node's first]
@@ -42,8 +42,12 @@ pub(in crate::cli) struct InstallArgs {
 pub(super) async fn run(rest: &Rest, arguments: &InstallArgs) -> Result<Json, CliError> {
     let (disk, file) = (RealDisk::new(), &arguments.file);
     let file_name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let name = archive::plugin_name(file_name).ok_or_else(|| {
-        CliError::config(format!("{} is not a .zip, .tar.gz, .tgz, .tar or .jar file", file.display()))
+    let is_library = file.extension().is_some_and(|extension| extension == std::env::consts::DLL_EXTENSION);
+    let name = is_library.then_some(file_name).or(archive::plugin_name(file_name)).ok_or_else(|| {
+        CliError::config(format!(
+            "{} is not a .zip, .tar.gz, .tgz, .tar or .jar file, nor a native library (.so)",
+            file.display()
+        ))
     })?;
     let bytes = disk.read_file(file, MAX_FILE_BYTES).map_err(|cause| failed("read", file, &cause))?;
     let catalog: PluginCatalog = decode(&rest.get(&["v1", "plugins"]).await?)?;
@@ -55,11 +59,15 @@ pub(super) async fn run(rest: &Rest, arguments: &InstallArgs) -> Result<Json, Cl
     let work = directory.join(format!("{INSTALLING_PREFIX}{}", std::process::id()));
     disk.create_dir_all(&work).map_err(|cause| failed("write to", &directory, &cause))?;
     let (new, old) = (work.join("new"), work.join("old"));
-    let unpacked = archive::unpack(file_name, &bytes, &mut |path, data| {
-        let path = new.join(path);
-        disk.create_dir_all(path.parent().unwrap_or(&new))?;
-        disk.write_file_atomic(&path, data)
-    });
+    let unpacked = if is_library {
+        disk.write_file_atomic(&new, &bytes).map_err(|cause| archive::ArchiveError::Write { path: new.clone(), cause })
+    } else {
+        archive::unpack(file_name, &bytes, &mut |path, data| {
+            let path = new.join(path);
+            disk.create_dir_all(path.parent().unwrap_or(&new))?;
+            disk.write_file_atomic(&path, data)
+        })
+    };
     let result = match unpacked {
         Ok(()) => activate(rest, &disk, (&new, &old), &target).await,
         Err(error) => {

@@ -66,7 +66,9 @@ impl Kafka {
         };
         let cluster = Cluster::connect(&tokio::runtime::Handle::current(), &brokers, options.clone());
         let kafka = Self { admin: cluster.admin(TIMEOUT), cluster, options };
-        kafka.metadata(Some(&[])).await.map_err(|error| error.with_hint("Select another cluster with --bootstrap"))?;
+        kafka.metadata(Some(&[])).await.map_err(|error| {
+            error.with_hint("Start a node with `levada serve`, or select another cluster with --bootstrap")
+        })?;
         Ok(kafka)
     }
 

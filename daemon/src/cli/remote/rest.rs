@@ -37,7 +37,9 @@ impl RestFailure {
 impl From<RestFailure> for CliError {
     fn from(failure: RestFailure) -> Self {
         match failure {
-            RestFailure::Unreachable(text) => Self::environment(text).with_hint("Select another node with --url"),
+            RestFailure::Unreachable(text) => {
+                Self::environment(text).with_hint("Start a node with `levada serve`, or select another with --url")
+            }
             RestFailure::Rejected { status: StatusCode::UNAUTHORIZED, .. } => Self::config(
                 "authentication is required or has failed: pass --user USER and set LEVADA_PASSWORD, or use a context with credentials",
             ),

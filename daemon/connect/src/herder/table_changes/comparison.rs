@@ -220,7 +220,7 @@ async fn clear_differences(view: &View, sink: &str, tables: &[TableReport]) {
         last.tables.entry(table.table.clone()).and_modify(|verdict| *verdict = Verdict::Equal);
     }
     if last != before
-        && let Err(error) = view.statuses.write_notes(vec![view.statuses.notes.set_result(sink, Some(last))]).await
+        && let Err(error) = view.statuses.write_notes(vec![view.statuses.notes.results.set(sink, Some(last))]).await
     {
         tracing::warn!(connector = sink, %error, "the result of a comparison could not be stored");
     }

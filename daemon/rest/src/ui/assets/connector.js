@@ -7,8 +7,8 @@ import { letters } from "./letters.js";
 import { findPlugin, isCdc } from "./catalog.js";
 import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
+import { firstRisk, problemItems } from "./problems.js";
 import { startResync, tableChangesCard } from "./resync.js";
-import { withCode } from "./setting.js";
 import { snapshotCard, startSnapshot } from "./snapshot.js";
 import { verificationCard } from "./verification.js";
 
@@ -56,17 +56,17 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
 }
 
 /** The way to the records that failed. */
-const toLetters = ({ causes, findings }, { own, info }) => info.config["errors.deadletterqueue.topic.name"]
-  && /records? (fail|(was|were) (passed|skipped))/i.test([...causes, ...findings]) && h("a.button", { href: `${own}/letters` }, "View dead letter records");
+const toLetters = ({ cause_kinds, problems }, { own, info }) => info.config["errors.deadletterqueue.topic.name"]
+  && (cause_kinds.includes("skipped_records") || problems.some(({ diagnostic }) => diagnostic.kind.name === "skipped_records"))
+  && h("a.button", { href: `${own}/letters` }, "View dead letter records");
 
 /** What people can do about a cause, beside what its text says. */
 function remedies(now, tasks, { name, own, info }) {
-  const texts = [...now.causes, ...tasks.map(task => task.trace || "")].join("\n");
   const links = [];
   if (now.health === "FAILED" || tasks.some(task => task.state === "FAILED")) {
     links.push(h("button.main.operate", { type: "button", onclick: () => act("restart", [name]) }, "Restart"));
   }
-  if (/config|converter|password|must be|set |key\b/i.test(texts)) links.push(h("a.button.admin", { href: `${own}/config` }, "Edit configuration"));
+  links.push(h("a.button.admin", { href: `${own}/config` }, "Edit configuration"));
   links.push(toLetters(now, { own, info }));
   links.push(h("a.button", { href: `${own}/log` }, "View log"));
   return links;
@@ -89,10 +89,11 @@ function overview(place, context) {
     const text = JSON.stringify([now.causes, now.findings, now.health]);
     if (text !== shown) {
       shown = text;
+      const findings = now.problems.slice(now.causes.length);
       fill(trouble, now.causes.length > 0 && h(isUnhealthy(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "Problems" },
-        h("h2", {}, now.causes.length === 1 ? "Problem" : `${now.causes.length} problems`), h("ul", {}, now.causes.map(cause => h("li", {}, withCode(cause)))),
+        h("h2", {}, now.causes.length === 1 ? "Problem" : `${now.causes.length} problems`), h("ul", {}, problemItems(now.problems.slice(0, now.causes.length), context)),
         h("div.row", {}, remedies(now, status.tasks, context))),
-      now.findings.length > 0 && h("section.trouble.note", { "aria-label": "Warnings" }, h("h2", {}, "Warnings"), h("ul", {}, now.findings.map(finding => h("li", {}, withCode(finding)))),
+      now.findings.length > 0 && h(firstRisk({ problems: findings }) ? "section.trouble.warn" : "section.trouble.note", { "aria-label": "Warnings" }, h("h2", {}, "Warnings"), h("ul", {}, problemItems(findings, context)),
         !now.causes.length && h("div.row", {}, toLetters(now, context))));
     }
     const figure = (name, value, unit) => h("div", {}, h("dt", {}, name), h("dd", {}, value, unit && h("small", {}, ` ${unit}`)));

@@ -2,6 +2,7 @@
 import { ago, count, counted, fill, h, rate, rows, say, short, table } from "./dom.js";
 import { get } from "./api.js";
 import { ORDER, actionButtons, badge, isUnhealthy, kind, words } from "./health.js";
+import { firstRisk } from "./problems.js";
 import { progressText } from "./snapshot.js";
 
 /** Rows that are shown before somebody asks for more. */
@@ -42,7 +43,7 @@ export function show({ main, life, parameters }) {
       pick.checked = chosen.has(name);
       if (before !== now.health) fill(shown, badge(before = now.health));
       say(since, now.since && isUnhealthy(now.health) ? ago(now.since) : "");
-      say(cause, now.causes[0] || (now.progress && progressText(now.progress)) || (now.unsent_dead_letters ? `${counted(now.unsent_dead_letters, "dead letter record")} not resent` : now.findings[0]) || "");
+      say(cause, now.causes[0] || firstRisk(now)?.diagnostic.message || (now.progress && progressText(now.progress)) || (now.unsent_dead_letters ? `${counted(now.unsent_dead_letters, "dead letter record")} not resent` : now.findings[0]) || "");
       say(per, rate(now.records_per_second));
       say(lag, now.type === "sink" ? short(now.lag) : "");
       say(tasks, count(now.tasks));
@@ -56,7 +57,7 @@ export function show({ main, life, parameters }) {
   }
 
   function draw() {
-    const unhealthy = all.filter(item => isUnhealthy(item.health));
+    const unhealthy = all.filter(item => isUnhealthy(item.health) || firstRisk(item));
     const moving = all.reduce((sum, item) => sum + (item.records_per_second || 0), 0);
     say(verdict, !all.length ? "No connectors yet" : unhealthy.length ? `${count(unhealthy.length)} of ${count(all.length)} connectors ${unhealthy.length === 1 ? "needs" : "need"} attention`
       : all.some(item => item.health !== "HEALTHY") ? "No connector needs attention" : all.length === 1 ? "The connector is healthy" : `All ${count(all.length)} connectors are healthy`);
@@ -70,7 +71,7 @@ export function show({ main, life, parameters }) {
     const lower = text.toLowerCase();
     const shown = all.filter(item => (!wanted || item.health === wanted)
       && (!lower || item.name.toLowerCase().includes(lower) || item.causes.some(cause => cause.toLowerCase().includes(lower))));
-    shown.sort((a, b) => ORDER.indexOf(a.health) - ORDER.indexOf(b.health) || (a.name < b.name ? -1 : 1));
+    shown.sort((a, b) => ORDER.indexOf(a.health) - ORDER.indexOf(b.health) || !firstRisk(a) - !firstRisk(b) || (a.name < b.name ? -1 : 1));
     rows(body, shown.slice(0, most), item => item.name, make);
     pickAll.checked = shown.length > 0 && shown.every(item => chosen.has(item.name));
     pickAll.onchange = () => {

@@ -2,6 +2,7 @@
 import { count, counted, fill, h, rate, rows, say, short, sizes, state } from "./dom.js";
 import { get, path } from "./api.js";
 import { ORDER, badge, isUnhealthy } from "./health.js";
+import { firstRisk } from "./problems.js";
 import { progressText, setBar } from "./snapshot.js";
 
 const SVG = "http://www.w3.org/2000/svg";
@@ -42,7 +43,7 @@ function connectorBox({ name, topics, type }) {
     if (element.dataset.health !== now.health) fill(health, badge(element.dataset.health = now.health));
     say(figures, [`${rate(now.records_per_second)} records/s`, now.lag !== null && `lag ${short(now.lag)}`,
       now.unsent_dead_letters > 0 && counted(now.unsent_dead_letters, "dead letter record", short)].filter(Boolean).join(" · "));
-    say(note, now.causes[0] ?? (now.progress ? progressText(now.progress) : ""));
+    say(note, now.causes[0] ?? (now.progress ? progressText(now.progress) : firstRisk(now)?.diagnostic.message ?? ""));
     note.hidden = !note.textContent;
     bar.hidden = !now.progress;
     if (now.progress) setBar(bar, now.progress.percent);

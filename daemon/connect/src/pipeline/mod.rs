@@ -1,0 +1,14 @@
+//! Checks whole pipelines: each source together with the sinks that read its topics.
+//!
+//! A [`Profile`] holds what a connector, its transforms and its converters declare for one configuration. [`check`] compares
+//! profiles without I/O. A finding belongs to the connector whose configuration should change, and never rejects one.
+
+mod compare;
+mod hiding;
+mod profile;
+#[cfg(test)]
+mod tests;
+mod topology;
+
+pub use profile::Profile;
+pub use topology::{End, check};

@@ -1,0 +1,159 @@
+//! Collects what one configuration of a connector writes or expects.
+
+use super::hiding;
+use crate::{
+    plugin::{Factory, Placement, Plugin},
+    validate::{self, Converters},
+    worker::{ConverterDefaults, WorkerOptions, converter_of},
+};
+use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Remedy, Result, Setting};
+use levada_converters::Encoding;
+use levada_java::regex::JavaRegex;
+use levada_telemetry::secrets::Masks;
+use levada_transforms::{Effects, aliases};
+
+const REGISTRY_URL: &str = "schema.registry.url";
+
+/// A connector's built-in converter for keys or for values.
+#[derive(Clone, Debug)]
+pub(super) struct Codec {
+    /// `key.converter` or `value.converter`.
+    pub key: &'static str,
+    pub encoding: Encoding,
+    /// Whether it is the worker's default. The connector's keys for it are then ignored.
+    is_inherited: bool,
+    /// The address of its schema registry, unless that has credentials.
+    registry: Option<String>,
+}
+
+impl Codec {
+    fn of(config: &Config, stored: &Config, key: &'static str, default: &ConverterDefaults) -> Option<Self> {
+        let (class, own) = converter_of(config, key, default);
+        let registry = stored.get(&format!("{key}.{REGISTRY_URL}")).or(own.get(REGISTRY_URL));
+        Some(Self {
+            key,
+            encoding: Encoding::of(&class, &own)?,
+            is_inherited: config.get(key).is_none_or(|class| class.trim().is_empty()),
+            registry: registry.filter(|url| !url.contains('@')).cloned(),
+        })
+    }
+
+    fn setting(&self, (key, value): (&str, &str)) -> Setting {
+        (format!("{}.{key}", self.key), value.to_owned())
+    }
+
+    /// The settings that give a connector this converter.
+    pub(super) fn settings(&self) -> Vec<Setting> {
+        let own = self.encoding.selector().into_iter().chain(self.registry.as_deref().map(|url| (REGISTRY_URL, url)));
+        let class = (self.key.to_owned(), self.encoding.class().to_owned());
+        [class].into_iter().chain(own.map(|setting| self.setting(setting))).collect()
+    }
+
+    /// The settings that change one key of this converter.
+    pub(super) fn change(&self, setting: (&str, &str)) -> Vec<Setting> {
+        let mut all = if self.is_inherited { self.settings() } else { Vec::new() };
+        all.push(self.setting(setting));
+        all
+    }
+}
+
+/// What a connector writes or expects, and the findings that concern it alone.
+#[derive(Debug)]
+pub struct Profile {
+    pub(crate) name: String,
+    /// The configuration that it describes, as it is stored.
+    pub(crate) stored: Config,
+    pub(crate) kind: ConnectorKind,
+    pub(crate) declaration: Declaration,
+    /// False if the connector could not be asked.
+    pub(crate) is_declared: bool,
+    pub(super) key: Option<Codec>,
+    pub(super) value: Option<Codec>,
+    pub(super) transforms: Vec<Effects>,
+    /// A sink's `topics`.
+    pub(crate) topics: Vec<String>,
+    /// A sink's `topics.regex`.
+    pub(super) pattern: Option<JavaRegex>,
+    /// The bootstrap servers, if it does not use the worker's cluster.
+    pub(super) cluster: Option<String>,
+    /// Whether failed records are skipped.
+    pub(super) tolerates_errors: bool,
+    pub(super) findings: Vec<Diagnostic>,
+}
+
+impl Profile {
+    /// Asks the connector for its declaration. This runs plugin code and config providers, so it may block.
+    pub fn declared(
+        plugin: &Plugin,
+        converters: &dyn Converters,
+        options: &WorkerOptions,
+        stored: &Config,
+    ) -> Result<Self> {
+        let resolved = options.providers.resolve(stored).map_or_else(|_| stored.clone(), |resolved| resolved.config);
+        let _masks = Masks::of_config(&plugin.info.config_def, &resolved).scoped();
+        let config = options.policy.admit(plugin, stored, resolved)?.config;
+        let declaration = match &plugin.factory {
+            // Kafka Connect's interface has no such call, so no JVM is started for it.
+            _ if plugin.placement == Placement::Java => Declaration::default(),
+            Factory::Source(create) => create()?.declare(&config),
+            Factory::Sink(create) => create()?.declare(&config),
+        };
+        Ok(Self::new(plugin.info.kind, declaration, options, stored, &config).with_key_findings(plugin, converters))
+    }
+
+    /// The profile of a connector that cannot be asked. Its converters are unknown, because its preset may choose them.
+    pub(crate) fn undeclared(
+        plugin: &Plugin,
+        converters: &dyn Converters,
+        options: &WorkerOptions,
+        stored: &Config,
+    ) -> Self {
+        let profile = Self::new(plugin.info.kind, Declaration::default(), options, stored, stored);
+        Self { is_declared: false, key: None, value: None, ..profile }.with_key_findings(plugin, converters)
+    }
+
+    /// `config` is `stored` as a task would get it.
+    pub(super) fn new(
+        kind: ConnectorKind,
+        mut declaration: Declaration,
+        options: &WorkerOptions,
+        stored: &Config,
+        config: &Config,
+    ) -> Self {
+        let value = |key: &str| config.get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
+        if kind == ConnectorKind::Source && declaration.topics.is_empty() && declaration.topic_prefixes.is_empty() {
+            // Most sources of Kafka Connect name their topics with one of these keys.
+            declaration.topics.extend(["topic", "kafka.topic"].into_iter().filter_map(value));
+            declaration.topic_prefixes.extend(value("topic.prefix"));
+        }
+        Self {
+            name: stored.get("name").cloned().unwrap_or_else(|| "NAME".to_owned()),
+            stored: stored.clone(),
+            kind,
+            declaration,
+            is_declared: true,
+            key: Codec::of(config, stored, "key.converter", &options.key_converter),
+            value: Codec::of(config, stored, "value.converter", &options.value_converter),
+            transforms: levada_transforms::effects(config),
+            topics: aliases(config, "topics").into_iter().map(str::to_owned).collect(),
+            pattern: value("topics.regex").and_then(|pattern| JavaRegex::new(&pattern).ok()),
+            cluster: value("producer.override.bootstrap.servers")
+                .or_else(|| value("consumer.override.bootstrap.servers")),
+            tolerates_errors: value("errors.tolerance").is_some_and(|tolerance| tolerance.eq_ignore_ascii_case("all")),
+            findings: Vec::new(),
+        }
+    }
+
+    fn with_key_findings(mut self, plugin: &Plugin, converters: &dyn Converters) -> Self {
+        let unknown = validate::unknown_keys(plugin, converters, &self.stored);
+        self.findings = hiding::findings(&self.name, &self.stored, &self.declaration.hiding_keys, unknown);
+        self.findings.extend(validate::placement_findings(plugin, &self.stored).into_iter().map(Diagnostic::note));
+        self
+    }
+
+    /// The command that changes this connector's configuration.
+    pub(super) fn remedy(&self, instruction: &str, settings: &[Setting]) -> Remedy {
+        let settings: Vec<_> = settings.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        Remedy::set(instruction, &self.name, &settings)
+    }
+}

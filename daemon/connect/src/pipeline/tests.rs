@@ -1,0 +1,175 @@
+//! The findings of typical pipelines, and that each remedy clears its finding.
+
+use super::{End, Profile, check, hiding};
+use crate::worker::WorkerOptions;
+use levada_connector_api::{
+    Action, Config, ConfigDef, ConnectorKind, Declaration, Diagnostic, DiagnosticKind, Severity,
+    config::{Importance, Key, Type},
+};
+use std::sync::Arc;
+
+const UNWRAP: &str = "transforms=u transforms.u.type=io.debezium.transforms.ExtractNewRecordState";
+
+fn config(text: &str) -> Config {
+    text.split_whitespace()
+        .map(|pair| pair.split_once('=').unwrap())
+        .map(|(key, value)| (key.into(), value.into()))
+        .collect()
+}
+
+fn end(kind: ConnectorKind, declaration: Declaration, keys: &str) -> End {
+    let config = config(keys);
+    End::new(Arc::new(Profile::new(kind, declaration, &WorkerOptions::default(), &config, &config)), Vec::new())
+}
+
+fn source(keys: &str) -> End {
+    let mut declared = Declaration::default();
+    (declared.writes_keys, declared.writes_delete_events) = (true, true);
+    declared.writes_tombstones = !keys.contains("tombstones.on.delete=false");
+    end(ConnectorKind::Source, declared, &format!("name=shop topic.prefix=shop. {keys}"))
+}
+
+fn sink(keys: &str) -> End {
+    let mut declared = Declaration::default();
+    declared.fails_on_tombstones = keys.contains("nulls=fail").then(|| vec![("nulls".into(), "ignore".into())]);
+    declared.fails_on_tombstones.iter_mut().filter(|_| keys.contains("class=keyless")).for_each(Vec::clear);
+    end(ConnectorKind::Sink, declared, &format!("name=lake topics=shop.public.orders {keys}"))
+}
+
+fn kinds(found: &[Diagnostic]) -> Vec<&str> {
+    found.iter().filter(|one| one.has_impact()).map(|one| one.kind.name()).collect()
+}
+
+/// The settings of all remedies.
+fn settings(found: &[Diagnostic]) -> String {
+    let words = found.iter().flat_map(|one| &one.remedies).flat_map(|remedy| match &remedy.action {
+        Action::Command(words) => words.clone(),
+        other => panic!("{other}"),
+    });
+    words.filter(|word| word.contains('=')).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn converters_that_do_not_match_get_the_settings_of_the_source() {
+    let plain = "value.converter=JsonConverter value.converter.schemas.enable=false";
+    for (writes, reads, is_wrong) in [
+        ("", "", false),
+        (plain, "", true),
+        ("", plain, true),
+        ("key.converter=AvroConverter value.converter=AvroConverter", "", true),
+        ("key.converter=AvroConverter", "", true),
+        ("value.converter=AvroConverter", "value.converter=ProtobufConverter", true),
+        ("value.converter=AvroConverter", "value.converter=StringConverter", true),
+        ("key.converter=AvroConverter", "key.converter=StringConverter", false),
+        ("value.converter=AvroConverter", "value.converter=ByteArrayConverter", false),
+        ("value.converter=StringConverter", plain, false),
+        ("value.converter=com.example.Own", "", false),
+        (plain, "consumer.override.bootstrap.servers=other:9092", false),
+        (plain, r"topics= topics.regex=shop\.public\..*", true),
+    ] {
+        let found = check(&[source(writes), sink(reads)]).remove(1);
+        assert_eq!(kinds(&found), Vec::from_iter(is_wrong.then_some("converter_mismatch")), "{writes} -> {reads}");
+        assert_eq!(check(&[source(writes), sink(&format!("{reads} {}", settings(&found)))])[1], []);
+    }
+}
+
+#[test]
+fn tombstones_are_followed_through_both_chains() {
+    let filter = "transforms=f transforms.f.type=Filter transforms.f.predicate=p predicates=p predicates.p.type=RecordIsTombstone";
+    let rewrite = &format!("{UNWRAP} transforms.u.delete.tombstone.handling.mode=rewrite");
+    for (writes, reads, fails) in [
+        ("", "", true),
+        ("tombstones.on.delete=false", "", false),
+        ("tombstones.on.delete=false", UNWRAP, true),
+        (UNWRAP, "", true),
+        (UNWRAP, filter, false),
+        (rewrite, UNWRAP, false),
+        ("", rewrite, false),
+        ("", &format!("{filter} transforms.f.negate=true"), true),
+        ("", "errors.tolerance=all", false),
+    ] {
+        let found = check(&[source(writes), sink(&format!("nulls=fail {reads}"))]).remove(1);
+        assert_eq!(kinds(&found), Vec::from_iter(fails.then_some("tombstones_fail_sink")), "{writes} -> {reads}");
+    }
+    let run = |more: &str| check(&[source(""), sink(&format!("class=keyless nulls=fail {UNWRAP} {more}"))]).remove(1);
+    let remedy = settings(&run(""));
+    assert!(remedy.starts_with("transforms=u,tombstones ") && run(&remedy).is_empty(), "{remedy}");
+}
+
+#[test]
+fn nulls_are_reported_at_each_end_that_replaces_them() {
+    let run = |writes: &str, reads: &str| {
+        let warnings = vec![Diagnostic::note("column a").with_kind(DiagnosticKind::NULLABLE_DEFAULT)];
+        check(&[End { warnings, ..source(writes) }, sink(reads)])
+    };
+    let (avro, ignored) = ("value.converter=AvroConverter", "value.converter.replace.null.with.default=false");
+    let keeps = &format!("value.converter=JsonConverter {ignored}");
+    for (writes, reads, expected) in [
+        ("", "", [1, 1]),
+        (keeps, "", [0, 1]),
+        (keeps, ignored, [0, 1]),
+        (keeps, keeps, [0, 0]),
+        (keeps, &format!("{keeps} {UNWRAP}"), [0, 1]),
+        (avro, avro, [1, 0]),
+        (avro, &format!("{avro} {UNWRAP}"), [1, 1]),
+    ] {
+        let found = run(writes, reads);
+        assert_eq!([0, 1].map(|end| kinds(&found[end]).len()), expected, "{writes} -> {reads}");
+        let fixed = run(&format!("{writes} {}", settings(&found[0])), &format!("{reads} {}", settings(&found[1])));
+        assert_eq!(fixed.concat(), []);
+    }
+}
+
+#[test]
+fn a_mistyped_topic_is_a_finding_but_an_empty_table_is_not() {
+    let shop = End { table_topics: vec!["shop.public.orders".into()], ..source("") };
+    let run = |shop: &End, keys: &str| check(&[shop.clone(), End { topics: Some(Vec::new()), ..sink(keys) }]).remove(1);
+    for right in ["", "topics= topics.regex=shop.*"] {
+        assert!(kinds(&run(&shop, right)).is_empty() && kinds(&run(&source(""), right)).is_empty(), "{right}");
+    }
+    for wrong in ["topics=shop.orders", "topics=orders", "topics=shop.public.order"] {
+        let found = run(&shop, wrong);
+        assert_eq!(kinds(&found), ["unwritten_topic"]);
+        assert!(found[0].message.ends_with("did you mean shop.public.orders?"), "{found:?}");
+    }
+    assert_eq!(kinds(&run(&shop, "topics= topics.regex=orders")), ["unwritten_topic"]);
+}
+
+#[test]
+fn only_a_misspelled_key_that_would_hide_data_degrades() {
+    let keys = [
+        "column.exclude.list",
+        "column.include.list",
+        "column.mask.with.(d+).chars",
+        "column.mask.hash.([^.]+).with.salt.(.+)",
+    ];
+    let def = ConfigDef {
+        keys: keys.map(|key| Key::new(key, Type::List, Importance::Low, "")).into(),
+        ..ConfigDef::default()
+    };
+    let run = |text: &str| {
+        let stored = config(text);
+        let unknown = def.unknown_keys(&stored, |key| key.starts_with("transforms"));
+        hiding::findings("shop", &stored, &keys.map(str::to_owned), unknown).remove(0)
+    };
+    for typo in ["columns.exclude.list", "column.exclude", "exclude.columns", "COLUMN_EXCLUDE_LIST", "column.excluded"]
+    {
+        let found = run(&format!("{typo}=card"));
+        assert_eq!(
+            (found.severity, settings(&[found]).as_str()),
+            (Severity::Degraded, "column.exclude.list=card"),
+            "{typo}"
+        );
+    }
+    assert_eq!(run("column.mask.with.5.char=card").severity, Severity::Degraded);
+    let hashed = run("columns.mask.hash.SHA-256.with.salt.pepper=card");
+    assert!(hashed.severity == Severity::Degraded && !format!("{hashed:?}").contains("pepper"), "{hashed:?}");
+    assert!(!run("column.propagate.types=card").has_impact());
+    assert!(!run("columns.exclude.list=card column.exclude.list=card").has_impact());
+    let replace = "transforms.r.type=org.apache.kafka.connect.transforms.ReplaceField$Value";
+    assert_eq!(
+        settings(&[run(&format!("transforms=r {replace} transforms.r.exlude=card"))]),
+        "transforms.r.exclude=card"
+    );
+    assert_eq!(settings(&[run(&format!("{replace} transforms.r.exclude=card"))]), "transforms=r");
+}

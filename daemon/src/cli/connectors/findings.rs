@@ -1,0 +1,50 @@
+//! Shows the findings of connectors that were just applied, and dismisses findings.
+
+use crate::cli::{
+    CliError, complete,
+    output::{clean, say},
+    remote::{Rest, decode},
+};
+use clap::Args;
+use clap_complete::ArgValueCandidates;
+use levada_connect::validate::needs_attention;
+use levada_rest::v1::{ConnectorSummary, Problem};
+use reqwest::Method;
+
+/// `levada connectors dismiss`.
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct DismissArgs {
+    /// Connector
+    #[arg(add = ArgValueCandidates::new(complete::connectors))]
+    pub name: String,
+
+    /// Findings, as `levada why` names them
+    #[arg(required = true, value_name = "ID")]
+    pub ids: Vec<String>,
+
+    /// Show the findings again
+    #[arg(long)]
+    pub undo: bool,
+}
+
+pub(super) async fn dismiss(rest: &Rest, DismissArgs { name, ids, undo }: &DismissArgs) -> Result<(), CliError> {
+    for id in ids {
+        let (method, result) = if *undo { (Method::DELETE, "restored") } else { (Method::PUT, "dismissed") };
+        rest.call(method, &["v1", "connectors", name, "dismissals", id], &[], None).await?;
+        say(&format!("{} is {result}", clean(id)));
+    }
+    Ok(())
+}
+
+/// Prints the findings of the named connectors, and those that they cause in their sinks. Apache Kafka's workers have none.
+pub(super) async fn warn(rest: &Rest, names: Vec<&str>) {
+    let response = rest.get(&["v1", "connectors"]).await.unwrap_or_default();
+    for ConnectorSummary { name, problems, .. } in decode::<Vec<_>>(&response).unwrap_or_default() {
+        for Problem { text, diagnostic, .. } in problems.iter().filter(|problem| needs_attention(&problem.diagnostic)) {
+            if diagnostic.occurrence.iter().chain([&name]).any(|related| names.contains(&related.as_str())) {
+                let owner = if names == [name.as_str()] { String::new() } else { format!("{name}: ") };
+                say(&clean(&format!("{owner}warning: {text}")));
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+"""The checks of whole pipelines, and a new user's first mistakes. Each printed remedy is run as a user would paste it."""
+import json
+import os
+import re
+import subprocess
+
+import pytest
+import requests
+
+import connect
+import levada
+import postgres
+from test_ui import View, browser, expect  # noqa: F401
+
+
+@pytest.fixture(scope="module")
+def server():
+    with postgres.temporary_server(fsync="off") as server:
+        yield server
+
+
+class Shop:
+    """A node, and a database with the tables orders and empty."""
+
+    def __init__(self, server, daemon, name, lake):
+        self.server, self.daemon, self.name, self.lake = server, daemon, name, lake
+        self.rest = connect.Connect(daemon.rest_url)
+        lake.mkdir()
+        server.sql(f"CREATE DATABASE {name}")
+        self.sql("""CREATE TABLE orders (id int PRIMARY KEY, status text DEFAULT 'paid', card text);
+                    CREATE TABLE empty (id int PRIMARY KEY); INSERT INTO orders VALUES (1, 'new', 'private')""")
+
+    def sql(self, text):
+        return self.server.sql(text, self.name)
+
+    def source(self, **more):
+        return {"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "database.hostname": "127.0.0.1",
+                "database.port": str(self.server.port), "database.user": "postgres", "database.dbname": self.name,
+                "plugin.name": "pgoutput", "slot.name": self.name, "topic.prefix": "shop", **more}
+
+    def sink(self, **more):
+        return {"connector.class": "DirectorySink", "path": str(self.lake), "topics": "shop.public.orders,shop.public.empty",
+                "format.class": "JsonFormat", "flush.size": "1", **more}
+
+    def health(self, name):
+        return self.rest.get(f"/v1/connectors/{connect.quoted(name)}/health").body
+
+    def risks(self, name):
+        kinds = [(problem["diagnostic"]["kind"], problem) for problem in self.health(name)["problems"]]
+        return {kind["name"]: problem for kind, problem in kinds if kind["impact"] != "none"}
+
+    def wait(self, name, health):
+        levada.wait_for(lambda: self.health(name)["health"] == health, 60, f"{name} is {health}")
+
+    def rows(self):
+        events = [json.loads(line) for path in self.lake.glob("topics/*/*/*.json") for line in path.read_text().splitlines()]
+        return {event["after"]["id"]: event["after"] for event in events if event["after"]}
+
+    def shell(self, command, **options):
+        return shell(self.daemon.rest_url, command, **options)
+
+
+def shell(url, command, code=0, stdin=""):
+    env = {"PATH": f"{levada.BINARY.parent}:{os.environ['PATH']}", "LEVADA_URL": url}
+    done = subprocess.run(["bash", "-c", command], env=env, input=stdin, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@pytest.fixture
+def shop(server, daemons, unique, scratch):
+    return Shop(server, daemons(), unique("db").replace("-", "_").lower(), scratch / "lake")
+
+
+def test_the_printed_remedies_make_a_default_pipeline_right(shop):
+    lake = "my lake; 'x'"
+    assert "null_becomes_default-" in shop.rest.create("shop", shop.source()).headers["Levada-Finding"]
+    created = shop.rest.create(lake, shop.sink(**{"flush.size": "1000"}))
+    assert list(created.body) == ["name", "config", "tasks", "type"]
+    kinds = {"null_becomes_default", "tombstones_fail_sink", "no_rotation_timer"}
+    assert set(re.findall(r"(\w+)-[0-9a-f]{8} in ", created.headers["Levada-Finding"])) == kinds == set(shop.risks(lake))
+    for name in ("shop", lake):
+        shop.wait(name, "HEALTHY")
+    commands = re.findall(r"`(levada connectors config [^`]*)`", shop.shell("levada why"))
+    assert len(commands) == 4
+    for command in commands:
+        shop.shell(command.replace("=60000", "=1000") + " --wait")
+    shop.sql("DELETE FROM orders; INSERT INTO orders VALUES (2, NULL)")
+    assert levada.wait_for(lambda: shop.rows().get(2), 60, "the row after the deletion arrives")["status"] is None
+    assert shop.shell("levada why") == "Nothing is wrong with the 2 connectors.\n"
+
+    # A change of the source is compared with the sinks that it already has.
+    changed = shop.shell("levada connectors config shop --set value.converter.schemas.enable=false")
+    assert "source shop writes with JsonConverter with schemas.enable=false" in changed
+    shop.shell(shop.risks(lake)["converter_mismatch"]["actions"][0])
+    assert not shop.risks(lake)
+
+
+def test_a_misspelled_exclusion_degrades_and_only_findings_can_be_dismissed(shop, browser):  # noqa: F811
+    config = shop.source(**{"columns.exclude.list": r"public\.orders\.card"})
+    assert "did you mean column.exclude.list?" in shop.shell("levada connectors apply -", stdin=json.dumps({"name": "shop", "config": config}))
+    shop.wait("shop", "DEGRADED")
+    typo, nulls = (shop.risks("shop")[kind] for kind in ("misspelled_rule", "null_becomes_default"))
+    assert "only when it is fixed" in shop.shell(f"levada connectors dismiss shop {typo['id']}", code=2)
+
+    view = View(browser, shop.daemon.rest_url)
+    warnings = view.open("connector/shop").get_by_label("Warnings")
+    expect(view.page.get_by_label("Problems").locator("code")).to_have_text(typo["actions"][0])
+    view.check()
+    finding = warnings.get_by_role("listitem").filter(has_text="arrives as the default")
+    finding.get_by_role("button", name="Dismiss").click()
+    expect(finding).to_have_count(0)
+
+    shop.daemon.restart()
+    shop.wait("shop", "DEGRADED")
+    assert set(shop.risks("shop")) == {"misspelled_rule"}
+    shop.shell(typo["actions"][0] + " --wait")
+    shop.shell(f"levada connectors dismiss shop {nulls['id']} --undo")
+    assert set(shop.risks("shop")) == {"null_becomes_default"}
+    expect(view.open("connectors").locator("main h1")).to_have_text("1 of 1 connectors needs attention")
+    view.page.context.close()
+
+    shop.sql("INSERT INTO orders VALUES (2, 'new', 'private')")
+    shop.rest.create("lake", shop.sink(topics="shop.public.orders,shop.empty"))
+    assert "card" not in levada.wait_for(lambda: shop.rows().get(2), 60, "the new row arrives")
+    unwritten = levada.wait_for(lambda: shop.risks("lake").get("unwritten_topic"), 60, "the mistyped topic is reported")
+    assert unwritten["text"].endswith("did you mean shop.public.empty?")
+
+
+def test_first_mistakes_get_their_fix(rest, scratch):
+    worker, config = connect.Connect(rest), {"connector.class": "DirectorySnik", "topics": "t"}
+    commented = '// the lake\n{"name": "a", "config": {}}'
+    for answer, fix in [
+        (worker.call("POST", "/connectors", raw=b"{}", headers={"Content-Type": "application/x-www-form-urlencoded"}), "application/json"),
+        (worker.put("/connectors/a/config", {"name": "a", "config": config}), 'only the object inside "config"'),
+        (worker.call("POST", "/connectors", config), "PUT this body to /connectors/NAME/config"),
+        (worker.create("a", config), "Did you mean DirectorySink?"),
+        (worker.create("a", {"connector.class": "io.debezium.connector.postgres.PostgresConnector"}), "mean io.debezium.connector.postgresql."),
+        (worker.call("POST", "/connectors", raw=commented.encode()), "JSON has no comments"),
+    ]:
+        assert answer.status in (400, 415) and fix in answer.body["message"], answer
+    (scratch / "a.json").write_text(commented)
+    assert "JSON has no comments" in shell(rest, f"levada connectors apply {scratch}/a.json", code=2)
+    assert "`levada serve`" in shell(f"http://127.0.0.1:{levada.free_port()}", "levada why", code=3)
+    with requests.Session() as session:
+        session.trust_env = False
+        assert session.get(f"{rest}/openapi.yaml", timeout=30).content == (levada.ROOT / "openapi.yaml").read_bytes()
+
+
+def test_a_native_library_is_installed_and_a_broken_replacement_is_undone(daemons, scratch):
+    plugins, library = scratch / "plugins", scratch / "libcount.so"
+    plugins.mkdir()
+    subprocess.run(["cc", "-shared", "-fPIC", "-I", levada.ROOT / "connector-api", "-o", library, levada.ROOT / "examples/c-connector/connector.c"], check=True)
+    url, built = daemons(plugin_path=plugins).rest_url, library.read_bytes()
+    shell(url, f"levada plugins install {library}")
+    assert "--replace" in shell(url, f"levada plugins install {library}", code=1)
+    library.write_text("not a library")
+    assert "was not installed" in shell(url, f"levada plugins install {library} --replace", code=1)
+    assert [path.read_bytes() for path in plugins.iterdir()] == [built]
+    assert str(plugins / library.name) in shell(url, "levada plugins")
