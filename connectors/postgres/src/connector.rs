@@ -10,8 +10,8 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
-    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
-    verify::SourceCheck,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Remedy, Result, SourceConnector, SourceRecord, SourceTask,
+    config::Rule, verify::SourceCheck,
 };
 
 /// Debezium's PostgreSQL connector.
@@ -43,10 +43,9 @@ fn retained_slot(config: &Config) -> Option<String> {
     }
     let slot = value("slot.name", "debezium");
     Some(format!(
-        "replication slot {slot} stays on {} and keeps retaining WAL, which can fill the server's disk. Unless a connector will \
-         read it again, run there: SELECT pg_drop_replication_slot({});",
+        "replication slot {slot} stays on {} and keeps retaining WAL, which can fill the server's disk. {}",
         value("database.hostname", "the server"),
-        crate::net::literal(slot)
+        Remedy::sql("Unless a connector will read it again, run there", doctor::dropping_slot(slot))
     ))
 }
 

@@ -7,7 +7,7 @@ use crate::{
     jdbc,
     net::{Credentials, Dialer, LEVADA, SourceServer, Sql, identifier, literal},
 };
-use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
+use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError, Remedy};
 use levada_connector_cdc::mirror::survey::{
     DatabaseIdentity, JDBC_STATE_TABLES, SourceSurvey, SourceTable, TargetSurvey, TargetTable,
 };
@@ -112,7 +112,7 @@ pub fn release_source(config: &Config, drops_publication: bool) -> api::Result<V
         match sql.execute(&format!("publication {name} can't be dropped"), &statement).await {
             // 25006: the server is a standby.
             Err(error) if matches!(error.code(), Some(INSUFFICIENT_PRIVILEGE | "25006")) => {
-                Ok(vec![format!("{error}; run on the primary, as its owner: {statement}")])
+                Ok(vec![format!("{error}; {}", Remedy::sql("run on the primary, as its owner", statement))])
             }
             dropped => dropped.map(|()| Vec::new()),
         }

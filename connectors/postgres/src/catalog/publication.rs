@@ -10,6 +10,7 @@ use crate::{
     error::{Error, Result},
     net::{Lock, Sql, identifier, literal},
 };
+use levada_connector_api::Remedy;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::SimpleQueryRow;
 
@@ -257,8 +258,9 @@ impl Publication {
                 return Err(Error::Setup(format!(
                     "publish.via.partition.root=true, and publication {} publishes partitions individually. It is \
                      not altered, as it has tables that this connector does not capture ({table}): give this \
-                     connector a publication.name of its own, or run: {set}",
-                    self.name
+                     connector a publication.name of its own, {}",
+                    self.name,
+                    Remedy::sql("or run", set)
                 )));
             }
         }

@@ -1,6 +1,5 @@
 //! The defaults that the presets select for PostgreSQL.
 
-use super::reselect;
 use levada_connector_api::{Config, Preset};
 use levada_connector_capture::{config, fingerprint};
 
@@ -15,9 +14,9 @@ const EXACT: [(&str, &str); 6] = [
     ("max.value.bytes", "33554432"),
 ];
 
-/// The post-processor with which `preset=changes` fills in unchanged TOAST values.
-const RESELECT: [(&str, &str); 3] =
-    [("post.processors", "toast"), ("toast.type", reselect::CLASS), ("toast.reselect.null.values", "false")];
+/// The further defaults of `preset=changes`, besides the names of its slot and publication.
+const CHANGES: [(&str, &str); 2] =
+    [("publication.exclude.unwritable.tables", "true"), ("reselect.unavailable.values", "true")];
 
 /// The characters of a connector's name that fit a slot's name beside its prefix and hash.
 const MAX_NAME: usize = 39;
@@ -27,10 +26,7 @@ pub(crate) fn preset_defaults(config: &Config) -> Config {
     let (name, mut own) = (own_name(config), Vec::from(EXACT));
     if Preset::of(config) == Some(Preset::Changes) {
         own.extend([("slot.name", name.as_str()), ("publication.name", name.as_str())]);
-        own.push(("publication.exclude.unwritable.tables", "true"));
-        if config.get("post.processors").is_none_or(|names| names.trim() == "toast") {
-            own.extend(RESELECT);
-        }
+        own.extend(CHANGES);
     }
     config::preset_defaults(config, &own)
 }

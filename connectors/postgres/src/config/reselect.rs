@@ -5,7 +5,7 @@ use levada_connector_api::{Config, config::KeyError};
 use levada_java::regex::split_list;
 
 const KEY: &str = "post.processors";
-pub(super) const CLASS: &str = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
+const CLASS: &str = "io.debezium.processors.reselect.ReselectColumnsPostProcessor";
 
 /// Which values are read from their tables, and how.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ impl Reselect {
         read(config, &name, &mut Vec::new())
     }
 
-    /// Reads every value that the server did not send, as a mirror does.
+    /// Reads every value that the server did not send, as the presets do.
     pub(crate) fn unsent() -> Self {
         Self { columns: Choice::default(), unavailable: true, nulls: false, event_key: false, fail: false }
     }

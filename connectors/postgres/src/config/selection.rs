@@ -29,6 +29,9 @@ pub(crate) struct SelectionConfig {
     /// table.
     #[config(key = "post.processors", importance = "low", group = "Events")]
     pub post_processors: Option<Vec<String>>,
+    /// Whether unchanged large (TOAST) values are read from the table, unless `post.processors` is set. Specific to Levada.
+    #[config(key = "reselect.unavailable.values", default = "false", group = "Events")]
+    pub reselects_unsent: bool,
 }
 
 impl SelectionConfig {

@@ -18,6 +18,7 @@ pub(super) fn finding(error: &Error) -> Finding {
         Error::Server { code, .. } => match code.as_str() {
             "28P01" => ("database.password", ""),
             "28000" => ("database.user", "; see pg_hba.conf for what it is allowed"),
+            "08P01" => ("database.hostname", "; if this is a pooler, name the server itself"),
             "3D000" => ("database.dbname", ""),
             "53300" => (
                 "database.user",

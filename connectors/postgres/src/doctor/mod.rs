@@ -14,7 +14,7 @@ mod standby;
 
 pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use masks::ineffective_masks;
-pub(crate) use rules::{evaluate, shared_topic, too_many};
+pub(crate) use rules::{dropping_slot, evaluate, shared_topic, too_many};
 pub(crate) use standby::synchronous_standby;
 
 use crate::{

@@ -95,7 +95,8 @@ fn server(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn dropping(slot: &str) -> String {
+/// The statement that drops a replication slot.
+pub(crate) fn dropping_slot(slot: &str) -> String {
     format!("SELECT pg_drop_replication_slot({});", literal(slot))
 }
 
@@ -107,7 +108,7 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
                 "replication slot {name} is of the plug-in \"{}\", not pgoutput; choose another name",
                 slot.plugin
             );
-            findings.add("slot.name", Error, text).sql("or drop it when nobody uses it", dropping(name));
+            findings.add("slot.name", Error, text).sql("or drop it when nobody uses it", dropping_slot(name));
         }
         if slot.database != config.connection.dbname {
             let text = format!(
@@ -500,7 +501,7 @@ fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let own = &config.streaming.slot_name;
     let left: Vec<_> = facts.idle_slots.iter().filter(|name| *name != own).map(String::as_str).collect();
     if !left.is_empty() {
-        let sql: Vec<_> = left.iter().map(|name| dropping(name)).collect();
+        let sql: Vec<_> = left.iter().map(|name| dropping_slot(name)).collect();
         let text = format!(
             "inactive replication slots ({}) retain WAL indefinitely. A failed or stopped connector still needs its slot, \
              and misses changes without it",

@@ -101,3 +101,26 @@ fn a_joining_table_waits_for_its_writers_without_delaying_others() {
     assert_eq!(events(&mut run, 1), ["t r 5"]);
     run.stop();
 }
+
+#[test]
+fn a_large_value_is_read_only_once_its_new_key_is_visible() {
+    let server = server(
+        "CREATE TABLE t (id int PRIMARY KEY, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
+         INSERT INTO t VALUES (1, repeat('x', 9000))",
+    );
+    let mut run = server.preset_source("changes", &[], &Offsets::default());
+    assert_eq!(events(&mut run, 1), ["t r 1"]);
+    // The table's first change waits for its commit anyway.
+    server.app("INSERT INTO t VALUES (2)");
+    assert_eq!(events(&mut run, 1), ["t c 2"]);
+    server.hold_commits(true);
+    let mut update = server.begin("UPDATE t SET id = 3 WHERE id = 1");
+    server.wait_for(
+        "SELECT FROM pg_stat_activity a, pg_stat_activity b WHERE a.wait_event = 'SyncRep' AND b.usename = 'app'
+         AND b.query_start > a.query_start AND b.query ~ 'current_snapshot|^COPY'",
+    );
+    server.hold_commits(false);
+    update.wait().unwrap();
+    assert_eq!(json(&run.take(2).unwrap()[1].value)["after"], json!({"id": 3, "big": "x".repeat(9000)}));
+    run.stop();
+}

@@ -4,8 +4,9 @@ use crate::server::programs::CHOICE;
 use std::process::Command;
 
 /// The tests that `make test` also runs on the newer version.
-const CHOSEN: [&str; 7] = [
+const CHOSEN: [&str; 8] = [
     "capture::",
+    "changes::values_are",
     "locked::a_row_of",
     "snapshot::a_snapshot_comes_first",
     "signals::signals_filter",

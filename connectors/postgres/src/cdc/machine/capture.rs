@@ -82,7 +82,7 @@ impl Capture {
             incomplete: IncompleteRows::new(if config.preset.is_mirror() {
                 Some(Reselect::unsent())
             } else {
-                Reselect::of(raw)
+                Reselect::of(raw).or_else(|| config.selection.reselects_unsent.then(Reselect::unsent))
             }),
         }
     }

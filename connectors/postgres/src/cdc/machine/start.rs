@@ -26,7 +26,7 @@ use crate::{
     table::Table,
     table_schema::Origin,
 };
-use levada_connector_api::{SourceOffset, SourcePartition};
+use levada_connector_api::{Remedy, SourceOffset, SourcePartition};
 use levada_connector_cdc::{Continuity, mirror::Copies};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -324,10 +324,10 @@ impl Start {
     fn warn_of_unused_slot(&mut self) {
         if self.inspection.slot.is_some() {
             let name = &self.capture.config.streaming.slot_name;
+            let remedy = Remedy::sql("Unless somebody else uses it, run", doctor::dropping_slot(name));
             self.capture.output.warn(format!(
                 "replication slot {name} exists, and nothing is streamed from it with this snapshot.mode: the server keeps \
-                 its log for it until the disk is full. Unless somebody else uses it run: SELECT \
-                 pg_drop_replication_slot('{name}')"
+                 its log for it until the disk is full. {remedy}"
             ));
         }
     }

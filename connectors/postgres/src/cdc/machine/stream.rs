@@ -448,11 +448,9 @@ impl Stream {
         if matches!(command, Command::Deliver | Command::Checkpoint)
             && let Some(mut request) = self.capture.incomplete.next_request()
         {
-            if self.mirror.is_some() {
-                request.xids.extend(
-                    self.commits.streamed().iter().chain(self.transactions.open.as_ref().map(|open| &open.xid)),
-                );
-            }
+            request
+                .xids
+                .extend(self.commits.streamed().iter().chain(self.transactions.open.as_ref().map(|open| &open.xid)));
             self.commands.push_front(command);
             return Ok(Some(Command::Query(Query::Reselect(request))));
         }

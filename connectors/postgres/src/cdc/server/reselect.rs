@@ -52,8 +52,8 @@ fn announced_names(request: &ReselectRequest) -> Names {
     }
 }
 
-/// The names that a mirrored table has once the request's transactions are visible. `None` if the table or its key is gone.
-async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: &Mirrored) -> Result<Option<Names>> {
+/// A commit is streamed before queries see it. Until then they find an older value, or no row with a changed key.
+async fn await_commits(database: &Database<'_>, request: &ReselectRequest) -> Result<()> {
     let since = Instant::now();
     while since.elapsed() < LONG_WAIT {
         let snapshot = database.snapshot_after("").await?;
@@ -62,6 +62,11 @@ async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: 
         }
         tokio::time::sleep(RETRY).await;
     }
+    Ok(())
+}
+
+/// The names that a mirrored table has now. `None` if the table or its key is gone.
+async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: &Mirrored) -> Result<Option<Names>> {
     let Some(info) = catalog::table_info(&database.sql, own.oid).await? else { return Ok(None) };
     let present = |name: &str| {
         let number = own.columns.iter().find(|column| column.name == name)?.number;
@@ -78,6 +83,7 @@ async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: 
 }
 
 async fn read(database: &mut Database<'_>, request: &ReselectRequest) -> Result<Reselected> {
+    await_commits(database, request).await?;
     let names = match &request.table.mirrored {
         Some(own) => present_names(database, request, own).await?,
         None => Some(announced_names(request)),
