@@ -43,7 +43,7 @@ impl SinkConnector for Sink {
 
     fn declare(&self, given: &Config) -> Declaration {
         let mut declaration = Declaration::default();
-        declaration.fails_on_tombstones = given.clone().pop();
+        declaration.fails_on_tombstones = Some(given.clone().into_iter().collect());
         declaration
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     context::{self, Link, TaskContext},
-    plugins::{NewConnector, Plugins},
+    plugins::{NewConnector, Plugins, reload_remedy},
 };
 use crate::{
     description::ClassKind,
@@ -38,7 +38,7 @@ impl Object {
         match (kind, &plugins.connector(&class)?.1) {
             (ClassKind::Source, NewConnector::Source(new)) => new().map(Self::Source),
             (ClassKind::Sink, NewConnector::Sink(new)) => new().map(Self::Sink),
-            _ => Err(ConnectorError::fatal(format!("{class} has changed its kind; run `levada plugins reload`"))),
+            _ => Err(ConnectorError::fatal(format!("{class} has changed its kind; {}", reload_remedy()))),
         }
     }
 

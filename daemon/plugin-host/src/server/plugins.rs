@@ -2,7 +2,7 @@
 
 use crate::description::Class;
 use levada_connector_api::{
-    Config, ConnectorError, ConnectorInfo, ConnectorKind, Result, SinkConnector, SourceConnector,
+    Config, ConnectorError, ConnectorInfo, ConnectorKind, Remedy, Result, SinkConnector, SourceConnector,
     abi::{
         host::{LibraryConnector, LibraryError, load, load_transforms},
         stage::{RawStage, StageClass, StageRequest},
@@ -75,5 +75,10 @@ fn connector(connector: LibraryConnector) -> (ConnectorInfo, NewConnector) {
 }
 
 fn missing(class: &str) -> ConnectorError {
-    ConnectorError::fatal(format!("the plugin has no class {class}; if it was replaced, run `levada plugins reload`"))
+    ConnectorError::fatal(format!("the plugin has no class {class}; if it was replaced, {}", reload_remedy()))
+}
+
+/// The remedy for a library that has changed since the node scanned it.
+pub(super) fn reload_remedy() -> Remedy {
+    Remedy::levada("run", "plugins reload", &[], &[])
 }
