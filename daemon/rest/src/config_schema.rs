@@ -1,6 +1,6 @@
 //! A plugin's configuration as a JSON Schema, so that editors complete and check connector files. Pure.
 
-use levada_connector_api::ConfigDef;
+use levada_connector_api::{ConfigDef, Preset};
 use serde_json::{Value, json};
 
 /// A config provider's placeholder, which is valid in place of any value.
@@ -20,6 +20,16 @@ pub(crate) fn of_config(def: &ConfigDef, class: &str) -> Value {
         key["default"] = json!(class);
     }
     schema
+}
+
+/// Requires the keys that a preset supplies only in a configuration without one.
+pub(crate) fn allow_preset(schema: &mut Value, supplied: &[String]) {
+    let Some(required) = schema["required"].as_array_mut() else { return };
+    let waived: Vec<_> = required.extract_if(.., |key| supplied.iter().any(|supplied| *key == *supplied)).collect();
+    if !waived.is_empty() {
+        schema["if"] = json!({ "required": [Preset::KEY] });
+        schema["else"] = json!({ "required": waived });
+    }
 }
 
 /// The schema of a connector file, which is the body of `POST /connectors`.

@@ -74,7 +74,8 @@ pub(crate) async fn schema(State(rest): State<RestState>, params: Params, query:
     let Some(plugin) = registry.find(name) else {
         return Ok(Json(config_schema::of_config(&component_keys(&rest, name)?.0, name)));
     };
-    let schema = config_schema::of_config(&validate::all_keys(plugin), &plugin.info.class);
+    let mut schema = config_schema::of_config(&validate::all_keys(plugin), &plugin.info.class);
+    config_schema::allow_preset(&mut schema, &levada_connect::preset::supplied_keys(plugin));
     Ok(Json(if query.flag("file", false) { config_schema::of_file(schema) } else { schema }))
 }
 

@@ -138,6 +138,15 @@ impl Presets {
     }
 }
 
+/// The keys that `preset=changes` supplies for a built-in class, or for a library that replaces one. Only built-in code runs.
+pub fn supplied_keys(plugin: &Plugin) -> Vec<String> {
+    let Some(own) = plugin.built_in_namesake().filter(|_| plugin.placement != Placement::Java) else {
+        return Vec::new();
+    };
+    let config = Config::from([(Preset::KEY.to_owned(), Preset::Changes.to_string())]);
+    Presets::default().apply_built_in(own, config).into_keys().collect()
+}
+
 fn aliases(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|alias| !alias.is_empty())
 }

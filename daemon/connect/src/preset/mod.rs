@@ -9,4 +9,4 @@ mod tests;
 
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
-pub use defaults::{Effective, Presets};
+pub use defaults::{Effective, Presets, supplied_keys};
