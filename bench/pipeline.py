@@ -1,4 +1,4 @@
-"""The main job: a PostgreSQL table -> topic -> ExtractNewRecordState -> Parquet files with zstd, and the mirror into Iceberg.
+"""The main job: a PostgreSQL table -> topic -> Parquet files, with preset=changes and with ExtractNewRecordState, and the mirror into Iceberg.
 
 The references are a direct copy without a log, and Debezium on Apache Connect, which only fills a topic. The clock runs from the first POST
 until the target has every row. CPU is that of the node, the two JVMs or the copying process; the database's is not included."""
@@ -61,9 +61,18 @@ class ParquetFiles:
                 "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState"}
 
     def count(self) -> int:
-        for file in set(self.path.glob("topics/**/*.parquet")) - self.rows.keys():
+        for file in set(self.path.glob("**/*.parquet")) - self.rows.keys():
             self.rows[file] = pyarrow.parquet.read_metadata(file).num_rows
         return sum(self.rows.values())
+
+
+class ChangeFiles(ParquetFiles):
+    """The target of a `DirectorySink` with `preset=changes`."""
+
+    def sink(self, shape: Shape) -> dict[str, str]:
+        """Keeps the codec of the direct copy, and the size that ends the last file. The preset's timer would shift that end."""
+        own = {key: value for key, value in super().sink(shape).items() if not key.startswith("transforms")}
+        return own | {"rotate.schedule.interval.ms": "-1"}
 
 
 class IcebergTables:
@@ -100,7 +109,8 @@ class Job:
     target: type[Target] = ParquetFiles
 
 
-JOBS = [Job("Levada, defaults"), Job("Levada, Avro", AVRO), Job("Levada, mirror into Iceberg", {"preset": "mirror"}, target=IcebergTables),
+JOBS = [Job("Levada, preset=changes", {"preset": "changes"}, target=ChangeFiles),
+        Job("Levada, defaults"), Job("Levada, Avro", AVRO), Job("Levada, mirror into Iceberg", {"preset": "mirror"}, target=IcebergTables),
         Job("Levada, lz4", source={"producer.override.compression.type": "lz4"}),
         Job("Levada, not compressed", source={"producer.override.compression.type": "none"})]
 

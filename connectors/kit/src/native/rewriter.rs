@@ -2,7 +2,7 @@
 
 use super::plan::{Plan, Planner, Target};
 use levada_connector_api::{Schema, SinkRecord, Value};
-use levada_formats::{Format, Result};
+use levada_formats::{Datum, Format, Result};
 use std::sync::Arc;
 
 /// The settings of `native.types=true`.
@@ -51,6 +51,15 @@ impl Rewriter {
             part.rewrite(&mut record.value_schema, &mut record.value)?;
         }
         Ok(record)
+    }
+
+    /// The record's value with native types. Cheaper than [`Self::rewrite`], which also copies the key and the headers.
+    pub(crate) fn rewrite_value(&mut self, record: &SinkRecord) -> Result<Datum> {
+        let (mut schema, mut value) = (record.value_schema.clone(), record.value.clone());
+        if let Some(part) = &mut self.value {
+            part.rewrite(&mut schema, &mut value)?;
+        }
+        Ok((schema, value))
     }
 }
 
