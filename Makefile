@@ -29,7 +29,7 @@ java-host: ## the host for Kafka Connect plugin jars, in target/java-host; needs
 	scripts/java-host.sh
 
 demo: PROFILE ?= quick
-demo: ## a mirrored database, files, S3, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
+demo: ## a database's changes into files and S3, a mirror, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
 	@echo "The first run takes about 7 minutes on two cores, later ones about one."
 	@echo "[1/3] Installing the compilers"
 	@scripts/setup-test-tools.sh compilers
@@ -70,7 +70,7 @@ test-long: ## the release build, more seeds, more kill -9 rounds, a second S3 se
 	$(PYTEST) tests/foreign --rounds 10
 	$(MAKE) test-placements
 
-PLACEMENT_SUITES = placements files http http_runtime postgres s3 preview connect_kill9
+PLACEMENT_SUITES = placements changes files http http_runtime postgres s3 preview connect_kill9
 test-placements: plugins ## the connector suites again, with the libraries of `make plugins` in a process and in the daemon
 	@scripts/setup-test-tools.sh test
 	LEVADA_TEST_PLACEMENT=process $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)

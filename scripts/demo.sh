@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# make demo: the package index of this machine is mirrored as a PostgreSQL table (demo_mirror.sh). It then goes
+# make demo: the package index of this machine is a PostgreSQL table, whose changes go to Parquet files in a directory and in S3
+# (demo_changes.sh), and which is mirrored (demo_mirror.sh). The index then goes
 # file -> topic -> file through connectors posted with curl, once without an accident and once with kill -9 half-way.
 # Both copies must be byte-identical, because source and sink are exactly-once. Then PostgreSQL with Debezium's keys
 # (demo_postgres.sh), S3 and HTTP (demo_objects.sh), Iceberg (demo_iceberg.sh), and a stream application (demo_streams.py).
@@ -11,8 +12,8 @@ LEVADA=$PWD/target/$PROFILE/levada
 export LEVADA_BIN=$LEVADA # for demo_streams.py
 EXAMPLES=$PWD/examples
 DEMO=$PWD/target/demo
+PYTHON=$ROOT/target/test-venv/bin/python
 PID=
-trap '[ -z "$PID" ] || kill -KILL "$PID" 2>/dev/null || true' EXIT
 
 rm -rf "$DEMO"; mkdir -p "$DEMO"; cd "$DEMO" # the examples' relative paths are seen from here
 
@@ -93,10 +94,12 @@ printf '%s: %s lines, %s bytes\nsha256 %s\n' "$WHAT" "$RECORDS" "$BYTES" "$SUM"
 
 # shellcheck source=scripts/demo_database.sh
 . "$ROOT/scripts/demo_database.sh"
+# shellcheck source=scripts/demo_changes.sh
+. "$ROOT/scripts/demo_changes.sh"
 # shellcheck source=scripts/demo_mirror.sh
 . "$ROOT/scripts/demo_mirror.sh"
 
-say "Run 2: file -> topic -> file"
+say "Run 3: file -> topic -> file"
 start run1
 T0=$(now)
 post packages-source.json
@@ -111,7 +114,7 @@ printf 'sha256 %s (copy)\n' "$COPY"
 printf 'identical. %s records in %s s, %s records/s, peak memory %s MB\n' "$RECORDS" \
   "$(awk "BEGIN {printf \"%.2f\", $T1 - $T0}")" "$(awk "BEGIN {printf \"%.0f\", $RECORDS / ($T1 - $T0)}")" "$PEAK"
 
-say "Run 3: the same, with kill -9 half-way"
+say "Run 4: the same, with kill -9 half-way"
 rm packages.copy.txt
 start run2
 T0=$(now)
@@ -139,7 +142,7 @@ stop
 # shellcheck source=scripts/demo_iceberg.sh
 . "$ROOT/scripts/demo_iceberg.sh"
 
-say "Run 8: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
+say "Run 9: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
 "$PYTHON" "$ROOT/scripts/demo_streams.py" "$ROOT/target/$PROFILE/order-totals" || fail "the totals did not come"
 
 # shellcheck source=scripts/demo_verify.sh

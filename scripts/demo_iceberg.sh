@@ -17,7 +17,7 @@ lake_has() { # lake_has WHAT COMMAND...: waits until the command succeeds
 has_commit() { compgen -G "$LAKE/metadata/snap-*" >/dev/null; }
 is_equal() { caught_up && [ "$(in_lake)" = "$TABLE" ]; }
 
-say "Run 7: PostgreSQL's topic -> an Iceberg table, with updates and deletes applied"
+say "Run 8: PostgreSQL's topic -> an Iceberg table, with updates and deletes applied"
 start run3
 curl -sf -o /dev/null -X DELETE "http://$REST/connectors/lake" || fail "removing lake" # its store is gone
 T0=$(now)

@@ -1,4 +1,4 @@
-# The first act of `make demo`, read by demo.sh: one command mirrors a database, and the copy follows a migration across a kill -9.
+# Part of `make demo`, read by demo.sh: one command mirrors a database, and the copy follows a migration across a kill -9.
 mirror() {
   printf '$ levada mirror %s\n' "$*"
   "$LEVADA" mirror "$@" --url "http://$REST" || fail "levada mirror $1"
@@ -15,7 +15,7 @@ mirrored() { # until the copy has the original's columns and rows
   printf '%s in both databases\n' "$want"
 }
 
-say "Run 1: mirror a PostgreSQL database, and migrate it"
+say "Run 2: mirror a PostgreSQL database, and migrate it"
 start_postgres
 fill
 start mirror

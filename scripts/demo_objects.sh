@@ -1,15 +1,10 @@
-# The third act of `make demo`, read by demo.sh: the topic that was captured from PostgreSQL goes to S3 as Parquet files by
+# Part of `make demo`, read by demo.sh: the topic that was captured from PostgreSQL goes to S3 as Parquet files by
 # day, and DuckDB finds in them the rows that the table had; requests to a webhook become a topic, which goes on to a server.
-PYTHON=$ROOT/target/test-venv/bin/python
-STORE=127.0.0.1:$(free_port)
 HOOK=127.0.0.1:$(free_port)
 BACK=127.0.0.1:$(free_port)
 
-say "Run 5: PostgreSQL's topic -> S3 as Parquet by day"
-"$PYTHON" -m moto.server -H 127.0.0.1 -p "${STORE#*:}" >moto.log 2>&1 </dev/null &
-STOREPID=$!
-trap '[ -z "$PID" ] || kill -KILL "$PID" 2>/dev/null || true; kill "$STOREPID" 2>/dev/null || true' EXIT
-"$PYTHON" "$ROOT/scripts/demo_s3.py" "http://$STORE" make
+say "Run 6: PostgreSQL's topic -> S3 as Parquet by day"
+start_store
 start run3
 for done in shop copy; do curl -sf -o /dev/null -X DELETE "http://$REST/connectors/$done" || fail "removing $done"; done # their databases are gone
 T0=$(now)
@@ -25,11 +20,11 @@ connector lake "\"connector.class\": \"io.confluent.connect.s3.S3SinkConnector\"
 "$PYTHON" "$ROOT/scripts/demo_s3.py" "http://$STORE" count "$TABLE" || fail "the files are not the table: $(curl -s "http://$REST/v1/connectors")"
 printf 'after %s s, peak memory %s MB\n' "$(awk "BEGIN {printf \"%.1f\", $(now) - $T0}")" "$(peak_memory)"
 
-say "Run 6: webhook -> topic -> HTTP"
+say "Run 7: webhook -> topic -> HTTP"
 for example in webhook sink; do
   sed "s/127.0.0.1:8090/$HOOK/; s/127.0.0.1:8091/$BACK/" "$EXAMPLES/http/$example.json" |
     curl -sSf -o /dev/null -H 'Content-Type: application/json' --data @- "http://$REST/connectors" || fail "posting http/$example.json"
 done
 "$PYTHON" "$ROOT/scripts/demo_http.py" "http://$HOOK/events" "$BACK" || fail "the requests did not come through: $(curl -s "http://$REST/v1/connectors")"
 stop
-kill "$STOREPID"; wait "$STOREPID" 2>/dev/null || true
+end_store

@@ -44,7 +44,7 @@ route_orders() { # the topics must hold the rows and values that SQL computes
   sql shop "CREATE TABLE orders (id int PRIMARY KEY, country text NOT NULL, amount numeric(10, 2) NOT NULL, tax numeric(10, 2) NOT NULL);
     INSERT INTO orders SELECT n, (ARRAY['DE', 'FR', 'US'])[1 + n % 3], n * 7919 % 20000 / 100.0, n % 1900 / 100.0 FROM generate_series(1, 3000) n"
   grep -E '"transforms\.[a-z]+\.(condition|fields\.net|topic)"' "$EXAMPLES/postgres/big-orders.json"
-  sed "s/\"5432\"/\"$PGPORT\"/" "$EXAMPLES/postgres/big-orders.json" |
+  sed "s/\"5544\"/\"$PGPORT\"/" "$EXAMPLES/postgres/big-orders.json" |
     curl -sSf -o /dev/null -H 'Content-Type: application/json' --data @- "http://$REST/connectors" || fail "posting postgres/big-orders.json"
   for country in DE FR US; do
     want=$(sql shop "SELECT id || ' ' || amount - tax FROM orders WHERE amount > 100 AND country = '$country' ORDER BY id")
@@ -58,7 +58,7 @@ route_orders() { # the topics must hold the rows and values that SQL computes
   curl -sf -o /dev/null -X DELETE "http://$REST/connectors/big-orders" || fail "deleting big-orders"
 }
 
-say "Run 4: PostgreSQL -> topic -> PostgreSQL"
+say "Run 5: PostgreSQL -> topic -> PostgreSQL"
 start_postgres
 fill
 ROWS=$(sql shop 'SELECT count(*) FROM packages')
@@ -81,9 +81,9 @@ sql shop "UPDATE packages SET seen = now() WHERE id % 10 = 2"
 start run3
 printf 'killed with kill -9, changed meanwhile, started again\n'
 arrives "$COLUMNS_NOW, rating"
-TABLE=$(sql shop "SELECT count(*) || ' ' || sum(size) FROM packages") # for the third act
+TABLE=$(sql shop "SELECT count(*) || ' ' || sum(size) FROM packages") # for the runs with S3 and Iceberg
 
-say "Run 4, continued: orders filtered and routed by expressions"
+say "Run 5, continued: orders filtered and routed by expressions"
 route_orders
 stop
 end_postgres

@@ -1,5 +1,5 @@
 # The last act of `make demo`, read by demo.sh: a row of a copy is damaged, and `levada verify` finds and repairs it.
-say "Run 9: damage a row of the target, find it and repair it"
+say "Run 10: damage a row of the target, find it and repair it"
 start_postgres
 sql shop "CREATE TABLE packages (id int PRIMARY KEY, package text, price numeric(12, 2));
   INSERT INTO packages SELECT n, 'package-' || n, n / 4.0 FROM generate_series(1, 5000) n"

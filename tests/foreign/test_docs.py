@@ -2,6 +2,7 @@
 
 The blocks run unchanged except for their port numbers, which are replaced by free ones."""
 import contextlib
+import decimal
 import os
 import pathlib
 import re
@@ -33,6 +34,7 @@ def checkout(external):
     root.chmod(0o755)
     (root / "target/release").mkdir(parents=True)
     (root / "target/release/levada").symlink_to(levada.BINARY.resolve())
+    (root / "scripts").symlink_to(levada.ROOT / "scripts")
     yield root
     # pg_ctl detaches the server, so a script that failed half-way has left it running.
     for pid_file in root.glob("*/postmaster.pid"):
@@ -71,14 +73,18 @@ def test_readme_names_existing_make_targets():
     assert {"demo", "test"} <= named <= defined
 
 
-def test_readme_quick_start_mirrors_a_migration_and_prints_three_records(checkout):
+def test_readme_quick_start_writes_the_table_to_files_and_mirrors_it(checkout):
     # `make test` runs this test, so the block of make commands cannot run here.
     script = "".join(block for block in blocks("README.md", "sh") if not block.startswith("make "))
     output = run_in_one_shell(script, checkout)
-    assert re.search(r"^1\n2\n3\n", output, re.MULTILINE), output
-    assert re.search(r"^orders +equal +2 .*^2\|cake\|1$", output, re.MULTILINE | re.DOTALL), output
-    assert "2|cake|4.25" in output, output
-    assert re.search(r"^numbers\s.*HEALTHY", output, re.MULTILINE), output
+    assert '"lsn"' in output and '"kafka_topic":"shop.public.orders"' in output, output
+    assert re.search(r"^orders +equal +3 ", output, re.MULTILINE), output
+    (lake,), (query,) = checkout.glob("*/lake"), blocks("README.md", "sql")
+    with contextlib.chdir(lake.parent):
+        rows = duckdb.sql(query).select("id, amount, note").order("id").fetchall()
+    assert rows == [(1, decimal.Decimal("3.50"), None), (2, decimal.Decimal("4.25"), "gift"), (3, decimal.Decimal("180.10"), None)]
+    guide = "docs/guides/database-to-files.md"
+    assert blocks(guide, "sql") == [query] and blocks(guide, "sh")[0] in script
 
 
 def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):

@@ -1,10 +1,30 @@
-"""Every file in examples/ is posted as it is and does what it says."""
+"""Every file in examples/ is posted as it is and does what it says.
+
+The folders run with a NULL, a decimal and a DELETE. Only their addresses and timers are replaced. test_http.py runs `http`, and
+test_transforms.py `outbox`."""
+import gzip
 import json
+import shutil
+from decimal import Decimal
+
+import duckdb
+import pytest
 
 import connect
 import levada
+import mariadb
+import postgres
+from change_files import current_rows, download, eventually
+from iceberg_readers import Warehouse
+from mirror_mysql import BINLOG
+from test_s3 import bucket, store  # noqa: F401
+from test_transforms import read
 
 EXAMPLES = levada.ROOT / "examples"
+SHOP = (EXAMPLES / "shop.sql").read_text()
+COLUMNS = "id, amount, note"
+ORDERS = [(1, Decimal("3.50"), None), (2, Decimal("4.25"), "gift"), (3, Decimal("180.10"), None)]
+DELETE = "DELETE FROM orders WHERE id = 2"
 
 
 def test_every_example_is_posted_unchanged_and_moves_its_lines(daemons):
@@ -27,3 +47,123 @@ def test_every_example_is_posted_unchanged_and_moves_its_lines(daemons):
     for name in posted:
         worker.wait_for_states(name, "RUNNING", "RUNNING")
     assert daemon.stop() == 0
+
+
+def test_every_folder_has_a_test():
+    folders = {path.parent.name for path in EXAMPLES.glob("*/*.json")}
+    assert folders == {"database-to-files", "database-to-s3", "files", "http", "iceberg", "mysql", "outbox", "postgres", "s3"}
+
+
+@pytest.fixture
+def shop():
+    """A server like that of scripts/sample-database.sh."""
+    with postgres.temporary_server(fsync="off") as server:
+        server.sql("CREATE DATABASE shop")
+        server.sql("CREATE DATABASE copy")
+        server.sql(SHOP, "shop")
+        yield server
+
+
+def deploy(daemon, folder, replacements):
+    worker = connect.Connect(daemon.rest_url)
+    for path in sorted((EXAMPLES / folder).glob("*.json")):
+        text = path.read_text()
+        for old, new in replacements.items():
+            text = text.replace(old, str(new))
+        example = json.loads(text)
+        if {"preset", "topics.regex"} <= example["config"].keys():
+            example["config"]["rotate.schedule.interval.ms"] = "300"
+        response = worker.call("POST", "/connectors", example)
+        assert response.status == 201, f"{path.name}: {response}"
+    return worker
+
+
+@pytest.fixture
+def addresses(shop, store, bucket):  # noqa: F811
+    return {"5544": shop.port, "http://127.0.0.1:9000": store.meta.endpoint_url, 'bucket.name": "shop"': f'bucket.name": "{bucket}"'}
+
+
+def follows_a_delete(rows, delete, worker):
+    eventually(rows, ORDERS, worker)
+    delete()
+    eventually(rows, [ORDERS[0], ORDERS[2]], worker)
+
+
+def test_database_to_files(daemons, shop):
+    daemon = daemons()
+    worker = deploy(daemon, "database-to-files", {"5544": shop.port})
+    follows_a_delete(lambda: current_rows(daemon.directory / "lake/shop.public.orders", COLUMNS), lambda: shop.sql(DELETE, "shop"), worker)
+
+
+def test_database_to_s3(daemons, shop, addresses, store, bucket, scratch):  # noqa: F811
+    worker = deploy(daemons(), "database-to-s3", addresses)
+    follows_a_delete(lambda: current_rows(download(store, bucket, scratch) / "shop.public.orders", COLUMNS),
+                     lambda: shop.sql(DELETE, "shop"), worker)
+
+
+def test_mysql(daemons, tmp_path):
+    daemon, server = daemons(), mariadb.Server(tmp_path / "mariadb", *BINLOG, "--binlog-format=ROW")
+    try:
+        server.sql(f"CREATE DATABASE shop; USE shop;\n{SHOP}")
+        worker = deploy(daemon, "mysql", {"3306": server.port})
+        follows_a_delete(lambda: current_rows(daemon.directory / "lake/db.shop.orders", COLUMNS), lambda: server.sql(f"USE shop; {DELETE}"), worker)
+    finally:
+        server.stop()
+
+
+def values(daemon, topic, count):
+    return [json.loads(record.value(), parse_float=Decimal) for record in read(daemon, topic, count)]
+
+
+def as_orders(rows):
+    return [(row["id"], row["amount"], row["note"]) for row in rows]
+
+
+def test_postgres(daemons, shop):
+    def rows():
+        lines = shop.sql("SELECT to_json(o) FROM orders o ORDER BY id", "copy", check=False).splitlines()
+        return as_orders(json.loads(line, parse_float=Decimal) for line in lines)
+
+    daemon = daemons()
+    worker = deploy(daemon, "postgres", {"5544": shop.port})
+    assert as_orders(values(daemon, "orders.DE", 1)) == ORDERS[2:]
+    assert as_orders(value["payload"] for value in values(daemon, "shop-orders", 3)) == ORDERS
+    follows_a_delete(rows, lambda: shop.sql(DELETE, "shop"), worker)
+
+
+def test_iceberg(daemons, shop, scratch):
+    def rows():
+        exists = (scratch / "shop/orders/metadata/version-hint.text").exists()
+        return exists and sorted(as_orders(Warehouse(str(scratch)).load("shop.orders").scan().to_arrow().to_pylist()))
+
+    worker = deploy(daemons(), "iceberg", {"5544": shop.port, '"10000"': '"300"', "/tmp/warehouse": scratch})
+    follows_a_delete(rows, lambda: shop.sql(DELETE, "shop"), worker)
+
+
+def test_s3(daemons, shop, addresses, store, bucket, scratch):  # noqa: F811
+    def stored():
+        download(store, bucket, scratch)
+        lines = [line for path in sorted(scratch.glob("aiven/*")) for line in gzip.decompress(path.read_bytes()).splitlines()]
+        files = [str(path) for path in sorted(scratch.glob("parquet/**/*.parquet"))]
+        columns = files and duckdb.read_parquet(files, union_by_name=True).select("id, amount::DECIMAL(10, 2), note").fetchall()
+        return as_orders(json.loads(line, parse_float=Decimal)["value"] for line in lines), columns
+
+    daemon = daemons()
+    worker = deploy(daemon, "s3", addresses)
+    assert as_orders(values(daemon, "orders", 3)) == ORDERS
+    shop.sql(DELETE, "shop")
+    restored = values(daemon, "restored-orders", 4)
+    assert as_orders(restored[:3]) == ORDERS and (restored[3]["id"], restored[3]["__deleted"]) == (2, "true")
+    eventually(stored, (as_orders(restored), as_orders(restored)), worker)
+
+
+def test_files(daemons):
+    def rows():
+        files = [str(path) for path in daemon.directory.glob("lake/sales/*/*.parquet")]
+        return files and duckdb.read_parquet(files).select("id, region, amount::TEXT").order("id").fetchall()
+
+    daemon = daemons()
+    for name in ("in", "done", "bad"):
+        (daemon.directory / name).mkdir()
+    shutil.copy(EXAMPLES / "files/sales.csv", daemon.directory / "in")
+    eventually(rows, [(1, "north", "3.50"), (2, "south", None)], deploy(daemon, "files", {}))

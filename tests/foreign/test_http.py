@@ -87,7 +87,7 @@ def test_every_example_does_what_it_says(daemons, endpoint):
         posted = example(path.stem, endpoint, hook)
         assert worker.call("POST", "/connectors", posted).status == 201, path.name
         worker.wait_for_states(posted["name"], "RUNNING", "RUNNING")
-    bodies = [json.dumps({"id": number, "text": "řetězec"}, ensure_ascii=False) for number in range(50)]
+    bodies = [json.dumps({"id": number, "text": "řetězec", "price": 4.25, "note": None}, ensure_ascii=False) for number in range(50)]
     for body in bodies:
         answer = requests.post(f"http://127.0.0.1:{hook}/events", data=body.encode(), headers={"Content-Type": "application/json"}, timeout=30)
         assert answer.status_code == 200, answer.text
@@ -96,7 +96,7 @@ def test_every_example_does_what_it_says(daemons, endpoint):
     def sent():
         batches = [item for body in endpoint.posted["/events"] for item in json.loads(body)]
         lines = [line for body in endpoint.posted["/lines"] for line in body.splitlines()]
-        return [item["id"] for item in batches] == list(range(50)) and lines == bodies
+        return batches == [json.loads(body) for body in bodies] and lines == bodies
 
     levada.wait_for(sent, 60, lambda: f"all is posted on: {dict(endpoint.posted)}")
     for topic in ("items", "copy-of-items"):

@@ -264,7 +264,8 @@ def test_every_example_does_what_it_says(daemons, store, tmp_path):
     rows = [{"id": number, "price": number / 4, "name": f"řetězec {number}"} for number in range(2500)]
     produce(daemon.bootstrap, "orders", [json.dumps(row).encode() for row in rows])
     worker = connect.Connect(daemon.rest_url)
-    for path in sorted(EXAMPLES.glob("*.json")):
+    # This test fills the topic itself. test_examples.py runs the folder with its database.
+    for path in sorted(set(EXAMPLES.glob("*.json")) - {EXAMPLES / "orders.json"}):
         assert worker.call("POST", "/connectors", example(path.stem, store)).status == 201, path.name
 
     def restored():

@@ -9,7 +9,7 @@ import connect
 import levada
 import postgres
 
-EXAMPLES = levada.ROOT / "examples/postgres"
+EXAMPLES = levada.ROOT / "examples"
 
 
 @pytest.fixture(scope="module")
@@ -46,25 +46,26 @@ def read(daemon, topic, count):
 
 def test_the_outbox_example_publishes_committed_events(daemons, database):
     daemon = daemons()
-    database.sql((EXAMPLES / "outbox.sql").read_text(), "shop")
-    deploy(daemon, database, "outbox.json")
+    database.sql((EXAMPLES / "outbox/outbox.sql").read_text(), "shop")
+    deploy(daemon, database, "outbox/outbox.json")
     [first] = read(daemon, "outbox.event.shipment", 1)
     assert (first.key(), first.value()) == (b"17", b'{"carrier":"DHL"}')
     headers = dict(first.headers())
     assert (headers["id"].decode(), headers["eventType"]) == (database.sql("SELECT id FROM outbox", "shop"), b"Dispatched")
-    insert = "INSERT INTO outbox (aggregatetype, aggregateid, type, payload) VALUES ('shipment', '{}', 'Delivered', '{{\"n\": 1}}')"
+    insert = "INSERT INTO outbox (aggregatetype, aggregateid, type, payload) VALUES ('shipment', '{}', 'Delivered', '{{\"n\": 3.5, \"note\": null}}')"
     database.sql(f"BEGIN; {insert.format('rolled-back')}; ROLLBACK", "shop")
     database.sql("UPDATE outbox SET type = 'Changed'", "shop")
     database.sql(f"BEGIN; {insert.format('18')}; DELETE FROM outbox; COMMIT", "shop")
     database.sql(f"TRUNCATE outbox; {insert.format('19')}", "shop")
     assert [record.key() for record in read(daemon, "outbox.event.shipment", 3)] == [b"17", b"18", b"19"]
+    assert json.loads(read(daemon, "outbox.event.shipment", 2)[1].value()) == {"n": 3.5, "note": None}
 
 
 def test_the_expression_example_filters_computes_and_routes(daemons, database):
     daemon = daemons()
     database.sql("""CREATE TABLE orders (id int PRIMARY KEY, country text, amount numeric(22, 2), tax numeric(22, 2));
         INSERT INTO orders VALUES (1, 'DE', 100, 1), (2, 'DE', 100.01, 0.1), (3, 'FR', 12345678901234567890.12, 0.03)""", "shop")
-    deploy(daemon, database, "big-orders.json")
+    deploy(daemon, database, "postgres/big-orders.json")
     for topic, expected in {"orders.DE": (2, "99.91"), "orders.FR": (3, "12345678901234567890.09")}.items():
         row = json.loads(read(daemon, topic, 1)[0].value(), parse_float=decimal.Decimal)
         assert (row["id"], str(row["net"])) == expected

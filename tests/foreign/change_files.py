@@ -1,0 +1,35 @@
+"""Reads the files of `preset=changes` with the query of the guide."""
+import time
+
+import duckdb
+
+import levada
+
+QUERY = (levada.ROOT / "docs/guides/database-to-files.md").read_text().split("```sql\n")[1].split(";")[0]
+
+
+def current_rows(directory, columns, kind="parquet"):
+    """The table's current rows in the order of their ids; None until the files have these columns."""
+    query = QUERY.replace("lake/shop.public.orders", str(directory)).replace("parquet", kind)
+    with duckdb.connect() as sql:
+        try:
+            return sql.execute(f"SELECT {columns} FROM ({query}) ORDER BY id").fetchall()
+        except (duckdb.IOException, duckdb.BinderException):
+            return None
+
+
+def download(store, bucket, directory):
+    """Copies the bucket's objects into the directory, and returns that."""
+    for found in store.list_objects_v2(Bucket=bucket).get("Contents", []):
+        path = directory / found["Key"]
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(store.get_object(Bucket=bucket, Key=found["Key"])["Body"].read())
+    return directory
+
+
+def eventually(read, expected, worker):
+    """Waits until `read()` returns `expected`."""
+    end = time.monotonic() + 90
+    while (found := read()) != expected and time.monotonic() < end:
+        time.sleep(0.3)
+    assert found == expected, worker.get("/v1/connectors").text
