@@ -66,6 +66,19 @@ impl Naming {
     pub fn field(&self, name: &str) -> String {
         adjusted(name, self.fields, false)
     }
+
+    /// The fields of a table's columns. A column whose adjusted name is taken gets a suffix.
+    pub fn fields<'a>(&self, columns: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+        let mut used = std::collections::HashSet::new();
+        let distinct = |column: &str| {
+            let mut field = self.field(column);
+            while !used.insert(field.clone()) {
+                field = format!("{field}_{}", used.len() + 1);
+            }
+            field
+        };
+        columns.into_iter().map(distinct).collect()
+    }
 }
 
 /// Replaces the characters that are invalid in a topic name with `_`.

@@ -172,6 +172,11 @@ impl Histories {
         std::mem::take(&mut self.unstored).into_iter().filter_map(offset).collect()
     }
 
+    /// Whether a table with this name is captured, or once was.
+    pub fn contains(&self, name: &str) -> bool {
+        self.tables.contains_key(name)
+    }
+
     /// Records an event of the stream. Returns whether the catalog should be scanned soon.
     pub fn streamed(&mut self, name: &str, event: StreamEvent, now_ms: i64) -> bool {
         if event == StreamEvent::RepeatedRead {

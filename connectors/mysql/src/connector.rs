@@ -51,8 +51,8 @@ impl SourceConnector for MySqlSource {
         config_def.rules.push(Rule::new(|config| RULES.rejected_when_changed(config)));
         // Only validation contacts the server. The definition that tasks parse with does not have these rules.
         let flavor = self.class;
-        config_def.rules.push(Rule::new(move |config| doctor::check(config, flavor)));
-        config_def.advice.push(Rule::new(move |config| doctor::advice(config, flavor)));
+        config_def.rules.push(Rule::diagnosing(move |config| doctor::check(config, flavor)));
+        config_def.advice.push(Rule::diagnosing(move |config| doctor::advice(config, flavor)));
         let (class, aliases) = match self.class {
             Flavor::MySql => {
                 ("io.debezium.connector.mysql.MySqlConnector", ["MySqlSource", "mysql-source", "levada.MySqlSource"])

@@ -11,9 +11,10 @@ use crate::{
     machine::ServerFacts,
     net::{DumpRequest, DumpStart, Row, Session, quote_name, quote_text},
     server::{self, Server},
-    table::{Planner, Scope, Selection, is_helper_table},
+    table::{Planner, Scope, Selection, Table, is_helper_table, is_system},
 };
-use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
+use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_capture::unmatched::unmatched_patterns;
 use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
 use std::{sync::Arc, time::Duration};
 
@@ -25,33 +26,43 @@ const CHECKED_TABLES: usize = 200;
 const NAMED_TABLES: usize = 10;
 /// With a shorter retention, an outage of one night loses changes.
 const MIN_RETENTION_SECONDS: u64 = 24 * 3600;
-/// The errors for a missing privilege.
-const DENIED_CODES: [u16; 5] = [1044, 1045, 1142, 1143, 1227];
+/// An outage can outlast the binlog.
+const SHORT_RETENTION: DiagnosticKind = DiagnosticKind::new("short_log_retention", Impact::MissingData);
+/// A snapshot during writes can duplicate rows.
+const INEXACT_SNAPSHOT: DiagnosticKind = DiagnosticKind::new("inexact_snapshot", Impact::None);
+/// A foreign key changes rows without events. The table's history reports it when that happens.
+const UNLOGGED_CASCADE: DiagnosticKind = DiagnosticKind::new("unlogged_cascade", Impact::None);
 
 /// The problems of one configuration.
 #[derive(Default)]
 struct Findings {
-    errors: Vec<KeyError>,
-    warnings: Vec<KeyError>,
+    errors: Vec<Diagnostic>,
+    warnings: Vec<Diagnostic>,
 }
 
 impl Findings {
-    fn error(&mut self, key: &str, message: String) {
-        self.errors.push(KeyError { key: key.to_owned(), message });
+    fn error(&mut self, key: &str, finding: Diagnostic) {
+        self.errors.push(finding.with_key(key));
     }
 
-    fn warn(&mut self, key: &str, message: String) {
-        self.warnings.push(KeyError { key: key.to_owned(), message });
+    fn warn(&mut self, key: &str, finding: Diagnostic) {
+        self.warnings.push(finding.with_key(key));
     }
 }
 
+/// A finding that a grant resolves.
+fn missing_grant(text: impl Into<String>, privileges: &str, account: &str) -> Diagnostic {
+    let remedy = Remedy::sql("run as administrator", format!("GRANT {privileges} TO {account};"));
+    Diagnostic::note(text).with_kind(DiagnosticKind::SERVER_SETUP).with_remedy(remedy)
+}
+
 /// The errors of an otherwise valid configuration that are due to its server.
-pub(crate) fn check(config: &Config, class: Flavor) -> Vec<KeyError> {
+pub(crate) fn check(config: &Config, class: Flavor) -> Vec<Diagnostic> {
     findings(config, class).errors
 }
 
 /// The findings that are not errors.
-pub(crate) fn advice(config: &Config, class: Flavor) -> Vec<KeyError> {
+pub(crate) fn advice(config: &Config, class: Flavor) -> Vec<Diagnostic> {
     findings(config, class).warnings
 }
 
@@ -60,22 +71,26 @@ fn findings(raw: &Config, class: Flavor) -> Findings {
     // Errors of the configuration itself are reported by its own rules.
     let Ok(config) = SourceConfig::parse(raw) else { return found };
     if config.snapshot.max_threads > 1 {
-        found.warn("snapshot.max.threads", "it has no effect: a snapshot reads its tables in one session".to_owned());
+        found.warn(
+            "snapshot.max.threads",
+            Diagnostic::note("it has no effect: a snapshot reads its tables in one session"),
+        );
     }
     match run_check(Box::pin(examine(&config, raw, class, &mut found))) {
         Ok(Some(Ok(()))) => {}
         Ok(Some(Err(error))) => {
             let key = if let Error::Net { source, .. } = &error { source.key() } else { None };
-            found.error(key.unwrap_or(HOST), error.to_string());
+            let kind =
+                if key == Some("database.password") { DiagnosticKind::AUTHENTICATION } else { DiagnosticKind::OTHER };
+            found.error(key.unwrap_or(HOST), Diagnostic::note(error.to_string()).with_kind(kind));
         }
-        Ok(None) => found.error(HOST, format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs())),
-        Err(error) => found.error(HOST, format!("the server can't be queried: {error}")),
+        Ok(None) => found.error(
+            HOST,
+            Diagnostic::note(format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs())),
+        ),
+        Err(error) => found.error(HOST, Diagnostic::note(format!("the server can't be queried: {error}"))),
     }
     found
-}
-
-fn is_denied(error: &Error) -> bool {
-    error.code().is_some_and(|code| DENIED_CODES.contains(&code))
 }
 
 async fn examine(config: &SourceConfig, raw: &Config, class: Flavor, found: &mut Findings) -> Result<()> {
@@ -88,7 +103,7 @@ async fn examine(config: &SourceConfig, raw: &Config, class: Flavor, found: &mut
         Planner::new(config, raw, Arc::clone(&emitter.source_schema), Arc::clone(&emitter.schemas.transaction));
     if config.streams() {
         let (facts, may_replicate) = match server::facts(&server, &mut session, true).await {
-            Err(error) if is_denied(&error) => (server::facts(&server, &mut session, false).await?, false),
+            Err(error) if error.is_denied() => (server::facts(&server, &mut session, false).await?, false),
             facts => {
                 let facts = facts?;
                 let may_dump = may_dump(&server, &facts).await?;
@@ -99,12 +114,13 @@ async fn examine(config: &SourceConfig, raw: &Config, class: Flavor, found: &mut
             found.error(HOST, fault);
         }
         if !may_replicate {
-            let grant = format!("GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account};");
-            found.error(USER, format!("user {user} may not read the binlog; run as administrator: {grant}"));
+            let text = format!("user {user} may not read the binlog");
+            found.error(USER, missing_grant(text, "REPLICATION SLAVE, REPLICATION CLIENT ON *.*", &account));
         }
         check_retention(&mut session, found).await?;
         check_locks(config, &mut session, &account, found).await?;
     }
+    check_patterns(raw, &mut session, found).await?;
     Box::pin(check_tables(config, &planner, &mut session, &account, found)).await?;
     session.close().await;
     Ok(())
@@ -122,7 +138,7 @@ async fn may_dump(server: &Server, facts: &ServerFacts) -> Result<bool> {
     let session = server.session().await?;
     let first = async { session.dump(&request).await?.next().await };
     match Box::pin(first).await.during("requesting the binlog") {
-        Err(error) if is_denied(&error) => Ok(false),
+        Err(error) if error.is_denied() => Ok(false),
         first => first.map(|_| true),
     }
 }
@@ -134,19 +150,25 @@ async fn check_retention(session: &mut Session, found: &mut Findings) -> Result<
         .await
         .during("reading the server's settings")?;
     let mut seconds = first_text(&rows, 1).parse::<u64>().ok().filter(|seconds| *seconds > 0);
-    let mut fix = "set binlog_expire_logs_seconds to 604800 or more";
+    let mut fix = match session.server().flavor {
+        Flavor::MySql => "SET PERSIST binlog_expire_logs_seconds = 604800;",
+        Flavor::MariaDb => "SET GLOBAL binlog_expire_logs_seconds = 604800;",
+    };
     // Amazon RDS has a setting of its own, without which it purges the binlog at once.
     if let Ok(rows) =
         session.query("SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'").await
     {
         seconds = Some(first_text(&rows, 0).parse::<u64>().unwrap_or(0).saturating_mul(3600));
-        fix = "run CALL mysql.rds_set_configuration('binlog retention hours', 168)";
+        fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);";
     }
     if let Some(seconds) = seconds.filter(|seconds| *seconds < MIN_RETENTION_SECONDS) {
         let text = format!(
-            "the server keeps its binlog for only {seconds} seconds, so a longer outage or snapshot loses changes; {fix}"
+            "the server keeps its binlog for only {seconds} seconds, so a longer outage or snapshot loses changes"
         );
-        found.warn(HOST, text);
+        found.warn(
+            HOST,
+            Diagnostic::note(text).with_kind(SHORT_RETENTION).with_remedy(Remedy::sql("run as administrator", fix)),
+        );
     }
     Ok(())
 }
@@ -157,16 +179,45 @@ async fn check_locks(config: &SourceConfig, session: &mut Session, account: &str
         return Ok(());
     }
     let grants = session.query("SHOW GRANTS").await.during("reading the user's privileges")?;
-    let allows =
-        |grant: &str| ["ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES"].iter().any(|it| grant.contains(it));
-    if !grants.iter().filter_map(|row| row.text(0)).any(allows) {
-        let text = format!(
-            "the user may take no lock, so a busy server gives no exact snapshot of a table without a key; run as administrator: \
-             GRANT RELOAD ON *.* TO {account};"
-        );
-        found.warn(USER, text);
+    let global = ["RELOAD", "FLUSH_TABLES"].into_iter().filter(|_| config.may_lock_server());
+    let is_granted =
+        |privilege: &str| grants.iter().filter_map(|row| row.text(0)).any(|grant| grant.contains(privilege));
+    if !global.chain(["ALL PRIVILEGES", "LOCK TABLES"]).any(is_granted) {
+        let text = "the user may take no lock, so a busy server gives no exact snapshot of a table without a key";
+        found.warn(USER, missing_grant(text, "LOCK TABLES ON *.*", account).with_kind(INEXACT_SNAPSHOT));
     }
     Ok(())
+}
+
+async fn check_patterns(raw: &Config, session: &mut Session, found: &mut Findings) -> Result<()> {
+    let rows = session
+        .query("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES")
+        .await
+        .during("listing the tables")?;
+    let mut tables: Vec<_> = rows.iter().filter_map(|row| row.text(0).zip(row.text(1))).collect();
+    // A fix names the first match, which should not be a table of the server, such as `mysql.user`.
+    tables.sort_by_key(|(database, table)| is_system(database, table));
+    found.warnings.extend(unmatched_patterns(raw, "database", &tables));
+    Ok(())
+}
+
+/// The worker reports this if the pipeline's converters replace such a null.
+fn nullable_default(tables: &[Table]) -> Option<Diagnostic> {
+    let fields =
+        tables.iter().flat_map(|table| table.value_schema.fields.iter().map(move |field| (&table.name, field)));
+    let mut fields = fields.filter(|(_, field)| field.schema.optional && field.schema.default.is_some());
+    let (table, field) = fields.next()?;
+    let more = match fields.count() {
+        0 => String::new(),
+        count => format!(" (and {count} more columns)"),
+    };
+    let text = format!("column {} of table {table}{more} may be null and has a default", field.name);
+    Some(
+        Diagnostic::note(text)
+            .with_kind(DiagnosticKind::NULLABLE_DEFAULT)
+            .with_table(table)
+            .with_key("value.converter"),
+    )
 }
 
 fn named<'a>(tables: impl IntoIterator<Item = &'a TableName>) -> String {
@@ -186,12 +237,12 @@ async fn check_tables(
     if tables.is_empty() {
         let text = format!(
             "{TABLES} and database.include.list select no table that the user may see; a pattern must match the whole of \
-             database.table, and the user needs GRANT SELECT ON database.* TO {account};"
+             database.table, and the user needs SELECT on the table"
         );
-        found.warn(TABLES, text);
+        found.warn(TABLES, Diagnostic::note(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED));
     }
     session.execute("SET SESSION lock_wait_timeout = 1").await.during("setting up a session")?;
-    let mut unreadable = Vec::new();
+    let (mut unreadable, mut plans) = (Vec::new(), Vec::new());
     for name in tables.iter().take(CHECKED_TABLES) {
         let planned = server::describe(session, name, false)
             .await
@@ -200,21 +251,24 @@ async fn check_tables(
             Ok(Some(table)) => {
                 let sql = table.select(&Selection { limit: Some(0), ..Selection::default() })?;
                 let is_unreadable =
-                    session.query(&sql).await.during("reading a table").is_err_and(|error| is_denied(&error));
+                    session.query(&sql).await.during("reading a table").is_err_and(|error| error.is_denied());
                 unreadable.extend(is_unreadable.then_some(name));
+                plans.push(table);
             }
             Ok(None) => {}
-            Err(Error::Setup(reason)) => found.error(TABLES, reason),
+            Err(Error::Setup(reason)) => found.error(TABLES, Diagnostic::note(reason).with_table(name.to_string())),
             Err(error) => return Err(error),
         }
     }
-    if let Some(first) = unreadable.first() {
-        let grant = format!("GRANT SELECT ON {}.* TO {account};", quote_name(&first.database));
-        let text = format!("the user may not read {}; run as administrator: {grant}", named(unreadable));
+    found.warnings.extend(nullable_default(&plans).filter(|_| !config.preset.is_mirror()));
+    if let Some(&first) = unreadable.first() {
+        let privileges = format!("SELECT ON {}.*", quote_name(&first.database));
+        let finding = missing_grant(format!("the user may not read {}", named(unreadable)), &privileges, account)
+            .with_table(first.to_string());
         if config.snapshots_rows() || config.preset.is_mirror() {
-            found.error(USER, text);
+            found.error(USER, finding);
         } else {
-            found.warn(USER, text);
+            found.warn(USER, finding);
         }
     }
     check_engines(config, &planner.scope, &tables, session, found).await?;
@@ -222,12 +276,14 @@ async fn check_tables(
         let references =
             server::unlogged_references(session, tables.iter().map(|name| name.database.clone()).collect()).await?;
         let finding = |name: &TableName| {
-            Some(format!(
-                "table {name}: {}",
-                history::finding(&history::triggers(name, &references), config.preset.is_mirror())?
-            ))
+            let text = history::finding(&history::triggers(name, &references), config.preset.is_mirror())?;
+            Some(
+                Diagnostic::note(format!("table {name}: {text}"))
+                    .with_kind(UNLOGGED_CASCADE)
+                    .with_table(name.to_string()),
+            )
         };
-        tables.iter().filter_map(finding).take(NAMED_TABLES).for_each(|text| found.warn(TABLES, text));
+        tables.iter().filter_map(finding).take(NAMED_TABLES).for_each(|finding| found.warn(TABLES, finding));
     }
     Ok(())
 }
@@ -260,19 +316,19 @@ async fn check_engines(
             plain.push(name);
         }
     }
-    if !plain.is_empty() {
+    if let Some(first) = plain.first() {
         let text = format!(
             "the storage engine of {} has no transactions, so a snapshot during writes can duplicate rows without a key; use InnoDB",
             named(&plain)
         );
-        found.warn(TABLES, text);
+        found.warn(TABLES, Diagnostic::note(text).with_kind(INEXACT_SNAPSHOT).with_table(first.to_string()));
     }
-    if !helpers.is_empty() {
+    if let Some(first) = helpers.first() {
         let text = format!(
             "preset=mirror skips {}, because gh-ost and pt-online-schema-change use such names",
             named(&helpers)
         );
-        found.warn(TABLES, text);
+        found.warn(TABLES, Diagnostic::note(text).with_table(first.to_string()));
     }
     Ok(())
 }

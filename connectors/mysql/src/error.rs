@@ -5,6 +5,8 @@ use levada_connector_api::{ConnectorError, ErrorKind};
 
 /// A lock timeout, a deadlock, and a table that is newer than the view.
 const RETRIED_CODES: [u16; 3] = [1205, 1213, 1412];
+/// A missing privilege, and a server that forbids the statement.
+const DENIED_CODES: [u16; 6] = [1044, 1045, 1142, 1143, 1227, 1290];
 
 /// A failure of the source.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +44,11 @@ impl Error {
             Self::Net { source, .. } => source.code(),
             _ => None,
         }
+    }
+
+    /// Whether the user may not run the statement.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.code().is_some_and(|code| DENIED_CODES.contains(&code))
     }
 
     /// Whether a read that has failed with it may succeed later, in the same stream.

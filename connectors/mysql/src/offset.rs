@@ -34,6 +34,8 @@ pub(crate) struct WholeReads {
     pub tables: VecDeque<TableRequest>,
     /// All captured tables from this name on wait too. So the offset stays small with any number of tables.
     pub rest_from: Option<String>,
+    /// The tables whose rows follow a truncation event.
+    pub truncated: BTreeSet<String>,
     /// Whether only the tables' definitions are emitted.
     pub omits_rows: bool,
     /// Whether the definition of the first table has been emitted.
@@ -56,7 +58,10 @@ impl WholeReads {
 
     /// Removes the first table.
     pub(crate) fn finish_table(&mut self) {
-        self.tables.pop_front();
+        let finished = self.tables.pop_front().map(|request| request.table);
+        if let Some(table) = finished.filter(|table| self.tables.iter().all(|later| later.table != *table)) {
+            self.truncated.remove(&table);
+        }
         (self.is_announced, self.has_keyless_rows, self.last, self.key) = (false, false, None, Vec::new());
         self.done += 1;
     }
@@ -66,6 +71,7 @@ impl WholeReads {
         json!({
             "tables": tables, "rest_from": self.rest_from, "omits_rows": self.omits_rows, "announced": self.is_announced,
             "keyless_rows": self.has_keyless_rows, "last": self.last, "key": self.key, "done": self.done,
+            "truncated": self.truncated,
         })
     }
 
@@ -73,6 +79,7 @@ impl WholeReads {
         Some(Self {
             tables: value.get("tables")?.as_array()?.iter().map(TableRequest::from_json).collect::<Option<_>>()?,
             rest_from: value.get("rest_from").and_then(Value::as_str).map(str::to_owned),
+            truncated: value.get("truncated").and_then(texts).into_iter().flatten().collect(),
             omits_rows: value.get("omits_rows")?.as_bool()?,
             is_announced: value.get("announced")?.as_bool()?,
             has_keyless_rows: value.get("keyless_rows").is_some_and(|has_rows| *has_rows == true),
@@ -305,7 +312,7 @@ mod tests {
             position: Position { log: log.clone(), gtids: None, server: Some("7".into()), file_created: Some(9) },
             transaction: Some(TransactionCount { xid: "x".into(), total: 2, collections: vec![("d.t".into(), 2)] }),
             initial: Some(whole.clone()),
-            blocking: Some(WholeReads { has_keyless_rows: true, ..whole }),
+            blocking: Some(WholeReads { has_keyless_rows: true, truncated: ["d.t".to_owned()].into(), ..whole }),
             incremental: Incremental { tables: vec![table], paused: true, ..Incremental::default() },
             incremental_key: key,
             read_until: Some(log),

@@ -9,7 +9,7 @@ use crate::{
     position::LogPosition,
     server::{self, Server, Viewer},
 };
-use levada_connector_api::{Config, Diagnostic, Gauge, SourceTaskContext, TaskSignal};
+use levada_connector_api::{Config, Diagnostic, Gauge, Remedy, SourceTaskContext, TaskSignal};
 use levada_connector_capture::{
     progress::{LogState, ProgressTracker},
     signal::SignalFile,
@@ -70,9 +70,9 @@ impl Settings {
 
     fn report_stall(&self, what: &str) {
         let host = &self.config.connection.hostname;
-        let text =
-            format!("the task waits for {what} from {host}; SHOW PROCESSLIST there shows what its sessions wait for");
-        self.problems.set(SILENCE, vec![Diagnostic::stalled(text)]);
+        let text = format!("the task waits for {what} from {host}");
+        let remedy = Remedy::sql("to see what its sessions wait for, run there", "SHOW PROCESSLIST;");
+        self.problems.set(SILENCE, vec![Diagnostic::stalled(text).with_remedy(remedy)]);
     }
 }
 
@@ -335,7 +335,7 @@ impl Shell {
             match notice {
                 Notice::Warning(text) => context.warn(&text),
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
-                Notice::Delay(reason) => problems.set(DELAY, reason.map(Diagnostic::degraded).into_iter().collect()),
+                Notice::Delay(reason) => problems.set(DELAY, Vec::from_iter(reason.map(|reason| *reason))),
                 Notice::SnapshotBegun { done, estimates } => progress.begin_snapshot(done, &estimates),
                 Notice::TableBegun { name, estimate } => self.rows = progress.begin_table(&name, estimate),
                 Notice::TableEnded(name) => progress.end_table(&name),

@@ -58,6 +58,11 @@ impl SourceConfig {
         }
     }
 
+    /// Whether a snapshot may take the global read lock, as Debezium's modes do (invariant 14).
+    pub(crate) fn may_lock_server(&self) -> bool {
+        !self.preset.is_mirror() && self.initial.locking != LockingMode::Tables
+    }
+
     /// Whether the initial snapshot emits rows, and not only the definitions of tables.
     pub(crate) fn snapshots_rows(&self) -> bool {
         match self.initial.mode {

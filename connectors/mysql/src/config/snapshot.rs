@@ -30,6 +30,8 @@ pub(crate) enum LockingMode {
     MinimalPercona,
     #[config(name = "minimal_percona_no_table_locks")]
     MinimalPerconaNoTableLocks,
+    #[config(name = "tables")]
+    Tables,
     #[config(name = "extended")]
     Extended,
     #[config(name = "none")]
@@ -46,7 +48,8 @@ pub(crate) struct InitialConfig {
     pub mode: SnapshotMode,
     /// How the initial snapshot finds its binlog position. `minimal` blocks writes for a moment if the server is a busy
     /// MySQL. `extended` blocks them until the snapshot ends. `none` and the Percona modes never do, so on MySQL some
-    /// changes can be both in the snapshot and in the stream.
+    /// changes can be both in the snapshot and in the stream. `tables`, which is specific to Levada, is like `minimal` but locks only
+    /// the tables to read. A mirror never locks more than those.
     #[config(key = "snapshot.locking.mode", default = "minimal", group = "Snapshot")]
     pub locking: LockingMode,
     /// Has no effect: rows are always streamed.

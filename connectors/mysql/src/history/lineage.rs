@@ -83,6 +83,9 @@ pub(super) struct Lineage {
     /// Whether it was created under this name since the last scan, so that the stream has had all its rows.
     #[serde(skip_serializing_if = "is_default")]
     pub is_new: bool,
+    /// Whether it has got a captured name since the last scan, with rows that the stream has not had under that name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_joined: bool,
     /// Whether it was created under the name of a dropped table, and not swapped in.
     #[serde(skip_serializing_if = "is_default")]
     pub is_recreated: bool,
@@ -235,7 +238,7 @@ impl Lineages {
     pub(super) fn create(&mut self, name: &TableName, is_new: bool, now_ms: i64) {
         self.last_id = self.last_id.saturating_add(1).max((now_ms as u64) << 10);
         let is_recreated = is_new && self.tables.contains_key(name);
-        self.put(name, Lineage { id: self.last_id, is_new, is_recreated, ..Lineage::default() });
+        self.put(name, Lineage { id: self.last_id, is_new, has_joined: !is_new, is_recreated, ..Lineage::default() });
     }
 
     pub(super) fn mark_dropped(&mut self, name: &TableName) {
@@ -248,7 +251,7 @@ impl Lineages {
         let Some(to) = to else { return };
         self.remove(to);
         match moved {
-            Some(table) => self.put(to, Lineage { is_new: false, is_recreated: false, ..table }),
+            Some(table) => self.put(to, Lineage { is_new: false, has_joined: true, is_recreated: false, ..table }),
             None => self.create(to, false, now_ms),
         }
     }

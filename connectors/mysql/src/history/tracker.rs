@@ -23,6 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The members of the partition that stores a lineage.
 const DATABASE_KEY: &str = "levada_database";
 const LINEAGE_KEY: &str = "levada_lineage";
+/// The vacated names that are remembered (invariant 9).
+const MAX_VACATED: usize = 10_000;
 
 /// What a complete scan adds to the descriptions of its tables.
 pub(crate) struct Observed<'a> {
@@ -44,6 +46,11 @@ pub(crate) struct Tracker {
     prefix: String,
     replaces_targets: bool,
     reads_new_tables: bool,
+    reloads_new_tables: bool,
+    /// The names that have lost their tables before any scan saw them. Their topics may have rows.
+    vacated: BTreeSet<TableName>,
+    /// See [`Self::take_joined`].
+    joined: Vec<(String, bool)>,
 }
 
 /// Whether an offset is that of a name without a table, and can be deleted.
@@ -74,6 +81,9 @@ impl Tracker {
             prefix: prefix.clone(),
             replaces_targets: config.preset.replaces_targets,
             reads_new_tables: config.snapshot.new_tables != "off",
+            reloads_new_tables: config.snapshot.reloads_new_tables() && !is_mirror,
+            vacated: BTreeSet::new(),
+            joined: Vec::new(),
         }
     }
 
@@ -119,8 +129,21 @@ impl Tracker {
 
     /// `to` is `None` if the new name is not captured.
     pub(crate) fn renamed(&mut self, from: &TableName, to: Option<&TableName>, now_ms: i64) {
+        self.vacate(from);
         self.lineages.rename(from, to, now_ms);
         self.seen.retain(|name, _| name != from && Some(name) != to);
+    }
+
+    fn vacate(&mut self, name: &TableName) {
+        let is_unscanned = self.lineages.get(name).is_some() && !self.histories.contains(&name.to_string());
+        if self.reloads_new_tables && is_unscanned && self.vacated.len() < MAX_VACATED {
+            self.vacated.insert(name.clone());
+        }
+    }
+
+    /// The tables that `snapshot.new.tables=reload` has to read, and whether a truncation must precede their rows.
+    pub(crate) fn take_joined(&mut self) -> Vec<(String, bool)> {
+        std::mem::take(&mut self.joined)
     }
 
     /// Returns whether a known table was among the dropped ones.
@@ -128,6 +151,7 @@ impl Tracker {
         let names: Vec<_> =
             self.lineages.iter().map(|(name, _)| name).filter(|name| is_dropped(name)).cloned().collect();
         for name in &names {
+            self.vacate(name);
             self.lineages.mark_dropped(name);
             self.forget(name);
         }
@@ -270,6 +294,7 @@ impl Tracker {
     pub(crate) fn observe(&mut self, scan: &Observed<'_>, now_ms: i64) -> bool {
         let (mut empty, mut recreated) = (std::mem::take(&mut self.empty), BTreeSet::new());
         let mut renamed = Vec::new();
+        let reloads_new = self.reloads_new_tables && scan.continuity == Continuity::Streamed;
         for (name, seen) in &mut self.seen {
             let (id, triggers) = (seen.identity.id, cascade::triggers(name, scan.references));
             let copy = self.copies.as_ref().and_then(|copies| copies.fed_by(id));
@@ -281,6 +306,12 @@ impl Tracker {
                 if self.copies.is_some() { copy.is_none() } else { scan.continuity != Continuity::Streamed };
             seen.identity.omissions = Vec::from_iter(cascade::finding(&triggers, self.copies.is_some()));
             self.lineages.update(name, |lineage| {
+                let was_captured =
+                    self.vacated.remove(name) || lineage.is_recreated || self.histories.contains(&name.to_string());
+                if (std::mem::take(&mut lineage.has_joined) || (lineage.is_new && was_captured)) && reloads_new {
+                    // Without a key, the rows that were streamed before the read would count twice.
+                    self.joined.push((name.to_string(), was_captured || seen.identity.key.is_empty()));
+                }
                 empty.extend(std::mem::take(&mut lineage.is_new).then_some(id));
                 recreated.extend(std::mem::take(&mut lineage.is_recreated).then_some(id));
                 lineage.is_cascaded |= lineage.triggers != triggers && !is_unread;
@@ -288,7 +319,7 @@ impl Tracker {
             });
         }
         let Some(copies) = &mut self.copies else {
-            let mut tables = Scan { continuity: scan.continuity, ..Scan::default() };
+            let mut tables = Scan { continuity: scan.continuity, reloads_new, ..Scan::default() };
             for (name, seen) in &self.seen {
                 tables.added_later.extend((!self.reads_new_tables).then_some(seen.identity.id));
                 tables.tables.insert(name.to_string(), (seen.topic.clone(), seen.identity.clone()));

@@ -43,7 +43,7 @@ pub(crate) enum Notice {
     Warning(String),
     Info(String),
     /// Sets or clears the reason why a table is not read.
-    Delay(Option<String>),
+    Delay(Option<Box<Diagnostic>>),
     /// Replaces the problems of one part of the task.
     Problems(&'static str, Vec<Diagnostic>),
     /// A snapshot begins, or resumes after `done` tables. The others have these estimated row counts.
@@ -69,6 +69,8 @@ pub(super) struct StreamPlan {
 /// The shared state.
 pub(super) struct Capture {
     pub config: SourceConfig,
+    /// The connector's name, for remedies.
+    pub connector: String,
     /// The state after the records so far.
     pub offset: Offset,
     pub planner: Planner,
@@ -89,7 +91,7 @@ pub(super) struct Capture {
     pub changes: u64,
     /// The queries of `snapshot.select.statement.overrides`, by table.
     overrides: HashMap<String, String>,
-    is_in_snapshot: Box<dyn Fn(&str) -> bool + Send>,
+    pub is_in_snapshot: Box<dyn Fn(&str) -> bool + Send>,
 }
 
 impl Capture {
@@ -104,6 +106,7 @@ impl Capture {
         };
         Self {
             config: config.clone(),
+            connector: raw.get("name").cloned().unwrap_or_default(),
             offset,
             schema_changes: config.tables.schema_changes.then(|| SchemaChanges::new(config, origin, &source)),
             planner: Planner::new(config, raw, source, transaction),

@@ -67,7 +67,8 @@ pub(crate) enum Purpose {
 #[derive(Debug)]
 pub(crate) enum ReadCommand {
     /// Open a view that sees the transaction which ends at `streamed`, and all earlier ones: [`ReadResponse::Opened`].
-    OpenView { purpose: Purpose, streamed: Option<LogPosition> },
+    /// It will read `tables`, or else any captured ones.
+    OpenView { purpose: Purpose, tables: Option<Vec<TableName>>, streamed: Option<LogPosition> },
     /// Keep the table `database.table` from being altered until the next one is opened, and describe it:
     /// [`ReadResponse::Table`].
     OpenTable { name: String, with_ddl: bool },

@@ -15,10 +15,11 @@ use crate::{
     position::LogPosition,
     table::Table,
 };
-use levada_connector_api::{Done, ErrorKind};
+use levada_connector_api::{Diagnostic, Done, ErrorKind};
 use levada_connector_capture::{
     incremental::IncrementalProgress, offset::Incremental, repair::Repairs, signal::TableRequest,
 };
+use levada_connector_cdc::{StreamEvent, Unlogged};
 use std::time::Duration;
 
 /// The interval between attempts to read a table that is locked, or that was replaced after the view began.
@@ -70,6 +71,14 @@ impl Reads {
             if !queue.tables.iter().skip(usize::from(queue.last.is_some())).any(|waiting| *waiting == table) {
                 queue.tables.push_back(table);
             }
+        }
+    }
+
+    /// Requests a table that has joined the captured ones. `truncates` says that its topic may have other rows.
+    pub(super) fn request_joined(capture: &mut Capture, table: String, truncates: bool) {
+        if (capture.is_in_snapshot)(&table) && !capture.awaits_snapshot(&table) {
+            capture.offset.blocking.get_or_insert_default().truncated.extend(truncates.then(|| table.clone()));
+            Self::request_whole(capture, vec![TableRequest { table, filter: None }]);
         }
     }
 
@@ -173,7 +182,11 @@ impl Reads {
         } else {
             return State::Idle;
         };
-        capture.commands.push_back(Command::Read(ReadCommand::OpenView { purpose, streamed: self.streamed.clone() }));
+        capture.commands.push_back(Command::Read(ReadCommand::OpenView {
+            purpose,
+            tables: None,
+            streamed: self.streamed.clone(),
+        }));
         state
     }
 
@@ -244,7 +257,7 @@ impl Reads {
             if view.overlaps_until.is_some() && capture.config.initial.locking != LockingMode::None {
                 capture.warn(
                     "the snapshot has taken no lock, so changes at its start can be both in its rows and in the stream, which \
-                     duplicates rows of tables without a key. To prevent that, GRANT RELOAD or LOCK TABLES, and use \
+                     duplicates rows of tables without a key. To prevent that, grant LOCK TABLES, and use \
                      snapshot.locking.mode=minimal"
                         .to_owned(),
                 );
@@ -264,16 +277,28 @@ impl Reads {
             return Err(error);
         }
         let interval = if matches!(self.state, State::OpeningSnapshot { .. }) { VIEW_RETRY } else { RETRY };
+        let table = match &self.state {
+            State::Snapshot(_) => {
+                capture.offset.initial.iter().chain(&capture.offset.blocking).find_map(|it| it.tables.front())
+            }
+            State::OpeningChunk(request, _) => Some(request),
+            State::Chunk(chunk) => Some(&chunk.request),
+            _ => None,
+        };
+        let mut delay = Diagnostic::degraded(format!("a snapshot waits, and is tried again: {error}"));
+        delay.table = table.map(|request| request.table.clone());
         let given_up = |what: &str, table: &str| format!("the {what} of table {table} is aborted: {error}");
         match std::mem::take(&mut self.state) {
             State::Snapshot(mut snapshot) => {
                 snapshot.interrupt(capture);
                 snapshot.store_progress(capture);
                 let first = capture.offset.blocking.as_ref().and_then(|queue| queue.tables.front());
-                if let Some(text) =
-                    first.filter(|_| !is_retried).map(|first| given_up("blocking snapshot", &first.table))
-                {
-                    capture.warn(text);
+                if let Some(first) = first.filter(|_| !is_retried).cloned() {
+                    capture.warn(given_up("blocking snapshot", &first.table));
+                    if first.filter.is_none() && capture.config.snapshot.reloads_new_tables() {
+                        let (event, now_ms) = (StreamEvent::Unlogged(Unlogged::Skipped), capture.now_ms());
+                        capture.history.tracker.streamed(&first.table, event, now_ms);
+                    }
                     snapshot.finish_table(capture);
                 }
             }
@@ -286,7 +311,7 @@ impl Reads {
         }
         if is_retried {
             self.retry_at = now.elapsed + interval;
-            self.set_delay(Some(format!("a snapshot waits, and is tried again: {error}")), capture);
+            self.set_delay(Some(delay), capture);
         }
         capture.commands.extend([Command::Read(ReadCommand::CloseView), Command::Deliver]);
         Ok(())
@@ -307,9 +332,9 @@ impl Reads {
         self.set_delay(None, capture);
     }
 
-    fn set_delay(&mut self, reason: Option<String>, capture: &mut Capture) {
+    fn set_delay(&mut self, reason: Option<Diagnostic>, capture: &mut Capture) {
         if std::mem::replace(&mut self.is_delayed, reason.is_some()) || reason.is_some() {
-            capture.notices.push(Notice::Delay(reason));
+            capture.notices.push(Notice::Delay(reason.map(Box::new)));
         }
     }
 

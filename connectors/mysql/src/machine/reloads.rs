@@ -21,7 +21,7 @@ use crate::{
     position::LogPosition,
     table::{Definition, Selection, Table},
 };
-use levada_connector_api::{Diagnostic, ErrorKind, packed::RecordTemplate};
+use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy, packed::RecordTemplate};
 use levada_connector_capture::envelope::SnapshotMark;
 use levada_connector_cdc::mirror::{Phase, ReadPoint, Reload, TableCopy};
 use std::{
@@ -43,7 +43,7 @@ struct Deferred {
     since: Duration,
     retry_at: Duration,
     /// The report, once it is one.
-    problem: Option<String>,
+    problem: Option<Diagnostic>,
 }
 
 /// The table that is open.
@@ -143,10 +143,11 @@ impl Reloads {
             );
         }
         if !queue.is_empty() {
+            let tables = Some(queue.iter().filter_map(|id| names.get(id).copied().cloned()).collect());
             self.reading =
                 Some(Box::new(Reading { queue, view: None, tables: None, current: None, needs_exact: false }));
             read(
-                ReadCommand::OpenView { purpose: Purpose::Snapshot { is_exact }, streamed: streamed.cloned() },
+                ReadCommand::OpenView { purpose: Purpose::Snapshot { is_exact }, tables, streamed: streamed.cloned() },
                 capture,
             );
         }
@@ -205,11 +206,21 @@ impl Reloads {
         let (waited, is_failure) = (now.elapsed.saturating_sub(since), !error.is_busy());
         let pause = if is_failure { waited.clamp(MIN_FAILED_RETRY, MAX_FAILED_RETRY).max(pause) } else { pause };
         let problem = match (is_failure, waited > REPORT_AFTER) {
-            (true, _) => {
-                Some(format!("table {name} is stopped: {error}. After the fix, `levada resync` resumes it at once"))
+            (true, _) => Some(
+                Diagnostic::degraded(format!("table {name} is stopped: {error}"))
+                    .with_kind(DiagnosticKind::TABLE_STOPPED)
+                    .with_remedy(Remedy::levada(
+                        "To resume it at once after the fix, run",
+                        "resync",
+                        &[&capture.connector, &name],
+                        &[],
+                    )),
+            ),
+            (false, is_overdue) => {
+                is_overdue.then(|| Diagnostic::degraded(format!("table {name} is not read yet: {error}")))
             }
-            (false, is_overdue) => is_overdue.then(|| format!("table {name} is not read yet: {error}")),
         };
+        let problem = problem.map(|problem| problem.with_table(&name));
         if problem.is_some() {
             capture.history.note_unread(&name);
         }
@@ -219,7 +230,7 @@ impl Reloads {
 
     fn report(&self, capture: &mut Capture) {
         let problems = self.deferred.values().filter_map(|read| read.problem.as_ref()).take(MAX_PROBLEMS);
-        capture.notices.push(Notice::Problems("mirror", problems.map(Diagnostic::degraded).collect()));
+        capture.notices.push(Notice::Problems("mirror", problems.cloned().collect()));
     }
 }
 
@@ -272,7 +283,7 @@ impl Reading {
         if !is_keyed && self.view.as_ref().is_some_and(|view| view.overlaps_until.is_some()) {
             self.needs_exact = true;
             return Err(Error::Busy(
-                "it has no key, so writes must pause for a moment when its read begins; GRANT RELOAD or LOCK TABLES, and use \
+                "it has no key, so writes must pause for a moment when its read begins; grant LOCK TABLES, and use \
                  snapshot.locking.mode=minimal"
                     .to_owned(),
             ));

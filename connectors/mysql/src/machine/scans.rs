@@ -9,10 +9,11 @@ use super::{
     command::{CatalogScan, Command, ScanRequest},
     history::MAX_PROBLEMS,
     mirror,
+    reads::Reads,
     timers::Now,
 };
 use crate::{binlog::TableName, error::Result, history::Observed};
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_cdc::Unlogged;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -83,8 +84,11 @@ pub(super) fn scanned(scan: Result<CatalogScan>, capture: &mut Capture, now: Now
         Ok(scan) => capture.history.held = Some(Box::new(scan)),
         Err(error) if error.code().is_some() => {
             let text = format!("changes of tables are not being detected: {error}");
-            let problem =
-                if capture.config.preset.is_mirror() { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
+            let problem = if capture.config.preset.is_mirror() || capture.config.snapshot.reloads_new_tables() {
+                Diagnostic::degraded(text)
+            } else {
+                Diagnostic::note(text)
+            };
             capture.notices.push(Notice::Problems("tables", vec![problem]));
             capture.history.needed = Some((now.elapsed + RETRY, now.elapsed + RETRY));
         }
@@ -138,9 +142,15 @@ fn take_scan(scan: CatalogScan, is_baseline: bool, capture: &mut Capture, now: N
         history.doubtful.clear();
         history.cascades.watch(&history.tracker, &scan.listed, &mut planner.scope);
         // Without the preset, the task fails at the first row of such a table.
-        let unusable = history.unusable.values().filter(|_| history.tracker.copies.is_some()).take(MAX_PROBLEMS);
-        notices.push(Notice::Problems("tables", unusable.map(Diagnostic::degraded).collect()));
+        let unusable = history.unusable.iter().filter(|_| history.tracker.copies.is_some()).take(MAX_PROBLEMS);
+        let problem = |(name, reason): (&TableName, &String)| {
+            Diagnostic::degraded(reason).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(name.to_string())
+        };
+        notices.push(Notice::Problems("tables", unusable.map(problem).collect()));
         commands.push_back(Command::Deliver);
+        for (table, truncates) in history.tracker.take_joined().into_iter().filter(|_| !is_first) {
+            Reads::request_joined(capture, table, truncates);
+        }
     }
     Ok(())
 }

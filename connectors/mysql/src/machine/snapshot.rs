@@ -18,6 +18,7 @@ use crate::{
 };
 use levada_connector_api::{Value, packed::RecordTemplate};
 use levada_connector_capture::{envelope::SnapshotMark, signal::TableRequest};
+use levada_connector_cdc::StreamEvent;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// How many waiting tables an offset names. The order of `snapshot.tables.order.by.row.count` holds only among these.
@@ -159,7 +160,18 @@ impl Snapshot {
             self.end_table(capture);
             return Ok(());
         }
-        if std::mem::take(&mut self.queue(capture).has_keyless_rows) {
+        let reloads = capture.config.snapshot.reloads_new_tables();
+        let queue = self.queue(capture);
+        let is_repeated = std::mem::take(&mut queue.has_keyless_rows);
+        let is_whole = queue.last.is_none() && queue.tables.front().is_some_and(|request| request.filter.is_none());
+        let replaces_rows = is_whole && (queue.truncated.contains(&table.name) || (is_repeated && reloads));
+        if replaces_rows && !capture.emitter.skips("t") {
+            self.release(SnapshotMark::LastInTable, capture);
+            capture.emitter.truncate(&table, capture.emitter.source(&self.moment, &table));
+        } else if replaces_rows && !is_repeated {
+            let now_ms = capture.now_ms();
+            capture.history.tracker.streamed(&table.name, StreamEvent::SkippedTruncation, now_ms);
+        } else if is_repeated {
             capture.report_repeats(&table.name, "its snapshot was interrupted");
         }
         let template = capture.emitter.read_template(&table, &self.moment);

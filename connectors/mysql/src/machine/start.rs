@@ -9,7 +9,7 @@ use crate::{
     position::{LogPosition, Position},
     table::Scope,
 };
-use levada_connector_api::Str;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, Str};
 use std::collections::BTreeMap;
 
 /// The settings that the stream needs, and their values.
@@ -34,8 +34,8 @@ pub(crate) struct ServerFacts {
     pub logged_databases: Vec<String>,
     pub ignored_databases: Vec<String>,
     pub databases: Vec<String>,
-    /// Whether it is a replica that keeps the replicated changes out of its binlog.
-    pub hides_replicated_changes: bool,
+    /// Whether it replicates from another server.
+    pub is_replica: bool,
 }
 
 /// How the stream continues from a stored position.
@@ -51,44 +51,42 @@ impl ServerFacts {
         self.variables.get(name).map_or("", String::as_str)
     }
 
-    /// Why the binlog would lack changes or what is needed to decode them, each with its fix. `levada why` recognizes such a
-    /// fix by the words "as administrator".
-    pub(crate) fn faults(&self, scope: &Scope) -> Vec<String> {
+    /// Why the binlog would lack changes or what is needed to decode them, each with its fix.
+    pub(crate) fn faults(&self, scope: &Scope) -> Vec<Diagnostic> {
+        let fault = |text: &str| Diagnostic::stalled(text).with_kind(DiagnosticKind::SERVER_SETUP);
         if self.variable("log_bin") != "ON" {
-            let text =
-                "the server writes no binlog; as administrator, set log_bin in its configuration, and restart it";
-            return vec![text.to_owned()];
+            return vec![fault(
+                "the server writes no binlog; as administrator, set log_bin in its configuration, and restart it",
+            )];
         }
+        let (instruction, verb) = match self.flavor {
+            Flavor::MySql => ("run as administrator", "SET PERSIST"),
+            Flavor::MariaDb => ("add it to the server's configuration, and run as administrator", "SET GLOBAL"),
+        };
         let mut faults = Vec::new();
         for (name, value) in REQUIRED.into_iter().filter(|(name, value)| self.variable(name) != *value) {
-            let fix = match self.flavor {
-                Flavor::MySql => format!("run as administrator: SET PERSIST {name} = '{value}'"),
-                Flavor::MariaDb => {
-                    format!(
-                        "run as administrator: SET GLOBAL {name} = '{value}', and add it to the server's configuration"
-                    )
-                }
-            };
-            faults
-                .push(format!("the server has {name}={}, but the connector needs {value}; {fix}", self.variable(name)));
+            let text = format!("the server has {name}={}, but the connector needs {value}", self.variable(name));
+            faults.push(fault(&text).with_remedy(Remedy::sql(instruction, format!("{verb} {name} = '{value}'"))));
         }
-        if self.hides_replicated_changes {
-            faults.push(
-                "the server is a replica whose binlog omits the replicated changes; as administrator, enable log_slave_updates"
-                    .to_owned(),
-            );
+        if self.is_replica
+            && [self.variable("log_slave_updates"), self.variable("log_replica_updates")].contains(&"OFF")
+        {
+            faults.push(fault("the server is a replica whose binlog omits the replicated changes; as administrator, enable log_slave_updates"));
         }
         let is_logged = |database: &String| match self.logged_databases.as_slice() {
             [] => !self.ignored_databases.contains(database),
             logged => logged.contains(database),
         };
         for database in self.databases.iter().filter(|database| scope.has_database(database) && !is_logged(database)) {
-            faults.push(format!(
-                "binlog_do_db or binlog_ignore_db keeps database {database} out of the binlog; change that as administrator, \
-                 or leave it out of database.include.list"
-            ));
+            faults.push(fault(&format!( "binlog_do_db or binlog_ignore_db keeps database {database} out of the binlog; change that as administrator, \
+                 or leave it out of database.include.list")));
         }
         faults
+    }
+
+    /// Whether it accepts writes and replicates from no other server, so that missing transactions will not arrive.
+    fn is_primary(&self) -> bool {
+        !self.is_replica && self.variable("read_only") == "OFF"
     }
 
     /// Whether this server has written a position, and has since purged its file.
@@ -116,9 +114,13 @@ impl ServerFacts {
                 match (executed.contains_all(&start), is_same) {
                     (true, _) => Ok(self.resume_by_gtids(start, gtids, config)),
                     (false, true) => Ok(went_back()),
+                    (false, false) if self.is_primary() && !gtids.contains_all(executed) => Ok(Resume::Gap(format!(
+                        "a failover has lost transactions that were already read ({gtids}; the new primary has {executed})"
+                    ))),
                     (false, false) => Err(Error::Transient(format!(
                         "the server has not logged all transactions that were already read ({gtids}; it has {executed}). The \
-                         connector waits, in case it is a replica that lags. If a failover lost them, reset the offsets"
+                         connector waits, in case it is a replica that lags. If it is the new primary, \
+                         clear its replication settings and read_only; the loss is then reported at its first write"
                     ))),
                 }
             }
@@ -175,7 +177,7 @@ mod tests {
             logged_databases: Vec::new(),
             ignored_databases: Vec::new(),
             databases: Vec::new(),
-            hides_replicated_changes: false,
+            is_replica: false,
         };
         let given =
             [("topic.prefix", "p"), ("database.hostname", "h"), ("database.user", "u"), ("database.server.id", "5")];

@@ -113,10 +113,11 @@ impl Machine {
             is_done: false,
         };
         let Capture { history, planner, .. } = &mut machine.capture;
+        planner.scope.databases_at_start.clone_from(&facts.databases);
         history.cascades.watch(&history.tracker, &BTreeMap::new(), &mut planner.scope);
         let faults = facts.faults(machine.scope());
         if config.streams() && !faults.is_empty() {
-            return Err(Error::Setup(faults.join(". Also, ")));
+            return Err(Error::Setup(faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(". Also, ")));
         }
         let mode = config.initial.mode;
         if is_new && mode == SnapshotMode::Recovery {
@@ -197,8 +198,8 @@ impl Machine {
     pub(crate) fn gap(&mut self, reason: &str) -> Result<()> {
         if !self.capture.config.snapshots_after_gap() {
             return Err(Error::Gap(format!(
-                "changes are missing: {reason}. Reset the connector's offsets for a new snapshot, or set \
-                 snapshot.mode=when_needed. A snapshot does not show the rows that were deleted meanwhile"
+                "changes are missing: {reason}. Set snapshot.mode=when_needed, which takes a new snapshot and reports \
+                 the gap until the copies are repaired. A snapshot does not show the rows that were deleted meanwhile"
             )));
         }
         self.capture

@@ -63,7 +63,9 @@ impl Session {
                 "max_execution_time = 0, show_gipk_in_create_table_and_information_schema = ON"
             }
             Flavor::MySql => "max_execution_time = 0",
-            Flavor::MariaDb => "max_statement_time = 0",
+            Flavor::MariaDb => {
+                "max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0"
+            }
         };
         session.execute(&format!("{SETTINGS}, {specific}")).await?;
         session.set_read_timeout(options.read_timeout);

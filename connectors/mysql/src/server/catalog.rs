@@ -18,7 +18,8 @@ pub(super) const UNKNOWN_CODES: [u16; 2] = [1049, 1146];
 pub(crate) async fn list_tables(session: &mut Session, scope: &Scope) -> Result<Vec<Listed>> {
     const ACTION: &str = "listing the tables";
     let (databases, mut tables) = (session.query("SHOW DATABASES").await.during(ACTION)?, Vec::new());
-    for database in databases.iter().filter_map(|row| row.text(0)).filter(|database| scope.has_database(database)) {
+    let names: Vec<_> = databases.iter().filter_map(|row| row.text(0)).collect();
+    for database in names.iter().copied().filter(|it| scope.has_database(it) && !scope.is_namesake(it, &names)) {
         let sql = format!(
             "SELECT TABLE_NAME, TABLE_ROWS FROM information_schema.TABLES WHERE TABLE_SCHEMA = {} AND {IS_TABLE}",
             quote_text(database)
@@ -66,12 +67,15 @@ pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: 
         }
         primary_key = in_key_order(primary_key, &columns, &parts);
     }
-    let mut create = None;
-    if with_ddl {
-        let sql = format!("SHOW CREATE TABLE {}", quote_table(&name.database, &name.table));
-        let rows = session.query(&sql).await.during(action)?;
-        create = rows.first().and_then(|row| row.bytes(1)).map(|ddl| String::from_utf8_lossy(ddl).into_owned());
-    }
+    // Unlike a query, this statement does not queue behind a migration.
+    let sql = format!("SHOW CREATE TABLE {}", quote_table(&name.database, &name.table));
+    let (create, is_partial) = match session.query(&sql).await.during(action) {
+        Err(error) if error.is_denied() => (None, true),
+        Err(error) if error.code().is_some_and(|code| UNKNOWN_CODES.contains(&code)) => return Ok(None),
+        rows => {
+            (rows?.first().and_then(|row| row.bytes(1)).map(|ddl| String::from_utf8_lossy(ddl).into_owned()), false)
+        }
+    };
     Ok((!columns.is_empty()).then(|| Definition {
         name: name.clone(),
         columns,
@@ -80,7 +84,8 @@ pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: 
         comment: table.text(2).unwrap_or_default().to_owned(),
         rows: table.number(3).unwrap_or(0),
         is_versioned: table.text(0) == Some("SYSTEM VERSIONED"),
-        create,
+        is_partial,
+        create: create.filter(|_| with_ddl),
     }))
 }
 

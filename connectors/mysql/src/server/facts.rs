@@ -10,24 +10,29 @@ use crate::{
     net::{BinlogStream, ConnectOptions, DumpRequest, DumpStart, Session},
 };
 use levada_connector_api::Str;
+use levada_connector_cdc::mirror::survey::MYSQL_INSTANCE;
 use std::{collections::BTreeMap, time::Duration};
 
 /// The interval at which an idle server reports its position.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// A session must outlast a paused task, and a snapshot in another session.
 const LONG_TIMEOUTS: &str = "SET SESSION wait_timeout = 604800, net_write_timeout = 604800";
+/// The servers wait for a metadata lock for a day or more by default.
+pub(super) const LOCK_TIMEOUT: &str = "SET SESSION lock_wait_timeout = 10";
 /// The server sorts a table whose key has a prefix or a descending column. By default, it compares only 1 KiB of a value, so a
 /// read that continues after a key would skip rows. MySQL also needs room for a row's JSON values.
 const WHOLE_SORTS: &str = "SET SESSION max_sort_length = 8192, sort_buffer_size = 67108864";
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
-    'binlog_row_metadata', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'lower_case_table_names')";
+    'binlog_row_metadata', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'lower_case_table_names', 'read_only')";
 
-/// Opens sessions, and makes sure that they all reach the same server.
+/// Opens sessions, and makes sure that they all reach the same server (invariant 17).
 pub(crate) struct Server {
     options: ConnectOptions,
     statements: Vec<String>,
     replica_id: u32,
     pub identity: Str,
+    /// Distinguishes it from a clone that has kept its identity.
+    instance: Str,
     pub flavor: Flavor,
 }
 
@@ -36,17 +41,17 @@ impl Server {
     pub(crate) async fn open(config: &SourceConfig, class: Flavor) -> Result<(Self, Session)> {
         let mut options = config.connection.options(class);
         options.max_packet_bytes = (config.binlog.max_event_bytes as usize).saturating_add(1);
-        let (session, identity) = connect(&options).await?;
+        let (session, [identity, instance]) = connect(&options).await?;
         let (statements, replica_id) = (config.connection.statements(), config.binlog.server_id as u32);
-        Ok((Self { options, statements, replica_id, identity, flavor: session.server().flavor }, session))
+        Ok((Self { options, statements, replica_id, identity, instance, flavor: session.server().flavor }, session))
     }
 
     pub(crate) async fn session(&self) -> Result<Session> {
-        let (session, identity) = connect(&self.options).await?;
-        if identity != self.identity {
+        let (session, [identity, instance]) = connect(&self.options).await?;
+        if (&identity, &instance) != (&self.identity, &self.instance) {
             return Err(Error::Transient(format!(
-                "database.hostname has led to server {} and then to server {identity}; it must name one server at a time",
-                self.identity
+                "database.hostname has led to server {} and then to server {instance}; it must name one server at a time",
+                self.instance
             )));
         }
         Ok(session)
@@ -76,14 +81,14 @@ impl Server {
     }
 }
 
-/// A session, and the identity of its server.
-async fn connect(options: &ConnectOptions) -> Result<(Session, Str)> {
+/// A session, and the identity and the instance of its server.
+async fn connect(options: &ConnectOptions) -> Result<(Session, [Str; 2])> {
     let mut session = Box::pin(Session::connect(options)).await.during("connecting")?;
     session.execute(LONG_TIMEOUTS).await.during("setting up a session")?;
-    let sql = if session.server().flavor == Flavor::MySql { "SELECT @@server_uuid" } else { "SELECT @@server_id" };
-    let rows = session.query(sql).await.during("identifying the server")?;
-    let identity = rows.first().and_then(|row| row.text(0)).unwrap_or_default().into();
-    Ok((session, identity))
+    session.execute(LOCK_TIMEOUT).await.during("setting up a session")?;
+    let identity = if session.server().flavor == Flavor::MySql { "@@server_uuid" } else { "@@server_id" };
+    let rows = session.query(&format!("SELECT {identity}, {MYSQL_INSTANCE}")).await.during("identifying the server")?;
+    Ok((session, [0, 1].map(|index| rows.first().and_then(|row| row.text(index)).unwrap_or_default().into())))
 }
 
 /// Reads the server's settings. The state of its binlog is read only if it has one, and `streams` says that it is needed.
@@ -102,7 +107,7 @@ pub(crate) async fn facts(server: &Server, session: &mut Session, streams: bool)
         logged_databases: Vec::new(),
         ignored_databases: Vec::new(),
         databases: Vec::new(),
-        hides_replicated_changes: false,
+        is_replica: false,
     };
     if !streams || facts.variable("log_bin") != "ON" {
         return Ok(facts);
@@ -121,9 +126,7 @@ pub(crate) async fn facts(server: &Server, session: &mut Session, streams: bool)
         let rows = session.query("SELECT @@global.gtid_purged").await.during(ACTION)?;
         facts.purged = rows.first().and_then(|row| GtidSet::parse(Flavor::MySql, row.text(0)?).ok());
     }
-    if [facts.variable("log_slave_updates"), facts.variable("log_replica_updates")].contains(&"OFF") {
-        facts.hides_replicated_changes = is_replica(session).await?;
-    }
+    facts.is_replica = is_replica(session).await?;
     Ok(facts)
 }
 

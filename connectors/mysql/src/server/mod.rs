@@ -2,6 +2,7 @@
 
 mod catalog;
 mod facts;
+mod lock;
 mod log;
 mod prepared;
 mod scan;

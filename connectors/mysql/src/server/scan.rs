@@ -2,6 +2,7 @@
 
 use super::{
     catalog::{describe, list_tables},
+    facts::LOCK_TIMEOUT,
     log::log_end,
 };
 use crate::{
@@ -48,7 +49,7 @@ async fn is_empty(session: &mut Session, name: &TableName) -> Result<bool> {
     const ACTION: &str = "checking whether a table has rows";
     session.execute("SET SESSION lock_wait_timeout = 1").await.during(ACTION)?;
     let rows = session.query(&format!("SELECT 1 FROM {} LIMIT 1", quote_table(&name.database, &name.table))).await;
-    session.execute("SET SESSION lock_wait_timeout = DEFAULT").await.during(ACTION)?;
+    session.execute(LOCK_TIMEOUT).await.during(ACTION)?;
     Ok(rows.is_ok_and(|rows| rows.is_empty()))
 }
 

@@ -1,11 +1,12 @@
 //! Views: read-only transactions with a consistent snapshot, and their positions in the binlog.
 //!
 //! MariaDB reports the position of a snapshot. MySQL does not, so a view is exact only if nothing was logged while it began.
-//! Otherwise writes are blocked for that moment, by the global read lock or else by locks on the captured tables.
+//! Otherwise writes are blocked for that moment.
 
 use super::{
     catalog::{UNKNOWN_CODES, describe, list_tables},
     facts::Server,
+    lock::{LockPolicy, WriteLock},
     log::{executed_gtids, log_end, query_gtids},
 };
 use crate::{
@@ -26,15 +27,15 @@ const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 /// How long a chunk waits for a lock or for running commits. The servers accept no shorter lock timeout.
 const CHUNK_WAIT: Duration = Duration::from_secs(1);
 const COMMIT_POLL: Duration = Duration::from_millis(2);
-/// Errors for a missing privilege, and for a server that forbids the statement.
-const DENIED_CODES: [u16; 5] = [1044, 1045, 1142, 1227, 1290];
+/// MariaDB would write a committed savepoint to its binlog, under a GTID that stops a strict replica (invariant 14).
+const END: &str = "ROLLBACK AND NO CHAIN NO RELEASE";
 
 /// Executes the commands that read tables.
 pub(crate) struct Viewer {
     /// The session of the view.
     session: Option<Session>,
-    /// The session that holds a lock.
-    lock: Option<Session>,
+    lock: Option<WriteLock>,
+    policy: LockPolicy,
     /// What the running query does, for errors.
     action: String,
     locking: LockingMode,
@@ -47,6 +48,7 @@ impl Viewer {
         Self {
             session: None,
             lock: None,
+            policy: LockPolicy::new(config),
             action: String::new(),
             locking: config.initial.locking,
             lock_timeout: config.snapshot.lock_timeout.max(CHUNK_WAIT),
@@ -70,8 +72,8 @@ impl Viewer {
         scope: &Scope,
     ) -> Result<ReadResponse> {
         let response = match command {
-            ReadCommand::OpenView { purpose, streamed } => {
-                let view = self.open(purpose, streamed, server, control, scope).await;
+            ReadCommand::OpenView { purpose, tables, streamed } => {
+                let view = self.open(purpose, tables.as_deref(), streamed, server, control, scope).await;
                 view.map(|view| ReadResponse::Opened(Box::new(view)))
             }
             ReadCommand::OpenTable { name, with_ddl } => {
@@ -87,9 +89,10 @@ impl Viewer {
             ReadCommand::Fetch => return self.fetch().await,
             ReadCommand::LogEnd => log_end(control).await.map(ReadResponse::LogEnd),
             ReadCommand::CloseView => {
-                self.unlock().await;
+                // The view has its position, so an extended lock may have ended earlier.
+                let _ = self.unlock().await;
                 if let Some(session) = &mut self.session {
-                    session.execute("COMMIT").await.during("ending a snapshot")?;
+                    session.execute(END).await.during("ending a snapshot")?;
                 }
                 Ok(ReadResponse::Closed(self.log_end(control).await?))
             }
@@ -117,6 +120,7 @@ impl Viewer {
     async fn open(
         &mut self,
         purpose: Purpose,
+        tables: Option<&[TableName]>,
         streamed: Option<LogPosition>,
         server: &Server,
         control: &mut Session,
@@ -128,9 +132,11 @@ impl Viewer {
             None => server.reading_session().await?,
         };
         session.execute(&format!("SET SESSION lock_wait_timeout = {}", wait.as_secs())).await.during(OPENING)?;
+        // A new transaction would commit a view that was abandoned.
+        session.execute(END).await.during(OPENING)?;
         let needs_exact = purpose == Purpose::Snapshot { is_exact: true };
         if needs_exact && self.locking == LockingMode::Extended {
-            self.lock = lock(server, scope, wait).await?;
+            self.lock = self.policy.acquire(server, scope, tables).await?;
         }
         let (mut position, overlaps_until) = if server.flavor == Flavor::MariaDb {
             let log = begin_on_mariadb(&mut session, streamed, wait).await?;
@@ -139,10 +145,10 @@ impl Viewer {
             let is_needed = purpose != Purpose::Chunk && self.streams;
             let gtids = if is_needed { query_gtids(control, &sql).await? } else { None };
             (Position { log, gtids, ..Position::default() }, None)
-        } else if needs_exact && self.locking == LockingMode::Minimal {
+        } else if needs_exact && matches!(self.locking, LockingMode::Minimal | LockingMode::Tables) {
             match self.begin_on_mysql(&mut session, control, Duration::ZERO).await {
                 Ok((_, Some(_))) | Err(Error::Busy(_)) => {
-                    self.lock = lock(server, scope, wait).await?;
+                    self.lock = self.policy.acquire(server, scope, tables).await?;
                     self.begin_on_mysql(&mut session, control, wait).await?
                 }
                 begun => begun?,
@@ -152,7 +158,7 @@ impl Viewer {
         };
         position.server = Some(server.identity.clone());
         if self.locking != LockingMode::Extended {
-            self.unlock().await;
+            self.unlock().await?;
         }
         let tables = if purpose == Purpose::Chunk { Vec::new() } else { list_tables(control, scope).await? };
         session.execute("SAVEPOINT tables_unlocked").await.during(OPENING)?;
@@ -177,9 +183,10 @@ impl Viewer {
         Ok((Position { log, gtids, ..Position::default() }, end))
     }
 
-    async fn unlock(&mut self) {
-        if let Some(session) = self.lock.take() {
-            session.close().await;
+    async fn unlock(&mut self) -> Result<()> {
+        match self.lock.take() {
+            Some(lock) => lock.release().await,
+            None => Ok(()),
         }
     }
 
@@ -260,30 +267,5 @@ async fn await_commits(control: &mut Session, wait: Duration) -> Result<()> {
             return Err(commits_are_slow());
         }
         sleep(COMMIT_POLL).await;
-    }
-}
-
-/// Blocks writes to the captured tables until the returned session ends. `None` if the user may take no such lock.
-async fn lock(server: &Server, scope: &Scope, wait: Duration) -> Result<Option<Session>> {
-    const ACTION: &str = "blocking writes for the start of the snapshot (snapshot.locking.mode)";
-    let is_denied = |error: &Error| error.code().is_some_and(|code| DENIED_CODES.contains(&code));
-    let mut session = server.session().await?;
-    session.execute(&format!("SET SESSION lock_wait_timeout = {}", wait.as_secs())).await.during(ACTION)?;
-    match session.execute("FLUSH TABLES WITH READ LOCK").await.during(ACTION) {
-        Err(error) if is_denied(&error) => {}
-        locked => return locked.map(|_| Some(session)),
-    }
-    let tables = list_tables(&mut session, scope).await?;
-    let locks: Vec<_> =
-        tables.iter().map(|it| format!("{} READ", quote_table(&it.name.database, &it.name.table))).collect();
-    if locks.is_empty() {
-        return Ok(Some(session));
-    }
-    match session.execute(&format!("LOCK TABLES {}", locks.join(", "))).await.during(ACTION) {
-        Err(error) if is_denied(&error) => Ok(None),
-        Err(error) if error.code().is_some_and(|code| UNKNOWN_CODES.contains(&code)) => {
-            Err(Error::Busy(error.to_string()))
-        }
-        locked => locked.map(|_| Some(session)),
     }
 }

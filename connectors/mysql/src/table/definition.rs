@@ -16,6 +16,8 @@ pub(crate) struct Definition {
     pub rows: u64,
     /// Whether it is a system-versioned table of MariaDB.
     pub is_versioned: bool,
+    /// Whether the user has privileges only on columns, so that the catalog may hide others.
+    pub is_partial: bool,
     /// Its `CREATE TABLE` statement, if that was requested.
     pub create: Option<String>,
 }

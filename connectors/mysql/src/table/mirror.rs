@@ -9,8 +9,8 @@ use crate::{
     error::{Error, Result},
 };
 use levada_connector_api::{Field, Schema, SchemaType};
-use levada_connector_capture::envelope::envelope_schema;
-use levada_connector_cdc::mirror::{ColumnDescription, Layout, Reload, TableCopy, announcement};
+use levada_connector_capture::{envelope::envelope_schema, fingerprint::of_row_schema};
+use levada_connector_cdc::mirror::{ColumnDescription, Layout, Reload, TableCopy};
 use std::{collections::HashSet, sync::Arc};
 
 /// FNV-1a. The result is stored, so it must not depend on the release.
@@ -90,7 +90,7 @@ impl Planner {
         let mut fingerprint = 0;
         if layout.is_some() {
             description.attach(&mut row);
-            fingerprint = hash(&format!("{:?}", announcement(&row).value)).into();
+            fingerprint = of_row_schema(&row);
             description.version = copy.version;
             description.attach(&mut row);
         }

@@ -21,6 +21,7 @@ const HIDDEN_PREFIX: &str = "!hidden!";
 /// Everything that a plan depends on besides its table.
 pub(crate) struct Planner {
     pub scope: Scope,
+    is_mirror: bool,
     pub(super) options: TypeOptions,
     masks: Masks,
     pub(super) naming: Naming,
@@ -33,6 +34,7 @@ impl Planner {
     pub(crate) fn new(config: &SourceConfig, raw: &Config, source: Arc<Schema>, transaction: Arc<Schema>) -> Self {
         Self {
             scope: Scope::new(config),
+            is_mirror: config.preset.is_mirror(),
             options: config.values.options(),
             masks: Masks::new(raw),
             naming: Naming::new(&config.capture, &config.events),
@@ -43,8 +45,8 @@ impl Planner {
 
     /// The plan for the rows of a query.
     pub(crate) fn of_definition(&self, definition: &Definition) -> Result<Table> {
-        reject_versioned(definition)?;
-        self.plan(&definition.name, definition.columns.clone(), definition.primary_key.clone())
+        self.check(definition)?;
+        self.plan(&definition.name, definition.columns.clone(), definition.primary_key.clone(), None)
     }
 
     /// The plan for the rows of the binlog. The catalog may be newer than they are, so it adds only what a table map lacks, such
@@ -52,17 +54,24 @@ impl Planner {
     pub(crate) fn of_table_map(&self, name: &TableName, map: TableColumns, now: Option<&Definition>) -> Result<Table> {
         let TableColumns { mut columns, primary_key } = map;
         if let Some(definition) = now {
-            reject_versioned(definition)?;
+            self.check(definition)?;
             for column in &mut columns {
                 if let Some(known) = definition.columns.iter().find(|known| known.name == column.name) {
                     column.refine(known);
                 }
             }
         }
-        self.plan(name, columns, primary_key)
+        self.plan(name, columns, primary_key, now.filter(|it| it.is_partial).map(|it| it.columns.as_slice()))
     }
 
-    fn plan(&self, name: &TableName, columns: Vec<Column>, primary_key: Vec<usize>) -> Result<Table> {
+    /// The binlog ignores privileges, so only the `granted` columns are sent if the user may not read all (invariant 16).
+    fn plan(
+        &self,
+        name: &TableName,
+        columns: Vec<Column>,
+        primary_key: Vec<usize>,
+        granted: Option<&[Column]>,
+    ) -> Result<Table> {
         let TableName { database, table } = name;
         let filters = &self.scope.filters;
         let topic = self.naming.table(database, table);
@@ -71,24 +80,24 @@ impl Planner {
         let mut value_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Value")));
         value_schema.optional = true;
         let (mut codecs, mut fields) = (Vec::new(), Vec::new());
+        let names = self.naming.fields(columns.iter().map(|column| column.name.as_str()));
         for (index, column) in columns.iter().enumerate() {
             let is_hidden =
                 column.is_internal() || (column.declared.is_none() && column.name.starts_with(HIDDEN_PREFIX));
-            let in_value = !is_hidden && filters.column(database, table, &column.name);
+            let is_granted = granted.is_none_or(|granted| granted.iter().any(|it| it.name == column.name));
+            let in_value = !is_hidden && is_granted && filters.column(database, table, &column.name);
             let is_needed = in_value || holds_signals || key.contains(&index) || primary_key.contains(&index);
             let codec = if is_needed { self.codec(name, column)? } else { Codec::skip(column) };
             if in_value {
                 let (schema, mask) = self.field_schema(name, column, codec.schema().clone());
-                value_schema.fields.push(Field { name: self.naming.field(&column.name), schema: Arc::new(schema) });
+                value_schema.fields.push(Field { name: names[index].clone(), schema: Arc::new(schema) });
                 fields.push((index, mask));
             }
             codecs.push(codec);
         }
         let mut key_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Key")));
-        for (column, codec) in key.iter().filter_map(|index| columns.get(*index).zip(codecs.get(*index))) {
-            key_schema
-                .fields
-                .push(Field { name: self.naming.field(&column.name), schema: Arc::new(codec.schema().clone()) });
+        for (field, codec) in key.iter().filter_map(|index| names.get(*index).zip(codecs.get(*index))) {
+            key_schema.fields.push(Field { name: field.clone(), schema: Arc::new(codec.schema().clone()) });
         }
         let is_unchanged = fields.len() == columns.len() && fields.iter().all(|(_, mask)| mask.is_none());
         let value_schema = Arc::new(value_schema);
@@ -158,15 +167,22 @@ impl Planner {
         }
         (schema, mask)
     }
-}
 
-/// The binlog has the history rows of such a table as inserts, and its deletes as updates.
-fn reject_versioned(definition: &Definition) -> Result<()> {
-    if definition.is_versioned {
+    /// Rejects a table that cannot be captured.
+    fn check(&self, definition: &Definition) -> Result<()> {
         let name = &definition.name;
-        return Err(Error::Setup(format!(
-            "table {name} is system-versioned, which is not supported; add it to table.exclude.list"
-        )));
+        // The binlog has the history rows of such a table as inserts, and its deletes as updates.
+        if definition.is_versioned {
+            return Err(Error::Setup(format!(
+                "table {name} is system-versioned, which is not supported; add it to table.exclude.list"
+            )));
+        }
+        if definition.is_partial && self.is_mirror {
+            return Err(Error::Setup(format!(
+                "the user may read only single columns of table {name}, but the binlog has them all; hide columns with \
+                 column.exclude.list, and grant SELECT on the whole table"
+            )));
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -15,6 +15,10 @@ const MAX_REMEMBERED: usize = 100_000;
 pub(crate) struct Scope {
     pub filters: Filters,
     databases: Choice,
+    /// With `preset=mirror`, the entries of `database.include.list` without their escapes.
+    named_databases: Vec<String>,
+    /// They still count for [`Self::is_namesake`] after they are dropped.
+    pub databases_at_start: Vec<String>,
     /// The signal table, as `database.table`. Its rows are read whether or not it is captured.
     signal_table: Option<String>,
     /// Whether the stream needs the rows of a table, by the database's name, a zero byte and the table's name.
@@ -24,7 +28,7 @@ pub(crate) struct Scope {
     watched: HashSet<(Str, Str)>,
 }
 
-fn is_system(database: &str, _table: &str) -> bool {
+pub(crate) fn is_system(database: &str, _table: &str) -> bool {
     SYSTEM_DATABASES.iter().any(|system| system.eq_ignore_ascii_case(database))
 }
 
@@ -42,6 +46,7 @@ impl Scope {
     pub(crate) fn new(config: &SourceConfig) -> Self {
         let tables = &config.tables;
         let databases = Choice::new(tables.database_include.as_deref(), tables.database_exclude.as_deref());
+        let named = tables.database_include.as_deref().filter(|_| config.preset.is_mirror()).unwrap_or_default();
         Self {
             filters: Filters::new(
                 &config.capture,
@@ -49,6 +54,8 @@ impl Scope {
                 if config.preset.is_mirror() { is_system_or_helper } else { is_system },
             ),
             databases,
+            named_databases: named.iter().map(|pattern| pattern.trim().replace('\\', "")).collect(),
+            databases_at_start: Vec::new(),
             signal_table: config.snapshot.source_channel().map(|name| name.trim().to_owned()),
             needed: HashMap::new(),
             name: String::new(),
@@ -58,6 +65,15 @@ impl Scope {
 
     pub(crate) fn has_database(&self, database: &str) -> bool {
         !is_system(database, "") && self.databases.chooses(database)
+    }
+
+    /// Whether a database differs only in case from an `existing` one that a mirror names. Patterns ignore case, but a
+    /// mirror's URL selects one database (invariant 16).
+    pub(crate) fn is_namesake(&self, database: &str, existing: &[&str]) -> bool {
+        let exists = |named: &String| existing.contains(&named.as_str()) || self.databases_at_start.contains(named);
+        let named = || self.named_databases.iter();
+        named().all(|named| named != database)
+            && named().any(|named| named.to_lowercase() == database.to_lowercase() && exists(named))
     }
 
     /// Whether a table belongs to the server itself, so that it has no triggers and is no view of a captured table.

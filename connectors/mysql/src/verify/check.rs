@@ -40,7 +40,7 @@ const READING: &str = "reading a table";
 pub(crate) struct Verifier {
     config: SourceConfig,
     raw: Config,
-    class: Flavor,
+    pin: ServerPin,
     planner: Planner,
     emitter: Emitter,
     tables: HashMap<String, Table>,
@@ -49,10 +49,20 @@ pub(crate) struct Verifier {
     runtime: Runtime,
 }
 
-async fn open(config: &SourceConfig, class: Flavor) -> Result<Session> {
-    let (server, control) = Server::open(config, class).await?;
-    control.close().await;
-    let mut session = server.reading_session().await?;
+/// Keeps all sessions on the server of the last barrier, which the stream has reached (invariant 17).
+struct ServerPin {
+    class: Flavor,
+    server: Option<Server>,
+}
+
+async fn open(config: &SourceConfig, pin: &ServerPin) -> Result<Session> {
+    let mut session = if let Some(server) = &pin.server {
+        server.reading_session().await?
+    } else {
+        let (server, control) = Server::open(config, pin.class).await?;
+        control.close().await;
+        server.reading_session().await?
+    };
     for sql in ["SET SESSION TRANSACTION READ ONLY", "SET SESSION lock_wait_timeout = 30"] {
         session.execute(sql).await.during("setting up a session")?;
     }
@@ -106,7 +116,7 @@ impl Verifier {
             tables: HashMap::new(),
             runtime: levada_connector_kit::jdbc::runtime()?,
             config,
-            class,
+            pin: ServerPin { class, server: None },
             emitter,
         })
     }
@@ -171,7 +181,7 @@ impl Verifier {
                 let rows = self.runtime.block_on(Box::pin(async {
                     let opened = match session.take() {
                         Some(opened) => opened,
-                        None => open(&self.config, self.class).await?,
+                        None => open(&self.config, &self.pin).await?,
                     };
                     session.insert(opened).query(&sql).await.during("converting a key")
                 }))?;
@@ -187,7 +197,7 @@ impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
         let scope = &self.planner.scope;
         let definitions = self.runtime.block_on(Box::pin(async {
-            let (mut session, mut definitions) = (Server::open(&self.config, self.class).await?.1, Vec::new());
+            let (mut session, mut definitions) = (open(&self.config, &self.pin).await?, Vec::new());
             for listed in
                 server::list_tables(&mut session, scope).await?.iter().filter(|it| scope.has_history(&it.name))
             {
@@ -204,9 +214,10 @@ impl SourceCheck for Verifier {
 
     fn barrier(&mut self) -> api::Result<Json> {
         Ok(self.runtime.block_on(Box::pin(async {
-            let (server, mut session) = Server::open(&self.config, self.class).await?;
+            let (server, mut session) = Server::open(&self.config, self.pin.class).await?;
             let end = server::log_end(&mut session).await?;
             session.close().await;
+            let server = self.pin.server.insert(server);
             Ok::<_, Error>(json!([server.identity.as_str(), end.file.as_str(), end.offset]))
         }))?)
     }
@@ -241,7 +252,7 @@ impl SourceCheck for Verifier {
         let (filter, table) = (self.override_of(name).map(str::to_owned), find(&self.tables, name)?);
         let (runtime, emitter, filter) = (&self.runtime, &mut self.emitter, filter.as_deref());
         let (source, mut session) =
-            (source(emitter, table), runtime.block_on(Box::pin(open(&self.config, self.class)))?);
+            (source(emitter, table), runtime.block_on(Box::pin(open(&self.config, &self.pin)))?);
         let (mut after, mut until, is_paged) = (None, None, !table.primary_key.is_empty() && filter.is_none());
         if is_paged {
             // The scan ends at the key that is the greatest now, however fast rows are added.
@@ -288,7 +299,7 @@ impl SourceCheck for Verifier {
         let table = find(&self.tables, name)?;
         let keys = self.stored_keys(table, keys)?;
         let sql = table.select(&Selection { keys: &keys, ..Selection::default() })?;
-        let read = async { open(&self.config, self.class).await?.query(&sql).await.during(READING) };
+        let read = async { open(&self.config, &self.pin).await?.query(&sql).await.during(READING) };
         let mut found = HashMap::new();
         for row in self.runtime.block_on(Box::pin(read))? {
             let values = table.decode(&row)?;

@@ -18,7 +18,7 @@ on_both_servers!(
 
 const TABLES: &str =
     "CREATE TABLE t (id INT PRIMARY KEY, n INT); CREATE TABLE other LIKE t; INSERT INTO t VALUES (1, 1)";
-const FOLLOW_MARIADB: &str = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = PORT_NUMBER, MASTER_USER = 'root', \
+pub(crate) const FOLLOW_MARIADB: &str = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = PORT_NUMBER, MASTER_USER = 'root', \
     MASTER_USE_GTID = slave_pos; START REPLICA";
 const ONLY_T: (&str, &str) = ("table.exclude.list", "d.other");
 
@@ -232,6 +232,21 @@ fn fails_over(mut primary: Server, replica: Server, follow: &str) {
     run.restart(&[]);
     replica.run("INSERT INTO t VALUES (5, 5)");
     assert_eq!(run.sync(&replica), ["c t 5|5"]);
+}
+
+#[test]
+#[ignore = "MySQL starts slowly"]
+fn a_new_primary_that_lacks_emitted_transactions_is_a_gap() {
+    let (old, new) = (Server::mysql(&[]), Server::mysql(&["--read-only"]));
+    old.reset(TABLES);
+    new.reset(TABLES);
+    let mut run = Run::streaming(&old, &[]);
+    run.restart(&[("database.port", &new.port.to_string())]);
+    assert!(run.error().contains("a replica that lags"));
+    new.sql("SET GLOBAL read_only = OFF");
+    assert!(run.error().contains("a failover has lost transactions"));
+    run.restart(&[("snapshot.mode", "when_needed")]);
+    run.until("the gap is stored", |run| run.has_reported("t", "gap"));
 }
 
 #[test]

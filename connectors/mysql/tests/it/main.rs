@@ -1,7 +1,9 @@
 //! The source against real MariaDB and MySQL servers, which the tests start themselves. MySQL's tests are `#[ignore]`d.
 
 mod events;
+mod footprint;
 mod gaps;
+mod preset;
 mod readme;
 mod run;
 mod server;

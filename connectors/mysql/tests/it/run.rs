@@ -58,7 +58,7 @@ pub(crate) fn config(server: &Server, keys: &[(&str, &str)]) -> Config {
         ("topic.prefix", "p"),
         ("database.hostname", "127.0.0.1"),
         ("database.port", &port),
-        ("database.user", "root"),
+        ("database.user", "levada"),
         ("database.server.id", "7"),
         ("database.include.list", "d"),
         ("include.schema.changes", "false"),
@@ -85,7 +85,10 @@ pub(crate) struct Run {
 
 impl Run {
     pub(crate) fn start(server: &Server, keys: &[(&str, &str)]) -> Self {
-        let (config, offsets) = (config(server, keys), Offsets::default());
+        let (mut config, offsets) = (config(server, keys), Offsets::default());
+        for (key, value) in MySqlSource::mysql().preset_defaults(&config) {
+            config.entry(key).or_insert(value);
+        }
         let task = start_task(&config, &offsets);
         Self { task, config, offsets, records: Vec::new(), uncommitted: Vec::new(), seen: 0 }
     }
@@ -176,6 +179,11 @@ impl Run {
     pub(crate) fn signal(&self, kind: &str, data: Json) {
         let text = json!({ "type": kind, "data": data }).to_string();
         self.task.context.signal(TaskSignal { id: kind.to_owned(), text, next: None });
+    }
+
+    /// Whether a record with this short form was committed.
+    pub(crate) fn has_sent(&self, event: &str) -> bool {
+        self.records.iter().any(|record| short(record) == event)
     }
 
     pub(crate) fn has_warned(&self, part: &str) -> bool {

@@ -11,7 +11,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-const OPTIONS: [&str; 9] = [
+const OPTIONS: [&str; 11] = [
     "--bind-address=127.0.0.1",
     "--innodb-buffer-pool-size=32M",
     "--innodb-flush-log-at-trx-commit=2",
@@ -21,6 +21,9 @@ const OPTIONS: [&str; 9] = [
     "--binlog-row-metadata=FULL",
     "--relay-log=relay",
     "--default-time-zone=+05:00",
+    "--net-write-timeout=2",
+    // The server skips this for administrators, so only the source's sessions begin with these settings.
+    "--init-connect=SET wait_timeout = 5, completion_type = CHAIN /*M! , max_statement_time = 2, idle_transaction_timeout = 1 */",
 ];
 const MARIADB_OPTIONS: [&str; 2] = ["--innodb-log-file-size=16M", "--log-slave-updates"];
 const MYSQL_OPTIONS: [&str; 5] = [
@@ -103,6 +106,11 @@ impl Server {
         let options = own.map(|option| format!("--{option}")).chain(options.iter().map(ToString::to_string)).collect();
         let mut server = Self { is_mysql, port, program, options, home, process: None };
         server.start();
+        // It has only the documented privileges. A replica creates the same user for itself.
+        server.sql(
+            "SET sql_log_bin = 0; CREATE USER levada@'127.0.0.1';
+             GRANT SELECT, LOCK TABLES, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO levada@'127.0.0.1'",
+        );
         server
     }
 

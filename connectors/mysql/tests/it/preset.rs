@@ -1,0 +1,68 @@
+//! `preset=changes`, and the findings of validation.
+
+use crate::{
+    run::{Run, config, json, on_both_servers, short},
+    server::Server,
+};
+use levada_connector_api::{DiagnosticKind, SourceConnector, Value};
+use levada_connector_mysql::MySqlSource;
+
+on_both_servers!(the_connection_and_the_prefix_suffice, values_are_exact, joining_tables_are_read_in_full,);
+
+const CHANGES: (&str, &str) = ("preset", "changes");
+
+fn the_connection_and_the_prefix_suffice(server: &Server) {
+    server.reset("CREATE TABLE user (id INT PRIMARY KEY, n INT DEFAULT 5)");
+    let (source, mut config) = (MySqlSource::mysql(), config(server, &[CHANGES]));
+    config.retain(|key, _| !["database.server.id", "database.include.list"].contains(&key.as_str()));
+    config.extend(source.preset_defaults(&config));
+    let definition = source.info().config_def;
+    definition.check(&config).unwrap();
+    let kinds: Vec<_> = definition.warnings(&config).into_iter().map(|found| found.kind).collect();
+    assert_eq!(kinds, [DiagnosticKind::NULLABLE_DEFAULT]);
+    config.insert("table.include.list".to_owned(), "d.mark,user".to_owned());
+    let found = definition.warnings(&config).remove(0);
+    assert!(found.kind == DiagnosticKind::UNMATCHED_PATTERN && found.message.ends_with("d.user"), "{found}");
+}
+
+fn values_are_exact(server: &Server) {
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY, да INT DEFAULT 5, ты INT, at DATETIME(6), price DECIMAL(4, 2))");
+    let mut run = Run::streaming(server, &[CHANGES]);
+    // The catalog has no null any more when the row is streamed.
+    server.run(
+        "INSERT INTO t VALUES (1, NULL, 2, '0070-01-01 00:00:00.000001', 3.50); DELETE FROM t; TRUNCATE t;
+         ALTER TABLE t MODIFY да INT NOT NULL DEFAULT 5",
+    );
+    let records = run.sync_records(server);
+    let row = "1|NULL|2|-59958143999999999|[1,94]";
+    assert_eq!(
+        records.iter().map(short).collect::<Vec<_>>(),
+        [format!("c t {row}"), format!("d t {row}"), "t t ".to_owned()]
+    );
+    assert_eq!(json(&records[0].value)["after"].as_object().unwrap().len(), 5, "the fields are distinct");
+    let Value::Struct(envelope) = &records[0].value else { panic!("no envelope") };
+    assert!(envelope.schema.fields[1].schema.fields[1].schema.optional);
+}
+
+fn joining_tables_are_read_in_full(server: &Server) {
+    server.reset(
+        "CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE u LIKE t; CREATE TABLE next LIKE t;
+         INSERT INTO t VALUES (1); INSERT INTO u VALUES (2); INSERT INTO next VALUES (3)",
+    );
+    let mut run = Run::streaming(server, &[CHANGES, ("table.include.list", "d.(mark|t)")]);
+    let expect = |run: &mut Run, events: &[&str]| {
+        run.until("the read", |run| run.has_sent(events.last().unwrap()));
+        assert_eq!(run.sync(server), events);
+    };
+    run.restart(&[("table.include.list", "d.(mark|u)")]);
+    expect(&mut run, &["r u 2"]);
+    server.run("UPDATE t SET id = 4");
+    run.sync(server);
+    run.restart(&[("table.include.list", "d.(mark|t|u|new)")]);
+    expect(&mut run, &["t t ", "r t 4"]);
+    server.run("CREATE TABLE new LIKE t; INSERT INTO new VALUES (6); RENAME TABLE t TO old, next TO t");
+    expect(&mut run, &["c new 6", "t t ", "r t 3"]);
+    server.run("DROP TABLE u; CREATE TABLE u LIKE t; INSERT INTO u VALUES (5)");
+    expect(&mut run, &["c u 5", "t u ", "r u 5"]);
+    assert!(!run.has_reported("t", "swap") && !run.has_reported("u", "new"));
+}
