@@ -4,14 +4,15 @@ use crate::{
     config::CaptureConfig,
     mask::Masks,
     pattern::{Choice, KeyColumns, Patterns},
+    redaction::{Redaction, Rules},
 };
+use levada_connector_api::Config;
 
-/// What is captured.
+/// What is captured. Clones share their [`Redaction`].
 #[derive(Clone, Debug)]
 pub struct Filters {
-    schemas: Choice,
-    tables: Choice,
-    columns: Choice,
+    /// The lists and masks, and the renamed tables and columns that they follow.
+    pub redaction: Redaction,
     propagated_columns: Patterns,
     propagated_types: Patterns,
     keys: KeyColumns,
@@ -21,32 +22,44 @@ pub struct Filters {
 impl Filters {
     /// `schemas` chooses the namespaces, and `is_system` tells by namespace and name which tables belong to the server.
     pub fn new(config: &CaptureConfig, schemas: Choice, is_system: fn(&str, &str) -> bool) -> Self {
-        Self {
-            schemas,
-            is_system,
+        let rules = Rules {
+            namespaces: schemas,
             tables: Choice::new(config.table_include.as_deref(), config.table_exclude.as_deref()),
             columns: Choice::new(config.column_include.as_deref(), config.column_exclude.as_deref()),
+            masks: Masks::default(),
+        };
+        Self {
+            redaction: Redaction::new(rules),
+            is_system,
             propagated_columns: Patterns::new(config.column_propagate.as_deref().unwrap_or_default()),
             propagated_types: Patterns::new(config.datatype_propagate.as_deref().unwrap_or_default()),
             keys: KeyColumns::parse(config.message_key_columns.as_deref().unwrap_or_default()).unwrap_or_default(),
         }
     }
 
-    /// Whether a table is captured. As with Debezium, system tables never are.
+    /// Adds the masks, whose keys only the `raw` configuration has.
+    pub fn with_masks(self, raw: &Config) -> Self {
+        Self { redaction: self.redaction.with_masks(Masks::new(raw)), ..self }
+    }
+
+    /// Whether the table that was last seen with this name is captured. As with Debezium, system tables never are.
     pub fn table(&self, schema: &str, table: &str) -> bool {
-        !(self.is_system)(schema, table)
-            && self.schemas.chooses(schema)
-            && self.tables.chooses(&format!("{schema}.{table}"))
+        !(self.is_system)(schema, table) && self.redaction.selects(None, (schema, table))
     }
 
-    /// Whether a column is captured.
+    /// Like [`Self::table`], but also right for a table that was renamed since the last scan.
+    pub fn table_with_id(&self, id: impl Into<u64>, schema: &str, table: &str) -> bool {
+        !(self.is_system)(schema, table) && self.redaction.selects(Some(id.into()), (schema, table))
+    }
+
+    /// Whether the column that was last seen with this name is captured. The plan of a table asks the [`Redaction`] instead.
     pub fn column(&self, schema: &str, table: &str, column: &str) -> bool {
-        self.columns.is_all() || self.columns.chooses(&format!("{schema}.{table}.{column}"))
+        self.redaction.named((schema, table), column).is_sent
     }
 
-    /// Whether a column is captured, and has no mask.
-    pub fn leaves_intact(&self, masks: &Masks, schema: &str, table: &str, column: &str) -> bool {
-        self.column(schema, table, column) && masks.of(schema, table, column, None).is_none()
+    /// Whether that column is captured, and has no mask.
+    pub fn leaves_intact(&self, schema: &str, table: &str, column: &str) -> bool {
+        self.redaction.named((schema, table), column).is_intact()
     }
 
     /// Whether a column's database type, named `type_name`, is added to its schema.

@@ -10,6 +10,8 @@ use ring::digest;
 pub enum Mask {
     /// Asterisks, also for null.
     Fixed(String),
+    /// Null, for a masked column whose type no longer takes a mask.
+    Null,
     /// At most this many UTF-16 code units.
     Truncate(usize),
     /// A digest in hexadecimal digits, truncated to the column's length.
@@ -58,11 +60,11 @@ impl Algorithm {
 
 /// The masks of a configuration, in order of its keys.
 #[derive(Clone, Debug, Default)]
-pub struct Masks(Vec<(Patterns, Mask)>);
+pub(crate) struct Masks(Vec<(Patterns, Mask)>);
 
 impl Masks {
     /// Parses the mask keys of a configuration.
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         let found = config.iter().filter_map(|(key, value)| {
             let mask = mask(key)?.ok()?;
             Some((Patterns::new(&split_list(value)), mask))
@@ -70,27 +72,22 @@ impl Masks {
         Self(found.collect())
     }
 
-    /// The mask of a column, adjusted to its declared length.
-    pub fn of(&self, schema: &str, table: &str, column: &str, length: Option<usize>) -> Option<Mask> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let name = format!("{schema}.{table}.{column}");
-        let (_, mask) = self.0.iter().find(|(patterns, _)| patterns.matches(&name))?;
-        Some(match mask.clone() {
-            Mask::Hash { algorithm, salt, serialized, .. } => Mask::Hash { algorithm, salt, serialized, length },
-            Mask::Truncate(max) if length.is_some_and(|length| length <= max) => return None,
-            mask => mask,
-        })
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The mask of `schema.table.column`.
+    pub(crate) fn of(&self, name: &str) -> Option<&Mask> {
+        self.0.iter().find(|(patterns, _)| patterns.matches(name)).map(|(_, mask)| mask)
     }
 }
 
 /// Lists the masks of a configuration as pairs of key family and pattern list. The key itself is not returned, because
 /// it may contain a salt.
-pub fn families(config: &Config) -> impl Iterator<Item = (&'static str, &str)> {
+pub(crate) fn families(config: &Config) -> impl Iterator<Item = (&'static str, &str)> {
     config.iter().filter_map(|(key, patterns)| {
         let family = match mask(key)?.ok()? {
-            Mask::Fixed(_) => "column.mask.with.(d+).chars",
+            Mask::Fixed(_) | Mask::Null => "column.mask.with.(d+).chars",
             Mask::Truncate(_) => "column.truncate.to.(d+).chars",
             Mask::Hash { serialized: true, .. } => "column.mask.hash.([^.]+).with.salt.(.+)",
             Mask::Hash { .. } => "column.mask.hash.v2.([^.]+).with.salt.(.+)",
@@ -132,6 +129,15 @@ fn mask(key: &str) -> Option<Result<Mask, String>> {
 }
 
 impl Mask {
+    /// Adjusts it to a column's declared length. `None` if it changes no value of that column.
+    pub(crate) fn fitted(self, length: Option<usize>) -> Option<Self> {
+        match self {
+            Self::Hash { algorithm, salt, serialized, .. } => Some(Self::Hash { algorithm, salt, serialized, length }),
+            Self::Truncate(max) if length.is_some_and(|length| length <= max) => None,
+            mask => Some(mask),
+        }
+    }
+
     /// Whether it also applies to null.
     pub fn hides_null(&self) -> bool {
         matches!(self, Self::Fixed(_))
@@ -148,6 +154,7 @@ impl Mask {
     /// The masked value.
     pub fn apply(&self, value: Value) -> Value {
         match (self, value) {
+            (Self::Null, _) => Value::Null,
             (Self::Fixed(text), _) => Value::string(text.clone()),
             (Self::Truncate(max), Value::String(text)) => Value::String(truncated(text, *max)),
             (Self::Hash { algorithm, salt, serialized, length }, Value::String(text)) => {
@@ -204,15 +211,23 @@ mod tests {
 
     #[test]
     fn applies_each_kind_of_mask() {
-        let fixed = masks("column.mask.with.5.chars", "s.t.c").of("s", "t", "c", None).unwrap();
+        let fixed = masks("column.mask.with.5.chars", "s.t.c").of("s.t.c").unwrap().clone().fitted(None).unwrap();
         assert_eq!(fixed.apply(Value::Null), Value::string("*****"));
         let cut = masks("column.truncate.to.3.chars", "s.t.c");
-        assert_eq!(cut.of("s", "t", "c", None).unwrap().apply(Value::string("a😀b")), Value::string("a😀"));
-        assert!(cut.of("s", "t", "c", Some(3)).is_none(), "nothing can be longer");
-        let hash = masks("column.mask.hash.v2.SHA-256.with.salt.s", "s.t.c").of("s", "t", "c", Some(8)).unwrap();
+        assert_eq!(
+            cut.of("s.t.c").unwrap().clone().fitted(None).unwrap().apply(Value::string("a😀b")),
+            Value::string("a😀")
+        );
+        assert!(cut.of("s.t.c").unwrap().clone().fitted(Some(3)).is_none(), "nothing can be longer");
+        let hash = masks("column.mask.hash.v2.SHA-256.with.salt.s", "s.t.c")
+            .of("s.t.c")
+            .unwrap()
+            .clone()
+            .fitted(Some(8))
+            .unwrap();
         // SHA-256 of "sabc".
         assert_eq!(hash.apply(Value::string("abc")), Value::string("cf0bbce2"));
-        assert!(masks("column.mask.with.5.chars", "s.t.c").of("s", "t", "d", None).is_none());
+        assert!(masks("column.mask.with.5.chars", "s.t.c").of("s.t.d").is_none());
     }
 
     #[test]

@@ -53,8 +53,17 @@ impl Choice {
 
     /// Whether `name` is chosen.
     pub fn chooses(&self, name: &str) -> bool {
-        self.include.as_ref().is_none_or(|patterns| patterns.matches(name))
-            && self.exclude.as_ref().is_none_or(|patterns| !patterns.matches(name))
+        self.include.as_ref().is_none_or(|patterns| patterns.matches(name)) && !self.excludes(name)
+    }
+
+    /// Whether the exclude list matches `name`.
+    pub(crate) fn excludes(&self, name: &str) -> bool {
+        self.exclude.as_ref().is_some_and(|patterns| patterns.matches(name))
+    }
+
+    /// Whether it has an exclude list.
+    pub(crate) fn has_exclusions(&self) -> bool {
+        self.exclude.is_some()
     }
 
     /// Whether everything is chosen.

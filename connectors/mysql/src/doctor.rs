@@ -13,8 +13,11 @@ use crate::{
     server::{self, Server},
     table::{Planner, Scope, Selection, Table, is_helper_table, is_system},
 };
-use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Impact, Remedy};
-use levada_connector_capture::unmatched::unmatched_patterns;
+use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Impact, Remedy, SchemaType};
+use levada_connector_capture::{
+    redaction::{CheckedColumn, ineffective_rules},
+    unmatched::unmatched_patterns,
+};
 use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
 use std::{sync::Arc, time::Duration};
 
@@ -121,7 +124,7 @@ async fn examine(config: &SourceConfig, raw: &Config, class: Flavor, found: &mut
         check_locks(config, &mut session, &account, found).await?;
     }
     check_patterns(raw, &mut session, found).await?;
-    Box::pin(check_tables(config, &planner, &mut session, &account, found)).await?;
+    Box::pin(check_tables(config, raw, &planner, &mut session, &account, found)).await?;
     session.close().await;
     Ok(())
 }
@@ -220,12 +223,23 @@ fn nullable_default(tables: &[Table]) -> Option<Diagnostic> {
     )
 }
 
+fn checked_columns(table: &Table, config: &SourceConfig) -> impl Iterator<Item = CheckedColumn> {
+    // A mirror does without a key that has a hidden column.
+    let key = table.key.as_ref().filter(|_| !config.preset.is_mirror());
+    table.visible_columns().map(move |(index, column)| CheckedColumn {
+        name: format!("{}.{}", table.name, column.name),
+        is_unmaskable: table.field_of(index).is_some() && table.codecs[index].schema().kind != SchemaType::String,
+        is_in_key: key.is_some_and(|(_, key)| key.contains(&index)),
+    })
+}
+
 fn named<'a>(tables: impl IntoIterator<Item = &'a TableName>) -> String {
     tables.into_iter().take(NAMED_TABLES).map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 async fn check_tables(
     config: &SourceConfig,
+    raw: &Config,
     planner: &Planner,
     session: &mut Session,
     account: &str,
@@ -259,6 +273,10 @@ async fn check_tables(
             Err(Error::Setup(reason)) => found.error(TABLES, Diagnostic::note(reason).with_table(name.to_string())),
             Err(error) => return Err(error),
         }
+    }
+    if plans.len() == tables.len() {
+        let columns: Vec<_> = plans.iter().flat_map(|table| checked_columns(table, config)).collect();
+        found.warnings.extend(ineffective_rules(raw, "database", &columns));
     }
     found.warnings.extend(nullable_default(&plans).filter(|_| !config.preset.is_mirror()));
     if let Some(&first) = unreadable.first() {

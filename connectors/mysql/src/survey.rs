@@ -15,14 +15,14 @@ use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
 use std::collections::{BTreeSet, HashMap};
 
 /// Describes the database of a CDC source. Nothing is changed, and no table is read.
-pub fn survey_source(config: &Config) -> api::Result<SourceSurvey> {
-    let config = SourceConfig::parse(config)?;
+pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
+    let config = SourceConfig::parse(raw)?;
     let late = || format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs());
-    Ok(run_check(Box::pin(survey(&config)))?.ok_or_else(|| ConnectorError::retriable(late()))??)
+    Ok(run_check(Box::pin(survey(&config, raw)))?.ok_or_else(|| ConnectorError::retriable(late()))??)
 }
 
-async fn survey(config: &SourceConfig) -> Result<SourceSurvey> {
-    let ((_, mut session), scope) = (Server::open(config, Flavor::MySql).await?, Scope::new(config));
+async fn survey(config: &SourceConfig, raw: &Config) -> Result<SourceSurvey> {
+    let ((_, mut session), scope) = (Server::open(config, Flavor::MySql).await?, Scope::new(config, raw));
     let mut listed = list_tables(&mut session, &scope).await?;
     listed.retain(|table| scope.has_history(&table.name));
     listed.sort_by(|a, b| a.name.cmp(&b.name));

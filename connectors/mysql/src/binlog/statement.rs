@@ -302,6 +302,13 @@ impl Parser<'_> {
     }
 }
 
+impl TableName {
+    /// The database and the table.
+    pub(crate) fn parts(&self) -> (&str, &str) {
+        (&self.database, &self.table)
+    }
+}
+
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.database, self.table)

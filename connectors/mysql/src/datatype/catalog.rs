@@ -70,6 +70,11 @@ impl Column {
         agrees
     }
 
+    /// Whether only table maps show it. MySQL adds such columns for a functional index.
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.is_internal() || (self.declared.is_none() && self.name.starts_with("!hidden!"))
+    }
+
     /// Whether this is the hash that MariaDB adds for a long unique key. Only table maps show it.
     pub(crate) fn is_internal(&self) -> bool {
         self.declared.is_none()

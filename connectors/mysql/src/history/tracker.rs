@@ -13,7 +13,10 @@ use crate::{
     table::{Planner, Table, type_id, type_modifier},
 };
 use levada_connector_api::{SourceOffset, SourcePartition, verify::StoredOffsets};
-use levada_connector_capture::offset::{histories, history_partition, partition};
+use levada_connector_capture::{
+    offset::{histories, history_partition, partition},
+    redaction::is_redaction,
+};
 use levada_connector_cdc::{
     self as cdc, Continuity, Histories, Scan, StreamEvent, Unlogged,
     mirror::{Copies, Layout, LayoutColumn, Observation, Phase, SeenTable, TableCopy},
@@ -55,7 +58,7 @@ pub(crate) struct Tracker {
 
 /// Whether an offset is that of a name without a table, and can be deleted.
 pub(crate) fn is_unused(partition: &SourcePartition, offset: &SourceOffset) -> bool {
-    partition.contains_key(LINEAGE_KEY) && offset.is_empty()
+    (partition.contains_key(LINEAGE_KEY) || is_redaction(partition)) && offset.is_empty()
 }
 
 fn lineage_partition(prefix: &str, name: TableName) -> SourcePartition {

@@ -173,6 +173,24 @@ impl Capture {
         is_known
     }
 
+    /// Defers the read of a table that is newer than the stream's position. Masks and exclusions follow the statements in the
+    /// stream, so they may not know its present names yet (invariant 16).
+    pub(super) fn await_statements(&mut self, table: &Table) -> Result<()> {
+        let (name, scope, history) = (table.table_name(), &self.planner.scope, &mut self.history);
+        let redaction = &scope.filters.redaction;
+        let is_tracked = history.is_enabled && !history.is_fresh && !scope.is_signal_table(&table.name);
+        let is_same = |known: Vec<String>| table.visible_columns().map(|(_, column)| &column.name).eq(&known);
+        if !is_tracked
+            || !redaction.has_rules()
+            || (history.tracker.explains(table) && redaction.protected_layout(name.parts()).is_none_or(is_same))
+        {
+            return Ok(());
+        }
+        history.tracker.forget(&name);
+        history.request_scan();
+        Err(Error::Busy(format!("table {name} was altered or renamed after its view began")))
+    }
+
     /// The user's query for the snapshot of a table.
     pub(super) fn override_of(&self, table: &str) -> Option<&str> {
         self.overrides.get(table).map(String::as_str)

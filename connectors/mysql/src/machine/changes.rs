@@ -16,7 +16,7 @@ use crate::{
     flavor::Flavor,
     offset::Emitted,
     position::LogPosition,
-    table::Table,
+    table::{Table, seen_columns},
 };
 use levada_connector_api::{Bytes, Value};
 use levada_connector_capture::envelope::SnapshotMark;
@@ -161,6 +161,13 @@ impl Changes {
             }
             Err(error) => return Err(error),
         };
+        // A statement has the values of hidden columns, also if it reaches this table through a trigger (invariant 16).
+        let is_protected = |map: &TableMap| {
+            capture.planner.scope.filters.redaction.protected_layout((&map.database, &map.table)).is_some()
+        };
+        self.moment.query.take_if(|_| {
+            table.visible_columns().any(|(index, _)| !table.is_intact(index)) || self.maps.iter().any(is_protected)
+        });
         let holds_signals = capture.planner.scope.is_signal_table(&table.name);
         let is_captured = if capture.config.preset.is_mirror() {
             table.mirrored.is_some()
@@ -246,6 +253,7 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
         ));
     }
     let unknown = capture.history.tracker.restore_types(&name, &mut columns.columns);
+    capture.planner.scope.filters.redaction.described(name.parts(), &seen_columns(&columns.columns), &[]);
     let mut table = capture.planner.of_table_map(&name, columns, definition.as_ref())?;
     let is_guessed = |index: &usize| table.columns[*index].declared.is_none() && !table.codecs[*index].is_skipped();
     if let Some(index) = unknown.into_iter().find(is_guessed).filter(|_| map.flavor == Flavor::MariaDb) {

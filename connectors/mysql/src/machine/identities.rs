@@ -4,6 +4,7 @@ use super::{capture::Capture, mirror, table_change::TableChange};
 use crate::{
     binlog::{Query, Statement, TableName, alterations},
     position::LogPosition,
+    table::column_changes,
 };
 use levada_connector_cdc::{StreamEvent, Unlogged};
 
@@ -22,9 +23,11 @@ pub(super) fn statement(query: &Query, changes: &[TableChange], log: &LogPositio
             if !alterations.is_empty() {
                 mirror::check_read(table, log, capture);
             }
+            capture.planner.scope.filters.redaction.altered(table.parts(), &column_changes(&alterations));
             capture.history.tracker.altered(table, &alterations);
         }
         (Statement::CreateTable { replaces: true, .. }, Some(TableChange::Created(table))) => {
+            capture.planner.scope.filters.redaction.dropped(|name| name == table.parts());
             capture.history.tracker.dropped(|name| name == table);
         }
         _ => {}
@@ -33,8 +36,15 @@ pub(super) fn statement(query: &Query, changes: &[TableChange], log: &LogPositio
 
 /// Follows a change of a table at `log`.
 pub(super) fn table_changed(change: &TableChange, log: &LogPosition, capture: &mut Capture) {
-    if let TableChange::Renamed { from, .. } = change {
-        mirror::check_read(from, log, capture);
+    match change {
+        TableChange::Renamed { from, to } => {
+            mirror::check_read(from, log, capture);
+            capture.planner.scope.renamed(from, to);
+        }
+        TableChange::Dropped(_) | TableChange::DatabaseDropped(_) => {
+            capture.planner.scope.filters.redaction.dropped(|(database, table)| change.concerns(database, table));
+        }
+        _ => {}
     }
     let now_ms = capture.now_ms();
     let Capture { history, planner, emitter, .. } = capture;

@@ -279,6 +279,7 @@ impl Reading {
             capture.history.request_scan();
             return Err(Error::Busy("it was altered, renamed or dropped after its view began".to_owned()));
         };
+        capture.await_statements(&table)?;
         let is_keyed = !table.primary_key.is_empty() && table.primary_key.iter().all(|column| table.is_intact(*column));
         if !is_keyed && self.view.as_ref().is_some_and(|view| view.overlaps_until.is_some()) {
             self.needs_exact = true;

@@ -12,7 +12,7 @@ use super::{
     reads::Reads,
     timers::Now,
 };
-use crate::{binlog::TableName, error::Result, history::Observed};
+use crate::{binlog::TableName, error::Result, history::Observed, table::seen_columns};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_cdc::Unlogged;
 use std::{collections::BTreeSet, time::Duration};
@@ -97,12 +97,16 @@ pub(super) fn scanned(scan: Result<CatalogScan>, capture: &mut Capture, now: Now
     Ok(())
 }
 
-fn take_scan(scan: CatalogScan, is_baseline: bool, capture: &mut Capture, now: Now) -> Result<()> {
+fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, now: Now) -> Result<()> {
     let (history, now_ms) = (&mut capture.history, now.nanos / 1_000_000);
     if history.changed_at >= scan.from && !is_baseline {
         return Ok(());
     }
-    history.unusable.extend(scan.unusable);
+    // The stream may have shown since that a listed table is a renamed, excluded one (invariant 16).
+scan.listed.retain(|name, _| capture.planner.scope.has_history(name));
+scan.described.retain(|(definition, _)| scan.listed.contains_key(&definition.name));
+scan.unusable.retain(|(name, _)| scan.listed.contains_key(name));
+history.unusable.extend(scan.unusable);
     let mut tables = Vec::new();
     for (definition, is_empty) in scan.described {
         match capture.planner.of_definition(&definition) {
@@ -120,6 +124,16 @@ fn take_scan(scan: CatalogScan, is_baseline: bool, capture: &mut Capture, now: N
     if !is_first && !doubtful.is_subset(&std::mem::replace(&mut history.doubtful, doubtful.clone())) {
         history.needed = Some((now.elapsed, now.elapsed + CONFIRM));
         return Ok(());
+    }
+    let vanished: Vec<_> =
+        doubtful.iter().filter(|name| !scan.listed.contains_key(*name)).map(TableName::parts).collect();
+    for (table, _) in &tables {
+        let name = table.table_name();
+        let related = if history.tracker.id_of(&name).is_none() { vanished.as_slice() } else { &[] };
+        capture.planner.scope.filters.redaction.described(name.parts(), &seen_columns(&table.columns), related);
+        if !related.is_empty() {
+            capture.plans.remove(&(table.database.clone(), table.short_name.clone()));
+        }
     }
     history.tracker.retain(|name| scan.listed.contains_key(name) && !history.unusable.contains_key(name));
     for (mut table, is_empty) in tables {

@@ -142,6 +142,9 @@ impl Snapshot {
     /// Announces the first table, and starts its query.
     pub(super) fn table_opened(&mut self, definition: &Definition, capture: &mut Capture) -> Result<()> {
         let table = Arc::new(capture.planner.of_definition(definition)?);
+        if self.reads_rows(&table.name, capture) {
+            capture.await_statements(&table)?;
+        }
         if let (Some(topic), Some(ddl)) = (&capture.schema_changes, &definition.create) {
             let change = SchemaChange { kind: "CREATE", name: &definition.name, definition: Some(definition) };
             topic.emit(&mut capture.emitter, &self.moment, &definition.name.database, ddl, Some(change));

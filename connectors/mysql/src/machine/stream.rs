@@ -27,7 +27,7 @@ use crate::{
     table::{Definition, Scope},
 };
 use levada_connector_api::{Bytes, Config, Diagnostic, SourceOffset, SourcePartition, Str, TaskSignal};
-use levada_connector_capture::{config::allows_at_least_once, envelope::SnapshotMark};
+use levada_connector_capture::{config::allows_at_least_once, envelope::SnapshotMark, redaction::is_redaction};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -87,7 +87,8 @@ impl Machine {
         let stored =
             stored.map_err(|reason| Error::Setup(format!("the stored offset cannot be used: {reason}; reset it")))?;
         let is_new = stored.as_ref().is_none_or(|offset| offset.is_snapshot_lost);
-        let states: Vec<_> = restart.states.values().cloned().collect();
+        let (redactions, states): (Vec<_>, Vec<_>) =
+            restart.states.values().cloned().partition(|(partition, _)| is_redaction(partition));
         let mut history = History::new(config, restart.offset.as_ref(), &states);
         // Unlike a slot, nothing on the server shows whether an earlier run has sent rows.
         if let Some(copies) = history.tracker.copies.as_mut().filter(|_| allows_at_least_once(raw)) {
@@ -112,7 +113,9 @@ impl Machine {
             lag: Duration::ZERO,
             is_done: false,
         };
-        let Capture { history, planner, .. } = &mut machine.capture;
+        let Capture { history, planner, notices, .. } = &mut machine.capture;
+        planner.scope.filters.redaction.load(&config.capture.topic_prefix, &redactions);
+        notices.push(Notice::Problems("redaction", planner.scope.filters.redaction.diagnostics()));
         planner.scope.databases_at_start.clone_from(&facts.databases);
         history.cascades.watch(&history.tracker, &BTreeMap::new(), &mut planner.scope);
         let faults = facts.faults(machine.scope());
@@ -434,7 +437,12 @@ impl Machine {
                 self.reloads.is_loading(capture),
                 !capture.offset.incremental.tables.is_empty(),
             );
-            states = capture.history.tracker.take_unstored();
+            let redaction = &capture.planner.scope.filters.redaction;
+            states = redaction.take_unstored(&capture.config.capture.topic_prefix);
+            if !states.is_empty() {
+                capture.notices.push(Notice::Problems("redaction", redaction.diagnostics()));
+            }
+            states.extend(capture.history.tracker.take_unstored());
         }
         Delivery { records, offset, states, is_last: self.is_done }
     }

@@ -61,10 +61,8 @@ impl Planner {
                 numbered.columns.iter().find(|known| known.name == column.name).map_or(0, |known| known.number);
             let codec = Codec::exact(column, &self.options, copy.is_textual(number, type_id(column)));
             table.codecs[index] = codec.map_err(|error| Error::Setup(format!("table {name}: {error}")))?;
-            if table.field_of(index).is_none() {
-                continue;
-            }
-            let (schema, mask) = self.field_schema(&name, column, table.codecs[index].schema().clone());
+            let Some(treatment) = table.field_of(index).and_then(|field| table.treatments.get(field)) else { continue };
+            let (schema, mask) = self.field_schema(&name, column, treatment, table.codecs[index].schema().clone());
             let mut field = self.naming.field(&column.name);
             // Two names may be adjusted to the same one.
             while !used.insert(field.clone()) {

@@ -10,7 +10,7 @@ use levada_connector_api::{
     Header, Schema, Str, Value,
     packed::{self, Part, RecordTemplate},
 };
-use levada_connector_capture::{mask::Mask, row_event::Operation};
+use levada_connector_capture::{mask::Mask, redaction::Treatment, row_event::Operation};
 use std::sync::{Arc, OnceLock};
 
 /// The plan of a table. A decoded row has one value for each of its columns.
@@ -30,6 +30,8 @@ pub(crate) struct Table {
     pub key: Option<(Arc<Schema>, Vec<usize>)>,
     /// The column and the mask of each field of a row's value. `None` if the value has all columns, unchanged.
     pub fields: Option<Vec<(usize, Option<Mask>)>>,
+    /// The treatment of each of those fields.
+    pub treatments: Vec<Treatment>,
     pub value_schema: Arc<Schema>,
     pub envelope_schema: Arc<Schema>,
     /// The template of each operation in the stream, built for its first event. The plan must not change after that.
@@ -60,10 +62,7 @@ impl Table {
 
     /// The columns that the catalog has too, with their indexes.
     pub(crate) fn visible_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
-        let is_hidden = |column: &Column| {
-            column.is_internal() || (column.declared.is_none() && column.name.starts_with("!hidden!"))
-        };
-        self.columns.iter().enumerate().filter(move |(_, column)| !is_hidden(column))
+        self.columns.iter().enumerate().filter(|(_, column)| !column.is_hidden())
     }
 
     /// The index of a column's field in a row's value.

@@ -1,6 +1,6 @@
 //! Builds the plans of tables: from the catalog for a snapshot, and from a table map for the stream.
 
-use super::{Definition, Scope, Table};
+use super::{Definition, Scope, Table, seen_columns};
 use crate::{
     binlog::{TableColumns, TableName},
     config::SourceConfig,
@@ -8,22 +8,15 @@ use crate::{
     error::{Error, Result},
 };
 use levada_connector_api::{Config, Field, Schema, SchemaType};
-use levada_connector_capture::{
-    envelope::envelope_schema,
-    mask::{Mask, Masks},
-    naming::Naming,
-};
+use levada_connector_capture::{envelope::envelope_schema, mask::Mask, naming::Naming, redaction::Treatment};
 use std::sync::Arc;
-
-/// The prefix of the columns that MySQL adds for a functional index. Only the binlog has them.
-const HIDDEN_PREFIX: &str = "!hidden!";
 
 /// Everything that a plan depends on besides its table.
 pub(crate) struct Planner {
     pub scope: Scope,
     is_mirror: bool,
     pub(super) options: TypeOptions,
-    masks: Masks,
+
     pub(super) naming: Naming,
     pub(super) source_schema: Arc<Schema>,
     pub(super) transaction_schema: Arc<Schema>,
@@ -33,10 +26,10 @@ impl Planner {
     /// The schemas are those of the blocks `source` and `transaction`.
     pub(crate) fn new(config: &SourceConfig, raw: &Config, source: Arc<Schema>, transaction: Arc<Schema>) -> Self {
         Self {
-            scope: Scope::new(config),
+            scope: Scope::new(config, raw),
             is_mirror: config.preset.is_mirror(),
             options: config.values.options(),
-            masks: Masks::new(raw),
+
             naming: Naming::new(&config.capture, &config.events),
             source_schema: source,
             transaction_schema: transaction,
@@ -79,19 +72,21 @@ impl Planner {
         let holds_signals = self.scope.is_signal_table(&name.to_string());
         let mut value_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Value")));
         value_schema.optional = true;
-        let (mut codecs, mut fields) = (Vec::new(), Vec::new());
+        let (mut codecs, mut fields, mut treatments) = (Vec::new(), Vec::new(), Vec::new());
+        let mut visible = filters.redaction.treatments(name.parts(), &seen_columns(&columns)).into_iter();
         let names = self.naming.fields(columns.iter().map(|column| column.name.as_str()));
         for (index, column) in columns.iter().enumerate() {
-            let is_hidden =
-                column.is_internal() || (column.declared.is_none() && column.name.starts_with(HIDDEN_PREFIX));
             let is_granted = granted.is_none_or(|granted| granted.iter().any(|it| it.name == column.name));
-            let in_value = !is_hidden && is_granted && filters.column(database, table, &column.name);
-            let is_needed = in_value || holds_signals || key.contains(&index) || primary_key.contains(&index);
+            let treatment =
+                if column.is_hidden() { None } else { visible.next().filter(|it| it.is_sent && is_granted) };
+            let is_needed =
+                treatment.is_some() || holds_signals || key.contains(&index) || primary_key.contains(&index);
             let codec = if is_needed { self.codec(name, column)? } else { Codec::skip(column) };
-            if in_value {
-                let (schema, mask) = self.field_schema(name, column, codec.schema().clone());
+            if let Some(treatment) = treatment {
+                let (schema, mask) = self.field_schema(name, column, &treatment, codec.schema().clone());
                 value_schema.fields.push(Field { name: names[index].clone(), schema: Arc::new(schema) });
                 fields.push((index, mask));
+                treatments.push(treatment);
             }
             codecs.push(codec);
         }
@@ -113,6 +108,7 @@ impl Planner {
             primary_key,
             key: (!key.is_empty()).then(|| (Arc::new(key_schema), key)),
             fields: (!is_unchanged).then_some(fields),
+            treatments,
             value_schema,
             envelope_schema: Arc::new(envelope),
             templates: Default::default(),
@@ -145,7 +141,13 @@ impl Planner {
     }
 
     /// Adds the parameters of a field in the row's value, and finds its mask.
-    pub(super) fn field_schema(&self, name: &TableName, column: &Column, mut schema: Schema) -> (Schema, Option<Mask>) {
+    pub(super) fn field_schema(
+        &self,
+        name: &TableName,
+        column: &Column,
+        treatment: &Treatment,
+        mut schema: Schema,
+    ) -> (Schema, Option<Mask>) {
         let TableName { database, table } = name;
         let type_name = column.type_name();
         if self.scope.filters.propagates(database, table, &column.name, &type_name) {
@@ -160,8 +162,7 @@ impl Planner {
                 schema.parameters.insert(format!("__debezium.source.column.{key}"), value);
             }
         }
-        let mask = self.masks.of(database, table, &column.name, column.length().map(|length| length as usize));
-        let mask = mask.filter(|mask| schema.kind == SchemaType::String || matches!(mask, Mask::Truncate(_)));
+        let mask = treatment.mask(column.length().map(|length| length as usize), &mut schema);
         if let Some((parameter, text)) = mask.as_ref().map(Mask::parameter) {
             schema.parameters.insert(parameter.to_owned(), text);
         }

@@ -1,7 +1,7 @@
 //! Which databases and tables are captured.
 
 use crate::{binlog::TableName, config::SourceConfig};
-use levada_connector_api::Str;
+use levada_connector_api::{Config, Str};
 use levada_connector_capture::{filter::Filters, pattern::Choice};
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
@@ -43,7 +43,7 @@ fn is_system_or_helper(database: &str, table: &str) -> bool {
 }
 
 impl Scope {
-    pub(crate) fn new(config: &SourceConfig) -> Self {
+    pub(crate) fn new(config: &SourceConfig, raw: &Config) -> Self {
         let tables = &config.tables;
         let databases = Choice::new(tables.database_include.as_deref(), tables.database_exclude.as_deref());
         let named = tables.database_include.as_deref().filter(|_| config.preset.is_mirror()).unwrap_or_default();
@@ -52,7 +52,8 @@ impl Scope {
                 &config.capture,
                 databases.clone(),
                 if config.preset.is_mirror() { is_system_or_helper } else { is_system },
-            ),
+            )
+            .with_masks(raw),
             databases,
             named_databases: named.iter().map(|pattern| pattern.trim().replace('\\', "")).collect(),
             databases_at_start: Vec::new(),
@@ -88,6 +89,12 @@ impl Scope {
     /// Whether a table's identity is followed.
     pub(crate) fn has_history(&self, name: &TableName) -> bool {
         self.has_table(name) && !self.is_signal_table(&name.to_string())
+    }
+
+    /// Follows a rename, after which a table keeps its masks and exclusions (invariant 16).
+    pub(crate) fn renamed(&mut self, from: &TableName, to: &TableName) {
+        self.filters.redaction.renamed(from.parts(), to.parts());
+        self.needed.clear();
     }
 
     /// Makes the stream pass on the rows of a table. That is never undone, because such rows may already wait.

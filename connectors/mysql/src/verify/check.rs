@@ -238,6 +238,7 @@ impl SourceCheck for Verifier {
                 && position.log >= LogPosition { file: file.into(), offset }
         });
         if has_reached {
+            self.planner.scope.filters.redaction.load(&self.config.capture.topic_prefix, offsets);
             self.tracker.replace(Tracker::load(&self.config, offsets));
         }
         has_reached

@@ -5,6 +5,7 @@ mod footprint;
 mod gaps;
 mod preset;
 mod readme;
+mod redaction;
 mod run;
 mod server;
 mod signals;

@@ -1,0 +1,84 @@
+//! A column, and the rule that stays with it.
+
+use super::rules::{Level, Rules, Treatment};
+use serde::{Deserialize, Serialize};
+
+/// A column as the database describes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SeenColumn {
+    /// A number that it keeps for life, counted from 1 in the order of the columns. It is 0 if the database has none.
+    pub number: usize,
+    /// Its name.
+    pub name: String,
+    /// Whether it has a string type.
+    pub is_text: bool,
+    /// Whether the stream's announcements may lack it.
+    pub is_optional: bool,
+}
+
+/// What is known of a column. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Column {
+    #[serde(flatten)]
+    pub seen: SeenColumn,
+    /// Its name before the last rename.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former: Option<String>,
+    /// The qualified name under which a rule has matched it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub matched: Option<String>,
+    /// Such a name of a column that disappeared when this one appeared, so that they may be the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspected: Option<String>,
+    /// Whether it had a string type while a rule matched it.
+    pub was_text: bool,
+    pub is_dropped: bool,
+}
+
+impl Column {
+    pub(super) fn new(name: &str) -> Self {
+        Self { seen: SeenColumn { name: name.to_owned(), ..SeenColumn::default() }, ..Self::default() }
+    }
+
+    /// Ignores case, as patterns and MySQL do.
+    pub(super) fn is_named(&self, name: &str) -> bool {
+        self.seen.name.chars().flat_map(char::to_lowercase).eq(name.chars().flat_map(char::to_lowercase))
+    }
+
+    pub(super) fn is_protected(&self) -> bool {
+        self.matched.is_some() || self.suspected.is_some()
+    }
+
+    /// Applies the rules to qualified names that it has had. A remembered name is forgotten once no rule matches it.
+    pub(super) fn bind(&mut self, names: impl IntoIterator<Item = String>, rules: &Rules) {
+        self.matched = rules.strictest(self.matched.take().into_iter().chain(names));
+        self.suspected = rules.strictest(self.suspected.take());
+        self.was_text = self.matched.is_some() && (self.was_text || self.seen.is_text);
+    }
+
+    /// Takes the rule of a column that it continues.
+    pub(super) fn inherit(&mut self, other: &Self, rules: &Rules) {
+        self.was_text |= other.was_text;
+        self.suspected = rules.strictest(self.suspected.iter().chain(&other.suspected).cloned());
+        self.bind(other.matched.clone(), rules);
+    }
+
+    /// Notes that it may be the `other` column.
+    pub(super) fn suspect(&mut self, other: &Self, rules: &Rules) {
+        self.suspected =
+            rules.strictest([&self.suspected, &other.suspected, &other.matched].into_iter().flatten().cloned());
+    }
+
+    /// Its treatment under the qualified `name`.
+    pub(super) fn treatment(&self, name: &str, rules: &Rules) -> Treatment {
+        let matched = rules.strictest(self.matched.iter().cloned().chain([name.to_owned()]));
+        let [level, suspected] =
+            [&matched, &self.suspected].map(|name| name.as_ref().map_or(Level::Clear, |name| rules.level(name)));
+        let is_selected = level != Level::Excluded && rules.columns.chooses(name);
+        let is_withheld = is_selected && suspected.min(Level::Masked) > level;
+        let mask = matched.and_then(|matched| rules.masks.of(&matched).cloned());
+        Treatment { is_sent: is_selected && !is_withheld, is_withheld, mask, was_text: self.was_text }
+    }
+}

@@ -1,0 +1,97 @@
+//! Reports rules without an effect, and effects that the configuration does not show.
+
+use super::{
+    rules::{Rules, qualify},
+    table::{Table, live},
+};
+use crate::{mask, pattern::Patterns};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
+use levada_java::regex::split_list;
+
+/// A rule applies only because of a former name.
+const RULE_FOLLOWS_RENAME: DiagnosticKind = DiagnosticKind::new("rule_follows_rename", Impact::None);
+/// A column is left out, because it may be a masked or excluded one.
+const COLUMN_WITHHELD: DiagnosticKind = DiagnosticKind::new("column_withheld", Impact::MissingData);
+/// The maximum number of columns that one finding names.
+const MAX_NAMES: usize = 20;
+
+/// What is hidden of a selected table because of former names.
+pub(super) fn of_table(table: &Table, rules: &Rules) -> Vec<Diagnostic> {
+    let name = &table.name;
+    if table.is_gone || !rules.selects(name.parts()) {
+        return Vec::new();
+    }
+    if let Some(former) = table.excluded_as.as_ref().filter(|former| rules.excludes(former.parts())) {
+        let text = format!(
+            "table {name} is not captured, because it was excluded as {former}; put its new name in the exclude list, or remove \
+             the old name to capture it"
+        );
+        return vec![Diagnostic::note(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(name.to_string())];
+    }
+    let mut found = Vec::new();
+    for column in live(&table.columns).filter(|column| column.is_protected()) {
+        let own = qualify(name.parts(), &column.seen.name);
+        let diagnostic = match (&column.suspected, &column.matched) {
+(Some(former), _) if column.treatment(&own, rules).is_withheld => Diagnostic::degraded(format!(
+"column {own} is left out, because it may be the masked or excluded column {former} under a new name; change the \
+                 rule so that it matches that column's present name instead")).with_kind(COLUMN_WITHHELD),
+(_, Some(former)) if rules.level(former) > rules.level(&own) && !table.is_partition => Diagnostic::note(format!(
+"column {own} keeps the mask or exclusion of {former}; add its present name to that rule")).with_kind(RULE_FOLLOWS_RENAME),
+_ => continue,
+};
+        found.push(diagnostic.with_table(name.to_string()).with_occurrence(own));
+    }
+    found
+}
+
+/// A column of a captured table.
+#[derive(Debug)]
+pub struct CheckedColumn {
+    /// `namespace.table.column`.
+    pub name: String,
+    /// Whether its values are sent, and are not strings. Masks apply only to strings.
+    pub is_unmaskable: bool,
+    /// Whether the key of its events has it, whatever the rules say.
+    pub is_in_key: bool,
+}
+
+/// A finding for each pattern that matches no column, or a column that it cannot hide. `namespace` is `schema` or `database`.
+pub fn ineffective_rules(raw: &Config, namespace: &str, columns: &[CheckedColumn]) -> Vec<Diagnostic> {
+    const INCLUDE: &str = "column.include.list";
+    let lists =
+        ["column.exclude.list", INCLUDE].into_iter().filter_map(|key| Some((key, raw.get(key)?.as_str(), false)));
+    let mut found = Vec::new();
+    for (key, patterns, is_mask) in mask::families(raw).map(|(key, patterns)| (key, patterns, true)).chain(lists) {
+        for pattern in split_list(patterns).iter().map(|pattern| pattern.trim()).filter(|pattern| !pattern.is_empty()) {
+            let compiled = Patterns::new(&[pattern]);
+            let matched: Vec<_> = columns.iter().filter(|column| compiled.matches(&column.name)).collect();
+            let names = |is_clear: fn(&CheckedColumn) -> bool| {
+                let clear: Vec<_> =
+                    matched.iter().filter(|it| is_clear(it)).take(MAX_NAMES).map(|it| it.name.as_str()).collect();
+                (!clear.is_empty()).then(|| clear.join(", "))
+            };
+            let what = if matched.is_empty() {
+                format!("no column of a captured table; a pattern must match all of {namespace}.table.column")
+            } else if let Some(clear) = names(|column| column.is_unmaskable).filter(|_| is_mask) {
+                format!(
+                    "columns that are not strings and are sent unchanged ({clear}); to hide them, use column.exclude.list"
+                )
+            } else if let Some(clear) = names(|column| column.is_in_key).filter(|_| key != INCLUDE) {
+                format!(
+                    "columns that stay unchanged in the key of each event ({clear}); choose others with message.key.columns"
+                )
+            } else {
+                continue;
+            };
+            let kind =
+                if key == INCLUDE { DiagnosticKind::UNMATCHED_PATTERN } else { DiagnosticKind::INEFFECTIVE_MASK };
+            found.push(
+                Diagnostic::note(format!("{pattern} matches {what}"))
+                    .with_kind(kind)
+                    .with_key(key)
+                    .with_occurrence(pattern),
+            );
+        }
+    }
+    found
+}

@@ -1,0 +1,24 @@
+//! Decides which values are masked or left out, for every source (invariant 16).
+//!
+//! Rules match names, and migrations change names. So each column remembers the qualified name under which a rule has matched it,
+//! and the present rules are applied to that name too. A rule thus stays with its column until the user changes the rule. The same
+//! holds for the exclusion of a table.
+//!
+//! PostgreSQL supplies OIDs and column numbers from its catalog. MySQL has neither, and supplies the statements of its binlog.
+
+mod announcement;
+mod column;
+mod findings;
+mod handle;
+mod rules;
+mod table;
+mod tables;
+#[cfg(test)]
+mod tests;
+
+pub use column::SeenColumn;
+pub use findings::{CheckedColumn, ineffective_rules};
+pub use handle::{Redaction, is_redaction};
+pub(crate) use rules::Rules;
+pub use rules::{QualifiedName, Treatment};
+pub use table::{ColumnChanges, SeenTable};

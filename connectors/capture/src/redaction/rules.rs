@@ -1,0 +1,99 @@
+//! The lists and masks of a configuration, and what they mean for one name.
+
+use crate::{
+    mask::{Mask, Masks},
+    pattern::Choice,
+};
+use levada_connector_api::{Schema, SchemaType};
+use std::cmp::Reverse;
+
+/// The namespace and the name of a table.
+pub type QualifiedName<'a> = (&'a str, &'a str);
+
+/// How much of a column a rule hides, in ascending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Level {
+    Clear,
+    Truncated(Reverse<usize>),
+    Masked,
+    Excluded,
+}
+
+/// The rules. An include list names what may be sent, so it applies only to present names.
+#[derive(Clone, Debug)]
+pub(crate) struct Rules {
+    pub namespaces: Choice,
+    pub tables: Choice,
+    pub columns: Choice,
+    pub masks: Masks,
+}
+
+/// The name that column patterns match.
+pub(super) fn qualify((namespace, table): QualifiedName<'_>, column: &str) -> String {
+    format!("{namespace}.{table}.{column}")
+}
+
+impl Rules {
+    pub(super) fn hides_columns(&self) -> bool {
+        self.columns.has_exclusions() || !self.masks.is_empty()
+    }
+
+    pub(super) fn hides_tables(&self) -> bool {
+        self.namespaces.has_exclusions() || self.tables.has_exclusions()
+    }
+
+    pub(super) fn selects(&self, (namespace, table): QualifiedName<'_>) -> bool {
+        self.namespaces.chooses(namespace) && self.tables.chooses(&format!("{namespace}.{table}"))
+    }
+
+    pub(super) fn excludes(&self, (namespace, table): QualifiedName<'_>) -> bool {
+        self.namespaces.excludes(namespace) || self.tables.excludes(&format!("{namespace}.{table}"))
+    }
+
+    pub(super) fn level(&self, column: &str) -> Level {
+        match self.masks.of(column) {
+            _ if self.columns.excludes(column) => Level::Excluded,
+            Some(Mask::Truncate(max)) => Level::Truncated(Reverse(*max)),
+            Some(_) => Level::Masked,
+            None => Level::Clear,
+        }
+    }
+
+    /// The last of the qualified column names with the strictest rule, unless none has a rule.
+    pub(super) fn strictest(&self, names: impl IntoIterator<Item = String>) -> Option<String> {
+        let matched =
+            names.into_iter().map(|name| (self.level(&name), name)).filter(|(level, _)| *level > Level::Clear);
+        matched.max_by_key(|(level, _)| *level).map(|(_, name)| name)
+    }
+}
+
+/// What happens to the values of a column.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Treatment {
+    /// Whether a row's value has the column.
+    pub is_sent: bool,
+    /// Whether it is left out only because it may be a masked or excluded column.
+    pub is_withheld: bool,
+    pub(super) mask: Option<Mask>,
+    pub(super) was_text: bool,
+}
+
+impl Treatment {
+    /// Whether the column is sent, and no mask matches it.
+    pub fn is_intact(&self) -> bool {
+        self.is_sent && self.mask.is_none()
+    }
+
+    /// The mask for a column of this declared length. As in Debezium, masks apply only to strings. But a migration to another
+    /// type must not reveal a masked string, so its `field` is then always null.
+    pub fn mask(&self, length: Option<usize>, field: &mut Schema) -> Option<Mask> {
+        let mask = self.mask.clone()?.fitted(length)?;
+        if field.kind == SchemaType::String || matches!(mask, Mask::Truncate(_)) {
+            return Some(mask);
+        }
+        self.was_text.then(|| {
+            (field.optional, field.default) = (true, None);
+            Mask::Null
+        })
+    }
+}

@@ -1,0 +1,157 @@
+//! One table: its names, and its columns through descriptions and statements.
+
+use super::{
+    column::{Column, SeenColumn},
+    rules::{QualifiedName, Rules, qualify},
+};
+use serde::{Deserialize, Serialize};
+
+/// The dropped columns that a table remembers (invariant 9).
+const MAX_DROPPED: usize = 256;
+
+/// A table in a catalog that has lasting ids.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct SeenTable {
+    /// Its id.
+    pub id: u64,
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// The id of the table that it is a partition of. It keeps that table's rules when it is detached.
+    pub root: Option<u64>,
+    /// Its columns, in order.
+    pub columns: Vec<SeenColumn>,
+}
+
+/// What one statement does to columns. All names but the new ones are those before the statement.
+#[derive(Debug, Default)]
+pub struct ColumnChanges<'a> {
+    /// The dropped columns.
+    pub dropped: Vec<&'a str>,
+    /// Old and new names.
+    pub renamed: Vec<(&'a str, &'a str)>,
+    /// The new columns.
+    pub added: Vec<&'a str>,
+}
+
+/// An owned [`QualifiedName`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Name(String, String);
+
+impl Name {
+    pub(super) fn new((namespace, table): QualifiedName<'_>) -> Self {
+        Self(namespace.to_owned(), table.to_owned())
+    }
+
+    pub(super) fn parts(&self) -> QualifiedName<'_> {
+        (&self.0, &self.1)
+    }
+}
+
+impl std::fmt::Display for Name {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}.{}", self.0, self.1)
+    }
+}
+
+/// What is known of a table. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Table {
+    pub name: Name,
+    /// The name under which an exclusion has matched it.
+    pub excluded_as: Option<Name>,
+    /// The names that no other table has had after it, each with its `excluded_as` at that time.
+    pub held: Vec<(Name, Option<Name>)>,
+    /// The names that it has had since its last description.
+    pub former: Vec<Name>,
+    pub columns: Vec<Column>,
+    /// The columns of the table whose name it has taken, until it is described.
+    pub expected: Vec<Column>,
+    pub is_partition: bool,
+    pub is_gone: bool,
+}
+
+pub(super) fn live(columns: &[Column]) -> impl Iterator<Item = &Column> + Clone {
+    columns.iter().filter(|column| !column.is_dropped)
+}
+
+impl Table {
+    pub(super) fn has_protected_columns(&self) -> bool {
+        self.columns.iter().chain(&self.expected).any(Column::is_protected)
+    }
+
+    /// Takes its present columns. Each also gets the rule of any earlier or `related` column with its name.
+    pub(super) fn describe(&mut self, seen: &[SeenColumn], related: &[Column], rules: &Rules) {
+        let (mut old, expected, former) =
+            (std::mem::take(&mut self.columns), std::mem::take(&mut self.expected), std::mem::take(&mut self.former));
+        let protected: Vec<_> =
+            old.iter().chain(&expected).chain(related).filter(|column| column.is_protected()).collect();
+        let has_numbers = seen.iter().any(|column| column.number > 0);
+        let is_same = |old: &Column, new: &SeenColumn| {
+            if has_numbers { old.seen.number == new.number } else { old.is_named(&new.name) }
+        };
+        for new in seen {
+            let mut column =
+                old.iter().find(|old| is_same(old, new)).cloned().unwrap_or_else(|| Column::new(&new.name));
+            let before = std::mem::replace(&mut column.seen, new.clone());
+            if before.name != new.name {
+                column.former = Some(before.name);
+            }
+            column.is_dropped = false;
+            for namesake in protected.iter().filter(|other| other.is_named(&new.name)) {
+                column.inherit(namesake, rules);
+            }
+            column.bind(former.iter().chain([&self.name]).map(|table| qualify(table.parts(), &new.name)), rules);
+            self.columns.push(column);
+        }
+        self.suspect_new_names(&expected, rules);
+        if !has_numbers {
+            self.suspect_new_names(&old, rules);
+        }
+        old.retain(|old| !seen.iter().any(|new| is_same(old, new)));
+        self.columns.extend(old.into_iter().take(MAX_DROPPED).map(|column| Column { is_dropped: true, ..column }));
+    }
+
+    /// If a protected one of the `earlier` columns has disappeared without an explanation, any new name may be its name now.
+    fn suspect_new_names(&mut self, earlier: &[Column], rules: &Rules) {
+        for lost in live(earlier).filter(|column| column.is_protected()) {
+            if self.columns.iter().any(|column| column.is_named(&lost.seen.name)) {
+                continue;
+            }
+            for column in self.columns.iter_mut().filter(|it| !live(earlier).any(|old| old.is_named(&it.seen.name))) {
+                column.suspect(lost, rules);
+            }
+        }
+    }
+
+    /// Follows a statement, also if the table was never described.
+    pub(super) fn alter(&mut self, changes: &ColumnChanges<'_>, rules: &Rules) {
+        let tables: Vec<_> = self.former.iter().chain([&self.name]).map(Name::parts).collect();
+        let has_predecessor = !self.expected.is_empty();
+        for columns in [&mut self.columns].into_iter().chain(has_predecessor.then_some(&mut self.expected)) {
+            let mut new: Vec<_> = changes.added.iter().map(|name| Column::new(name)).collect();
+            for (from, to) in &changes.renamed {
+                let mut column = Column::new(to);
+                for old in columns.iter().filter(|old| old.is_named(from)) {
+                    column.inherit(old, rules);
+                }
+                column.bind(tables.iter().map(|table| qualify(*table, from)), rules);
+                new.push(column);
+            }
+            let ended = || changes.dropped.iter().chain(changes.renamed.iter().map(|(from, _)| from));
+            for column in &mut *columns {
+                column.is_dropped |= ended().any(|name| column.is_named(name));
+            }
+            for mut column in new {
+                let name = column.seen.name.clone();
+                for namesake in columns.extract_if(.., |old| old.is_named(&name)) {
+                    column.inherit(&namesake, rules);
+                }
+                columns.push(column);
+            }
+            columns.retain(|column| !column.is_dropped || column.is_protected());
+        }
+    }
+}
