@@ -54,6 +54,7 @@ def create(daemon, **configs):
     for name, config in configs.items():
         response = worker.create(name, config)
         assert response.status == 201, response
+        assert response.headers.get("Levada-Finding") is None
     return worker
 
 

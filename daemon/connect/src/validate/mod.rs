@@ -235,7 +235,10 @@ pub fn validate(
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
-    let mut warnings: Vec<_> = unknown_keys(plugin, converters, selected).iter().map(ToString::to_string).collect();
+    // A key that the preset has added is not the user's mistake.
+    let unknown =
+        unknown_keys(plugin, converters, selected).into_iter().filter(|found| stored.contains_key(&found.key));
+    let mut warnings: Vec<_> = unknown.map(|found| found.to_string()).collect();
     warnings.append(&mut slips);
     Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings })
 }
