@@ -83,6 +83,23 @@ def test_each_change_is_sent_once_although_the_node_and_the_server_crash(daemons
     levada.wait_for(lambda: rest.get("/v1/connectors/shop/health").body["health"] == "HEALTHY", SETTLE, "the connector is healthy")
 
 
+def test_a_configuration_of_debezium_1_runs_as_it_was_written(daemons, server):
+    insert(server, 1, 1)
+    node = daemons()
+    rest = connect.Connect(node.rest_url)
+    old = {"database.server.name": "db", "database.whitelist": "shop", "table.whitelist": "shop.items", "column.blacklist": "shop.items.note",
+           "database.history.kafka.topic": "history", "snapshot.mode": "schema_only"}
+    source = {key: value for key, value in config(server, MYSQL, **old).items() if key not in {"topic.prefix", "database.include.list"}}
+    assert rest.create("shop", source).status == 201
+    assert rest.get("/connectors/shop/config").body == {"name": "shop", **source}
+    connected = 'name="db",context="streaming",connector="shop"} 1'
+    levada.wait_for(lambda: connected in requests.get(f"{node.rest_url}/metrics", timeout=60).text, SETTLE, "the source streams")
+    insert(server, 2, 2)
+    assert [event["after"] for event in wait_for_events(node, 1)] == [{"id": 2, "n": 0}]
+    health = rest.get("/v1/connectors/shop/health").text
+    assert not any(key in health for key in old), health
+
+
 @pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("connector_class", "options", "includes_query"),

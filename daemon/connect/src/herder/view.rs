@@ -153,7 +153,7 @@ impl View {
 
     /// The value of one key in a connector's configuration.
     pub fn setting(&self, name: &str, key: &str) -> Option<String> {
-        self.config.read().config(name)?.get(key).cloned()
+        preset::setting(self.config.read().config(name)?, key).cloned()
     }
 
     /// Whether a connector has `preset=mirror`.

@@ -1,5 +1,6 @@
 //! The defaults of a preset: the connector's share, and then the worker's.
 
+use super::spellings::modernized;
 use crate::plugin::{Factory, Placement, Plugin};
 use levada_connector_api::{Config, ConnectorKind, Preset, Result};
 use std::time::Duration;
@@ -80,7 +81,8 @@ impl Effective {
 impl Presets {
     /// Adds the defaults of the configuration's preset, if it has one. Explicit keys win. Runs plugin code, so call it
     /// outside the herder's loop (invariant 10).
-    pub fn apply(self, plugin: &Plugin, mut config: Config) -> Result<Effective> {
+    pub fn apply(self, plugin: &Plugin, config: Config) -> Result<Effective> {
+        let mut config = modernized(plugin, config);
         let own = match &plugin.factory {
             _ if !config.contains_key(Preset::KEY) || plugin.placement == Placement::Java => Config::new(),
             Factory::Source(create) => create()?.try_preset_defaults(&config)?,
@@ -100,10 +102,10 @@ impl Presets {
         Ok(Effective { config, preset })
     }
 
-    /// Like [`Self::apply`], but only built-in code runs: the configuration of any other plugin stays as it is.
+    /// Like [`Self::apply`], but only built-in code runs: any other plugin gets no defaults.
     pub(crate) fn apply_built_in(self, plugin: &Plugin, config: Config) -> Config {
         let applied = (plugin.placement == Placement::Static).then(|| self.apply(plugin, config.clone()));
-        applied.and_then(Result::ok).map_or(config, |effective| effective.config)
+        applied.and_then(Result::ok).map_or_else(|| modernized(plugin, config), |effective| effective.config)
     }
 
     fn with_worker_defaults(self, preset: Preset, kind: ConnectorKind, mut config: Config) -> Config {

@@ -4,9 +4,11 @@
 
 mod checks;
 mod defaults;
+mod spellings;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
 pub use defaults::{Effective, Presets, supplied_keys};
+pub(crate) use spellings::{modernized, setting};

@@ -185,6 +185,8 @@ pub fn validate(
     let class = class_of(raw)?;
     let stored = without_nulls(raw);
     let plugin = &registry.placed(&stored, Lifetime::Request).map_err(|error| unknown_class(registry, error))?;
+    // A placeholder is restored under the key that is validated (invariant 12).
+    let stored = preset::modernized(plugin, stored);
     let (resolved, unresolved) = resolve(providers, &stored);
     let effective = policy.presets().apply(plugin, resolved.config.clone()).map_err(|error| {
         let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();

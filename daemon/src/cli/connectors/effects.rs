@@ -42,7 +42,7 @@ const SOURCES: &[Family] = &[
     },
     Family {
         classes: &["debezium", "postgres", "mysql", "mariadb"],
-        invalidating: &["topic.prefix"],
+        invalidating: &["topic.prefix", "database.server.name"],
         uncertain: &["database.hostname", "database.port", "database.dbname", "slot.name"],
     },
     Family { classes: &["filestreamsource"], invalidating: &["file"], uncertain: &[] },

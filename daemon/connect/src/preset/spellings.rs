@@ -1,0 +1,110 @@
+//! Translates the spellings of Debezium 1.x for the native CDC sources, where the meaning is the same.
+
+use crate::plugin::{Placement, Plugin};
+use levada_connector_api::{Config, ConfigDef};
+
+const PREFIX: &str = "topic.prefix";
+const SERVER_NAME: &str = "database.server.name";
+const CAPTURED_DDL: &str = "schema.history.internal.store.only.captured.tables.ddl";
+
+/// Old keys, and their present names.
+const KEYS: [(&str, &str); 13] = [
+    (SERVER_NAME, PREFIX),
+    ("database.whitelist", "database.include.list"),
+    ("database.blacklist", "database.exclude.list"),
+    ("schema.whitelist", "schema.include.list"),
+    ("schema.blacklist", "schema.exclude.list"),
+    ("table.whitelist", "table.include.list"),
+    ("table.blacklist", "table.exclude.list"),
+    ("column.whitelist", "column.include.list"),
+    ("column.blacklist", "column.exclude.list"),
+    ("database.history.store.only.monitored.tables.ddl", CAPTURED_DDL),
+    ("database.history.store.only.captured.tables.ddl", CAPTURED_DDL),
+    ("toasted.value.placeholder", "unavailable.value.placeholder"),
+    ("slot.drop_on_stop", "slot.drop.on.stop"),
+];
+
+/// An old key with a value, and the present key with its value.
+const VALUES: [[&str; 4]; 11] = [
+    ["snapshot.mode", "schema_only", "snapshot.mode", "no_data"],
+    ["snapshot.mode", "schema_only_recovery", "snapshot.mode", "recovery"],
+    ["snapshot.mode", "exported", "snapshot.mode", "initial"],
+    ["sanitize.field.names", "true", "field.name.adjustment.mode", "avro"],
+    ["sanitize.field.names", "false", "field.name.adjustment.mode", "none"],
+    ["truncate.handling.mode", "include", "skipped.operations", "none"],
+    ["truncate.handling.mode", "skip", "skipped.operations", "t"],
+    ["plugin.name", "wal2json", "plugin.name", "pgoutput"],
+    ["plugin.name", "wal2json_rds", "plugin.name", "pgoutput"],
+    ["plugin.name", "wal2json_streaming", "plugin.name", "pgoutput"],
+    ["plugin.name", "wal2json_rds_streaming", "plugin.name", "pgoutput"],
+];
+
+/// A configuration with the present spellings. Debezium's own jars get theirs as it was written.
+pub(crate) fn modernized(plugin: &Plugin, config: Config) -> Config {
+    if plugin.placement == Placement::Java { config } else { translate(&plugin.info.config_def, config) }
+}
+
+/// The value of a key in a stored configuration, whose topic prefix may have its old name.
+pub(crate) fn setting<'a>(config: &'a Config, key: &str) -> Option<&'a String> {
+    config.get(key).or_else(|| config.get(SERVER_NAME).filter(|_| key == PREFIX))
+}
+
+/// An old list that contradicts a present one stays, so that the connector rejects it.
+fn translate(definition: &ConfigDef, mut config: Config) -> Config {
+    let has = |key: &str| definition.key(key).is_some();
+    if !(has(PREFIX) && has("database.hostname") && has("snapshot.mode")) {
+        return config;
+    }
+    for (old, new) in KEYS.into_iter().filter(|(old, new)| has(new) && !has(old)) {
+        let Some(value) = config.get(old).cloned() else { continue };
+        let lists = old
+            .split_once('.')
+            .filter(|_| old.ends_with("list"))
+            .map(|(what, _)| ["include", "exclude"].map(|list| format!("{what}.{list}.list")));
+        let contradicts = |key: &String| {
+            config.get(key).is_some_and(|given| if key == new { *given != value } else { !given.trim().is_empty() })
+        };
+        if !lists.iter().flatten().any(contradicts) {
+            config.shift_remove(old);
+            config.entry(new.to_owned()).or_insert(value);
+        }
+    }
+    for [old, old_value, new, new_value] in VALUES {
+        let is_given = config.get(old).is_some_and(|value| value.trim().eq_ignore_ascii_case(old_value));
+        if is_given && has(new) && (old == new || !config.contains_key(new)) {
+            config.shift_remove(old);
+            config.insert(new.to_owned(), new_value.to_owned());
+        }
+    }
+    // The sources need no schema history.
+    config.retain(|key, _| has(key) || !(key == "database.history" || key.starts_with("database.history.")));
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::config::{Importance, Key, Type};
+
+    fn translated(keys: &str, config: &str) -> String {
+        let keys = keys.split(' ').map(|name| Key::new(name, Type::String, Importance::Low, "")).collect();
+        let pairs = config
+            .split(' ')
+            .filter_map(|pair| pair.split_once('='))
+            .map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let config = translate(&ConfigDef { keys, ..ConfigDef::default() }, pairs.collect());
+        config.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn only_a_cdc_source_is_translated_and_contradictions_stay() {
+        let cdc = "topic.prefix database.hostname snapshot.mode table.include.list table.exclude.list";
+        let old = "database.server.name=p table.whitelist=a database.history.kafka.topic=h snapshot.mode=SCHEMA_ONLY";
+        assert_eq!(translated(cdc, old), "topic.prefix=p table.include.list=a snapshot.mode=no_data");
+        assert_eq!(translated("topic.prefix table.include.list", old), old);
+        assert_eq!(translated(cdc, "database.server.name=p topic.prefix=q"), "topic.prefix=q");
+        for both in ["table.whitelist=a table.include.list=b", "table.blacklist=a table.include.list=a"] {
+            assert_eq!(translated(cdc, both), both);
+        }
+    }
+}
