@@ -15,6 +15,9 @@ USER, PASSWORD = "app", "hush"
 KINDS = {**dict.fromkeys(["tinyint", "int", "bigint", "decimal"], "numeric"), **dict.fromkeys(["varchar", "text", "enum"], "text"),
          **dict.fromkeys(["date", "datetime", "timestamp"], "timestamp without time zone"), "double": "double precision"}
 BINLOG = ["--log-bin=binlog", "--binlog-row-metadata=FULL", "--server-id=1", "--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0"]
+# The server skips init_connect for administrators, so only the source's sessions begin with these timeouts.
+UNFRIENDLY = ["--default-time-zone=+05:45", "--init-connect=SET wait_timeout = 5, net_write_timeout = 2, completion_type = CHAIN "
+              "/*M! , max_statement_time = 2, idle_transaction_timeout = 1 */"]
 # With this option, MySQL omits cascaded rows from its binlog, as it always did before 9.6.
 SERVERS = {"mariadb": (mariadb.Server, "--binlog-format=ROW"),
            "mysql": (mariadb.MySql, "--loose-innodb-native-foreign-keys=ON", "--gtid-mode=ON", "--enforce-gtid-consistency=ON")}
@@ -22,14 +25,14 @@ SERVERS = {"mariadb": (mariadb.Server, "--binlog-format=ROW"),
 
 @contextlib.contextmanager
 def running_server(kind, directory):
-    """A server with a binlog, and a user who has only the privileges of a CDC source."""
+    """A server with a binlog, unfriendly settings, and a user who has only the privileges of a CDC source."""
     server_class, *options = SERVERS[kind]
     if not pathlib.Path(server_class.program).exists():
         pytest.skip(f"{server_class.program} is not installed")
-    server = server_class(directory, *BINLOG, "--character-set-server=utf8mb4", *options)
+    server = server_class(directory, *BINLOG, "--character-set-server=utf8mb4", *UNFRIENDLY, *options)
     try:
         account = f"{USER}@'127.0.0.1'"
-        server.sql(f"CREATE USER {account} IDENTIFIED BY '{PASSWORD}'; GRANT RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
+        server.sql(f"CREATE USER {account} IDENTIFIED BY '{PASSWORD}'; GRANT LOCK TABLES, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
         yield server
     finally:
         server.stop()

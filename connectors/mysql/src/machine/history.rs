@@ -86,11 +86,11 @@ impl History {
     }
 
     /// Adds the members that the worker waits for to an offset. `is_loading` says that a mirror has tables to read.
-    pub(super) fn store(&self, offset: &mut SourceOffset, is_loading: bool, has_chunks: bool) {
+    pub(super) fn store(&self, offset: &mut SourceOffset, is_loading: bool, has_reads: bool) {
         let is_unsettled = is_loading || (self.is_behind() && self.tracker.copies.is_some());
         offset.extend(is_unsettled.then(|| (UNSETTLED.to_owned(), true.into())));
         offset.extend(
-            self.resync.as_ref().map(|resync| (RESYNC.to_owned(), resync.to_json(!is_unsettled && !has_chunks))),
+            self.resync.as_ref().map(|resync| (RESYNC.to_owned(), resync.to_json(!is_unsettled && !has_reads))),
         );
     }
 

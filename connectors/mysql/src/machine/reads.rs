@@ -74,9 +74,9 @@ impl Reads {
         }
     }
 
-    /// Requests a table that has joined the captured ones. `truncates` says that its topic may have other rows.
-    pub(super) fn request_joined(capture: &mut Capture, table: String, truncates: bool) {
-        if (capture.is_in_snapshot)(&table) && !capture.awaits_snapshot(&table) {
+    /// Requests all rows of a table, with `snapshot.new.tables=reload`. `truncates` says that its topic may have other rows.
+    pub(super) fn request_reload(capture: &mut Capture, table: String, truncates: bool) {
+        if !capture.awaits_snapshot(&table) {
             capture.offset.blocking.get_or_insert_default().truncated.extend(truncates.then(|| table.clone()));
             Self::request_whole(capture, vec![TableRequest { table, filter: None }]);
         }
@@ -295,6 +295,7 @@ impl Reads {
                 let first = capture.offset.blocking.as_ref().and_then(|queue| queue.tables.front());
                 if let Some(first) = first.filter(|_| !is_retried).cloned() {
                     capture.warn(given_up("blocking snapshot", &first.table));
+                    capture.history.note_unread(&first.table);
                     if first.filter.is_none() && capture.config.snapshot.reloads_new_tables() {
                         let (event, now_ms) = (StreamEvent::Unlogged(Unlogged::Skipped), capture.now_ms());
                         capture.history.tracker.streamed(&first.table, event, now_ms);

@@ -103,10 +103,10 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         return Ok(());
     }
     // The stream may have shown since that a listed table is a renamed, excluded one (invariant 16).
-scan.listed.retain(|name, _| capture.planner.scope.has_history(name));
-scan.described.retain(|(definition, _)| scan.listed.contains_key(&definition.name));
-scan.unusable.retain(|(name, _)| scan.listed.contains_key(name));
-history.unusable.extend(scan.unusable);
+    scan.listed.retain(|name, _| capture.planner.scope.has_history(name));
+    scan.described.retain(|(definition, _)| scan.listed.contains_key(&definition.name));
+    scan.unusable.retain(|(name, _)| scan.listed.contains_key(name));
+    history.unusable.extend(scan.unusable);
     let mut tables = Vec::new();
     for (definition, is_empty) in scan.described {
         match capture.planner.of_definition(&definition) {
@@ -162,8 +162,10 @@ history.unusable.extend(scan.unusable);
         };
         notices.push(Notice::Problems("tables", unusable.map(problem).collect()));
         commands.push_back(Command::Deliver);
-        for (table, truncates) in history.tracker.take_joined().into_iter().filter(|_| !is_first) {
-            Reads::request_joined(capture, table, truncates);
+        for (table, truncates) in history.tracker.take_joined() {
+            if !is_first && (capture.is_in_snapshot)(&table) {
+                Reads::request_reload(capture, table, truncates);
+            }
         }
     }
     Ok(())

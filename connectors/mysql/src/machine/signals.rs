@@ -140,6 +140,15 @@ fn request_tables(id: &str, request: Request, is_blocking: bool, tables: &[Liste
             let in_chunks = mirror::request(requested, is_confirmed, is_blocking, capture);
             Reads::request_chunks(capture, in_chunks);
         }
+        // No repair reaches a log of changes, so only a truncation removes the rows that a table has lost.
+        Ok(requested)
+            if capture.config.snapshot.reloads_new_tables()
+                && capture.history.resync.as_ref().is_some_and(|it| it.id == id) =>
+        {
+            for request in requested {
+                Reads::request_reload(capture, request.table, true);
+            }
+        }
         Ok(requested) if is_blocking => Reads::request_whole(capture, requested),
         Ok(requested) => Reads::request_chunks(capture, requested),
         Err(reason) => {

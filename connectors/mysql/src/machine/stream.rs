@@ -435,7 +435,7 @@ impl Machine {
             capture.history.store(
                 offset,
                 self.reloads.is_loading(capture),
-                !capture.offset.incremental.tables.is_empty(),
+                capture.offset.blocking.is_some() || !capture.offset.incremental.tables.is_empty(),
             );
             let redaction = &capture.planner.scope.filters.redaction;
             states = redaction.take_unstored(&capture.config.capture.topic_prefix);

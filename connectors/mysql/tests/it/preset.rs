@@ -4,7 +4,7 @@ use crate::{
     run::{Run, config, json, on_both_servers, short},
     server::Server,
 };
-use levada_connector_api::{DiagnosticKind, SourceConnector, Value};
+use levada_connector_api::{DiagnosticKind, SourceConnector, TaskSignal, Value};
 use levada_connector_mysql::MySqlSource;
 
 on_both_servers!(the_connection_and_the_prefix_suffice, values_are_exact, joining_tables_are_read_in_full,);
@@ -64,5 +64,9 @@ fn joining_tables_are_read_in_full(server: &Server) {
     expect(&mut run, &["c new 6", "t t ", "r t 3"]);
     server.run("DROP TABLE u; CREATE TABLE u LIKE t; INSERT INTO u VALUES (5)");
     expect(&mut run, &["c u 5", "t u ", "r u 5"]);
+    server.run("SET sql_log_bin = 0; UPDATE u SET id = 7");
+    let text = r#"{"type": "execute-snapshot", "data": {"data-collections": ["d.u"]}}"#.to_owned();
+    run.task.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text, next: None });
+    expect(&mut run, &["t u ", "r u 7"]);
     assert!(!run.has_reported("t", "swap") && !run.has_reported("u", "new"));
 }
