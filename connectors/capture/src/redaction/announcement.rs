@@ -17,6 +17,10 @@ pub(super) fn identify(known: &[Column], names: &[&str], rules: &Rules) -> Vec<C
         if let Some(index) = found {
             announced[index].inherit(protected, rules);
         }
+        // A source may read an unchanged large value again by its announced name.
+        for column in announced.iter_mut().filter(|it| !protected.is_dropped && it.seen.name == protected.seen.name) {
+            column.inherit(protected, rules);
+        }
         // A later column may have taken over its name.
         let mut suspects: Vec<_> = (first..found.unwrap_or(places.end)).filter(is_unknown).collect();
         if suspects.is_empty() && found.is_none() && was_there {

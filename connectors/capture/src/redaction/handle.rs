@@ -148,15 +148,15 @@ impl Redaction {
 
 /// For a database whose tables and columns have lasting ids.
 impl Redaction {
-    /// Takes tables from the catalog, each partition after its root. If the list `is_complete`, all others were dropped.
-    pub fn observe(&self, seen: &[SeenTable], is_complete: bool) {
+    /// Takes tables from the catalog, each partition after its root. Others were dropped, unless `only` one id was looked up.
+    pub fn observe(&self, seen: &[SeenTable], only: Option<u64>) {
         self.change(|tables, rules| {
             for table in seen {
                 tables.observe(table, rules);
             }
-            if is_complete {
+            if only.is_none() || seen.is_empty() {
                 let ids: BTreeSet<_> = seen.iter().map(|table| table.id).collect();
-                tables.drop_tables(|id, _| !ids.contains(&id));
+                tables.drop_tables(|id, _| !ids.contains(&id) && only.is_none_or(|only| only == id));
             }
         });
     }
@@ -180,10 +180,14 @@ impl Redaction {
 
     /// The treatment of each column that the stream has announced without its number. The table must have been observed since.
     pub fn announced(&self, id: u64, table: QualifiedName<'_>, names: &[&str]) -> Vec<Treatment> {
-        let known = self.tables().by_id.get(&id).map(|table| table.columns.clone());
-        let Some(known) = known else {
+        let known = self.tables().by_id.get(&id).map(|table| (table.columns.clone(), table.is_gone));
+        let Some((mut known, is_gone)) = known else {
             return self.treatments(table, &names.iter().map(|name| Column::new(name).seen).collect::<Vec<_>>());
         };
+        // No catalog shows what has happened to a dropped table since its last scan.
+        for column in &mut known {
+            column.seen.is_optional |= is_gone;
+        }
         for (index, name) in names.iter().enumerate() {
             if let Some(number) = announcement::renamed_unseen(&known, names, index) {
                 self.numbered(id, table, number, name);

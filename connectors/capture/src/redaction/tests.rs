@@ -55,24 +55,32 @@ fn a_backlog_hides_a_column_under_names_that_no_scan_saw() {
         ("id", "id", "id email", "."),
     ] {
         let redaction = redaction(&[MASK]);
-        redaction.observe(&[table(1, "t", before)], true);
-        redaction.observe(&[table(1, "t", now)], true);
+        redaction.observe(&[table(1, "t", before)], None);
+        redaction.observe(&[table(1, "t", now)], None);
         assert_eq!(announced(&redaction, 1, "t", then), expected, "{before} / {then} / {now}");
     }
 }
 
 #[test]
+fn a_dropped_table_may_have_changed_after_its_last_scan() {
+    let redaction = redaction(&[MASK]);
+    redaction.observe(&[table(1, "t", "id a email")], None);
+    redaction.observe(&[], Some(1));
+    assert_eq!([announced(&redaction, 1, "u", "id email"), announced(&redaction, 1, "t", "id mail")], [".*", ".?"]);
+}
+
+#[test]
 fn a_match_that_only_the_stream_showed_is_remembered() {
     let redaction = redaction(&[MASK]);
-    redaction.observe(&[table(1, "t", "id mail")], true);
+    redaction.observe(&[table(1, "t", "id mail")], None);
     assert_eq!([announced(&redaction, 1, "t", "id email"), announced(&redaction, 1, "t", "id mail")], [".*", ".*"]);
 }
 
 #[test]
 fn a_rule_stays_until_it_is_changed_and_a_weaker_one_does_not_replace_it() {
     let first = redaction(&[MASK]);
-    first.observe(&[table(1, "t", "id email"), table(2, "other", "id")], true);
-    first.observe(&[table(1, "u", "id mail")], true);
+    first.observe(&[table(1, "t", "id email"), table(2, "other", "id")], None);
+    first.observe(&[table(1, "u", "id mail")], None);
     let offsets = first.take_unstored("p");
     assert!(offsets.len() == 1 && offsets[0].1["levada_retained"] == true);
     let mask = |keys: &[(&str, &str)], kind| {
@@ -91,12 +99,12 @@ fn a_rule_stays_until_it_is_changed_and_a_weaker_one_does_not_replace_it() {
 #[test]
 fn swapped_tables_and_detached_partitions_keep_the_rules() {
     let redaction = redaction(&[MASK]);
-    redaction.observe(&[table(1, "t", "id email"), SeenTable { root: Some(1), ..table(9, "part", "email id") }], true);
-    redaction.observe(&[table(1, "t", "id mail"), table(9, "part", "email id")], true);
+    redaction.observe(&[table(1, "t", "id email"), SeenTable { root: Some(1), ..table(9, "part", "email id") }], None);
+    redaction.observe(&[table(1, "t", "id mail"), table(9, "part", "email id")], None);
     assert_eq!(announced(&redaction, 9, "part", "email id"), "*.");
-    redaction.observe(&[table(2, "t", "mail id n"), table(1, "old", "id mail")], true);
+    redaction.observe(&[table(2, "t", "mail id n"), table(1, "old", "id mail")], None);
     assert_eq!([announced(&redaction, 2, "t", "mail id n"), announced(&redaction, 1, "old", "id mail")], ["*..", ".*"]);
-    redaction.observe(&[table(3, "t", "id n contact")], true);
+    redaction.observe(&[table(3, "t", "id n contact")], None);
     assert_eq!(announced(&redaction, 3, "t", "id n contact"), "..?");
     let found = redaction.diagnostics();
     assert_eq!((found.len(), found[0].severity, found[0].table.as_deref()), (1, Severity::Degraded, Some("s.t")));
@@ -118,9 +126,9 @@ fn statements_are_followed_for_a_table_that_was_never_described() {
 #[test]
 fn an_excluded_table_stays_excluded_unless_it_replaces_a_captured_one() {
     let redaction = redaction(&[("table.exclude.list", "s.secret,s._.*")]);
-    redaction.observe(&[table(1, "secret", "id"), table(2, "t", "id"), table(3, "_new", "id")], true);
+    redaction.observe(&[table(1, "secret", "id"), table(2, "t", "id"), table(3, "_new", "id")], None);
     assert!(!redaction.selects(Some(1), ("s", "vault")) && redaction.selects(Some(3), T));
-    redaction.observe(&[table(1, "vault", "id"), table(2, "_old", "id"), table(3, "t", "id")], true);
+    redaction.observe(&[table(1, "vault", "id"), table(2, "_old", "id"), table(3, "t", "id")], None);
     redaction.load("p", &redaction.take_unstored("p"));
     assert!(!redaction.selects(None, ("s", "vault")) && !redaction.selects(Some(1), ("s", "third")));
     assert!(redaction.selects(None, T) && redaction.selects(Some(2), T));
