@@ -100,6 +100,21 @@ def test_a_configuration_of_debezium_1_runs_as_it_was_written(daemons, server):
     assert not any(key in health for key in old), health
 
 
+def test_a_renamed_column_stays_masked_after_a_reset_of_the_offsets(daemons, server):
+    insert(server, 1, 1)
+    node = daemons()
+    rest = connect.Connect(node.rest_url)
+    assert rest.create("shop", config(server, MARIADB, **{"column.mask.with.3.chars": "shop.items.note"})).status == 201
+    wait_for_events(node, 1)
+    server.sql("ALTER TABLE shop.items RENAME COLUMN note TO memo; UPDATE shop.items SET n = 1")
+    wait_for_events(node, 2)
+    rest.put("/connectors/shop/stop")
+    rest.wait_for_states("shop", "STOPPED")
+    assert rest.call("DELETE", "/connectors/shop/offsets").status == 200
+    rest.put("/connectors/shop/resume")
+    assert [(event["op"], event["after"]["memo"]) for event in wait_for_events(node, 3)[1:]] == [("u", "***"), ("r", "***")]
+
+
 @pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("connector_class", "options", "includes_query"),

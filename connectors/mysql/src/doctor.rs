@@ -276,7 +276,9 @@ async fn check_tables(
     }
     if plans.len() == tables.len() {
         let columns: Vec<_> = plans.iter().flat_map(|table| checked_columns(table, config)).collect();
-        found.warnings.extend(ineffective_rules(raw, "database", &columns));
+        for (key, finding) in ineffective_rules(raw, "database", &columns) {
+            found.warn(key, finding);
+        }
     }
     found.warnings.extend(nullable_default(&plans).filter(|_| !config.preset.is_mirror()));
     if let Some(&first) = unreadable.first() {

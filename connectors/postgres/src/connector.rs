@@ -121,7 +121,11 @@ impl SourceConnector for PostgresSource {
             let checked = match partition.get("relation") {
                 Some(_) => StoredSchema::from_offset(offset).map(drop),
                 // The next scan replaces a history that cannot be parsed.
-                None if partition.contains_key(levada_connector_cdc::TABLE_KEY) => Ok(()),
+                None if partition.contains_key(levada_connector_cdc::TABLE_KEY)
+                    || levada_connector_capture::redaction::is_redaction(partition) =>
+                {
+                    Ok(())
+                }
                 None => Position::from_offset(offset).map(drop),
             };
             checked.map_err(|reason| rejected(&reason))?;

@@ -9,10 +9,10 @@ use crate::{
     signal::accept_signals,
 };
 use levada_connector_api::{
-    Config, ConnectorConfig, ConnectorError, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
-    SourceTaskContext, packed::PackedBatch,
+    Checkpoint, Config, ConnectorConfig, ConnectorError, Result, SourceBatch, SourceOffset, SourcePartition,
+    SourceTask, SourceTaskContext, packed::PackedBatch,
 };
-use levada_connector_capture::queue::Popped;
+use levada_connector_capture::{queue::Popped, redaction::is_redaction};
 use std::{sync::Arc, time::Duration};
 
 /// The longest sleep between two checks for a stop.
@@ -50,11 +50,20 @@ impl SourceTask for PostgresSourceTask {
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_diagnostics(all)));
         let mut handover = Handover::new(&typed, position);
-        let (table_changes, inbox) = (Arc::new(TableChanges::load(&typed, &*context)?), Arc::default());
-        if typed.preset.is_mirror() {
-            handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &context.stored_offsets()?));
+        let (filters, offsets) = (typed.filters().with_masks(&config), context.stored_offsets()?);
+        filters.redaction.load(&typed.capture.topic_prefix, &offsets);
+        problems.set("redaction", filters.redaction.diagnostics());
+        for (unused, _) in offsets.iter().filter(|(partition, offset)| is_redaction(partition) && offset.is_empty()) {
+            // A runtime that cannot delete an offset keeps it.
+            let _ = context.store_offset(unused, None);
         }
-        let settings = Settings { config: typed, raw: config, context, run_id, inbox, problems, table_changes };
+        let (table_changes, inbox) =
+            (Arc::new(TableChanges::load(&typed, filters.clone(), &*context)?), Arc::default());
+        if typed.preset.is_mirror() {
+            handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &offsets));
+        }
+        let settings =
+            Settings { config: typed, raw: config, filters, context, run_id, inbox, problems, table_changes };
         self.running = Some(Running { settings, handover, reader: None });
         Ok(())
     }
@@ -105,6 +114,15 @@ impl Running {
     /// Adds the changed histories of tables to a batch. They precede its position, which may already be past their changes.
     fn with_histories(&self, mut batch: PackedBatch) -> PackedBatch {
         if self.handover.is_covered() {
+            let Settings { config, filters, problems, .. } = &self.settings;
+            let (after, states) = (batch.records.len(), filters.redaction.take_unstored(&config.capture.topic_prefix));
+            if !states.is_empty() {
+                problems.set("redaction", filters.redaction.diagnostics());
+            }
+            batch.checkpoints.splice(
+                ..0,
+                states.into_iter().map(|(partition, state)| Checkpoint::new(after, Arc::new(partition), state)),
+            );
             batch.checkpoints.splice(..0, self.settings.table_changes.take_checkpoints(batch.records.len()));
         }
         batch

@@ -55,8 +55,8 @@ pub struct CheckedColumn {
     pub is_in_key: bool,
 }
 
-/// A finding for each pattern that matches no column, or a column that it cannot hide. `namespace` is `schema` or `database`.
-pub fn ineffective_rules(raw: &Config, namespace: &str, columns: &[CheckedColumn]) -> Vec<Diagnostic> {
+/// The key and a finding for each pattern that matches no column, or a column that it cannot hide. `namespace` is `schema` or `database`.
+pub fn ineffective_rules(raw: &Config, namespace: &str, columns: &[CheckedColumn]) -> Vec<(&'static str, Diagnostic)> {
     const INCLUDE: &str = "column.include.list";
     let lists =
         ["column.exclude.list", INCLUDE].into_iter().filter_map(|key| Some((key, raw.get(key)?.as_str(), false)));
@@ -85,12 +85,10 @@ pub fn ineffective_rules(raw: &Config, namespace: &str, columns: &[CheckedColumn
             };
             let kind =
                 if key == INCLUDE { DiagnosticKind::UNMATCHED_PATTERN } else { DiagnosticKind::INEFFECTIVE_MASK };
-            found.push(
-                Diagnostic::note(format!("{pattern} matches {what}"))
-                    .with_kind(kind)
-                    .with_key(key)
-                    .with_occurrence(pattern),
-            );
+            found.push((
+                key,
+                Diagnostic::note(format!("{pattern} matches {what}")).with_kind(kind).with_occurrence(pattern),
+            ));
         }
     }
     found

@@ -128,7 +128,11 @@ fn transactions_and_heartbeats_have_records(server: &Server) {
     assert_eq!(row["source"]["query"], "INSERT INTO u VALUES (3)");
     assert_eq!(end["data_collections"][0], json!({"data_collection": "d.t", "event_count": 2}));
 
-    run.restart(&[("heartbeat.interval.ms", "100"), ("database.user", "root"), ("heartbeat.action.query", "INSERT IGNORE INTO d.u VALUES (9)")]);
+    run.restart(&[
+        ("heartbeat.interval.ms", "100"),
+        ("database.user", "root"),
+        ("heartbeat.action.query", "INSERT IGNORE INTO d.u VALUES (9)"),
+    ]);
     run.until("a heartbeat and the row of its query", |run| {
         ["__debezium-heartbeat.p", "c u 9"]
             .iter()

@@ -1,7 +1,7 @@
 //! What a task gives each of its readers.
 
 use super::table_changes::TableChanges;
-use crate::{config::SourceConfig, error::Error, problems::Problems};
+use crate::{config::SourceConfig, error::Error, filter::Filters, problems::Problems};
 use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,6 +12,8 @@ pub(crate) struct Settings {
     pub config: SourceConfig,
     /// The raw configuration, for keys that are patterns.
     pub raw: Config,
+    /// What is captured and masked.
+    pub filters: Filters,
     /// The runtime's services.
     pub context: Arc<dyn SourceTaskContext>,
     /// Identity of this run.

@@ -60,7 +60,7 @@ fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
 
 impl TableChanges {
     /// Loads the stored histories.
-    pub(crate) fn load(config: &SourceConfig, context: &dyn SourceTaskContext) -> api::Result<Self> {
+    pub(crate) fn load(config: &SourceConfig, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
         let mut histories =
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?));
         // A mirror never forgets a dropped table, because another one with its name would overwrite its copy.
@@ -71,7 +71,7 @@ impl TableChanges {
             }
         }
         let scanner = Scanner {
-            filters: config.filters(),
+            filters,
             naming: Naming::new(&config.capture, &config.events),
             supported: HashMap::new(),
             continuity: Continuity::Streamed,
@@ -147,8 +147,10 @@ impl TableChanges {
     async fn observe(&self, scanner: &mut Scanner, sql: &Sql, version: u32) -> Result<()> {
         let (config, signals) = (&self.config, self.config.snapshot.source_table());
         let is_captured = |id: &TableId| scanner.filters.table(&id.schema, &id.name) && signals.as_ref() != Some(id);
-        let identities =
+        let mut identities =
             catalog::identities(sql, version, &config.streaming.publication_name, false, is_captured).await?;
+        catalog::observe_names(sql, &scanner.filters, None).await?;
+        identities.retain(|table| scanner.filters.table_with_id(table.oid, &table.schema, &table.name));
         let columns = || identities.iter().flat_map(|table| &table.columns);
         if columns().any(|column| !scanner.supported.contains_key(&column.type_oid)) {
             let (mut types, placeholder) = (TypeRegistry::default(), Placeholder::new(&config.types.placeholder));

@@ -184,6 +184,9 @@ impl SourceCheck for Verifier {
             let has_scanned = position.mirror.is_none_or(|mirror| !mirror.is_loading && mirror.scanned >= lsn);
             !is_reading && has_scanned && position.resume().from >= lsn
         });
+        if has_reached {
+            self.capture.planner.filters().redaction.load(&self.config.capture.topic_prefix, offsets);
+        }
         if has_reached && self.config.preset.is_mirror() {
             self.copies.replace(offset::histories(&self.config.capture.topic_prefix, offsets));
         }

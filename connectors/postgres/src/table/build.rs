@@ -7,12 +7,11 @@ use crate::{
     config::TypesConfig,
     datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value, is_computed, length_and_scale, make_addable},
     filter::Filters,
-    mask::{Mask, Masks},
     naming::Naming,
     pgoutput::{Relation, RelationColumn},
 };
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
-use levada_connector_capture::{envelope::envelope_schema, logical::missing};
+use levada_connector_capture::{envelope::envelope_schema, logical::missing, redaction::Treatment};
 use std::{collections::HashSet, sync::Arc};
 
 /// Builds the plans of tables.
@@ -20,7 +19,7 @@ pub(crate) struct Builder {
     pub(super) types_config: TypesConfig,
     pub(super) placeholder: Placeholder,
     filters: Filters,
-    masks: Masks,
+
     naming: Naming,
     source_schema: Arc<Schema>,
     transaction_schema: Arc<Schema>,
@@ -50,23 +49,18 @@ impl Builder {
     pub(crate) fn new(
         types_config: TypesConfig,
         filters: Filters,
-        masks: Masks,
+
         naming: Naming,
         source_schema: Arc<Schema>,
         transaction_schema: Arc<Schema>,
     ) -> Self {
         let placeholder = Placeholder::new(&types_config.placeholder);
-        Self { types_config, placeholder, filters, masks, naming, source_schema, transaction_schema }
+        Self { types_config, placeholder, filters, naming, source_schema, transaction_schema }
     }
 
     /// What is captured.
     pub(crate) fn filters(&self) -> &Filters {
         &self.filters
-    }
-
-    /// Whether events have the values of a column as they are.
-    pub(crate) fn leaves_intact(&self, schema: &str, table: &str, column: &str) -> bool {
-        self.filters.leaves_intact(&self.masks, schema, table, column)
     }
 
     /// Derives a table's announcement from the catalog, for snapshots. `stored` says whether stored generated columns
@@ -96,20 +90,33 @@ impl Builder {
         }
     }
 
+    /// The treatments of columns that the stream has announced.
+    pub(crate) fn announced_treatments(&self, relation: &Relation) -> Vec<Treatment> {
+        let names: Vec<_> = relation.columns.iter().map(|column| column.name.as_str()).collect();
+        self.filters.redaction.announced(relation.oid.into(), (&relation.schema, &relation.name), &names)
+    }
+
     /// The topic of a table.
     pub(crate) fn topic(&self, id: &crate::catalog::TableId) -> Arc<str> {
         self.naming.table(&id.schema, &id.name)
     }
 
     /// The plan of a table. `info` is its current catalog entry, which may be newer than the announcement, or missing.
-    pub(crate) fn table(&self, relation: &Relation, info: Option<&TableInfo>, types: &TypeRegistry) -> Table {
+    /// `treatments` has one for each column.
+    pub(crate) fn table(
+        &self,
+        relation: &Relation,
+        treatments: &[Treatment],
+        info: Option<&TableInfo>,
+        types: &TypeRegistry,
+    ) -> Table {
         let (topic, keys) = (self.naming.table(&relation.schema, &relation.name), self.key_columns(relation, info));
-        let column = |column: &RelationColumn| {
+        let column = |(column, treatment): (&RelationColumn, _)| {
             let codec = Codec::of(&self.types_config, types, &self.placeholder, column.type_oid, column.modifier);
             let known = info.and_then(|info| info.columns.iter().find(|known| known.name == column.name));
-            self.column(relation, column, known, codec, types, keys.contains(&column.name))
+            self.column(relation, (column, treatment), known, codec, types, keys.contains(&column.name))
         };
-        let mut columns: Vec<_> = relation.columns.iter().map(column).collect();
+        let mut columns: Vec<_> = relation.columns.iter().zip(treatments).map(column).collect();
         let mut fields = HashSet::new();
         for (column, place) in columns.iter_mut().zip(1..).filter_map(|(column, place)| Some((column.as_mut()?, place)))
         {
@@ -204,14 +211,14 @@ impl Builder {
     pub(super) fn column(
         &self,
         relation: &Relation,
-        column: &RelationColumn,
+        (column, treatment): (&RelationColumn, &Treatment),
         known: Option<&CatalogColumn>,
         codec: Option<Codec>,
         types: &TypeRegistry,
         in_key: bool,
     ) -> Option<Column> {
         let (schema, table) = (relation.schema.as_str(), relation.name.as_str());
-        let in_value = self.filters.column(schema, table, &column.name);
+        let in_value = treatment.is_sent;
         if !in_value && !in_key {
             return None;
         }
@@ -239,9 +246,7 @@ impl Builder {
             parameters::propagate(&mut field, types, &column.name, column.type_oid, column.modifier);
         }
         let length = root.and_then(|(info, _, modifier)| length_and_scale(&info.name, modifier).0);
-        let mask = self.masks.of(schema, table, &column.name, length.and_then(|length| usize::try_from(length).ok()));
-        let texts = |mask: &Mask| field.kind == SchemaType::String || matches!(mask, Mask::Truncate(_));
-        let mask = mask.filter(texts);
+        let mask = treatment.mask(length.and_then(|length| usize::try_from(length).ok()), &mut field);
         // A missing value of a NOT NULL column is never replaced with null, even if `make_addable` has made its field
         // optional. The row of a delete event must still fit a sink's NOT NULL column.
         let absent = missing(&Schema { optional: !known.is_some_and(|known| known.not_null), ..field.clone() });

@@ -42,11 +42,24 @@ pub(crate) struct Mirrored {
 impl Builder {
     /// The plan by which rows with this `layout` go to a copy.
     pub(crate) fn mirrored(&self, copy: &TableCopy, layout: &Layout, source: RowSource, types: &TypeRegistry) -> Table {
-        let mut received = layout.columns.clone();
-        received.retain(|column| {
-            source != RowSource::Query || self.filters().column(&copy.schema, &copy.name, &column.name)
-        });
-        received.sort_by_key(|column| column.is_unsent);
+        let numbered = |column: &LayoutColumn| {
+            self.filters().redaction.numbered(
+                copy.table_id,
+                (&copy.schema, &copy.name),
+                column.number as usize,
+                &column.name,
+            )
+        };
+        let treatments = if source == RowSource::Skipped {
+            let names: Vec<_> = layout.columns.iter().map(|column| column.name.as_str()).collect();
+            self.filters().redaction.announced(copy.table_id, (&copy.schema, &copy.name), &names)
+        } else {
+            layout.columns.iter().map(numbered).collect()
+        };
+        let mut received: Vec<_> = layout.columns.iter().cloned().zip(treatments).collect();
+        received.retain(|(_, treatment)| source != RowSource::Query || treatment.is_sent);
+        received.sort_by_key(|(column, _)| column.is_unsent);
+        let (received, treatments): (Vec<_>, Vec<_>) = received.into_iter().unzip();
         let announced = |column: &LayoutColumn| RelationColumn {
             in_identity: layout.key.contains(&column.number),
             name: column.name.clone(),
@@ -57,12 +70,13 @@ impl Builder {
         let relation =
             Relation { oid, schema, name, identity: b'd', columns: received.iter().map(announced).collect() };
         let (mut description, mut columns, mut fields) = (copy.description(layout), Vec::new(), HashSet::new());
-        for (own, announced) in received.iter().zip(&relation.columns) {
+        for ((own, announced), treatment) in received.iter().zip(&relation.columns).zip(&treatments) {
             let (kind, is_textual) =
                 ((announced.type_oid, announced.modifier), copy.is_textual(own.number, own.type_id));
             let codec = Codec::exact(&self.types_config, types, &self.placeholder, kind, is_textual);
             let known = CatalogColumn { not_null: own.is_required && !own.is_unsent, ..CatalogColumn::default() };
-            let mut column = self.column(&relation, announced, Some(&known), Some(codec), types, announced.in_identity);
+            let mut column =
+                self.column(&relation, (announced, treatment), Some(&known), Some(codec), types, announced.in_identity);
             if let Some(column) = column.as_mut().filter(|column| column.plan.in_value) {
                 column.make_field_distinct(&mut fields, own.number);
                 if own.is_unsent {

@@ -27,6 +27,7 @@ mod published_part;
 mod query;
 mod ranges;
 mod readme;
+mod redaction;
 mod reselect;
 mod restart;
 mod security;

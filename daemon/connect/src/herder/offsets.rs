@@ -74,7 +74,7 @@ impl HerderHandle {
         }
     }
 
-    /// Removes all offsets of a stopped connector.
+    /// Removes the offsets of a stopped connector, except those that keep renamed columns masked (invariant 16).
     pub async fn reset_offsets(&self, name: &str) -> Result<String, HerderError> {
         let held = self.hold(name).await?;
         let plugin = self.plugin_of(&held.config)?;
@@ -83,7 +83,8 @@ impl HerderHandle {
             ConnectorKind::Source => None,
             ConnectorKind::Sink => Some(self.idle_group(name, &held).await?),
         };
-        let known = self.offsets(name).await?;
+        let mut known = self.offsets(name).await?;
+        known.retain(|(_, offset)| !offset.as_ref().is_some_and(|offset| offset.contains_key("levada_retained")));
         let changes: Offsets = known.into_iter().map(|(partition, _)| (partition, None)).collect();
         let is_confirmed = self.notify_plugin(Arc::clone(&plugin), &held, &changes).await?;
         match group {

@@ -14,7 +14,7 @@ use crate::{
     catalog::{TableId, TableInfo},
     config::{Reselect, SourceConfig},
     event::{Emitter, EmitterOptions, SharedSchemas},
-    mask::Masks,
+    filter::Filters,
     naming::Naming,
     offset::{MirrorProgress, Position},
     signal::TableRequest,
@@ -49,12 +49,22 @@ pub(crate) struct Capture {
 impl Capture {
     /// The initial state of a reader. `raw` is needed for the keys that are patterns.
     pub(crate) fn new(config: &SourceConfig, raw: &Config, task: usize, run_id: &str) -> Self {
+        Self::with_filters(config, raw, config.filters().with_masks(raw), task, run_id)
+    }
+
+    /// Like [`Self::new`], with the filters of a task, which outlive its readers.
+    pub(crate) fn with_filters(
+        config: &SourceConfig,
+        raw: &Config,
+        filters: Filters,
+        task: usize,
+        run_id: &str,
+    ) -> Self {
         let naming = Naming::new(&config.capture, &config.events);
         let schemas = SharedSchemas::new(&naming, config.types.binary);
         let builder = Builder::new(
             config.types.clone(),
-            config.filters(),
-            Masks::new(raw),
+            filters,
             naming.clone(),
             schemas.source.clone(),
             schemas.common.transaction.clone(),

@@ -28,6 +28,10 @@ struct Announcement {
     relation: Relation,
     numbered: Option<Arc<Table>>,
     skipped: Option<Arc<Table>>,
+    /// Whether the catalog was queried after it, so that masks know the names of its columns (invariant 16).
+    is_observed: bool,
+    /// Whether the running query has no other purpose.
+    is_only_observing: bool,
 }
 
 /// The announced tables by OID.
@@ -36,7 +40,10 @@ pub(super) struct Routes(HashMap<u32, Announcement>);
 
 impl Routes {
     pub(super) fn announce(&mut self, relation: Relation) {
-        self.0.insert(relation.oid, Announcement { relation, numbered: None, skipped: None });
+        self.0.insert(
+            relation.oid,
+            Announcement { relation, numbered: None, skipped: None, is_observed: false, is_only_observing: false },
+        );
     }
 
     /// The route of a change in the `open` transaction.
@@ -54,6 +61,10 @@ impl Routes {
                 Some(plan) => Route::Table(Arc::clone(plan)),
                 None => Route::Unnumbered(table.relation.clone()),
             },
+            _ if !table.is_observed && capture.planner.filters().redaction.hides_columns() => {
+                table.is_only_observing = true;
+                Route::Unnumbered(table.relation.clone())
+            }
             _ => {
                 let plan = table.skipped.as_ref().filter(is_current).cloned();
                 let plan = plan.unwrap_or_else(|| Arc::new(capture.planner.skipped(copy, &table.relation)));
@@ -65,6 +76,10 @@ impl Routes {
     /// Numbers a table's announcement with its `present` catalog entry. Returns whether that has changed the copy's layout.
     pub(super) fn number(&mut self, capture: &mut Capture, oid: u32, present: Option<&SeenTable>, now_ms: i64) -> bool {
         let (Some(table), planner) = (self.0.get_mut(&oid), &mut capture.planner) else { return false };
+        table.is_observed = true;
+        if std::mem::take(&mut table.is_only_observing) {
+            return false;
+        }
         planner.copies.announced(oid.into(), &announced(&table.relation), present.map(|seen| &seen.layout));
         if planner.copies.fed_by(oid.into()).is_none_or(|copy| !copy.takes_changes()) {
             return true;

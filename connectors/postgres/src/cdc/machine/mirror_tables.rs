@@ -34,7 +34,7 @@ impl Planner {
             (cdc::Table { id: oid, files, restriction, ..cdc::Table::default() }, Layout::default());
         let mut is_identified = false;
         if let Some(facts) = mirror {
-            let key = facts.identification.key(|column| self.builder.leaves_intact(&schema, &name, column));
+            let key = facts.identification.key(|column| self.filters().leaves_intact(&schema, &name, column));
             is_identified = facts.identification.lacking(key).is_empty();
             layout.key = key.iter().flat_map(|key| &key.columns).map(|column| column.number).collect();
             (layout.key_id, layout.highest, layout.dropped) =

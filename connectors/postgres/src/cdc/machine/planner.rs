@@ -10,6 +10,7 @@ use crate::{
     table::{Builder, Labels, Table},
 };
 use levada_connector_api::Config;
+use levada_connector_capture::redaction::Treatment;
 use levada_connector_cdc::mirror::Copies;
 use std::{
     collections::{HashMap, HashSet},
@@ -69,7 +70,7 @@ impl Planner {
 
     /// Whether an announced table is captured.
     pub(crate) fn captures(&self, relation: &Relation) -> bool {
-        self.filters().table(&relation.schema, &relation.name)
+        self.filters().table_with_id(relation.oid, &relation.schema, &relation.name)
     }
 
     /// The configured query that replaces a table.
@@ -85,9 +86,35 @@ impl Planner {
         Labels::of(relation, &self.types).any().then_some(Reload::Labels)
     }
 
-    /// The plan of a table's rows.
+    /// The plan of a table's rows in the stream.
     pub(crate) fn table(&self, relation: &Relation, info: Option<&TableInfo>) -> Table {
-        self.builder.table(relation, info, &self.types)
+        self.builder.table(relation, &self.builder.announced_treatments(relation), info, &self.types)
+    }
+
+    /// A warning if announced columns are left out because their identity is uncertain.
+    pub(super) fn withheld(&self, relation: &Relation) -> Option<String> {
+        let columns = relation.columns.iter().zip(self.builder.announced_treatments(relation));
+        let names: Vec<_> = columns.filter(|(_, it)| it.is_withheld).map(|(column, _)| column.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "events of table {}.{} omit {}, which may be masked or excluded columns under other names",
+                relation.schema,
+                relation.name,
+                names.join(", ")
+            )
+        })
+    }
+
+    /// The plan of the rows of [`Self::relation_to_read`].
+    pub(crate) fn table_to_read(&self, info: &TableInfo) -> Table {
+        let relation = self.relation_to_read(info);
+        let treatments: Vec<_> = relation.columns.iter().map(|column| self.treatment(info, &column.name)).collect();
+        self.builder.table(&relation, &treatments, Some(info), &self.types)
+    }
+
+    fn treatment(&self, info: &TableInfo, column: &str) -> Treatment {
+        let number = info.columns.iter().find(|known| known.name == column).map_or(0, |known| known.number as usize);
+        self.filters().redaction.numbered(info.oid.into(), (&info.id.schema, &info.id.name), number, column)
     }
 
     /// The columns of the key of a table's events.
@@ -98,9 +125,7 @@ impl Planner {
     /// A table with the columns that a snapshot reads: those of the key, and those that are captured.
     pub(crate) fn relation_to_read(&self, info: &TableInfo) -> Relation {
         let (mut relation, key) = (Builder::announce(info, self.publishes_generated), self.key_of(info));
-        relation.columns.retain(|column| {
-            key.contains(&column.name) || self.filters().column(&info.id.schema, &info.id.name, &column.name)
-        });
+        relation.columns.retain(|column| key.contains(&column.name) || self.treatment(info, &column.name).is_sent);
         relation
     }
 

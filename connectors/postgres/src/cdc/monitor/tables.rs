@@ -43,7 +43,7 @@ impl Tables {
         Self {
             additions: NewTables::new(settings),
             enrollment: Enrollment::new(settings),
-            filters: settings.config.filters(),
+            filters: settings.filters.clone(),
             locks: Locks::default(),
             checked: None,
             examine_at: None,
@@ -105,7 +105,7 @@ impl Tables {
             self.enrollment.enroll(settings, sql, version, &now).await?;
         } else if self.additions.follows(&now) {
             let mut captured = Publication::new(&config.streaming).candidates(sql, version).await?;
-            captured.retain(|(_, id)| self.filters.table(&id.schema, &id.name));
+            captured.retain(|(oid, id)| self.filters.table_with_id(*oid, &id.schema, &id.name));
             self.additions.follow(settings, sql, version, &now, &captured).await?;
         }
         self.report_blocked_writes(settings, sql, version).await

@@ -103,7 +103,7 @@ impl<'a> Database<'a> {
     /// The OID and name of every captured table.
     pub(crate) async fn captured(&self, filters: &Filters) -> Result<Vec<(u32, TableId)>> {
         let mut tables = self.publication.candidates(&self.sql, self.version).await?;
-        tables.retain(|(_, id)| filters.table(&id.schema, &id.name));
+        tables.retain(|(oid, id)| filters.table_with_id(*oid, &id.schema, &id.name));
         let config = &self.config.capture;
         let max = usize::try_from(config.max_tables).unwrap_or(0);
         if max > 0 && tables.len() > max && config.max_tables_action == GuardrailAction::Fail {
@@ -125,6 +125,7 @@ impl<'a> Database<'a> {
 
     async fn describe_once(&self, relation: &Relation, planner: &mut Planner) -> Result<Option<TableInfo>> {
         let info = catalog::table_info(&self.sql, relation.oid).await?;
+        catalog::observe_names(&self.sql, planner.filters(), Some(relation.oid)).await?;
         self.load_types(relation, planner).await?;
         Ok(info)
     }
@@ -142,9 +143,10 @@ impl<'a> Database<'a> {
         {
             return Ok(planner.mirrored_query(&planner.see(table).0));
         }
+        catalog::observe_names(&self.sql, planner.filters(), Some(info.oid)).await?;
         let relation = planner.relation_to_read(info);
         self.load_types(&relation, planner).await?;
-        Ok(planner.table(&relation, Some(info)))
+        Ok(planner.table_to_read(info))
     }
 
     /// The catalog's view and the plan of each of these tables that still exists.
@@ -160,6 +162,7 @@ impl<'a> Database<'a> {
     /// A mirrored table as the session `sql` sees it, unless it was dropped. The planner gets the types of its columns.
     pub(crate) async fn identify(&self, sql: &Sql, oid: u32, planner: &mut Planner) -> Result<Option<TableIdentity>> {
         let table = catalog::identities_of(sql, self.version, self.publication.name(), true, &[oid]).await?.pop();
+        catalog::observe_names(sql, planner.filters(), Some(oid)).await?;
         self.load_new_types(table.iter().flat_map(|table| &table.columns).map(|column| column.type_oid), planner)
             .await?;
         Ok(table)

@@ -11,7 +11,6 @@ use crate::{
     doctor,
     error::{Error, Result},
     filter::Filters,
-    mask::Masks,
     net::{Lock, Sql},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
@@ -41,7 +40,7 @@ struct Failure {
 /// The tables that could not be enrolled.
 pub(crate) struct Enrollment {
     filters: Filters,
-    masks: Masks,
+
     /// By OID.
     failed: HashMap<u32, Failure>,
     /// Whether a lock has kept a table from being removed, or from getting its configured replica identity.
@@ -50,12 +49,7 @@ pub(crate) struct Enrollment {
 
 impl Enrollment {
     pub(crate) fn new(settings: &Settings) -> Self {
-        Self {
-            filters: settings.config.filters(),
-            masks: Masks::new(&settings.raw),
-            failed: HashMap::new(),
-            was_blocked: false,
-        }
+        Self { filters: settings.filters.clone(), failed: HashMap::new(), was_blocked: false }
     }
 
     /// Whether no table waits for another attempt.
@@ -70,7 +64,8 @@ impl Enrollment {
         let (publication, is_mirror) = (Publication::new(&config.streaming), config.preset.is_mirror());
         let is_filtered = config.streaming.publication_mode == PublicationMode::Filtered && now.tables().is_some();
         let mut captured: HashMap<_, _> = publication.candidates(sql, version).await?.into_iter().collect();
-        captured.retain(|_, id| self.filters.table(&id.schema, &id.name) || signals.as_ref() == Some(id));
+        captured
+            .retain(|oid, id| self.filters.table_with_id(*oid, &id.schema, &id.name) || signals.as_ref() == Some(id));
         let mut unwritable = self.unwritable(settings, sql, version, &captured).await?;
         let abandoned = unwritable.iter().filter(|one| is_mirror && is_filtered && now.contains(one.oid));
         captured.extend(abandoned.map(|one| (one.oid, one.table.clone())));
@@ -194,7 +189,7 @@ impl Enrollment {
     }
 
     fn identities_to_set(&self, table: &Identification, id: &TableId) -> Vec<String> {
-        let key = table.key(|column| self.filters.leaves_intact(&self.masks, &id.schema, &id.name, column));
+        let key = table.key(|column| self.filters.leaves_intact(&id.schema, &id.name, column));
         table
             .lacking(key)
             .iter()

@@ -54,7 +54,9 @@ async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<Obser
     let (Database { config, sql, version, publication, .. }, planner) = (database, &mut capture.planner);
     let signals = config.snapshot.source_table();
     let is_captured = |id: &TableId| planner.filters().table(&id.schema, &id.name) && signals.as_ref() != Some(id);
-    let identities = catalog::identities(sql, *version, publication.name(), true, is_captured).await?;
+    let mut identities = catalog::identities(sql, *version, publication.name(), true, is_captured).await?;
+    catalog::observe_names(sql, planner.filters(), None).await?;
+    identities.retain(|table| planner.filters().table_with_id(table.oid, &table.schema, &table.name));
     let published: HashSet<_> = identities.iter().map(|table| table.oid).collect();
     let selected = publication.candidates(sql, *version).await?.into_iter().filter(|(_, id)| is_captured(id));
     let unpublished = selected

@@ -32,7 +32,14 @@ async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<
     let (around, connector) = (Context::new(settings, shared), settings.context.connector());
     let mut database = Database::open(&settings.config).await?;
     shared.server.get_or_init(|| database.server.clone());
-    let mut capture = Capture::new(&settings.config, &settings.raw, settings.context.task(), &settings.run_id);
+    let mut capture = Capture::with_filters(
+        &settings.config,
+        &settings.raw,
+        settings.filters.clone(),
+        settings.context.task(),
+        &settings.run_id,
+    );
+    catalog::observe_names(&database.sql, &settings.filters, None).await?;
     catalog::load_types(&database.sql, &mut capture.planner.types).await?;
     stall_probe::clear(&settings.problems);
     monitor::examine(settings, &database.sql, capture.planner.filters(), restart.again).await?;

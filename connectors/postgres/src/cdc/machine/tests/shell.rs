@@ -594,7 +594,7 @@ fn captured(capture: &Capture) -> Vec<(u32, TableId)> {
 }
 
 fn plan(capture: &Capture, info: &TableInfo) -> Table {
-    capture.planner.table(&capture.planner.relation_to_read(info), Some(info))
+    capture.planner.table_to_read(info)
 }
 
 fn snapshot(view: &View) -> DatabaseSnapshot {
