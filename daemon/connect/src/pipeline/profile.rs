@@ -145,7 +145,8 @@ impl Profile {
     }
 
     fn with_key_findings(mut self, plugin: &Plugin, converters: &dyn Converters) -> Self {
-        let unknown = validate::unknown_keys(plugin, converters, &self.stored);
+        let unknown =
+            validate::unknown_keys(plugin, converters, &crate::preset::modernized(plugin, self.stored.clone()));
         self.findings = hiding::findings(&self.name, &self.stored, &self.declaration.hiding_keys, unknown);
         self.findings.extend(validate::placement_findings(plugin, &self.stored).into_iter().map(Diagnostic::note));
         self
