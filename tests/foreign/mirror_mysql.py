@@ -16,8 +16,8 @@ KINDS = {**dict.fromkeys(["tinyint", "int", "bigint", "decimal"], "numeric"), **
          **dict.fromkeys(["date", "datetime", "timestamp"], "timestamp without time zone"), "double": "double precision"}
 BINLOG = ["--log-bin=binlog", "--binlog-row-metadata=FULL", "--server-id=1", "--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0"]
 # The server skips init_connect for administrators, so only the source's sessions begin with these timeouts.
-UNFRIENDLY = ["--default-time-zone=+05:45", "--init-connect=SET wait_timeout = 5, net_write_timeout = 2, completion_type = CHAIN "
-              "/*M! , max_statement_time = 2, idle_transaction_timeout = 1 */"]
+UNFRIENDLY = ["--default-time-zone=+05:45", ("--init-connect=SET wait_timeout = 5, net_write_timeout = 2, completion_type = CHAIN "
+              "/*M! , max_statement_time = 2, idle_transaction_timeout = 1 */")]
 # With this option, MySQL omits cascaded rows from its binlog, as it always did before 9.6.
 SERVERS = {"mariadb": (mariadb.Server, "--binlog-format=ROW"),
            "mysql": (mariadb.MySql, "--loose-innodb-native-foreign-keys=ON", "--gtid-mode=ON", "--enforce-gtid-consistency=ON")}
