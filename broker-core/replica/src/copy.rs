@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use levada_env::Instant;
 use levada_wire::ErrorCode;
 use levada_wire::messages::fetch::{EpochEndOffset, PartitionData};
+use levada_wire::records::BatchHeader;
 
 use uuid::Uuid;
 
@@ -103,10 +104,18 @@ impl FollowedPartition {
     async fn append(&self, data: PartitionData) -> Result<(), ReplicaError> {
         let log = self.partition.log();
         let records = data.records.as_ref().and_then(levada_wire::RecordSet::to_bytes).unwrap_or_default();
+        let records = trim_marker(records, log.log_end_offset());
+        // DeleteRecords can put the leader's log start offset inside a batch, which an empty log must take whole.
+        if log.log_start_offset() == log.log_end_offset()
+            && let Ok(first) = BatchHeader::parse(&records)
+            && first.base_offset < log.log_end_offset()
+        {
+            self.restart_at(first.base_offset).await?;
+        }
         if !records.is_empty() {
             let config = log.config();
             let rules = ValidationRules::new(&config, log.env().clock.wall_ms(), AppendOrigin::Replica);
-            let batches = log.validate(trim_marker(records, log.log_end_offset()), &rules).await??;
+            let batches = log.validate(records, &rules).await??;
             let permit = log.reserve(batches.size()).await?;
             let appended = log.append(AppendRequest::replica(batches, self.leader_epoch), permit).await?;
             // The next fetch offset must be durable, because the leader relies on that (invariant 1).

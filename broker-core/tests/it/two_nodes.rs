@@ -2,11 +2,12 @@
 
 use levada_broker::cluster::ProblemKind;
 use levada_broker::log::LossKind;
+use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use levada_wire::records::BatchIter;
 use uuid::Uuid;
 
 use crate::machines::{Machines, eventually};
-use crate::support::{fetch_request, one_partition};
+use crate::support::{fetch_request, one_partition, produce_request, producer_batch};
 
 #[tokio::test]
 async fn the_voter_alone_serves_the_acknowledged_records_after_a_power_cut() {
@@ -88,4 +89,26 @@ async fn records_that_no_replica_has_stay_reported_after_replication_and_restart
     nodes.serves(topic, 1..5).await;
     all_report_the_loss(&nodes).await;
     assert_eq!(marked_as_lost(&nodes, topic).await, [0]);
+}
+
+#[tokio::test]
+async fn a_follower_catches_up_with_a_log_that_starts_inside_a_batch() {
+    let mut nodes = Machines::joined(2).await;
+    let topic = nodes.create("t", &[1, 2], &[("min.insync.replicas", "1")]).await;
+    nodes.in_sync(topic).await;
+    nodes[2].stop().await;
+    eventually("the first record of the batch is deleted", async || {
+        nodes[1].ask(produce_request(topic, 0, -1, producer_batch(&["a", "b"], 7, 0, 0))).await;
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
+        let topics = vec![DeleteRecordsTopic { name: "t".to_owned(), partitions }];
+        let response = nodes[1].ask(DeleteRecordsRequest { topics, timeout_ms: 5000 }).await;
+        (response.topics[0].partitions[0].low_watermark == 1).then_some(())
+    })
+    .await;
+    nodes.start(&[2]).await;
+    eventually("the follower has the other record", async || {
+        let replica = nodes[2].broker().metrics().partitions.into_iter().find(|replica| &*replica.topic == "t")?;
+        ((replica.log_start_offset, replica.log_end_offset) == (1, 2)).then_some(())
+    })
+    .await;
 }
