@@ -2,7 +2,7 @@
 bucket, and how long the replacement of a node takes. Each figure stands beside that of a topic on the local disk.
 
 The store and its proxy share the node's cores, which a real store does not. So the producer also runs against the proxy alone, which
-then acknowledges the objects without storing them."""
+then acknowledges and lists the objects without storing them."""
 import argparse
 import contextlib
 import dataclasses
@@ -11,6 +11,7 @@ import pathlib
 import shutil
 import threading
 import time
+import urllib.parse
 from collections.abc import Iterator
 
 import requests
@@ -45,11 +46,19 @@ class Store:
 @contextlib.contextmanager
 def slow_store() -> Iterator[Store]:
     discards, directory = threading.Event(), fresh("tiered-store")
+    discarded: list[str] = []
 
     def delay(request: iceberg_servers.Request) -> iceberg_servers.Response:
         time.sleep(LATENCY_S)
+        url = urllib.parse.urlsplit(request.path)
+        query = dict(urllib.parse.parse_qsl(url.query))
         if discards.is_set() and request.method == "PUT" and "/data/" in request.path:
+            discarded.append(url.path.removeprefix(f"/{iceberg_servers.BUCKET}/"))
             return iceberg_servers.Response(200, headers={"etag": '"discarded"'})
+        if discards.is_set() and query.get("prefix", "").endswith("/data/"):
+            listed = sorted({key for key in discarded if key.startswith(query["prefix"]) and key > query.get("start-after", "")})
+            items = "".join(f"<Contents><Key>{key}</Key><Size>0</Size></Contents>" for key in listed)
+            return iceberg_servers.Response(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{items}</ListBucketResult>".encode())
         response: iceberg_servers.Response = request.forward()
         return response
 

@@ -150,6 +150,12 @@ def test_a_setting_that_would_expose_records_or_a_password_is_rejected(tmp_path,
     assert done.returncode != 0 and key in done.stderr and "hunter2" not in done.stdout + done.stderr, done
 
 
+def test_a_directory_bucket_is_rejected(tmp_path):
+    node = levada.Daemon(tmp_path, ["rsm.config.storage.s3.endpoint.url=http://127.0.0.1:9"], options=["--tiered-storage", "s3://fast--use1-az4--x-s3"])
+    done = subprocess.run(node.command(), capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode != 0 and "general purpose bucket" in done.stderr, done
+
+
 @pytest.mark.long
 def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
     node = daemons(FAST, options=["--tiered-storage", f"file://{tmp_path}"])

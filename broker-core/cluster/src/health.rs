@@ -107,16 +107,21 @@ impl HealthCheck {
             return Vec::from_iter((!topics.is_empty()).then_some(problem));
         };
         let mut by_advice: BTreeMap<&str, Vec<Stall>> = BTreeMap::new();
-        for stall in tier.stalls() {
+        for stall in tier.problems.stalls() {
             by_advice.entry(stall.error.advice()).or_default().push(stall);
         }
         let problem = |(advice, stalls): (&str, Vec<Stall>)| {
             let oldest = stalls.iter().min_by_key(|stall| stall.since)?;
             let (names, seconds) =
-                (listed(stalls.iter().map(|stall| &stall.partition)), oldest.since.elapsed().as_secs());
+                (listed(stalls.iter().map(|stall| &stall.subject)), oldest.since.elapsed().as_secs());
+            if matches!(oldest.error, TierError::SetAside { .. }) {
+                let message =
+                    format!("The store has records of {names} that are no longer part of the log: {}.", oldest.error);
+                return Some(ProblemKind::LostRecords.with(message, advice));
+            }
             let message = format!(
                 "Tiered storage has stalled on node {me} for {names}. {} has failed for {seconds} s: {}.",
-                oldest.partition, oldest.error
+                oldest.subject, oldest.error
             );
             Some(ProblemKind::TieredStorage.with(message, advice))
         };

@@ -5,13 +5,15 @@
 //! int16 version = 0 | int64 producer id | int64 first offset | int64 offset of the marker | int64 last stable offset then
 //! ```
 //! An entry is in the segment of its marker. Like the other indexes, this one is kept in memory and written when the
-//! segment is closed, at a clean shutdown and by background maintenance. After an unclean shutdown, the entries past
-//! the recovery point are rebuilt from the batches.
+//! segment is closed, at a clean shutdown and by background maintenance. The file, or its absence, counts only if a
+//! checksum confirms it for the segment's size. Otherwise the index is rebuilt from the batches (invariant 6).
 
 use std::io;
 use std::path::Path;
 
 use levada_env::{Disk, OpenOptions};
+
+use crate::index_checksums::{Covered, IndexChecksums};
 
 const ENTRY_LEN: usize = 34;
 const VERSION: [u8; 2] = [0, 0];
@@ -38,6 +40,10 @@ pub(super) struct AbortedIndex {
     written: usize,
     /// Whether the file holds exactly these entries, durably. Also true if there are no entries and no file.
     is_stored: bool,
+    /// The size of the segment for which the checksum of these entries was written.
+    checked_size: Option<u64>,
+    /// Whether an entry only presumes an abort. The index then stays in memory, so that a restored segment corrects it.
+    is_presumed: bool,
 }
 
 impl AbortedIndex {
@@ -61,7 +67,7 @@ impl AbortedIndex {
             bytes.chunks_exact(ENTRY_LEN).take_while(|entry| entry.starts_with(&VERSION)).map(entry).collect();
         // A partial entry at the end was never synced.
         let is_stored = entries.len() * ENTRY_LEN == bytes.len();
-        Self { written: entries.len(), is_stored, entries }
+        Self { written: entries.len(), is_stored, entries, ..Self::default() }
     }
 
     fn encode(entries: &[AbortedTransaction]) -> Vec<u8> {
@@ -75,12 +81,43 @@ impl AbortedIndex {
         bytes
     }
 
-    /// Reads a segment's index file. A missing file is an empty index.
+    /// Reads a segment's index file. The result is only a hint before [`Self::verified`].
     pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
         match disk.read_file(path, FILE_LIMIT) {
             Ok(bytes) => Ok(Self::decode(&bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::empty()),
             Err(error) => Err(error),
+        }
+    }
+
+    /// This index, if it is the complete one of a segment of `size` bytes.
+    pub(super) fn verified(self, checksums: &IndexChecksums<'_>, size: u64) -> Option<Self> {
+        let is_complete =
+            self.is_stored && checksums.matches(Covered::Aborted, [&self.to_bytes(), &size.to_be_bytes()]);
+        is_complete.then_some(Self { checked_size: Some(size), ..self })
+    }
+
+    /// Replaces the entries of a file with those from the batches.
+    pub(super) fn corrected(self, entries: Vec<AbortedTransaction>, is_presumed: bool) -> Self {
+        // The file may not be synced.
+        let is_stored = self.is_stored && self.entries.is_empty() && entries.is_empty();
+        Self { entries, written: 0, is_stored, checked_size: None, is_presumed }
+    }
+
+    /// The index for a rewritten segment, which has no checksum yet.
+    pub(super) fn for_replacement(&self) -> Self {
+        Self { checked_size: None, ..self.clone() }
+    }
+
+    pub(super) fn entries(&self) -> &[AbortedTransaction] {
+        &self.entries
+    }
+
+    /// Confirms a stored index for a segment of `size` bytes.
+    pub(super) fn write_checksum(&mut self, checksums: &IndexChecksums<'_>, size: u64) {
+        if self.is_stored && size > 0 && self.checked_size != Some(size) {
+            self.checked_size =
+                checksums.write(Covered::Aborted, [&self.to_bytes(), &size.to_be_bytes()]).then_some(size);
         }
     }
 
@@ -91,6 +128,7 @@ impl AbortedIndex {
 
     /// Removes the transactions whose marker is at `offset` or later.
     pub(super) fn cut(&mut self, offset: i64) {
+        self.checked_size = None;
         let kept = self.entries.partition_point(|entry| entry.last_offset < offset);
         if kept < self.entries.len() {
             self.entries.truncate(kept);
@@ -116,12 +154,12 @@ impl AbortedIndex {
 
     /// Whether the index can be dropped from memory.
     pub(super) fn can_be_unloaded(&self) -> bool {
-        self.is_stored && !self.entries.is_empty()
+        self.is_stored && self.checked_size.is_some() && !self.entries.is_empty()
     }
 
     /// Writes the entries that the file lacks, without syncing.
     pub(super) fn write(&mut self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
-        if self.is_stored || (self.written > 0 && self.written == self.entries.len()) {
+        if self.is_stored || self.is_presumed || (self.written > 0 && self.written == self.entries.len()) {
             return Ok(());
         }
         let new = Self::encode(self.entries.get(self.written..).unwrap_or_default());
@@ -137,10 +175,10 @@ impl AbortedIndex {
 
     /// Makes the file complete and durable.
     pub(super) fn store(&mut self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
-        if !self.is_stored {
+        if !self.is_stored && !self.is_presumed {
             self.write(disk, path)?;
             disk.open(path, OpenOptions::CREATE)?.sync_all()?;
-            self.is_stored = true;
+            (self.is_stored, self.checked_size) = (true, None);
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::buf_pool::BufPool;
-use crate::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE, SYNCED_FILE};
 use crate::cleaner::Cleaned;
 use crate::error::LogError;
 use crate::load_dir::{ManagedDir, write_checkpoints};
@@ -20,7 +20,7 @@ use crate::partition_table::PartitionTable;
 use crate::tail_cache::TailCache;
 
 const TICK: Duration = Duration::from_secs(1);
-/// Ticks between checkpoints of the high watermarks and log start offsets.
+/// Ticks between checkpoints of the high watermarks, log start offsets and synced ends.
 const OFFSETS_EVERY: u64 = 5;
 /// The pause between two rounds of compaction.
 pub(super) const CLEAN_EVERY: Duration = Duration::from_secs(15);
@@ -177,7 +177,7 @@ fn tick(maintenance: &Maintenance, count: u64, retention: bool, now: Instant) {
         }
     }
     if count.is_multiple_of(OFFSETS_EVERY) {
-        write_checkpoints(&maintenance.dirs, &[HIGH_WATERMARK_FILE, LOG_START_FILE]);
+        write_checkpoints(&maintenance.dirs, &[HIGH_WATERMARK_FILE, LOG_START_FILE, SYNCED_FILE]);
     }
     if count.is_multiple_of(RECOVERY_EVERY) {
         write_checkpoints(&maintenance.dirs, &[RECOVERY_POINT_FILE, CLEANER_FILE]);

@@ -1,7 +1,8 @@
 //! Kafka's small text files: offset checkpoints of a log directory, the leader epochs and the topic id of a partition, `meta.properties`.
 //!
 //! All are replaced atomically. A damaged file is distinguished from a missing one, and the caller decides what each
-//! means. Everything but `meta.properties` is optional or can be rebuilt.
+//! means. Everything but `meta.properties` is optional or can be rebuilt, and ends with a line that Kafka's files lack:
+//! `crc32c: CHECKSUM`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,11 +17,14 @@ use crate::topic_partition::TopicPartition;
 
 /// A larger file counts as damaged.
 const LIMIT: u64 = 64 << 20;
+const CHECKSUM_LABEL: &str = "crc32c: ";
 
 pub(super) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(super) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub(super) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 pub(super) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+/// The synced end offsets. They are newer than the recovery points, and only distinguish damage from a torn write.
+pub(super) const SYNCED_FILE: &str = "synced-offset-checkpoint";
 /// Marks the last shutdown as clean.
 pub(super) const CLEAN_MARK_FILE: &str = ".levada_clean_shutdown";
 pub(super) const META_FILE: &str = "meta.properties";
@@ -42,6 +46,28 @@ fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
     }
 }
 
+/// `text`, followed by the line with its checksum.
+pub(super) fn with_checksum(text: &str) -> String {
+    format!("{text}{CHECKSUM_LABEL}{:08x}\n", levada_wire::records::crc32c_of(text.as_bytes()))
+}
+
+/// Verifies and parses a file, or returns `None` if it is missing. A valid file of an earlier release is rewritten with a
+/// checksum, because it may never change again.
+fn load<T>(disk: &dyn Disk, path: &Path, parse: impl Fn(&str) -> io::Result<T>) -> io::Result<Option<T>> {
+    let Some(text) = read_text(disk, path)? else { return Ok(None) };
+    match text.rsplit_once(CHECKSUM_LABEL) {
+        Some((body, _)) if with_checksum(body) == text => parse(body).map(Some),
+        None if text.ends_with('\n') => {
+            let parsed = parse(&text)?;
+            if let Err(error) = disk.write_file_atomic(path, with_checksum(&text).as_bytes()) {
+                tracing::debug!(path = %path.display(), %error, "cannot add a checksum to the file");
+            }
+            Ok(Some(parsed))
+        }
+        _ => Err(damaged("truncated, or its checksum does not match")),
+    }
+}
+
 /// The entry lines of a file that starts with version 0 and a count.
 fn versioned_lines(text: &str) -> io::Result<Vec<&str>> {
     let mut lines = text.lines();
@@ -55,9 +81,12 @@ fn versioned_lines(text: &str) -> io::Result<Vec<&str>> {
 
 /// Reads `0\nCOUNT\nTOPIC PARTITION OFFSET\n...`. A missing file has no entries.
 pub(super) fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
-    let Some(text) = read_text(disk, path)? else { return Ok(Offsets::new()) };
+    load(disk, path, parse_offsets).map(Option::unwrap_or_default)
+}
+
+fn parse_offsets(text: &str) -> io::Result<Offsets> {
     let mut offsets = Offsets::new();
-    for line in versioned_lines(&text)? {
+    for line in versioned_lines(text)? {
         let mut words = line.split(' ');
         let entry = (|| {
             let (topic, partition, offset) = (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
@@ -74,17 +103,20 @@ pub(super) fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> 
     for (partition, offset) in offsets {
         let _ = writeln!(text, "{} {} {offset}", partition.topic(), partition.partition());
     }
-    disk.write_file_atomic(path, text.as_bytes())
+    disk.write_file_atomic(path, with_checksum(&text).as_bytes())
 }
 
 /// Reads `0\nCOUNT\nEPOCH START\n...`. A missing file has no entries.
 pub(super) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<EpochEntry>> {
-    let Some(text) = read_text(disk, path)? else { return Ok(Vec::new()) };
+    load(disk, path, parse_epochs).map(Option::unwrap_or_default)
+}
+
+fn parse_epochs(text: &str) -> io::Result<Vec<EpochEntry>> {
     let parse = |line: &str| {
         let (epoch, start) = line.split_once(' ')?;
         Some(EpochEntry { epoch: epoch.parse().ok()?, start_offset: start.parse().ok()? })
     };
-    versioned_lines(&text)?.into_iter().map(|line| parse(line).ok_or_else(|| damaged("malformed line"))).collect()
+    versioned_lines(text)?.into_iter().map(|line| parse(line).ok_or_else(|| damaged("malformed line"))).collect()
 }
 
 pub(super) fn write_epochs(disk: &dyn Disk, path: &Path, epochs: &[EpochEntry]) -> io::Result<()> {
@@ -92,24 +124,27 @@ pub(super) fn write_epochs(disk: &dyn Disk, path: &Path, epochs: &[EpochEntry]) 
     for entry in epochs {
         let _ = writeln!(text, "{} {}", entry.epoch, entry.start_offset);
     }
-    disk.write_file_atomic(path, text.as_bytes())
+    disk.write_file_atomic(path, with_checksum(&text).as_bytes())
 }
 
 /// `version: 0\ntopic_id: ID\n`, with the id in Kafka's encoding.
 pub(super) fn encode_topic_id(topic_id: Uuid) -> String {
-    format!("version: 0\ntopic_id: {}\n", encode_uuid(topic_id))
+    with_checksum(&format!("version: 0\ntopic_id: {}\n", encode_uuid(topic_id)))
 }
 
 /// Reads `partition.metadata`. Returns `None` if the file is missing.
 pub(super) fn read_topic_id(disk: &dyn Disk, path: &Path) -> io::Result<Option<Uuid>> {
-    let Some(text) = read_text(disk, path)? else { return Ok(None) };
+    load(disk, path, parse_topic_id)
+}
+
+fn parse_topic_id(text: &str) -> io::Result<Uuid> {
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     match field("version") {
         Some("0") => {}
         Some(_) => return Err(damaged("unknown version")),
         None => return Err(damaged("truncated before its version")),
     }
-    field("topic_id").and_then(decode_uuid).map(Some).ok_or_else(|| damaged("no topic id"))
+    field("topic_id").and_then(decode_uuid).ok_or_else(|| damaged("no topic id"))
 }
 
 /// Reads `key=value` lines, skipping comments and empty lines. Returns `None` if the file is missing.
@@ -178,7 +213,11 @@ mod tests {
         let offsets: Offsets = [(TopicPartition::new("a-b", 3), 7), (TopicPartition::new("a", 0), -1)].into();
         write_offsets(&disk, &path, &offsets).unwrap();
         assert_eq!(read_offsets(&disk, &path).unwrap(), offsets);
-        assert_eq!(disk.read_file(&path, 100).unwrap(), b"0\n2\na 0 -1\na-b 3 7\n");
+        let kafkas = "0\n2\na 0 -1\na-b 3 7\n";
+        assert_eq!(disk.read_file(&path, 100).unwrap(), with_checksum(kafkas).as_bytes());
+        disk.write_file_atomic(&path, kafkas.as_bytes()).unwrap();
+        assert_eq!(read_offsets(&disk, &path).unwrap(), offsets, "the format of earlier releases");
+        assert_eq!(disk.read_file(&path, 100).unwrap(), with_checksum(kafkas).as_bytes());
         let epochs = vec![EpochEntry { epoch: 1, start_offset: 0 }, EpochEntry { epoch: 4, start_offset: 99 }];
         write_epochs(&disk, &path, &epochs).unwrap();
         assert_eq!(read_epochs(&disk, &path).unwrap(), epochs);

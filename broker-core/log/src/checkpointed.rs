@@ -13,6 +13,10 @@ pub(super) struct Checkpointed {
     pub(super) certain: bool,
     pub(super) recovery_point: i64,
     pub(super) log_start_offset: i64,
+    /// The checkpoint of the log start offsets is missing or damaged.
+    pub(super) lacks_log_start: bool,
+    /// An invalid batch below this offset is damaged, and not torn.
+    pub(super) synced_end: i64,
     pub(super) high_watermark: i64,
     pub(super) cleaned_to: i64,
     /// The expected contents, if the contents checkpoint has them.
@@ -20,19 +24,19 @@ pub(super) struct Checkpointed {
 }
 
 impl Checkpointed {
-    /// Drops the expected range if it belongs to another topic of the same name. Otherwise that range, which is
-    /// checksummed, takes precedence over the other checkpoints.
+    /// Drops the expected range if it belongs to another topic of the same name. Otherwise that range
+    /// takes precedence over the other checkpoints.
     pub(super) fn of_topic(mut self, topic_id: Option<Uuid>) -> Self {
         self.held = self.held.filter(|held| held.topic_id == topic_id);
         if let Some(held) = self.held {
             self.recovery_point = held.end;
-            self.log_start_offset = self.log_start_offset.min(held.end);
+            self.log_start_offset = if self.lacks_log_start { held.start } else { self.log_start_offset.min(held.end) };
         }
         self
     }
 
     /// Whether an offset lies past the log end, which makes the checkpoint stale.
     pub(super) fn is_past(&self, log_end: i64) -> bool {
-        self.recovery_point.max(self.log_start_offset).max(self.cleaned_to) > log_end
+        self.recovery_point.max(self.log_start_offset).max(self.cleaned_to).max(self.synced_end) > log_end
     }
 }

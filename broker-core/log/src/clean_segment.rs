@@ -133,6 +133,7 @@ impl SegmentRewriter {
         }
         let Some(output) = output else { return Ok(false) };
         output.copy(segment, size).and_then(|()| output.finish()).map_err(write_failed)?;
+        self.segments.load_aborted(segment).map_err(read_failed)?;
         self.forget_aborted(segment, &dropped_markers, map.truncations).map_err(write_failed)?;
         Ok(true)
     }
@@ -164,6 +165,7 @@ impl SegmentRewriter {
         }
         let mut segments = self.segments.all().to_vec();
         let Some(place) = segments.iter_mut().find(|have| Arc::ptr_eq(have, segment)) else { return Ok(false) };
+        let aborted = segment.with_aborted(|index| index.for_replacement())?;
         self.segments.list_shrinking(segment.base_offset, size);
         // The old indexes must be durably removed before the new file takes the name.
         segment.detach()?;
@@ -185,6 +187,7 @@ impl SegmentRewriter {
             size,
             segment.created_ms,
         ));
+        place.set_aborted(aborted);
         let end = segments.iter().map(|next| next.base_offset).find(|base| *base > segment.base_offset);
         self.segments.replace(segments);
         // Readers must see the compacted records from now on.

@@ -9,7 +9,9 @@ use levada_env::process::is_out_of_descriptors;
 use levada_env::{Disk, Env};
 use parking_lot::Mutex;
 
-use crate::checkpoint::{self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
+use crate::checkpoint::{
+    self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, SYNCED_FILE,
+};
 use crate::checkpointed::Checkpointed;
 use crate::contents::{self, CONTENTS_FILE, Contents, ExpectedRange};
 use crate::error::{LogError, OpenError};
@@ -19,7 +21,7 @@ use crate::partition_table::PartitionTable;
 use crate::topic_partition::TopicPartition;
 
 /// All offset checkpoint files.
-pub(super) const ALL: [&str; 4] = [RECOVERY_POINT_FILE, LOG_START_FILE, HIGH_WATERMARK_FILE, CLEANER_FILE];
+pub(super) const ALL: [&str; 5] = [RECOVERY_POINT_FILE, LOG_START_FILE, HIGH_WATERMARK_FILE, CLEANER_FILE, SYNCED_FILE];
 
 /// The checkpoint files of one log directory.
 pub(super) struct DirCheckpoints {
@@ -31,6 +33,7 @@ pub(super) struct DirCheckpoints {
     log_starts: Offsets,
     high_watermarks: Offsets,
     cleaned: Offsets,
+    synced: Offsets,
     contents: Contents,
 }
 
@@ -54,7 +57,7 @@ impl DirCheckpoints {
         };
         let recovery_points = read(RECOVERY_POINT_FILE)?;
         let (log_starts, high_watermarks) = (read(LOG_START_FILE)?, read(HIGH_WATERMARK_FILE)?);
-        let cleaned = read(CLEANER_FILE)?;
+        let (cleaned, synced) = (read(CLEANER_FILE)?, read(SYNCED_FILE)?);
         let contents = contents::read_contents(disk, path).map_err(OpenError::io("read", &path.join(CONTENTS_FILE)))?;
         // The file is written when the directory is created, so a missing one was lost.
         let certain = found.contains(&RECOVERY_POINT_FILE);
@@ -66,6 +69,7 @@ impl DirCheckpoints {
             log_starts,
             high_watermarks,
             cleaned,
+            synced,
             contents,
         })
     }
@@ -82,6 +86,7 @@ impl DirCheckpoints {
             (LOG_START_FILE, &self.log_starts),
             (HIGH_WATERMARK_FILE, &self.high_watermarks),
             (CLEANER_FILE, &self.cleaned),
+            (SYNCED_FILE, &self.synced),
         ];
         let found = files.into_iter().filter(|(file, _)| self.found.contains(file));
         found.map(|(file, offsets)| (file, offsets.clone())).collect()
@@ -96,6 +101,8 @@ impl DirCheckpoints {
             log_start_offset: offset(&self.log_starts),
             high_watermark: offset(&self.high_watermarks),
             cleaned_to: offset(&self.cleaned),
+            synced_end: offset(&self.synced),
+            lacks_log_start: !self.found.contains(&LOG_START_FILE),
             held: self.contents.get(partition).copied(),
         }
     }
@@ -195,7 +202,7 @@ impl Checkpointer {
         if self.log_dir.offline_cause().is_some() {
             return;
         }
-        for file in FILES {
+        for file in FILES.into_iter().chain([SYNCED_FILE]) {
             self.lower(file, partition, end).unwrap_or_else(|error| self.write_failed(file, &error));
         }
         self.lower_contents(partition, end).unwrap_or_else(|error| self.write_failed(CONTENTS_FILE, &error));
@@ -308,7 +315,7 @@ impl Checkpointer {
 
 fn offset_for(file: &str, log: &PartitionLog) -> Option<i64> {
     match file {
-        RECOVERY_POINT_FILE => Some(log.recovery_point()),
+        RECOVERY_POINT_FILE | SYNCED_FILE => Some(log.recovery_point()),
         HIGH_WATERMARK_FILE => Some(log.high_watermark()),
         CLEANER_FILE => Some(log.parts.cleaner.cleaned_to()).filter(|offset| *offset > 0),
         _ => {

@@ -28,14 +28,15 @@ impl<'a> Gaps<'a> {
     }
 
     /// Continues the log at its last synced end if the files end before that, so that no offset is reused (invariant
-    /// 4).
+    /// 4). `damaged_end` is the end of the records that recovery has found damaged.
     pub(super) fn restore_end(
         &self,
         segments: &mut Vec<Arc<Segment>>,
         epochs: &LeaderEpochs,
         log_end: i64,
+        damaged_end: i64,
     ) -> io::Result<i64> {
-        let end = self.known.held.map_or(0, |held| held.end);
+        let end = self.known.held.map_or(0, |held| held.end).max(damaged_end);
         if log_end >= end {
             return Ok(log_end);
         }

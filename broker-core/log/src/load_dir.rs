@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::RAFT_DIR;
 use crate::checkpoint::{
-    self, CLEAN_MARK_FILE, CLEANER_FILE, LOG_START_FILE, PARTITION_METADATA_FILE, RECOVERY_POINT_FILE,
+    self, CLEAN_MARK_FILE, CLEANER_FILE, LOG_START_FILE, PARTITION_METADATA_FILE, RECOVERY_POINT_FILE, SYNCED_FILE,
 };
 use crate::checkpointed::Checkpointed;
 use crate::config::LogConfig;
@@ -104,7 +104,7 @@ impl ManagedDir {
         }
         if outdated {
             // Rewrite the checkpoints now, before the log grows enough to make the stale offsets look valid.
-            for file in [RECOVERY_POINT_FILE, LOG_START_FILE, CLEANER_FILE] {
+            for file in [RECOVERY_POINT_FILE, LOG_START_FILE, CLEANER_FILE, SYNCED_FILE] {
                 self.checkpoints.write(file).map_err(OpenError::io("write", &path.join(file)))?;
             }
         }

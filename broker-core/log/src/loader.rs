@@ -2,8 +2,7 @@
 //! Otherwise `recover` verifies everything past the recovery point, and indexes, epochs and producer state are rebuilt
 //! from the batches.
 //!
-//! Records before a damaged batch are always kept: a file is truncated at its first bad batch, and only derived files
-//! are discarded.
+//! Only a torn tail and derived files are discarded. Damage in synced records becomes a reported hole.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -55,9 +54,8 @@ pub(super) fn load(
     Ok(PartitionLog { parts: Arc::new(Components::new(shared, context, known, loaded)) })
 }
 
-/// Corrects a damaged log start offset. A clean shutdown writes that offset into two files, and only the contents
-/// checkpoint has a checksum. After a crash the two may legitimately differ, since the contents checkpoint is written
-/// less often.
+/// Corrects a damaged log start offset of an earlier release, which wrote it without a checksum. A clean shutdown also writes
+/// that offset into the contents checkpoint. After a crash the two may legitimately differ.
 fn with_checked_start(mut known: Checkpointed, partition: &TopicPartition) -> Checkpointed {
     if let Some(held) = known.held
         && known.clean
@@ -134,7 +132,7 @@ impl Loader<'_> {
             None => recovery.recover(&mut segments, &mut epochs)?,
         };
         let found = segments.len();
-        let log_end = gaps.restore_end(&mut segments, &epochs, log_end)?;
+        let log_end = gaps.restore_end(&mut segments, &epochs, log_end, recovery.damaged_end())?;
         if let Some(active) = segments.last() {
             active.note_end(log_end);
         }
@@ -153,9 +151,9 @@ impl Loader<'_> {
             rebuild_epochs(&segments, &mut epochs)?;
         }
         epochs.truncate_from_end(log_end.max(1));
-        // Indexes of aborted transactions are on the disk up to the recovery point.
-        let (now, indexed) = (self.context.env.clock.now(), recovery.recovery_point());
-        let producers = load_producers(&*self.context.env.disk, &self.context.dir, &segments, log_end, indexed, now)?;
+        // A later snapshot may describe batches that a crash has lost.
+        let (now, trusted) = (self.context.env.clock.now(), recovery.recovery_point());
+        let producers = load_producers(&*self.context.env.disk, &self.context.dir, &segments, log_end, trusted, now)?;
         let tier = read_checkpoint(self.context)?;
         Ok(Loaded { segments, log_end, epochs, producers, tier, has_new_files: created_segment })
     }

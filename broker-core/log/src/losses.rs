@@ -31,6 +31,8 @@ pub enum LossKind {
     Unreadable,
     /// The leader had lost the records when this replica copied its log. The replica holds a loss marker in their place.
     Inherited,
+    /// A transaction's marker may be among lost records, so the transaction counts as aborted.
+    Undecided,
 }
 
 impl LossKind {
@@ -41,7 +43,13 @@ impl LossKind {
             Self::Damaged => "damaged",
             Self::Unreadable => "unreadable",
             Self::Inherited => "inherited",
+            Self::Undecided => "undecided",
         }
+    }
+
+    /// Whether the loss is stored. The others are found again after a restart.
+    fn is_lasting(self) -> bool {
+        !matches!(self, Self::Unreadable | Self::Undecided)
     }
 
     /// Whether the loss is a hole in this replica's own files, which another replica may be able to fill.
@@ -73,7 +81,7 @@ pub struct Loss {
     pub cause: String,
 }
 
-/// The partition, the first offset, and whether the range is unreadable. A read error must not replace a hole.
+/// The partition, the first offset, and whether the loss is not a lasting one. A read error must not replace a hole.
 type Key = (TopicPartition, i64, bool);
 
 /// The keys of a partition's losses that begin at `first` to `last`.
@@ -100,7 +108,7 @@ impl Losses {
     /// Logs and lists a loss, unless it is listed already. A hole that has grown replaces the ones that it covers.
     pub(super) fn report(&self, loss: Loss) {
         let now = self.clock.now();
-        let key = (loss.partition.clone(), loss.from, loss.kind == LossKind::Unreadable);
+        let key = (loss.partition.clone(), loss.from, !loss.kind.is_lasting());
         let mut found = self.found.lock();
         if let Some((known, at)) = found.get(&key)
             && known.kind == loss.kind
@@ -119,6 +127,7 @@ impl Losses {
             LossKind::Damaged => "records are damaged; consumers skip them",
             LossKind::Unreadable => "records cannot be read; their consumers wait until the file is readable",
             LossKind::Inherited => "the leader has lost records; consumers skip them",
+            LossKind::Undecided => "the outcome of a transaction is lost; read_committed consumers skip its records",
         };
         tracing::error!(%partition, from, to, path = %path.display(), %cause, "{what}");
         if kind.is_hole() {
@@ -156,6 +165,11 @@ impl Losses {
         self.found.lock().retain(|(of, ..), _| of != partition);
     }
 
+    /// Drops the losses that begin at `offset` or later.
+    pub(super) fn forget_from(&self, partition: &TopicPartition, offset: i64) {
+        self.found.lock().retain(|(of, from, _), _| of != partition || *from < offset);
+    }
+
     /// Drops the inherited losses whose markers a truncation to `end` removes. Returns whether there were any.
     pub(super) fn truncated(&self, partition: &TopicPartition, end: i64) -> bool {
         let mut found = self.found.lock();
@@ -164,14 +178,14 @@ impl Losses {
         found.len() < before
     }
 
-    /// The losses of a partition that persist across restarts: all but the unreadable ranges.
+    /// The losses of a partition that persist across restarts.
     pub(super) fn lasting(&self, partition: &TopicPartition) -> Vec<Loss> {
         if !self.has_any.load(Ordering::Acquire) {
             return Vec::new();
         }
         let found = self.found.lock();
         let losses = found.range(keys(partition, i64::MIN, i64::MAX));
-        losses.map(|(_, (loss, _))| loss).filter(|loss| loss.kind != LossKind::Unreadable).cloned().collect()
+        losses.map(|(_, (loss, _))| loss).filter(|loss| loss.kind.is_lasting()).cloned().collect()
     }
 
     /// The first hole of a partition that ends after `offset`.

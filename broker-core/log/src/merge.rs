@@ -184,6 +184,7 @@ impl SegmentMerger {
             if position != segment.size() {
                 return Err(LogError::corrupt(segment.path(LOG_SUFFIX), "a damaged segment is not merged".to_owned()));
             }
+            self.segments.load_aborted(segment).map_err(read_failed)?;
             aborted.extend(segment.with_aborted(|index| AbortedIndex::to_bytes(index)).map_err(read_failed)?);
         }
         let size = output.finish().map_err(write_failed)?;

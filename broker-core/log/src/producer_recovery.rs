@@ -1,148 +1,120 @@
-//! Rebuilds the producer state from snapshots and batches, at startup and after a truncation.
+//! Rebuilds the producer state and the indexes of aborted transactions from snapshots and batches.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use levada_env::{Disk, Instant, OpenOptions};
-use levada_wire::records::control::EndTxnMarker;
 
+use crate::losses::LossKind;
 use crate::producer_snapshot;
 use crate::producer_state::ProducerStates;
-use crate::segment::{
-    SNAPSHOT_SUFFIX, ScannedBatch, Segment, file_name, ignore_missing, is_damage, parse_file_name, read_batch,
-};
-use crate::transactions::{Transactions, marker_of};
+use crate::replay::Replay;
+use crate::segment::{SNAPSHOT_SUFFIX, Segment, file_name, ignore_missing};
+use crate::snapshot_files::{FILE_LIMIT, read_snapshot, retain_snapshots, write_spare};
 
-/// Removes the snapshots whose offsets `keep` rejects, and returns the offsets of the others.
-pub(super) fn retain_snapshots(disk: &dyn Disk, dir: &Path, keep: impl Fn(i64) -> bool) -> io::Result<Vec<i64>> {
-    let mut kept = Vec::new();
-    for entry in disk.read_dir(dir)? {
-        match parse_file_name(&entry.name) {
-            Some((offset, SNAPSHOT_SUFFIX)) if keep(offset) => kept.push(offset),
-            Some((_, SNAPSHOT_SUFFIX)) => ignore_missing(disk.remove_file(&dir.join(&entry.name)))?,
-            _ => {}
-        }
-    }
-    Ok(kept)
-}
-
-/// Loads the producer state at `log_end` from the newest readable snapshot and the batches after it. Snapshots past
-/// `log_end` are removed. The indexes of aborted transactions are rebuilt from `indexed` on, where they may be
-/// incomplete.
+/// Loads the producer state at `log_end` from the newest readable snapshot up to `trusted`, and the batches after it.
+/// Snapshots past `log_end` are removed. The active segment gets its index of aborted transactions.
 pub(super) fn load_producers(
     disk: &dyn Disk,
     dir: &Path,
     segments: &[Arc<Segment>],
     log_end: i64,
-    indexed: i64,
+    trusted: i64,
     now: Instant,
 ) -> io::Result<ProducerStates> {
     let mut snapshots = retain_snapshots(disk, dir, |offset| offset <= log_end)?;
-    let log_start = segments.first().map_or(0, |segment| segment.base_offset);
-    let (mut producers, mut from) = (ProducerStates::default(), log_start);
     snapshots.sort_unstable();
-    let newer = snapshots.split_off(snapshots.partition_point(|offset| *offset <= indexed));
-    while let Some(offset) = snapshots.pop() {
-        let path = dir.join(file_name(offset, SNAPSHOT_SUFFIX));
-        let content = disk.read_file(&path, 1 << 30)?;
-        match producer_snapshot::decode(&content) {
-            Ok(states) => {
-                (producers, from) = (states, offset.max(log_start));
-                break;
-            }
-            Err(reason) => {
-                tracing::warn!(path = %path.display(), reason, "skipping a damaged producer snapshot");
-                disk.remove_file(&path)?;
-            }
-        }
-    }
+    let log_start = segments.first().map_or(0, |segment| segment.base_offset);
+    let usable = snapshots.iter().copied().filter(|offset| (log_start + 1..=trusted).contains(offset));
+    let (mut producers, from) = first_readable(disk, dir, usable.rev().chain([log_start]))?;
     // Keep one snapshot per segment, for truncation. The others were taken at a shutdown and are obsolete.
-    for offset in snapshots.into_iter().chain(newer) {
-        if !segments.iter().any(|segment| segment.base_offset == offset) {
-            disk.remove_file(&dir.join(file_name(offset, SNAPSHOT_SUFFIX)))?;
+    for offset in snapshots {
+        if offset != from && !segments.iter().any(|segment| segment.base_offset == offset) {
+            ignore_missing(disk.remove_file(&dir.join(file_name(offset, SNAPSHOT_SUFFIX))))?;
         }
     }
-    replay(&mut producers, segments, from, log_end)?;
+    let Some(active) = segments.last() else { return Ok(producers) };
+    for loss in active.dir().losses().lasting(active.dir().name()).iter().filter(|loss| loss.kind.is_hole()) {
+        let Some(holder) = segments.iter().rfind(|segment| segment.base_offset <= loss.from) else { continue };
+        // A lost segment takes its index with it, so its predecessor must account for the markers.
+        if loss.kind == LossKind::Missing {
+            holder.distrust_aborted()?;
+        }
+        // This reports undecided transactions at once. After a failure, the first read tries again.
+        let _ = load_aborted(disk, segments, holder);
+    }
+    for segment in segments {
+        let end = end_of(segments, segment).min(log_end);
+        if from < end {
+            let replay = Replay::run(disk, segment, &producers, from..end)?;
+            producers = if from <= segment.base_offset && !segment.load_aborted()? {
+                replay.install_index()?
+            } else {
+                replay.producers
+            };
+        }
+    }
+    load_aborted(disk, segments, active)?;
     producers.seen_at(now);
     Ok(producers)
 }
 
-/// The snapshot of the producer state at `offset`, where a segment begins. If its file is missing or damaged, the state
-/// is rebuilt from an earlier one. No file is changed.
-pub(super) fn snapshot_at(disk: &dyn Disk, dir: &Path, segments: &[Arc<Segment>], offset: i64) -> io::Result<Vec<u8>> {
-    let (mut producers, mut from) = (ProducerStates::default(), 0);
-    for base_offset in segments.iter().rev().map(|segment| segment.base_offset).filter(|base| *base <= offset) {
-        let content = match disk.read_file(&dir.join(file_name(base_offset, SNAPSHOT_SUFFIX)), 1 << 30) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            content => content?,
-        };
-        if let Ok(states) = producer_snapshot::decode(&content) {
-            (producers, from) = (states, base_offset);
-            break;
+/// Brings the index of aborted transactions of one of `segments` into memory, and rebuilds it if its file is unverified.
+pub(super) fn load_aborted(disk: &dyn Disk, segments: &[Arc<Segment>], segment: &Segment) -> io::Result<()> {
+    if !segment.load_aborted()? {
+        let producers = producers_at(disk, segment.dir(), segments, segment.base_offset)?;
+        Replay::run(disk, segment, &producers, segment.base_offset..end_of(segments, segment))?.install_index()?;
+    }
+    Ok(())
+}
+
+/// The base offset of the segment after `segment`, or `i64::MAX`.
+fn end_of(segments: &[Arc<Segment>], segment: &Segment) -> i64 {
+    let next = segments.partition_point(|other| other.base_offset <= segment.base_offset);
+    segments.get(next).map_or(i64::MAX, |next| next.base_offset)
+}
+
+/// The first intact snapshot at one of `offsets`, with its offset. Without one, the empty state at offset 0.
+fn first_readable(
+    disk: &dyn Disk,
+    dir: &Path,
+    offsets: impl Iterator<Item = i64>,
+) -> io::Result<(ProducerStates, i64)> {
+    for offset in offsets.filter(|offset| *offset > 0) {
+        if let Some(producers) = read_snapshot(disk, dir, offset)? {
+            return Ok((producers, offset));
         }
     }
+    Ok((ProducerStates::default(), 0))
+}
+
+fn producers_at(disk: &dyn Disk, dir: &Path, segments: &[Arc<Segment>], offset: i64) -> io::Result<ProducerStates> {
+    let bases = segments.iter().rev().map(|segment| segment.base_offset).filter(|base| *base <= offset);
+    let (mut producers, from) = first_readable(disk, dir, bases)?;
     for segment in segments.iter().filter(|segment| (from..offset).contains(&segment.base_offset)) {
-        for found in segment.scan(0, segment.size())? {
-            let found = match found {
-                Err(error) if is_damage(&error) => break,
-                found => found?,
-            };
-            let marker = if found.header.is_control() { marker_at(segment, &found)? } else { None };
-            producers.update(&found.header, marker, None);
-        }
+        producers = Replay::run(disk, segment, &producers, from..end_of(segments, segment).min(offset))?.producers;
     }
-    Ok(producer_snapshot::encode(&producers))
+    Ok(producers)
+}
+
+/// The snapshot of the producer state at `offset`. Without an intact file, the state is rebuilt from an earlier one.
+pub(super) fn snapshot_at(disk: &dyn Disk, dir: &Path, segments: &[Arc<Segment>], offset: i64) -> io::Result<Vec<u8>> {
+    producers_at(disk, dir, segments, offset).map(|producers| producer_snapshot::encode(&producers))
 }
 
 /// Makes the snapshot at `offset` durable, before the segments from which it could be rebuilt are offloaded (invariant 5).
 /// An intact one needs no space.
 pub(super) fn store_snapshot(disk: &dyn Disk, dir: &Path, segments: &[Arc<Segment>], offset: i64) -> io::Result<()> {
     let path = dir.join(file_name(offset, SNAPSHOT_SUFFIX));
-    if disk.read_file(&path, 1 << 30).is_ok_and(|content| producer_snapshot::decode(&content).is_ok()) {
+    let mut content = disk.read_file(&path, FILE_LIMIT).unwrap_or_default();
+    if producer_snapshot::decode(&content).is_ok() {
         disk.open(&path, OpenOptions::WRITE)?.sync_all()?;
-        return disk.sync_dir(dir);
+        disk.sync_dir(dir)?;
+    } else {
+        content = snapshot_at(disk, dir, segments, offset)?;
+        disk.write_file_atomic(&path, &content)?;
     }
-    disk.write_file_atomic(&path, &snapshot_at(disk, dir, segments, offset)?)
-}
-
-fn replay(producers: &mut ProducerStates, segments: &[Arc<Segment>], from: i64, log_end: i64) -> io::Result<()> {
-    let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
-    let transactions = Transactions::of(producers);
-    for segment in segments.iter().skip(first) {
-        if from >= log_end {
-            break;
-        }
-        segment.with_aborted(|aborted| aborted.cut(from))?;
-        let size = segment.size();
-        let start = match segment.find_offset(from, size) {
-            Ok(found) => found.map_or(size, |found| found.position),
-            Err(error) if is_damage(&error) => continue,
-            Err(error) => return Err(error),
-        };
-        for found in segment.scan(start, size)? {
-            match found {
-                Ok(found) if found.header.base_offset >= from => {
-                    let marker = if found.header.is_control() { marker_at(segment, &found)? } else { None };
-                    let step = producers.update(&found.header, marker, None).and_then(|update| update.step);
-                    if let Some(aborted) = step.and_then(|step| transactions.publish(&step)) {
-                        segment.with_aborted(|index| index.push(aborted))?;
-                    }
-                }
-                Ok(_) => {}
-                Err(error) if is_damage(&error) => break,
-                Err(error) => return Err(error),
-            }
-        }
-    }
+    write_spare(disk, dir, offset, &content);
     Ok(())
-}
-
-/// The marker of a control batch on disk, or `None` if the batch is damaged.
-fn marker_at(segment: &Segment, found: &ScannedBatch) -> io::Result<Option<EndTxnMarker>> {
-    match read_batch(segment, found) {
-        Ok(batch) => Ok(marker_of(&found.header, &batch.to_bytes())),
-        Err(error) if is_damage(&error) => Ok(None),
-        Err(error) => Err(error),
-    }
 }

@@ -77,6 +77,21 @@ impl ProducerEntry {
             seen: None,
         }
     }
+
+    /// Ends the open transaction, if there is one, with a marker at `last_offset`.
+    pub(super) fn end_transaction(
+        &mut self,
+        producer_id: i64,
+        last_offset: i64,
+        is_aborted: bool,
+    ) -> Option<TransactionStep> {
+        let first_offset = std::mem::replace(&mut self.current_txn_first_offset, -1);
+        if is_aborted && first_offset >= 0 {
+            let aborted = self.batches.iter_mut().filter(|batch| batch.last_offset >= first_offset);
+            aborted.for_each(|batch| batch.is_aborted = true);
+        }
+        (first_offset >= 0).then_some(TransactionStep::Ends { producer_id, first_offset, last_offset, is_aborted })
+    }
 }
 
 /// A producer as administrators see it.
@@ -226,19 +241,8 @@ impl ProducerStates {
         entry.seen = now;
         if header.is_control() {
             // A marker ends the transaction; it has no sequence number.
-            let first_offset = std::mem::replace(&mut entry.current_txn_first_offset, -1);
             let is_aborted = marker.is_some_and(|marker| marker.control_type == ControlType::Abort);
-            if is_aborted && first_offset >= 0 {
-                let aborted = entry.batches.iter_mut().filter(|batch| batch.last_offset >= first_offset);
-                aborted.for_each(|batch| batch.is_aborted = true);
-            }
-            let last_offset = header.last_offset();
-            step = (first_offset >= 0).then_some(TransactionStep::Ends {
-                producer_id,
-                first_offset,
-                last_offset,
-                is_aborted,
-            });
+            step = entry.end_transaction(producer_id, header.last_offset(), is_aborted);
             entry.coordinator_epoch = entry.coordinator_epoch.max(marker.map_or(-1, |marker| marker.coordinator_epoch));
         } else {
             if entry.batches.len() == BATCHES_KEPT {

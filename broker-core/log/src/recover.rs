@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use levada_env::DiskFile;
 
+use crate::bit_flip::flipped_batch_end;
 use crate::checkpointed::Checkpointed;
 use crate::leader_epochs::LeaderEpochs;
 use crate::losses::{Loss, LossKind};
@@ -39,13 +40,19 @@ pub(super) struct Recovery<'a> {
     known: Checkpointed,
     /// Everything below this offset was on disk.
     synced_end: i64,
+    /// How far the log reached at least, if it is damaged past the recovery point. Otherwise 0.
+    damaged_end: i64,
     /// The largest recovery point ever written. Retention and compaction may have changed the log up to it.
     covered: i64,
 }
 
 impl<'a> Recovery<'a> {
     pub(super) fn new(context: &'a PartitionContext, known: Checkpointed, covered: i64) -> Self {
-        Self { context, known, synced_end: known.recovery_point, covered }
+        Self { context, known, synced_end: known.recovery_point, damaged_end: 0, covered }
+    }
+
+    pub(super) fn damaged_end(&self) -> i64 {
+        self.damaged_end
     }
 
     /// The recovery point that can be trusted: 0 if recovery had to verify the whole log.
@@ -70,7 +77,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// Verifies everything past the recovery point, truncates the log at the first invalid batch, and syncs the rest.
-    fn recover_unsynced(&self, segments: &mut Vec<Arc<Segment>>, epochs: &mut LeaderEpochs) -> io::Result<i64> {
+    fn recover_unsynced(&mut self, segments: &mut Vec<Arc<Segment>>, epochs: &mut LeaderEpochs) -> io::Result<i64> {
         let mut log_end = self.known.log_start_offset;
         let mut kept = 0;
         let mut cut = false;
@@ -127,18 +134,30 @@ impl<'a> Recovery<'a> {
     }
 
     fn recover_segment(
-        &self,
+        &mut self,
         segment: &Arc<Segment>,
         next_base: Option<i64>,
         epochs: &mut LeaderEpochs,
     ) -> io::Result<RecoveredSegment> {
-        let recovered = self.walk(segment, next_base, epochs)?;
-        let damaged_from = recovered.cut_at.map(|offset| recovered.gap_at.unwrap_or(offset));
-        if damaged_from.is_some_and(|offset| offset < self.synced_end) && segment.find_damage()? {
-            // This is damage in synced data, not a torn write, so the records after it are kept.
-            return self.walk(segment, next_base, epochs).and_then(|again| self.cut(segment, again));
+        loop {
+            let walked = self.walk(segment, next_base, epochs)?;
+            let Some(cut_at) = walked.cut_at else { return self.cut(segment, walked) };
+            let (from, synced_before) = (walked.gap_at.unwrap_or(cut_at), self.synced_end);
+            if cut_at >= self.synced_end {
+                let end = if cut_at < self.known.synced_end {
+                    Some(self.known.synced_end)
+                } else {
+                    flipped_batch_end(&*segment.file()?, walked.end..segment.size(), from..=cut_at)?
+                };
+                self.damaged_end = self.damaged_end.max(end.unwrap_or(0));
+                self.synced_end = self.synced_end.max(self.damaged_end);
+            }
+            // Damage in synced data is not a torn write, so the records after it are kept (invariant 1).
+            let has_new_holes = from < self.synced_end && segment.find_damage()?;
+            if !has_new_holes && self.synced_end == synced_before {
+                return self.cut(segment, walked);
+            }
         }
-        self.cut(segment, recovered)
     }
 
     fn walk(&self, segment: &Arc<Segment>, next_base: Option<i64>, epochs: &mut LeaderEpochs) -> io::Result<Walked> {
@@ -187,7 +206,10 @@ impl<'a> Recovery<'a> {
                 partition = %self.context.name(), base_offset = segment.base_offset, position = walked.end, bytes = segment.size() - walked.end,
                 next_offset = walked.next_offset, reason = %walked.reason, "truncating the log at incomplete or damaged data"
             );
+            segment.checksums().remove()?;
             segment.file()?.truncate(walked.end)?;
+            // The search for damage takes a torn tail for a hole too.
+            self.context.dir.losses().forget_from(self.context.name(), walked.next_offset.max(self.synced_end));
             segment.publish_size(walked.end);
             segment.forget_holes_from(walked.end);
         }

@@ -85,14 +85,28 @@ impl Retention {
         self.context.check_usable()
     }
 
+    /// Deletes the segments that have expired.
     pub(super) fn delete_old_segments(&self) -> Result<usize, LogError> {
+        self.delete_segments(0)
+    }
+
+    /// The end of the uploaded segments that have passed the local retention.
+    pub(super) fn offloadable_end(&self) -> Result<i64, LogError> {
+        let segments = self.segments.all();
+        let count = self.deletable(&segments, self.local_limits(i64::MAX)).map_err(LogError::io("retention"))?;
+        Ok(segments.get(count).map_or_else(|| self.offsets.end(), |first| first.base_offset))
+    }
+
+    /// Deletes the segments that have expired, and offloads those up to `seen_end`, whose objects were just seen in the store.
+    pub(super) fn delete_segments(&self, seen_end: i64) -> Result<usize, LogError> {
         self.context.check_usable()?;
         let mut writer = self.writer.lock();
         let segments = self.segments.all();
         self.tiering.store()?;
         let deletable = |limits| self.deletable(&segments, limits).map_err(LogError::io("retention"));
         let expired = deletable(self.total_limits())?;
-        let mut count = if self.offsets.is_tiered() { deletable(self.local_limits())?.max(expired) } else { expired };
+        let mut count =
+            if self.offsets.is_tiered() { deletable(self.local_limits(seen_end))?.max(expired) } else { expired };
         let ends = |i: usize| segments.get(i + 1).map_or_else(|| self.offsets.end(), |next| next.base_offset);
         let covered = |count: usize| count == 0 || ends(count - 1) <= self.offsets.checkpointed();
         if !covered(count) {
@@ -166,10 +180,10 @@ impl Retention {
     }
 
     /// The limits of `local.retention.*`. A full disk keeps no uploaded segment.
-    fn local_limits(&self) -> Limits {
+    fn local_limits(&self, seen_end: i64) -> Limits {
         let (config, start_offset) = (self.context.config(), self.offsets.start());
         let may_offload = matches!(config.tier_mode, TierMode::Upload | TierMode::ReadOnly);
-        let uploaded_end = if may_offload { self.tiering.uploaded_end() } else { 0 };
+        let uploaded_end = if may_offload { self.tiering.uploaded_end().min(seen_end) } else { 0 };
         Limits {
             age_ms: config.local_retention_ms,
             keeps_records: true,

@@ -19,6 +19,7 @@ use levada_wire::records::BatchHeader;
 use parking_lot::Mutex;
 
 use super::aborted::AbortedIndex;
+use super::index_checksums::IndexChecksums;
 use super::open_files::{FileSlot, PartitionDir};
 pub(super) use damage::is_damage;
 pub(super) use indexes::IndexBuilder;
@@ -67,6 +68,10 @@ pub(super) struct Segment {
     has_transparent: AtomicBool,
     /// The wall time at which the segment was created or loaded.
     pub(super) created_ms: i64,
+    /// Whether it had batches at that time.
+    is_inherited: bool,
+    /// No transaction that begins below this offset is open at the base offset. It is 0 until a snapshot shows more.
+    pub(super) stable_offset: AtomicI64,
 }
 
 impl Segment {
@@ -85,6 +90,7 @@ impl Segment {
         *segment.verified.lock() = vec![(0, u64::MAX)];
         // Remove the leftovers of a segment that was truncated away or never acknowledged.
         segment.index_files().remove()?;
+        segment.checksums().remove()?;
         ignore_missing(disk.remove_file(&segment.path(TXN_INDEX_SUFFIX)))?;
         dir.files().file(&segment.file, || disk.open(&segment.path(LOG_SUFFIX), OpenOptions::REPLACE))?;
         Ok(segment)
@@ -116,6 +122,8 @@ impl Segment {
             verified_since: Mutex::new(Instant::now()),
             has_transparent: AtomicBool::new(false),
             created_ms: now_ms,
+            is_inherited: size > 0,
+            stable_offset: AtomicI64::new(0),
         }
     }
 
@@ -192,6 +200,15 @@ impl Segment {
 
     fn index_files(&self) -> IndexFiles<'_> {
         IndexFiles::new(&self.disk, self.path(INDEX_SUFFIX), self.path(TIME_INDEX_SUFFIX))
+    }
+
+    pub(super) fn checksums(&self) -> IndexChecksums<'_> {
+        self.index_files().checksums()
+    }
+
+    /// The wall time at which the segment became the active one. After a restart, its first batch stands for that.
+    pub(super) fn active_since_ms(&self) -> i64 {
+        self.first_timestamp().filter(|_| self.is_inherited).map_or(self.created_ms, |first| first.min(self.created_ms))
     }
 
     /// Whether a batch ending at `last_offset` can be in this segment.
@@ -298,13 +315,38 @@ impl Segment {
         }
     }
 
-    /// Runs `visit` on the segment's index of aborted transactions, loading it if necessary.
-    pub(super) fn with_aborted<T>(&self, visit: impl FnOnce(&mut AbortedIndex) -> T) -> io::Result<T> {
+    /// The unverified content of the file of aborted transactions.
+    pub(super) fn read_aborted(&self) -> io::Result<AbortedIndex> {
+        AbortedIndex::read(&*self.disk, &self.path(TXN_INDEX_SUFFIX))
+    }
+
+    /// Brings the index of aborted transactions into memory. Returns false if it must be rebuilt.
+    pub(super) fn load_aborted(&self) -> io::Result<bool> {
+        self.used.store(true, Ordering::Relaxed);
         let mut slot = self.aborted.lock();
         if slot.is_none() {
-            *slot = Some(AbortedIndex::read(&*self.disk, &self.path(TXN_INDEX_SUFFIX))?);
+            *slot = self.read_aborted()?.verified(&self.checksums(), self.size());
         }
-        Ok(visit(slot.get_or_insert_with(AbortedIndex::empty)))
+        Ok(slot.is_some())
+    }
+
+    /// Takes over a rebuilt index of aborted transactions, unless another thread was faster.
+    pub(super) fn set_aborted(&self, index: AbortedIndex) {
+        self.aborted.lock().get_or_insert(index);
+    }
+
+    /// Discards the index of aborted transactions, so that it is rebuilt.
+    pub(super) fn distrust_aborted(&self) -> io::Result<()> {
+        *self.aborted.lock() = None;
+        self.checksums().remove()
+    }
+
+    /// Runs `visit` on the segment's index of aborted transactions. Fails if that must be rebuilt first, which
+    /// `SegmentList::load_aborted` does. The index of the active segment is always in memory.
+    pub(super) fn with_aborted<T>(&self, visit: impl FnOnce(&mut AbortedIndex) -> T) -> io::Result<T> {
+        self.load_aborted()?;
+        let visited = self.aborted.lock().as_mut().map(visit);
+        visited.ok_or_else(|| io::Error::other("the index of aborted transactions does not match its checksum"))
     }
 
     /// Like [`Self::with_aborted`], but returns `None` if the index is not in memory.
@@ -314,7 +356,9 @@ impl Segment {
 
     /// Writes and syncs the index files if they lack entries. The log file is synced separately.
     pub(super) fn sync_indexes(&self) -> io::Result<()> {
-        self.write_aborted(AbortedIndex::store)?;
+        self.write_aborted(|index, disk, path| {
+            index.store(disk, path).map(|()| index.write_checksum(&self.checksums(), self.size()))
+        })?;
         match self.indexes.lock().as_mut() {
             Some(indexes) => self.while_attached(|files| indexes.store(files)),
             None => Ok(()),
@@ -398,6 +442,7 @@ impl Segment {
         let mut slot = self.indexes.lock();
         self.load_indexes(&mut slot)?;
         self.index_files().remove()?;
+        self.checksums().remove()?;
         self.detached.store(true, Ordering::Release);
         Ok(())
     }
@@ -419,6 +464,8 @@ impl Segment {
 
     /// Truncates the segment at `position`, where the batch with base offset `next_offset` began.
     pub(super) fn truncate(&self, position: u64, next_offset: i64) -> io::Result<()> {
+        self.with_aborted(|aborted| aborted.cut(next_offset))?;
+        self.checksums().remove()?;
         self.publish_size(position);
         self.note_end(next_offset);
         self.forget_holes_from(position);
@@ -430,7 +477,6 @@ impl Segment {
         if position == 0 {
             self.first_timestamp.store(i64::MIN, Ordering::Relaxed);
         }
-        self.with_aborted(|aborted| aborted.cut(next_offset))?;
         debug_assert!(next_offset >= self.base_offset);
         self.with_indexes(|_| ())
     }

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use levada_env::time::Duration;
 use parking_lot::RwLock;
@@ -12,7 +13,10 @@ use crate::aborted::{AbortedIndex, AbortedTransaction};
 use crate::contents;
 use crate::error::LogError;
 use crate::partition_context::PartitionContext;
+use crate::producer_recovery::load_aborted;
 use crate::segment::{SNAPSHOT_SUFFIX, Segment, file_name};
+use crate::snapshot_files::read_snapshot;
+use crate::transactions::Transactions;
 
 /// Collects from one segment's index, and returns whether the search is complete.
 type Collect<'a> = &'a mut dyn FnMut(&AbortedIndex) -> bool;
@@ -93,8 +97,30 @@ impl SegmentList {
     }
 
     pub(super) fn aborted_on_disk(&self, start: i64, end: i64) -> Result<Vec<AbortedTransaction>, LogError> {
-        let found = self.aborted(start, end, |segment, collect| segment.with_aborted(|index| collect(index)).map(Some));
+        let found = self.aborted(start, end, |segment, collect| {
+            if !segment.load_aborted()? {
+                // One read must not rebuild the indexes of all later segments.
+                if self.read_stable_offset(segment)? >= end {
+                    return Ok(Some(true));
+                }
+                self.load_aborted(segment)?;
+            }
+            segment.with_aborted(|index| collect(index)).map(Some)
+        });
         found.map(Option::unwrap_or_default).map_err(LogError::io("reading aborted transactions"))
+    }
+
+    /// Brings a segment's index of aborted transactions into memory, from its file or else from the batches.
+    pub(super) fn load_aborted(&self, segment: &Segment) -> io::Result<()> {
+        load_aborted(&*self.context.env.disk, &self.all(), segment)
+    }
+
+    fn read_stable_offset(&self, segment: &Segment) -> io::Result<i64> {
+        let producers = read_snapshot(&*self.context.env.disk, &self.context.dir, segment.base_offset)?;
+        let offset =
+            producers.map_or(0, |producers| Transactions::of(&producers).last_stable_offset(segment.base_offset));
+        segment.stable_offset.store(offset, Ordering::Relaxed);
+        Ok(offset)
     }
 
     /// Returns `None` if `with_index` cannot access an index.
@@ -107,7 +133,7 @@ impl SegmentList {
         let segments = self.all();
         let first = segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1);
         let mut found = Vec::new();
-        for segment in segments.iter().skip(first) {
+        for segment in segments.iter().skip(first).take_while(|it| it.stable_offset.load(Ordering::Relaxed) < end) {
             match with_index(segment, &mut |index| index.collect(start, end, &mut found))? {
                 None => return Ok(None),
                 Some(true) => break,

@@ -53,7 +53,7 @@ impl TieredLog<'_> {
         self.0.parts.offsets.truncations()
     }
 
-    /// Permits the deletion of the segments below `end_offset`, unless the log was truncated since `truncations` was taken.
+    /// Notes that a manifest covers the segments below `end_offset`, unless the log was truncated since `truncations` was taken.
     pub fn set_uploaded_end_offset(self, end_offset: i64, truncations: u64) {
         self.0.parts.tiering.set_uploaded_end(end_offset, truncations);
     }
@@ -121,7 +121,7 @@ impl TieredLog<'_> {
         Ok(comparable.is_none_or(|own| own.last_offset() == last && fingerprint(&own) == last_fingerprint))
     }
 
-    /// The snapshot of the producer state at `offset`, where a segment begins.
+    /// The snapshot of the producer state at `offset`, where a batch ends.
     pub async fn producers_at(self, offset: i64) -> Result<Vec<u8>, LogError> {
         let read = move |parts: &Components| {
             snapshot_at(&*parts.context.env.disk, &parts.context.dir, &parts.segments.all(), offset)
@@ -133,7 +133,8 @@ impl TieredLog<'_> {
     pub async fn roll_if_due(self) -> Result<(), LogError> {
         let is_due = |parts: &Components| {
             let (active, now_ms) = (parts.segments.active(), parts.context.env.clock.wall_ms());
-            active.size() > 0 && now_ms.saturating_sub(active.created_ms) >= parts.context.config().upload_interval_ms
+            active.size() > 0
+                && now_ms.saturating_sub(active.active_since_ms()) >= parts.context.config().upload_interval_ms
         };
         if !is_due(&self.0.parts) {
             return Ok(());
@@ -146,9 +147,35 @@ impl TieredLog<'_> {
         self.0.run(IoClass::Maintenance, roll).await?
     }
 
-    /// Deletes the segments that have expired or may be offloaded.
+    /// Deletes the segments that have expired.
     pub async fn delete_old_segments(self) -> Result<(), LogError> {
         self.0.run(IoClass::Maintenance, |parts| parts.retention.delete_old_segments().map(drop)).await?
+    }
+
+    /// The end of the uploaded segments that have passed the local retention.
+    pub async fn offloadable_end(self) -> Result<i64, LogError> {
+        self.0.run(IoClass::Maintenance, |parts| parts.retention.offloadable_end()).await?
+    }
+
+    /// Deletes those of them that end at or below `seen_end`. The caller has just seen their objects (invariant 13).
+    pub async fn offload(self, seen_end: i64) -> Result<(), LogError> {
+        self.0.run(IoClass::Maintenance, move |parts| parts.retention.delete_segments(seen_end).map(drop)).await?
+    }
+
+    /// The end of the first segments in `start..end` whose newest records are within `spread_ms` of the first one's.
+    pub async fn end_of_same_age(self, start: i64, end: i64, spread_ms: u64) -> Result<i64, LogError> {
+        let find = move |parts: &Components| {
+            let (segments, mut first_ms) = (parts.segments.all(), None);
+            let holder = segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1);
+            for segment in segments.iter().skip(holder).take_while(|segment| segment.base_offset < end) {
+                let newest_ms = segment.max_timestamp().map_err(|error| read_failed(segment, error))?;
+                if newest_ms.abs_diff(*first_ms.get_or_insert(newest_ms)) > spread_ms {
+                    return Ok(segment.base_offset);
+                }
+            }
+            Ok(end)
+        };
+        self.0.run(IoClass::Read, find).await?
     }
 
     /// Empties a log that ends below `offset`, and continues it there. `snapshot` is the producer state at `offset`.

@@ -56,12 +56,17 @@ impl TimeIndex {
 
     /// The encoded entries that the file lacks, and their file position.
     pub(super) fn unwritten(&self) -> (Vec<u8>, u64) {
+        (self.encode_from(self.written), (self.written * ENTRY_LEN) as u64)
+    }
+
+    /// The encoded entries from number `first` on.
+    pub(super) fn encode_from(&self, first: usize) -> Vec<u8> {
         let mut out = Vec::new();
-        for (timestamp, offset) in self.entries.iter().skip(self.written) {
+        for (timestamp, offset) in self.entries.iter().skip(first) {
             out.extend_from_slice(&timestamp.to_be_bytes());
             out.extend_from_slice(&offset.to_be_bytes());
         }
-        (out, (self.written * ENTRY_LEN) as u64)
+        out
     }
 }
 

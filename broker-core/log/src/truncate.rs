@@ -10,10 +10,10 @@ use crate::leader_epochs::EpochEntry;
 use crate::log_dir::CheckpointScope;
 use crate::log_offsets::LogOffsets;
 use crate::partition_context::PartitionContext;
-use crate::producer_recovery::retain_snapshots;
 use crate::producer_snapshot;
 use crate::segment::{SNAPSHOT_SUFFIX, Segment, file_name, read_failed};
 use crate::segment_list::SegmentList;
+use crate::snapshot_files::{retain_snapshots, write_spare};
 use crate::sync::Syncer;
 use crate::tail_cache::PartitionTail;
 use crate::tiering::Tiering;
@@ -90,6 +90,7 @@ impl Truncator {
             let offset = offset.min(log_start_offset).max(0);
             return self.restart_at(&mut writer, offset, None).map(|()| offset);
         };
+        self.segments.load_aborted(active).map_err(|error| read_failed(active, error))?;
         let found = active.find_offset(offset, active.size()).map_err(|error| read_failed(active, error))?;
         let new_end = found.map_or(offset, |found| found.header.base_offset.min(offset));
         self.lower_end(new_end);
@@ -121,6 +122,7 @@ impl Truncator {
         self.restart_at(&mut writer, 0, None)?;
         let written = self.context.env.disk.write_file_atomic(&path, snapshot);
         written.map_err(|error| self.context.write_failed("writing the producer state", &error))?;
+        write_spare(&*self.context.env.disk, &self.context.dir, offset, snapshot);
         self.restart_at(&mut writer, offset, Some(offloaded)).map(|()| true)
     }
 

@@ -17,6 +17,9 @@ use super::topic_config;
 /// Set once the cluster's probe is in its store. The level is the id of that probe.
 const STORE_USED: &str = "levada.tiered.used";
 
+/// With a topic id and a partition: set while another writer has that partition's manifest.
+const FENCED: &str = "levada.tiered.fenced.";
+
 fn feature(broker: i32) -> String {
     format!("levada.tiered.{broker}")
 }
@@ -56,6 +59,37 @@ pub fn raise_epoch(
             PartitionImage { leader_epoch: minimum, partition_epoch: old.partition_epoch + 1, ..old.clone() };
         MetadataRecord::PartitionState { topic_id, index, partition }
     })
+}
+
+/// The record that notes whether a partition is fenced, if that has changed. A former leader is fenced by its successor,
+/// which does not count.
+pub fn set_fenced(
+    image: &MetadataImage,
+    (topic_id, index): (Uuid, i32),
+    leader_epoch: i32,
+    is_fenced: bool,
+) -> Option<MetadataRecord> {
+    let (name, level) = (format!("{FENCED}{topic_id}.{index}"), i16::from(is_fenced));
+    let is_current = image.topic_by_id(topic_id)?.partition(index)?.leader_epoch == leader_epoch;
+    (is_current && image.features.get(&name).copied().unwrap_or(0) != level)
+        .then_some(MetadataRecord::FeatureLevel { name, level })
+}
+
+fn set_features<'a>(image: &'a MetadataImage, prefix: &'a str) -> impl Iterator<Item = &'a String> {
+    image.features.iter().filter(move |(name, level)| name.starts_with(prefix) && **level > 0).map(|(name, _)| name)
+}
+
+/// Whether another writer has one of the cluster's manifests, so that this cluster may be a copy of that writer's.
+pub fn is_fenced(image: &MetadataImage) -> bool {
+    set_features(image, FENCED).next().is_some()
+}
+
+/// The records that forget a deleted topic whose prefix is empty.
+pub fn forget_prefix(image: &MetadataImage, topic_id: Uuid) -> Vec<MetadataRecord> {
+    let prefix = format!("{FENCED}{topic_id}.");
+    let cleared =
+        set_features(image, &prefix).map(|name| MetadataRecord::FeatureLevel { name: name.clone(), level: 0 });
+    cleared.chain([MetadataRecord::RemotePrefix { topic_id, is_used: false }]).collect()
 }
 
 /// Whether the topic has `remote.storage.enable=true`.
@@ -130,4 +164,25 @@ pub fn check(
         }
     }
     Ok((!image.has_remote_prefix(topic_id)).then_some(MetadataRecord::RemotePrefix { topic_id, is_used: true }))
+}
+
+/// Checks that `records`, which change the brokers' defaults, make no tiered topic's configuration invalid.
+pub fn check_defaults(
+    broker: &BrokerConfig,
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Result<(), ValueError> {
+    let changed = image.apply(records);
+    for topic in tiered_topics(image) {
+        let overrides = image.config(&ConfigResource::Topic(topic.name.clone())).cloned().unwrap_or_default();
+        let check_in = |image| check(broker, image, (&topic.name, topic.id), &overrides);
+        if let (Ok(_), Err(error)) = (check_in(image), check_in(&changed)) {
+            let text = format!(
+                "the tiered topic {} would inherit this default, so give it its own value first: {error}",
+                topic.name
+            );
+            return Err(ValueError::Conflict { text });
+        }
+    }
+    Ok(())
 }

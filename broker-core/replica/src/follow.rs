@@ -11,8 +11,8 @@ use crate::error::ReplicaError;
 use crate::manager::ReplicaManager;
 use crate::partition::Partition;
 use crate::roles::RoleChange;
-use crate::scrubber;
 use crate::topics::{Topic, TopicRef};
+use crate::{resume, scrubber};
 
 /// The interval of replica maintenance, which runs in addition to the handling of metadata changes.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,7 +105,7 @@ impl ReplicaManager {
         match partition.roles.apply_metadata(new, image) {
             RoleChange::None => {}
             RoleChange::Follow(leader) => self.fetchers.follow(partition, leader),
-            RoleChange::Lead => partition.roles.lead(new).await?,
+            RoleChange::Lead => resume::lead(partition, new).await?,
         }
         partition.roles.consider_isr();
         Ok(())
@@ -116,7 +116,7 @@ impl ReplicaManager {
         let image = self.quorum.image();
         let new = image.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
         if let Some(new) = new.filter(|new| new.leader == self.config.node_id) {
-            partition.roles.lead(new).await?;
+            resume::lead(partition, new).await?;
             // Nothing is committed before the former leader has been dropped from the eligible replicas.
             partition.roles.consider_isr();
         }

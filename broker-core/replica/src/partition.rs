@@ -2,13 +2,14 @@
 //! high watermark.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicI32;
 
 use bytes::Bytes;
 use levada_broker_log::{
     AppendInfo, AppendOrigin, AppendRequest, FrameReservation, LogError, LogRead, PartitionLog, ReadLimits,
     TransactionGuard, ValidationRules,
 };
-use levada_broker_tier::{Pending, RemoteLog, RemoteRead, TierError, UploadedEnd};
+use levada_broker_tier::{Consumer, Pending, RemoteLog, RemoteRead, TierError, UploadedEnd};
 use levada_env::time::{Duration, timeout};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -19,6 +20,7 @@ use crate::fetch_signal::{FetchSignal, GrowthMark, Watch, Watchers};
 use crate::follower_reads::FollowerReads;
 use crate::holes;
 use crate::isr::FollowerId;
+use crate::joining::JoiningFollowers;
 use crate::roles::Roles;
 use crate::state::Limits;
 
@@ -34,6 +36,10 @@ pub struct Partition {
     remote: Option<Arc<RemoteLog>>,
     /// Where the leader of an epoch has asked this follower to continue its log: see `tiering`.
     pub(super) continue_at: watch::Sender<Option<(i32, UploadedEnd)>>,
+    pub(super) joining: JoiningFollowers,
+    /// The last leader epochs in which a search for uploaded records has begun and ended: see `resume`.
+    pub(super) resumes_in: AtomicI32,
+    pub(super) resumed_in: AtomicI32,
 }
 
 /// The kind of reader, which determines how far it may read.
@@ -127,7 +133,16 @@ impl Partition {
         let remote = context.tier.as_ref().map(|tier| Arc::new(RemoteLog::new(tier, topic_id, log.clone())));
         let roles = Roles::open(topic_id, index, log, context, limits);
         let continue_at = watch::Sender::new(None);
-        Arc::new(Self { topic, roles, follower_reads: FollowerReads::default(), remote, continue_at })
+        Arc::new(Self {
+            topic,
+            roles,
+            follower_reads: FollowerReads::default(),
+            remote,
+            continue_at,
+            joining: JoiningFollowers::default(),
+            resumes_in: (-1).into(),
+            resumed_in: (-1).into(),
+        })
     }
 
     /// The uploaded part of a tiered log, if this broker has tiered storage.
@@ -386,6 +401,7 @@ impl Partition {
     /// the store is current.
     pub async fn read_remote(
         &self,
+        consumer: Consumer,
         reader: Reader,
         offset: i64,
         options: ReadOptions,
@@ -397,17 +413,26 @@ impl Partition {
         let position = self.position();
         let end_offset = if reader == Reader::Stable { position.last_stable_offset } else { position.high_watermark };
         let limits = ReadLimits { max_bytes: options.max_bytes, end_offset, at_least_one: options.at_least_one };
-        Ok(remote.read(offset, limits, reader == Reader::Stable).await)
+        Ok(remote.read(consumer, offset, limits, reader == Reader::Stable).await)
     }
 
     /// Fails if a follower whose log has the offsets `log_start..offset` must skip the uploaded records. An empty one
     /// should, unless it would have to wait for the store.
-    pub fn check_follower_start(&self, log_start: i64, offset: i64) -> Result<(), ReplicaError> {
+    pub fn check_follower_start(&self, follower: FollowerId, log_start: i64, offset: i64) -> Result<(), ReplicaError> {
         let Some(remote) = self.remote() else { return Ok(()) };
+        let follower = (self.leader_epoch(), follower.broker);
+        if offset >= self.high_watermark() {
+            self.joining.release(follower);
+        }
         let should_skip = || log_start == offset && remote.tier().config.followers_skip_uploaded && remote.is_healthy();
         let skips = offset < self.log().local_start_offset() || should_skip();
         match skips.then(|| remote.uploaded_end()).flatten() {
-            Some(end) if (end.log_start_offset..end.offset).contains(&offset) => Err(ReplicaError::ContinueAfter(end)),
+            Some(end) if (end.log_start_offset..end.offset).contains(&offset) => {
+                // The follower is about to rely on the manifest and its objects.
+                remote.request_audit();
+                let lowest = self.log().local_start_offset().max(offset + 1);
+                Err(ReplicaError::ContinueAfter(self.joining.assign(follower, end, lowest, self.roles.now())))
+            }
             _ => Ok(()),
         }
     }

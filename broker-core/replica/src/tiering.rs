@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use levada_backoff::Backoff;
 use levada_broker_log::{LogError, TierMode, TieredLog};
-use levada_broker_quorum::{BoxFuture, MetadataImage, MetadataRecord, QuorumError, change, tiering};
-use levada_broker_tier::{Leader, Publisher, RemoteLog, Tier, TierError, UploadedEnd};
+use levada_broker_quorum::{BoxFuture, MetadataImage, QuorumError, change, tiering};
+use levada_broker_tier::{Leader, Publisher, RemoteLog, Subject, Tier, TierError, UploadedEnd, Work, offload};
 use levada_env::Instant;
 use levada_env::time::{Duration, sleep, timeout};
 use tokio::task::AbortHandle;
@@ -44,40 +44,15 @@ pub fn start(manager: &Arc<ReplicaManager>) {
 struct Worker {
     partition: Arc<Partition>,
     role: (i32, i32),
-    /// Whether the topic had `remote.storage.enable=false` at the last check.
-    is_disabled: bool,
     task: AbortHandle,
-}
-
-impl Worker {
-    /// Deletes the offloaded records if tiered storage has just been disabled under this leader. A later leader must not:
-    /// it may have skipped records that the other replicas have on disk, and serves those from the store.
-    fn check_disabled(&mut self) {
-        let was_disabled = std::mem::replace(&mut self.is_disabled, is_disabled(&self.partition));
-        if self.is_disabled
-            && !was_disabled
-            && self.partition.leads()
-            && let Some(remote) = self.partition.remote().cloned()
-        {
-            let name = self.partition.log().topic_partition().clone();
-            tokio::spawn(async move {
-                if let Err(error) = remote.delete_offloaded().await {
-                    tracing::warn!(partition = %name, %error, "cannot delete the records that are only in the store");
-                }
-            });
-        }
-    }
-}
-
-fn is_disabled(partition: &Partition) -> bool {
-    partition.log().config().tier_mode == TierMode::Disabled
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
         self.task.abort();
         if let Some(remote) = self.partition.remote() {
-            remote.tier().report(self.partition.log().topic_partition(), None);
+            let own = Subject::from(self.partition.log().topic_partition());
+            remote.tier().problems.forget(|subject| *subject == own);
         }
     }
 }
@@ -96,11 +71,10 @@ async fn supervise(tier: &Tier, manager: Weak<ReplicaManager>) {
                 workers.entry((partition.topic_id(), partition.index())).or_insert_with(|| {
                     let role = role_of(&partition);
                     let task = tokio::spawn(work(Arc::clone(&partition), remote, role.1)).abort_handle();
-                    Worker { is_disabled: is_disabled(&partition), partition, role, task }
+                    Worker { partition, role, task }
                 });
             }
         }
-        workers.values_mut().for_each(Worker::check_disabled);
         tier.release_idle_memory();
         sleep(TICK).await;
     }
@@ -116,7 +90,16 @@ async fn work(partition: Arc<Partition>, remote: Arc<RemoteLog>, leads_in: i32) 
             Box::pin(follow(&partition, &remote)).await;
         }
     };
-    tokio::join!(maintain(&partition, &remote), with_store);
+    tokio::join!(maintain(&partition, &remote), with_store, Box::pin(offload_segments(&partition, &remote, leads_in)));
+}
+
+/// Applies the local retention. It continues while uploads are slow or fail.
+async fn offload_segments(partition: &Partition, remote: &RemoteLog, leads_in: i32) {
+    loop {
+        sleep(remote.tier().config.task_interval).await;
+        let offloaded = offload(remote, partition.joining.held_from(leads_in, partition.roles.now())).await;
+        remote.report(Work::Offload, offloaded.as_ref().err());
+    }
 }
 
 /// The work that needs no store, and so continues during an outage.
@@ -126,8 +109,9 @@ async fn maintain(partition: &Partition, remote: &RemoteLog) {
         sleep(remote.tier().config.task_interval).await;
         let expired = if !partition.leads() {
             Ok(())
-        } else if is_disabled(partition) && !partition.is_replicated() {
-            remote.delete_offloaded().await
+        } else if log.0.config().tier_mode == TierMode::Disabled {
+            let followers_start = partition.roles.replica.lock().state.followers_start();
+            remote.delete_offloaded(followers_start).await.and(remote.expire().await)
         } else {
             remote.expire().await
         };
@@ -151,7 +135,7 @@ struct Attempts<'a> {
 
 impl Attempts<'_> {
     async fn ended<T>(&mut self, result: Result<T, TierError>) -> Option<T> {
-        self.tier.report(self.partition.log().topic_partition(), result.as_ref().err());
+        self.tier.problems.report(self.partition.log().topic_partition(), Work::Manifest, result.as_ref().err());
         if result.is_ok() {
             self.failures = 0;
         } else {
@@ -194,16 +178,31 @@ async fn bind_to_store(context: &ReplicaContext, tier: &Tier) -> Result<(), Tier
 }
 
 async fn lead(partition: &Partition, remote: &Arc<RemoteLog>, leader: Leadership) {
+    let epoch = leader.epoch;
     let mut publisher = Publisher::new(Arc::clone(remote), leader);
     let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
     loop {
         let step = async {
             bind_to_store(&partition.roles.context, remote.tier()).await?;
-            publisher.step().await
+            let stepped = publisher.step().await;
+            if matches!(stepped, Ok(_) | Err(TierError::Fenced { .. })) {
+                record_fencing(partition, epoch, stepped.is_err()).await;
+            }
+            stepped
         };
         if attempts.ended(step.await).await == Some(false) {
             sleep(remote.tier().config.task_interval).await;
         }
+    }
+}
+
+/// Keeps in the metadata whether another writer has the partition's manifest. That outlasts a restart, and the topic.
+async fn record_fencing(partition: &Partition, epoch: i32, is_fenced: bool) {
+    let (quorum, id) = (&*partition.roles.context.quorum, (partition.topic_id(), partition.index()));
+    let record = |image: &MetadataImage| tiering::set_fenced(image, id, epoch, is_fenced);
+    if record(&quorum.image()).is_some() {
+        // The next step repeats a change that fails.
+        let _ = change(quorum, |image| Ok::<_, QuorumError>((Vec::from_iter(record(image)), ()))).await;
     }
 }
 
@@ -216,6 +215,7 @@ async fn follow(partition: &Arc<Partition>, remote: &RemoteLog) {
         let may_be_outdated = remote.uploaded_end_offset().is_none() || log.0.config().tier_mode == TierMode::Upload;
         let result = match request.filter(|request| partition.must_continue_after(*request)) {
             Some((epoch, end)) => continue_after(partition, remote, epoch, end).await,
+            None if remote.is_contradicted() => remote.refresh().await,
             None if may_be_outdated => refresh_if_useful(log, remote).await,
             None => Ok(()),
         };
@@ -295,17 +295,19 @@ async fn purge_deleted(tier: &Tier, context: &ReplicaContext) {
         let is_deleted = |id: &Uuid| is_controller && image.topic_by_id(*id).is_none();
         let deleted: Vec<Uuid> = image.remote_prefixes().filter(is_deleted).collect();
         empty_since.retain(|id, _| deleted.contains(id));
+        tier.problems.forget(|subject| matches!(subject, Subject::DeletedTopic(id) if !deleted.contains(id)));
+        tier.expect_store(tiering::store_id(&image));
         for topic_id in deleted {
-            match tier.purge(topic_id).await {
+            let purged = tier.purge(topic_id, tiering::is_fenced(&image)).await;
+            tier.problems.report(Subject::DeletedTopic(topic_id), Work::Delete, purged.as_ref().err());
+            match purged {
                 Ok(false) if empty_since.entry(topic_id).or_insert_with(Instant::now).elapsed() >= PURGE_GRACE => {
-                    let record = MetadataRecord::RemotePrefix { topic_id, is_used: false };
-                    let _ = change(&*context.quorum, |_| Ok::<_, QuorumError>((vec![record.clone()], ()))).await;
+                    let decide =
+                        |image: &MetadataImage| Ok::<_, QuorumError>((tiering::forget_prefix(image, topic_id), ()));
+                    let _ = change(&*context.quorum, decide).await;
                 }
-                Ok(false) => {}
+                Ok(false) | Err(_) => {}
                 Ok(true) => _ = empty_since.remove(&topic_id),
-                Err(error) => {
-                    tracing::warn!(%topic_id, %error, "cannot delete the objects of a deleted topic; retrying");
-                }
             }
         }
     }

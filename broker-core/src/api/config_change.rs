@@ -163,6 +163,8 @@ fn decide(
         && let Some(topic) = image.topic(name)
     {
         records.extend(tiering::check(&services.config, image, (name, topic.id), &wanted)?);
+    } else {
+        tiering::check_defaults(&services.config, image, &records)?;
     }
     Ok(records)
 }

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use futures_util::{StreamExt as _, stream::FuturesOrdered};
 use levada_env::Instant;
 use levada_env::time::{Duration, timeout_at};
 use levada_wire::ErrorCode;
@@ -33,6 +34,9 @@ const REMOTE_BYTES: i64 = -1000;
 /// The time that each tiered partition gets, even after the request's timeout for the store.
 const LOCAL_SEARCH_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// The partitions of a request that are searched at a time, because each may wait for the object store.
+const CONCURRENT_SEARCHES: usize = 32;
+
 /// The `isolation_level` of `read_committed` consumers.
 const COMMITTED: i8 = 1;
 
@@ -50,31 +54,32 @@ pub(super) async fn handle(
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let duplicates = duplicates(&request);
-    let began = Instant::now();
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics {
+    let (began, committed) = (Instant::now(), request.isolation_level == COMMITTED);
+    let (mut searches, mut responses) = (FuturesOrdered::new(), Vec::new());
+    for topic in &request.topics {
         let allowed = services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.name));
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for wanted in topic.partitions {
-            partitions.push(if !allowed {
-                failure(&wanted, ErrorCode::TopicAuthorizationFailed)
-            } else if duplicates.contains(&(topic.name.clone(), wanted.partition_index)) {
-                failure(&wanted, ErrorCode::InvalidRequest)
-            } else {
-                let found = ctx
-                    .before_deadline(one(
-                        services,
-                        ctx,
-                        &topic.name,
-                        &wanted,
-                        request.isolation_level == COMMITTED,
-                        began,
-                    ))
-                    .await;
-                found.unwrap_or_else(|| failure(&wanted, ErrorCode::RequestTimedOut))
+        for wanted in &topic.partitions {
+            if searches.len() == CONCURRENT_SEARCHES {
+                responses.extend(searches.next().await);
+            }
+            let is_duplicate = duplicates.contains(&(topic.name.clone(), wanted.partition_index));
+            searches.push_back(async move {
+                if !allowed {
+                    failure(wanted, ErrorCode::TopicAuthorizationFailed)
+                } else if is_duplicate {
+                    failure(wanted, ErrorCode::InvalidRequest)
+                } else {
+                    let found = ctx.before_deadline(one(services, ctx, &topic.name, wanted, committed, began)).await;
+                    found.unwrap_or_else(|| failure(wanted, ErrorCode::RequestTimedOut))
+                }
             });
         }
-        topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
+    }
+    responses.extend(searches.collect::<Vec<_>>().await);
+    let (mut responses, mut topics) = (responses.into_iter(), Vec::with_capacity(request.topics.len()));
+    for topic in &request.topics {
+        let partitions = responses.by_ref().take(topic.partitions.len()).collect();
+        topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions });
     }
     ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
 }

@@ -67,6 +67,66 @@ async fn values(nodes: &Machines, topic: Uuid) -> Vec<String> {
     values
 }
 
+/// Elects a replica uncleanly during an outage, so that it writes in place of the uploaded records that it lacks.
+async fn fork(nodes: &Machines, store: &SimStore, topic: Uuid, written: std::ops::Range<u32>) {
+    store.set_faults(StoreFaults { fail_percent: 100, ..StoreFaults::default() });
+    elect_uncleanly(nodes, topic).await;
+    nodes.write(topic, written).await;
+    store.set_faults(StoreFaults::default());
+}
+
+async fn disable(nodes: &Machines) {
+    let set = |(name, value): (&str, &str)| AlterableConfig {
+        name: name.to_owned(),
+        config_operation: 0,
+        value: Some(value.to_owned()),
+    };
+    let configs = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")].map(set).into();
+    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), configs }];
+    let altered = nodes[3].ask(IncrementalAlterConfigsRequest { resources, validate_only: false }).await;
+    assert_eq!(altered.responses[0].error_code, 0);
+}
+
+#[tokio::test]
+async fn a_replica_that_is_elected_uncleanly_continues_after_the_uploaded_records() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    let topic = nodes.create("t", &[3, 2], &TIERED).await;
+    nodes.write(topic, 0..1).await;
+    nodes.in_sync(topic).await;
+    nodes[2].stop().await;
+    nodes.write(topic, 1..3).await;
+    offloaded(&nodes, 3).await;
+    nodes[3].stop().await;
+    nodes.start(&[2]).await;
+    elect_uncleanly(&nodes, topic).await;
+    nodes.write(topic, 3..4).await;
+    assert_eq!(values(&nodes, topic).await, ["0", "1", "2", "3"]);
+}
+
+#[tokio::test]
+async fn disabling_deletes_only_the_records_that_no_replica_has_on_disk() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    let topic = nodes.create("t", &[3, 2], &TIERED).await;
+    nodes.write(topic, 0..2).await;
+    nodes.in_sync(topic).await;
+    let start = offloaded(&nodes, 3).await;
+    eventually("the follower offloads", async || offsets(&nodes, 2).filter(|it| it.1 == start)).await;
+    // With another store, the follower keeps all further records.
+    nodes[2].stop().await;
+    nodes[2].tiered_storage = Some(settings(&SimStore::new(2)));
+    nodes.start(&[2]).await;
+    nodes.in_sync(topic).await;
+    nodes.write(topic, 2..4).await;
+    let end = offloaded(&nodes, 3).await;
+    disable(&nodes).await;
+    for (id, local_start) in [(3, end), (2, start)] {
+        let found = eventually("records are deleted", async || offsets(&nodes, id).filter(|it| it.0 > 0)).await;
+        assert_eq!(found, (start, local_start, end));
+    }
+}
+
 #[tokio::test]
 async fn a_topic_is_tiered_only_if_every_node_has_a_store() {
     let mut nodes = Machines::joined(2).await;
@@ -123,15 +183,7 @@ async fn a_new_replica_skips_the_uploaded_records_and_knows_their_producers() {
     nodes.start(&[3]).await;
     nodes.in_sync(topic).await;
     // Disabling tiered storage deletes nothing, because the leader has all records. Nor may the next leader delete them.
-    let set = |(name, value): (&str, &str)| AlterableConfig {
-        name: name.to_owned(),
-        config_operation: 0,
-        value: Some(value.to_owned()),
-    };
-    let configs = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")].map(set).into();
-    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), configs }];
-    let altered = nodes[3].ask(IncrementalAlterConfigsRequest { resources, validate_only: false }).await;
-    assert_eq!(altered.responses[0].error_code, 0);
+    disable(&nodes).await;
     nodes[2].stop().await;
     assert_eq!(send(&nodes).await, 0, "invariant 5: the duplicate is not appended");
     sleep(Duration::from_millis(1500)).await;
@@ -176,8 +228,7 @@ async fn a_former_leader_that_is_elected_uncleanly_gets_its_objects_back() {
         offloaded(&nodes, former).await;
         nodes[former].stop().await;
         nodes.start(&[next]).await;
-        elect_uncleanly(&nodes, topic).await;
-        nodes.write(topic, written).await;
+        fork(&nodes, &store, topic, written).await;
     }
     offloaded(&nodes, 3).await;
     assert_eq!(values(&nodes, topic).await, ["0", "1", "2", "3"]);
@@ -200,8 +251,7 @@ async fn after_an_unclean_election_both_tiers_have_the_new_history_and_the_old_o
     };
     let before = data_keys();
     nodes.start(&[2]).await;
-    elect_uncleanly(&nodes, topic).await;
-    nodes.write(topic, 10..11).await;
+    fork(&nodes, &store, topic, 10..11).await;
     let end = offloaded(&nodes, 2).await;
     let cluster_id = nodes[2].broker().cluster_id();
     assert_eq!(store.with_objects(|objects| stored_offsets(objects, &cluster_id, topic, 0)).unwrap(), 0..end);

@@ -1,5 +1,7 @@
 //! Tiered storage on one node, in simulated time: what clients see, outages, retention, and damaged or restored disks.
 
+mod losses;
+mod reads;
 pub(crate) mod transactions;
 
 use std::ops::Range;
@@ -152,15 +154,25 @@ impl Node {
         assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
     }
 
+    async fn delete_topic(&self) {
+        let topics = vec![DeleteTopicState { name: None, topic_id: self.topic }];
+        let request = DeleteTopicsRequest { topics, timeout_ms: 1000, ..Default::default() };
+        assert_eq!(ask(&*self.transport, request).await.responses[0].error_code, 0);
+    }
+
     /// Returns the message of a rejection.
     async fn alter(&self, pairs: &[(&str, &str)]) -> Option<String> {
+        self.alter_resource(2, "t", pairs).await
+    }
+
+    async fn alter_resource(&self, resource_type: i8, name: &str, pairs: &[(&str, &str)]) -> Option<String> {
         let set = |(name, value): &(&str, &str)| AlterableConfig {
             name: (*name).to_owned(),
             config_operation: 0,
             value: Some((*value).to_owned()),
         };
         let configs = pairs.iter().map(set).collect();
-        let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), configs }];
+        let resources = vec![AlterConfigsResource { resource_type, resource_name: name.to_owned(), configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
         let response = ask(&*self.transport, request).await.responses.remove(0);
         assert!([0, ErrorCode::InvalidConfig.code()].contains(&response.error_code));
@@ -528,6 +540,7 @@ async fn conflicting_keys_are_rejected() {
     ] {
         assert!(node.alter(pairs).await.unwrap().contains(key), "{pairs:?}");
     }
+    assert!(node.alter_resource(4, "", &[("log.cleanup.policy", "compact")]).await.unwrap().contains("tiered topic t"));
     let plain = Broker::start_in_process(SimEnv::new(1).env(), config(Path::new("/data"), &[])).await.unwrap();
     let configs = vec![CreatableTopicConfig { name: TIERED.0.into(), value: Some(TIERED.1.into()) }];
     let topic =
@@ -544,14 +557,14 @@ async fn a_deleted_topic_is_remembered_until_its_prefix_is_empty() {
     let unknown = format!("{}/AAAAAAAAAAAAAAAAAAAABw/0/data/x", node.broker.cluster_id());
     node.store.with_objects(|objects| objects.insert(unknown.clone(), "of another topic".into()));
     node.store.set_faults(DOWN);
-    let topics = vec![DeleteTopicState { name: None, topic_id: node.topic }];
-    let request = DeleteTopicsRequest { topics, timeout_ms: 1000, ..Default::default() };
-    assert_eq!(ask(&*node.transport, request).await.responses[0].error_code, 0);
+    node.delete_topic().await;
     node.lose_power().await;
     settle().await;
+    assert!(node.problem().await.unwrap().contains("deleted topic"));
     node.store.set_faults(StoreFaults::default());
     settle().await;
     assert_eq!((node.count_keys("/0/"), node.count_keys(&unknown)), (1, 1));
+    assert_eq!(node.problem().await, None);
     assert!(node.broker.image().has_remote_prefix(node.topic));
     sleep(Duration::from_secs(610)).await;
     assert!(!node.broker.image().has_remote_prefix(node.topic));

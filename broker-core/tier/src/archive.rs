@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use crate::bucket::Bucket;
 use crate::error::{FormatError, TierError};
-use crate::keys::Keys;
+use crate::keys::{Keys, Name};
 use crate::manifest::{Manifest, Page, Root};
-use crate::object::Footer;
+use crate::object::{Footer, ObjectEntry};
 
 /// The maximum size of a manifest or a page (invariant 9).
 const LIMIT: u64 = 64 << 20;
@@ -24,7 +24,7 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    async fn newest_number(&self) -> Result<i64, TierError> {
+    pub(crate) async fn newest_number(&self) -> Result<i64, TierError> {
         let mut newest = 0;
         let visit = |key: String| newest = self.keys.manifest_number(&key).unwrap_or(0).max(newest);
         self.bucket.list(&self.keys.manifests(), visit).await?;
@@ -33,7 +33,10 @@ impl Archive {
 
     /// The newest manifest. Only what `known` lacks is downloaded.
     pub(crate) async fn newest(&self, known: Option<Arc<Manifest>>) -> Result<Arc<Manifest>, TierError> {
-        let number = self.newest_number().await?;
+        self.manifest(self.newest_number().await?, known).await
+    }
+
+    pub(crate) async fn manifest(&self, number: i64, known: Option<Arc<Manifest>>) -> Result<Arc<Manifest>, TierError> {
         if number == 0 {
             return Ok(Arc::new(Manifest::none()));
         }
@@ -47,14 +50,35 @@ impl Archive {
             let cached = known.as_ref().and_then(|known| known.pages().iter().find(|page| page.name == name).cloned());
             pages.push(match cached {
                 Some(page) => page,
-                None => {
-                    let key = self.keys.page(name);
-                    let content = self.bucket.read(&key, 0..LIMIT).await?;
-                    Arc::new(Page::decode(name, &content).map_err(|error| error.of(&key))?)
-                }
+                None => Arc::new(self.page(name).await?),
             });
         }
         root.with_pages(pages).map(Arc::new).map_err(|error| error.of(&key))
+    }
+
+    pub(crate) async fn page(&self, name: Name) -> Result<Page, TierError> {
+        let key = self.keys.page(name);
+        Page::decode(name, &self.bucket.read(&key, 0..LIMIT).await?).map_err(|error| error.of(&key))
+    }
+
+    /// Those of `objects` that a listing does not show, by ascending offset. Only their range of keys is listed.
+    pub(crate) async fn missing(&self, objects: Vec<ObjectEntry>) -> Result<Vec<ObjectEntry>, TierError> {
+        let mut unseen: BTreeMap<String, ObjectEntry> =
+            objects.into_iter().map(|it| (it.key(&self.keys), it)).collect();
+        let mut after = self.keys.before_object(unseen.values().next().map_or(0, |first| first.start_offset));
+        while unseen.last_key_value().is_some_and(|(last, _)| *last > after) {
+            let mut page = self.bucket.list_page(&self.keys.data(), &after).await?;
+            for key in &page.keys {
+                unseen.remove(key);
+            }
+            let Some(next) = page.keys.pop().filter(|_| page.is_truncated) else { break };
+            after = next;
+        }
+        Ok(unseen.into_values().collect())
+    }
+
+    pub(crate) fn lost(&self, object: &ObjectEntry) -> TierError {
+        TierError::LostObject { key: object.key(&self.keys), from: object.start_offset, to: object.end_offset }
     }
 
     /// Makes `manifest` the newest one. After an error it may still become so. `page_id` is random.

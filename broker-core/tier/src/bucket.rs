@@ -167,7 +167,7 @@ impl Bucket {
         self.downloads.send(range.end - range.start, || self.store.read(key, range)).await
     }
 
-    /// Reads a manifest, a page or a producer snapshot.
+    /// Reads a manifest, a page, a producer snapshot, or an object that no manifest describes.
     pub(crate) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes, TierError> {
         self.other.send(0, || self.store.read(key, range)).await
     }
@@ -188,8 +188,8 @@ impl Bucket {
         let page = self.other.send(0, || self.store.list(prefix, after)).await?;
         // Listed keys get deleted, and an incomplete listing would hide the newest manifest.
         let stalls = page.is_truncated && page.keys.last().is_none_or(|last| last.as_str() <= after);
-        if stalls || page.keys.iter().any(|key| !key.starts_with(prefix)) {
-            return Err(StoreError::failed(format!("the store's listing of {prefix} is invalid")).into());
+        if stalls || !page.keys.is_sorted() || page.keys.iter().any(|key| !key.starts_with(prefix)) {
+            return Err(StoreError::failed(format!("the store's listing of {prefix} is invalid or not sorted")).into());
         }
         Ok(page)
     }

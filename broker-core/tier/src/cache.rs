@@ -1,9 +1,11 @@
 //! The footers and chunks that were downloaded, in a bounded amount of memory (invariant 9).
 //!
 //! A download outlives the fetch that started it, so a slow store still makes progress. Its result stays until it is
-//! read to its end, or for [`PIN`] after its last use. While pinned entries fill the cache, further downloads wait instead of evicting them.
+//! read to its end. While unread items fill the cache, the partitions of one consumer take turns instead of evicting each
+//! other. But no consumer waits for one that holds more than itself.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -16,7 +18,12 @@ use tokio::sync::watch;
 use crate::error::TierError;
 use crate::object::Footer;
 
+/// How long an unread item is safe from a consumer that would otherwise get nothing.
 const PIN: Duration = Duration::from_secs(3);
+/// An unread item that nobody has asked for in this time counts as read.
+const ABANDONED: Duration = Duration::from_secs(20);
+/// A consumer is starved once it has asked for this long without a pause, and has got nothing.
+const STARVED: Duration = Duration::from_secs(1);
 /// How long a failure is returned without another request.
 const RETRY: Duration = Duration::from_secs(1);
 /// When a reader checks again without a download to wait for.
@@ -39,6 +46,20 @@ pub(crate) enum Item {
 pub(crate) type Key = (i64, u64);
 
 pub(crate) type Download = Pin<Box<dyn Future<Output = Result<Item, TierError>> + Send>>;
+
+/// One of the readers between which the cache is shared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Consumer(u64);
+
+impl Consumer {
+    /// Stands for all readers of footers, and for all searches by time. They use an item only once.
+    pub(crate) const SHARED: Self = Self(0);
+
+    /// The consumer that `identity` distinguishes from the others in this process.
+    pub fn new(identity: impl Hash) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(identity))
+    }
+}
 
 /// Whether a reader waits for an item, or will probably need it soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,15 +104,20 @@ enum State {
 struct Slot {
     state: State,
     bytes: usize,
-    /// When it was last read, or its download ended.
+    /// Who has last asked for it, and how urgently.
+    consumer: Consumer,
+    need: Need,
+    /// When it was last asked for, or its download ended.
     used: Instant,
+    loaded: Instant,
 }
 
 impl Slot {
+    /// Whether its consumer is expected to return for it.
     fn is_pinned(&self, now: Instant) -> bool {
         match self.state {
             State::Loading { .. } => true,
-            State::Ready { is_unread, .. } => is_unread && now < self.used + PIN,
+            State::Ready { is_unread, .. } => is_unread && now < self.used + ABANDONED,
             State::Failed(_) => now < self.used + RETRY,
         }
     }
@@ -116,11 +142,13 @@ impl Caches {
 pub(crate) struct Cache {
     capacity: usize,
     slots: Mutex<BTreeMap<Key, Slot>>,
+    /// The first and the last time that a consumer has found no space since it got an item. Locked after `slots`.
+    waiting: Mutex<BTreeMap<Consumer, (Instant, Instant)>>,
 }
 
 impl Cache {
     pub(crate) fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(Self { capacity, slots: Mutex::default() })
+        Arc::new(Self { capacity, slots: Mutex::default(), waiting: Mutex::default() })
     }
 
     /// The bytes in use. They exceed the capacity only for a single item that is larger.
@@ -131,11 +159,13 @@ impl Cache {
     pub(crate) fn release_idle(&self) {
         let now = Instant::now();
         self.slots.lock().retain(|_, slot| slot.is_pinned(now) || now < slot.used + IDLE);
+        self.waiting.lock().retain(|_, (_, last)| now < *last + STARVED);
     }
 
     /// Returns an item of `bytes`, or starts its download if there is space.
     pub(crate) fn get(
         self: &Arc<Self>,
+        consumer: Consumer,
         key: Key,
         bytes: u64,
         need: Need,
@@ -148,8 +178,10 @@ impl Cache {
             match &mut slot.state {
                 State::Ready { item, is_unread } => {
                     if need == Need::Now {
-                        (*is_unread, slot.used) = (false, now);
+                        (*is_unread, slot.consumer, slot.need) = (false, consumer, need);
+                        self.waiting.lock().remove(&consumer);
                     }
+                    slot.used = now;
                     return Ok(item.clone());
                 }
                 State::Loading { done, failure } => return Err(wait_for(done.clone(), failure.clone())),
@@ -160,12 +192,12 @@ impl Cache {
             }
         }
         let bytes = (bytes as usize).max(MIN_BYTES);
-        if !self.make_space(&mut slots, bytes, need, now) {
+        if !self.make_space(&mut slots, consumer, bytes, need, now) {
             return Err(Pending::later(failure));
         }
         let (sender, done) = watch::channel(());
         let state = State::Loading { done: done.clone(), failure: failure.clone() };
-        slots.insert(key, Slot { state, bytes, used: now });
+        slots.insert(key, Slot { state, bytes, consumer, need, used: now, loaded: now });
         drop(slots);
         let (cache, download) = (Arc::clone(self), download());
         tokio::spawn(async move {
@@ -173,7 +205,8 @@ impl Cache {
                 Ok(item) => (State::Ready { item, is_unread: true }, bytes),
                 Err(error) => (State::Failed(error), MIN_BYTES),
             };
-            cache.slots.lock().insert(key, Slot { state, bytes, used: Instant::now() });
+            let now = Instant::now();
+            cache.slots.lock().insert(key, Slot { state, bytes, consumer, need, used: now, loaded: now });
             drop(sender);
         });
         Err(wait_for(done, failure))
@@ -186,15 +219,48 @@ impl Cache {
         }
     }
 
-    /// Evicts the least recently used items until `bytes` fit. Reading ahead may pin half of the cache.
-    fn make_space(&self, slots: &mut BTreeMap<Key, Slot>, bytes: usize, need: Need, now: Instant) -> bool {
-        let pinned: usize = slots.values().filter(|slot| slot.is_pinned(now)).map(|slot| slot.bytes).sum();
-        let fits = match need {
-            Need::Now => pinned == 0 || pinned + bytes <= self.capacity,
-            Need::Soon => pinned + bytes <= self.capacity / 2,
-        };
-        if !fits {
-            return false;
+    /// Notes that only pinned items are left to evict. Returns whether `consumer` is starved.
+    fn note_waiting(&self, consumer: Consumer, now: Instant) -> bool {
+        let mut waiting = self.waiting.lock();
+        let since = waiting.get(&consumer).filter(|(_, last)| now < *last + STARVED).map_or(now, |(since, _)| *since);
+        waiting.insert(consumer, (since, now));
+        now >= since + STARVED
+    }
+
+    /// Evicts items until `bytes` fit, and returns whether they do. Reading ahead may pin half of the cache.
+    fn make_space(
+        &self,
+        slots: &mut BTreeMap<Key, Slot>,
+        consumer: Consumer,
+        bytes: usize,
+        need: Need,
+        now: Instant,
+    ) -> bool {
+        let limit = if need == Need::Now { self.capacity } else { self.capacity / 2 };
+        let counts = |slot: &Slot| slot.is_pinned(now) && (need == Need::Now || slot.need == Need::Soon);
+        loop {
+            let (mut shares, mut counted) = (BTreeMap::<Consumer, usize>::new(), 0);
+            for slot in slots.values().filter(|slot| slot.is_pinned(now)) {
+                *shares.entry(slot.consumer).or_default() += slot.bytes;
+                counted += if counts(slot) { slot.bytes } else { 0 };
+            }
+            let pinned: usize = shares.values().sum();
+            if (counted + bytes <= limit && pinned + bytes <= self.capacity) || (pinned == 0 && need == Need::Now) {
+                break;
+            }
+            let share = |consumer| shares.get(&consumer).copied().unwrap_or(0);
+            let is_starved = need == Need::Now && self.note_waiting(consumer, now);
+            let must_yield = |slot: &Slot| {
+                // With more consumers than the cache has items, they take turns too.
+                let pinned_since = if share(consumer) == 0 { slot.loaded } else { slot.used };
+                share(slot.consumer) >= share(consumer) + bytes + slot.bytes
+                    || (is_starved && now >= pinned_since + PIN)
+            };
+            let ready = slots.iter().filter(|(_, slot)| counts(slot) && matches!(slot.state, State::Ready { .. }));
+            let victim =
+                ready.filter(|(_, slot)| must_yield(slot)).min_by_key(|(_, slot)| (slot.need == Need::Now, slot.used));
+            let Some(key) = victim.map(|(key, _)| *key) else { return false };
+            slots.remove(&key);
         }
         let mut used: usize = slots.values().map(|slot| slot.bytes).sum();
         while used + bytes > self.capacity {

@@ -68,6 +68,30 @@ pub enum TierError {
         /// The last uploaded offset.
         last_offset: i64,
     },
+    /// The manifest lists an object that the store lacks.
+    #[error("the object {key} does not exist, and the leader has not uploaded the offsets {from} to {} again", to - 1)]
+    LostObject {
+        /// Its key.
+        key: String,
+        /// The first offset.
+        from: i64,
+        /// The exclusive end offset.
+        to: i64,
+    },
+    /// The store has records that are not part of the log.
+    #[error("{count} object(s) are set aside, beginning with {key}")]
+    SetAside {
+        /// The number of objects.
+        count: usize,
+        /// The key of the first.
+        key: String,
+    },
+    /// A fenced cluster keeps the objects of a deleted topic.
+    #[error("the objects below {prefix} are kept, because another node has written this cluster's manifests")]
+    NotPurged {
+        /// The topic's prefix.
+        prefix: String,
+    },
     /// Records of the log are in neither tier.
     #[error("the offsets {from} to {} are neither on this node's disk nor in the manifest", to - 1)]
     Missing {
@@ -99,6 +123,15 @@ pub enum TierError {
 }
 
 impl TierError {
+    /// Whether an object is missing or damaged, so that no retry helps.
+    pub fn is_loss(&self) -> bool {
+        matches!(
+            self,
+            Self::Store(StoreError::NotFound(_))
+                | Self::Format { source: FormatError::Damaged | FormatError::Unexpected, .. }
+        )
+    }
+
     /// What the operator should do if the error lasts.
     pub fn advice(&self) -> &'static str {
         match self {
@@ -109,6 +142,17 @@ impl TierError {
             Self::Store(_) | Self::TimedOut { .. } => {
                 "Check that the node reaches the object store, and may list, read, write and delete its objects. Records stay on the \
                  local disk meanwhile."
+            }
+            Self::LostObject { .. } => {
+                "Restore the object, or let a replica lead that has its records on disk. If they are lost, delete them with \
+                 kafka-delete-records.sh."
+            }
+            Self::SetAside { .. } => {
+                "No retention applies to these objects. Copy the records that you need with kafka-dump-log, and then move or delete \
+                 the objects."
+            }
+            Self::NotPurged { .. } => {
+                "If this is a copy of a data directory, stop it. Otherwise delete these objects by hand."
             }
             Self::Overwrites => "Use a store that supports conditional writes.",
             Self::Format { .. } => "Restore the object from a backup, or run the release that wrote it.",

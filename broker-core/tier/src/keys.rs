@@ -8,6 +8,8 @@
 //! An object or a page has the number of the only manifest that can add it. Once that manifest exists, an object that the
 //! newest manifest does not list is garbage for good, whatever requests are still in flight.
 
+use std::ops::Range;
+
 use levada_broker_log::encode_uuid;
 use uuid::Uuid;
 
@@ -62,6 +64,19 @@ impl Keys {
 
     pub(crate) fn object(&self, start_offset: i64, end_offset: i64, leader_epoch: i32, name: Name) -> String {
         format!("{}{start_offset:020}-{end_offset:020}-{leader_epoch}-{}-{:016x}", self.data(), name.manifest, name.id)
+    }
+
+    /// A string that precedes the keys of the objects from `start_offset` on, and follows those of the earlier ones.
+    pub(crate) fn before_object(&self, start_offset: i64) -> String {
+        format!("{}{start_offset:020}", self.data())
+    }
+
+    /// The offsets and the writer's leader epoch in the key of an object.
+    pub(crate) fn parse_object(&self, key: &str) -> Option<(Range<i64>, i32)> {
+        let mut parts = key.strip_prefix(&self.data())?.split('-');
+        let (start, end, epoch) =
+            (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        (self.object(start, end, epoch, Name::in_key(key)?) == key).then_some((start..end, epoch))
     }
 
     pub(crate) fn page(&self, name: Name) -> String {

@@ -6,15 +6,17 @@
 //! | `keys`, `codec`, `object`, `manifest` | the formats, without I/O |
 //! | `bucket` | requests with timeouts and limits |
 //! | `archive` | reads and commits the manifests of one partition |
-//! | `cache`, `reader`, `search` | reads of uploaded records, by offset and by time |
-//! | `tier` | what the partitions of a node share |
+//! | `cache`, `read_ahead`, `reader`, `search` | reads of uploaded records, by offset and by time |
+//! | `problems`, `tier` | what the partitions of a node share |
 //! | `remote_log` | a replica's view of its manifest, after a comparison with its log |
-//! | `upload`, `garbage`, `publisher` | the leader's work |
+//! | `offload` | deletes local segments after a check of their objects |
+//! | `upload`, `audit`, `rebuild`, `garbage`, `publisher` | the leader's work |
 //!
 //! No start, election, append or local read waits for this crate.
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod archive;
+mod audit;
 mod bucket;
 mod cache;
 mod codec;
@@ -23,8 +25,12 @@ mod garbage;
 mod keys;
 mod manifest;
 mod object;
+mod offload;
+mod problems;
 mod publisher;
+mod read_ahead;
 mod reader;
+mod rebuild;
 mod remote_log;
 mod search;
 #[cfg(test)]
@@ -35,11 +41,13 @@ mod upload;
 
 pub use archive::stored_offsets;
 pub use bucket::Transfers;
-pub use cache::Pending;
+pub use cache::{Consumer, Pending};
 pub use error::TierError;
+pub use offload::offload;
+pub use problems::{Problems, Stall, Subject, Work};
 pub use publisher::Publisher;
 pub use reader::RemoteRead;
 pub use remote_log::{RemoteLog, RemoteSizes, Resumption, UploadedEnd};
 pub use throttle::Throttle;
-pub use tier::{Stall, Tier, TierMetrics};
+pub use tier::{Tier, TierMetrics};
 pub use upload::Leader;

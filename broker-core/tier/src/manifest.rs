@@ -32,7 +32,7 @@ pub(crate) struct Writer {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Page {
     pub name: Name,
-    entries: Vec<ObjectEntry>,
+    pub entries: Vec<ObjectEntry>,
 }
 
 impl Page {
@@ -121,6 +121,11 @@ impl Manifest {
             recent: Vec::new(),
             set_aside: Vec::new(),
         }
+    }
+
+    /// Stands for a lost manifest. All objects are set aside until a log shows which are its own.
+    pub(crate) fn in_place_of(number: i64, writer: Writer, set_aside: Vec<ObjectEntry>) -> Self {
+        Self { number, writer, set_aside, ..Self::none() }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -238,7 +243,9 @@ impl Manifest {
         let mut by_end: BTreeMap<i64, ObjectEntry> = BTreeMap::new();
         for object in own {
             let is_reached = may_be_first(&object) || by_end.contains_key(&object.start_offset);
-            if is_reached && (object.has_snapshot() || !by_end.contains_key(&object.end_offset)) {
+            // A restored node uses leader epochs again, and its own history is the later one.
+            let rank = |object: &ObjectEntry| (object.has_snapshot(), object.name.manifest);
+            if is_reached && by_end.get(&object.end_offset).is_none_or(|other| rank(other) <= rank(&object)) {
                 by_end.insert(object.end_offset, object);
             }
         }
@@ -257,8 +264,7 @@ impl Manifest {
         if self.is_empty() {
             self.restart_at(self.log_start_offset);
         }
-        let names: BTreeSet<Name> = objects.iter().map(|object| object.name).collect();
-        self.set_aside.retain(|object| !names.contains(&object.name));
+        self.forget(objects);
         self.append(objects, epochs);
     }
 
@@ -268,6 +274,25 @@ impl Manifest {
         // The log may have lost its earlier epochs.
         let (known, end) = (self.epochs.last().map_or(-1, |last| last.epoch), self.end_offset());
         self.epochs.extend(epochs.iter().filter(|entry| entry.epoch > known && entry.start_offset < end));
+    }
+
+    /// Takes all entries out of their pages, so that the commit writes them again.
+    pub(crate) fn open_pages(&mut self) {
+        (self.recent, self.pages) = (self.objects().copied().collect(), Vec::new());
+    }
+
+    /// Lists `objects` in place of `lost`, whose records they hold.
+    pub(crate) fn replace(&mut self, lost: &ObjectEntry, objects: Vec<ObjectEntry>) {
+        self.open_pages();
+        if let Some(position) = self.recent.iter().position(|entry| entry == lost) {
+            self.recent.splice(position..=position, objects);
+        }
+    }
+
+    /// Forgets objects that were set aside.
+    pub(crate) fn forget(&mut self, objects: &[ObjectEntry]) {
+        let names: BTreeSet<Name> = objects.iter().map(|object| object.name).collect();
+        self.set_aside.retain(|object| !names.contains(&object.name));
     }
 
     /// Moves the recent entries to a page with this id, if there are enough of them. The page must be stored before

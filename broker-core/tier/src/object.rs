@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use levada_broker_log::{AbortedTransaction, fingerprint};
-use levada_wire::records::{Batch, BatchHeader, crc32c_of};
+use levada_wire::records::{Batch, BatchHeader, BatchIter, crc32c_of};
 
 use crate::codec::{Decoder, Encoder, Kind};
 use crate::error::FormatError;
@@ -38,6 +38,34 @@ pub(crate) struct ObjectEntry {
 }
 
 impl ObjectEntry {
+    /// Derives the entry from the whole object. The time of its upload is unknown, so `now_ms` stands for it.
+    pub(crate) fn of_content(name: Name, leader_epoch: i32, content: &Bytes, now_ms: i64) -> Result<Self, FormatError> {
+        let (rest, length) = content.split_last_chunk().ok_or(FormatError::Damaged)?;
+        let footer = rest.get(rest.len().saturating_sub(u32::from_be_bytes(*length) as usize)..).unwrap_or_default();
+        let [start_offset, end_offset, _, batches, snapshot] = Decoder::new(FOOTER, footer)?.take()?;
+        let entry = Self {
+            start_offset,
+            end_offset,
+            name,
+            leader_epoch,
+            batch_bytes: size(batches),
+            snapshot_bytes: size(snapshot),
+            footer_bytes: footer.len() as u64,
+            max_timestamp: -1,
+            uploaded_ms: now_ms,
+            last_epoch: -1,
+            last_fingerprint: 0,
+        };
+        let chunks = Footer::decode(&entry, footer)?.chunks;
+        let chunk = chunks.last().ok_or(FormatError::Damaged)?;
+        let batches = content.get(chunk.position as usize..chunk.range().end as usize).ok_or(FormatError::Damaged)?;
+        chunk.verify(batches)?;
+        let last =
+            BatchIter::new(content.slice_ref(batches)).map_while(Result::ok).last().ok_or(FormatError::Damaged)?.header;
+        let max_timestamp = chunks.iter().map(|chunk| chunk.max_timestamp).fold(-1, i64::max);
+        Ok(Self { max_timestamp, last_epoch: last.leader_epoch, last_fingerprint: fingerprint(&last), ..entry })
+    }
+
     pub(crate) fn key(&self, keys: &Keys) -> String {
         keys.object(self.start_offset, self.end_offset, self.leader_epoch, self.name)
     }

@@ -1,5 +1,5 @@
 //! The leader's work on a partition's manifest: it fences its predecessors, sets diverging objects aside, uploads closed
-//! segments, and drops the records below the log start offset.
+//! segments, replaces what the store has lost, and drops the records below the log start offset.
 //!
 //! Any step may fail or be cancelled at any point. The next one then begins with the newest manifest.
 
@@ -9,11 +9,14 @@ use std::sync::Arc;
 use levada_broker_log::{TierMode, TieredLog};
 use levada_env::time::Duration;
 
+use crate::audit::Audit;
 use crate::error::TierError;
 use crate::garbage::Garbage;
 use crate::keys::Name;
 use crate::manifest::{Manifest, Writer};
 use crate::object::ObjectEntry;
+use crate::problems::Work;
+use crate::rebuild::Rebuild;
 use crate::remote_log::{RemoteLog, View};
 use crate::upload::{Leader, upload_end, upload_object};
 
@@ -29,27 +32,40 @@ pub struct Publisher<L> {
     /// The objects that are uploaded for the next manifest, so that a failure does not repeat a whole segment.
     uploaded: Vec<ObjectEntry>,
     garbage: Garbage,
+    audit: Audit,
+    rebuild: Rebuild,
 }
 
 impl<L: Leader> Publisher<L> {
     /// Sends no request before the first step.
     pub fn new(remote: Arc<RemoteLog>, leader: L) -> Self {
-        Self { remote, leader, own: None, uploaded: Vec::new(), garbage: Garbage::new() }
+        Self {
+            remote,
+            leader,
+            own: None,
+            uploaded: Vec::new(),
+            garbage: Garbage::new(),
+            audit: Audit::default(),
+            rebuild: Rebuild::default(),
+        }
     }
 
     /// Commits at most one manifest, and deletes garbage. Returns whether the next step has work to do.
     pub async fn step(&mut self) -> Result<bool, TierError> {
-        let view = match self.own.take() {
-            Some(view) => self.remote.adopt(&view).await.map(|()| view)?,
+        let (view, mut next) = match self.own.take() {
+            Some(view) => {
+                self.remote.adopt(&view).await?;
+                self.successor(&view).await.map(|next| (view, next))?
+            }
             None => {
                 self.garbage.suspect();
-                self.remote.load().await?
+                Box::pin(self.begin()).await?
             }
         };
-        let mut next = self.successor(&view).await?;
         let current = &view.manifest;
         let must_claim = next.writer != current.writer || next.set_aside() != current.set_aside();
-        let uploaded = if must_claim { Ok(true) } else { self.upload(&mut next).await };
+        let must_commit = must_claim || Box::pin(self.repair(current, &mut next)).await?;
+        let uploaded = if must_commit { Ok(true) } else { self.upload(&mut next).await };
         // Expired records must leave the store even while the local log cannot be uploaded.
         let has_expired = !current.is_empty() && next.log_start_offset() != current.log_start_offset();
         let view = match uploaded {
@@ -59,13 +75,71 @@ impl<L: Leader> Publisher<L> {
             }
             _ => view,
         };
-        let collected = match &uploaded {
-            Err(TierError::Store(_) | TierError::TimedOut { .. } | TierError::NotLeader) => Ok(false),
-            _ => self.garbage.collect(self.remote.archive(), &view.manifest, self.delete_delay()).await,
-        };
+        let mut has_garbage = false;
+        if !matches!(uploaded, Err(TierError::Store(_) | TierError::TimedOut { .. } | TierError::NotLeader)) {
+            // A store that rejects deletions must not slow the uploads down.
+            let collected = self.garbage.collect(self.remote.archive(), &view.manifest, self.delete_delay()).await;
+            self.remote.report(Work::Delete, collected.as_ref().err());
+            has_garbage = collected.unwrap_or(false);
+        }
+        let (set_aside, keys) = (view.manifest.set_aside(), &self.remote.archive().keys);
+        let kept = set_aside.first().map(|first| TierError::SetAside { count: set_aside.len(), key: first.key(keys) });
+        self.remote.report(Work::SetAside, kept.as_ref());
         self.own = Some(view);
-        // A store that rejects deletions must not slow the uploads down.
-        if uploaded? { Ok(true) } else { collected }
+        Ok(uploaded? || has_garbage)
+    }
+
+    /// The newest manifest and its successor. If that manifest is lost, the successor is rebuilt from the objects.
+    async fn begin(&mut self) -> Result<(View, Manifest), TierError> {
+        let error = match self.remote.load().await {
+            Ok(view) if view.manifest.number == 0 => {
+                return match self.rebuilt().await? {
+                    Some(rebuilt) => Ok(rebuilt),
+                    None => self.successor(&view).await.map(|next| (view, next)),
+                };
+            }
+            Ok(view) => match self.successor(&view).await {
+                Err(error @ TierError::Missing { .. }) => error,
+                next => return next.map(|next| (view, next)),
+            },
+            Err(error) if error.is_loss() => error,
+            Err(error) => return Err(error),
+        };
+        self.rebuilt().await?.ok_or(error)
+    }
+
+    /// A successor with the objects of this log's history, beside an empty view. `None` if no manifest is lost.
+    async fn rebuilt(&mut self) -> Result<Option<(View, Manifest)>, TierError> {
+        let truncations = TieredLog(&self.remote.log).truncations();
+        let Some(substitute) = self.rebuild.substitute(&self.remote).await? else { return Ok(None) };
+        let view = |manifest| View { manifest: Arc::new(manifest), end_offset: 0, truncations };
+        let (log, substitute) = (&self.remote.log, view(substitute));
+        let mut next = self.claim(&substitute.manifest)?;
+        next.reinstate(&self.former_objects(&substitute).await?, log.log_start_offset(), &TieredLog(log).epochs());
+        self.align_start(&mut next).await?;
+        tracing::warn!(partition = %log.topic_partition(), "the manifest is damaged or missing; rebuilding it from the objects");
+        Ok(Some((view(Manifest::none()), next)))
+    }
+
+    /// Repairs `next` if the store has lost objects, and returns whether it did. Uploads continue after a failure.
+    async fn repair(&mut self, current: &Manifest, next: &mut Manifest) -> Result<bool, TierError> {
+        let repaired = self.audit.run(&self.remote, &self.leader, current, next).await;
+        match repaired {
+            Err(TierError::Conflict) => return repaired,
+            Ok(true) => self.garbage.suspect(),
+            _ => {}
+        }
+        self.remote.report(Work::Audit, repaired.as_ref().err());
+        Ok(repaired.unwrap_or(false))
+    }
+
+    /// The next manifest, so far without changes, if this leader may write it.
+    fn claim(&self, current: &Manifest) -> Result<Manifest, TierError> {
+        let writer = Writer { leader_epoch: self.leader.epoch(), process: self.remote.tier.process };
+        if current.fences(writer) {
+            return Err(TierError::Fenced { theirs: current.writer.leader_epoch, ours: writer.leader_epoch });
+        }
+        Ok(current.successor(writer))
     }
 
     fn delete_delay(&self) -> Duration {
@@ -75,12 +149,10 @@ impl<L: Leader> Publisher<L> {
     /// The next manifest without new objects, if this leader may write it. The log continues at its end.
     async fn successor(&self, view: &View) -> Result<Manifest, TierError> {
         let (log, current) = (&self.remote.log, &view.manifest);
-        let writer = Writer { leader_epoch: self.leader.epoch(), process: self.remote.tier.process };
-        if current.fences(writer) {
-            return Err(TierError::Fenced { theirs: current.writer.leader_epoch, ours: writer.leader_epoch });
-        }
-        let mut next = current.successor(writer);
-        let reinstated = self.former_objects(view).await?;
+        let mut next = self.claim(current)?;
+        let local_start = log.local_start_offset();
+        let lacks_offloaded = view.end_offset.max(log.log_start_offset()) < local_start;
+        let reinstated = if lacks_offloaded { self.former_objects(view).await? } else { Vec::new() };
         if !reinstated.is_empty() {
             next.reinstate(&reinstated, log.log_start_offset(), &TieredLog(log).epochs());
         } else if let Some(diverging) = current.objects_from(view.end_offset).find(|object| object.has_snapshot()) {
@@ -92,6 +164,12 @@ impl<L: Leader> Publisher<L> {
             }
             next.cut(view.end_offset);
         }
+        self.align_start(&mut next).await.map(|()| next)
+    }
+
+    /// Gives `next` the log's start. Fails unless it then reaches the local records.
+    async fn align_start(&self, next: &mut Manifest) -> Result<(), TierError> {
+        let log = &self.remote.log;
         // In this order, because retention raises the log start offset first.
         let (local_start, start) = (log.local_start_offset(), log.log_start_offset());
         next.advance_start(start);
@@ -105,16 +183,13 @@ impl<L: Leader> Publisher<L> {
                 to: local_start,
             });
         }
-        Ok(next)
+        Ok(())
     }
 
-    /// The objects with this log's offloaded records, if a leader that lacked them has set them aside.
+    /// The objects of this log's history that are set aside, if they include all its offloaded records.
     async fn former_objects(&self, view: &View) -> Result<Vec<ObjectEntry>, TierError> {
         let (log, manifest) = (&self.remote.log, &view.manifest);
         let (local_start, start) = (log.local_start_offset(), log.log_start_offset());
-        if view.end_offset.max(start) >= local_start {
-            return Ok(Vec::new());
-        }
         let mut own = Vec::new();
         for object in manifest.set_aside().iter().chain(manifest.objects_from(view.end_offset)) {
             // Several histories are set aside, so an unknown epoch is no match here.
@@ -141,7 +216,7 @@ impl<L: Leader> Publisher<L> {
         let delayed_from = TieredLog(log).delayed_from(start).await?;
         while !self.uploaded.last().is_some_and(ObjectEntry::has_snapshot) {
             let from = self.uploaded.last().map_or(start, |last| last.end_offset);
-            let Some(end) = upload_end(log, from, delayed_from) else { return Ok(false) };
+            let Some(end) = upload_end(log, from, delayed_from).await? else { return Ok(false) };
             let uploaded = upload_object(&self.remote, &self.leader, from..end, next.number).await;
             self.uploaded.push(uploaded.inspect_err(|_| self.garbage.suspect())?);
         }
@@ -160,6 +235,7 @@ impl<L: Leader> Publisher<L> {
         if self.uploaded.last().is_some_and(|last| last.end_offset == manifest.end_offset()) {
             self.uploaded.clear();
         }
+        self.rebuild = Rebuild::default();
         self.garbage.superseded(archive, &view.manifest, &manifest, delay);
         let known: BTreeSet<Name> = view.manifest.set_aside().iter().map(|object| object.name).collect();
         for object in manifest.set_aside().iter().filter(|object| !known.contains(&object.name)) {

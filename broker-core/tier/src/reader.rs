@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_broker_log::{AbortedTransaction, LogError, ReadLimits, first_open_offset};
-use levada_env::{Env, IoClass};
+use levada_env::{Env, Instant, IoClass};
 use levada_wire::records::BatchHeader;
 
 use crate::archive::Archive;
-use crate::cache::{Caches, Download, Item, Need, Pending};
+use crate::cache::{Caches, Consumer, Download, Item, Need, Pending};
 use crate::error::{FormatError, TierError};
 use crate::object::{Chunk, Footer, ObjectEntry};
+use crate::read_ahead::ReadAhead;
 
-/// The number of chunks and footers that are downloaded ahead of a consumer.
+/// The maximum number of chunks and footers that are downloaded ahead of a consumer.
 const READ_AHEAD: usize = 8;
 
 /// Uploaded batches.
@@ -39,6 +40,7 @@ pub(crate) struct ObjectReader {
     pub env: Env,
     pub archive: Archive,
     pub caches: Caches,
+    pub read_ahead: ReadAhead,
 }
 
 impl ObjectReader {
@@ -71,16 +73,30 @@ impl ObjectReader {
         let (entry, range) = (*object, object.footer_range());
         let decode = move |content: Bytes| Footer::decode(&entry, &content).map(Arc::new).map(Item::Footer);
         let key = (object.name.id, range.start);
-        match self.caches.footers.get(key, object.footer_bytes, need, || self.download(object, range, decode))? {
+        match self
+            .caches
+            .footers
+            .get(Consumer::SHARED, key, object.footer_bytes, need, || self.download(object, range, decode))?
+        {
             Item::Footer(footer) => Ok(footer),
             _ => Err(self.damaged(object)),
         }
     }
 
-    pub(crate) fn chunk(&self, object: &ObjectEntry, chunk: Chunk, need: Need) -> Result<Bytes, Pending> {
+    pub(crate) fn chunk(
+        &self,
+        consumer: Consumer,
+        object: &ObjectEntry,
+        chunk: Chunk,
+        need: Need,
+    ) -> Result<Bytes, Pending> {
         let verify = move |content: Bytes| chunk.verify(&content).map(|()| Item::Chunk(content));
         let key = (object.name.id, chunk.position);
-        match self.caches.chunks.get(key, chunk.bytes, need, || self.download(object, chunk.range(), verify))? {
+        match self
+            .caches
+            .chunks
+            .get(consumer, key, chunk.bytes, need, || self.download(object, chunk.range(), verify))?
+        {
             Item::Chunk(content) => Ok(content),
             _ => Err(self.damaged(object)),
         }
@@ -89,6 +105,7 @@ impl ObjectReader {
     /// Reads from the batch of `object` that holds `offset` on, within one chunk. `later` are the next objects to read.
     pub(crate) fn read<'a>(
         &self,
+        consumer: Consumer,
         object: &ObjectEntry,
         later: impl Iterator<Item = &'a ObjectEntry>,
         offset: i64,
@@ -97,13 +114,15 @@ impl ObjectReader {
         let footer = self.footer(object, Need::Now)?;
         let mut chunks = footer.chunks.iter().skip_while(|chunk| chunk.end_offset <= offset);
         let chunk = *chunks.next().ok_or_else(|| self.damaged(object))?;
-        let content = self.chunk(object, chunk, Need::Now);
+        let content = self.chunk(consumer, object, chunk, Need::Now);
         let read = content.and_then(|content| select(&content, offset, limits).ok_or_else(|| self.damaged(object)));
         if read.as_ref().is_ok_and(|read| read.end_offset < chunk.end_offset) {
             self.caches.chunks.keep((object.name.id, chunk.position));
         }
         if !read.as_ref().is_err_and(|pending| pending.failure.is_some()) {
-            self.read_ahead(object, chunks, later);
+            let (end, bytes) = read.as_ref().map_or((offset, 0), |read| (read.end_offset, read.batches.len()));
+            let window = self.read_ahead.window(consumer, offset..end, bytes, Instant::now());
+            self.download_ahead(consumer, window, object, chunks, later);
         }
         read
     }
@@ -115,7 +134,7 @@ impl ObjectReader {
         }
         let decode = |content: Bytes| first_open_offset(&content).map(Item::FirstOpen).ok_or(FormatError::Damaged);
         let (key, range) = ((object.name.id, object.batch_bytes), object.snapshot_range());
-        match self.caches.footers.get(key, 0, Need::Now, || self.download(object, range, decode))? {
+        match self.caches.footers.get(Consumer::SHARED, key, 0, Need::Now, || self.download(object, range, decode))? {
             Item::FirstOpen(first_offset) => Ok(first_offset < offset),
             _ => Err(self.damaged(object)),
         }
@@ -147,31 +166,37 @@ impl ObjectReader {
         Ok(true)
     }
 
-    fn read_ahead<'a, 'b>(
+    /// Starts the downloads of the next chunks that fit into `window` bytes. Returns `None` if that ends first.
+    fn download_ahead<'a, 'b>(
         &self,
+        consumer: Consumer,
+        mut window: u64,
         object: &ObjectEntry,
         chunks: impl Iterator<Item = &'a Chunk>,
-        mut later: impl Iterator<Item = &'b ObjectEntry>,
-    ) {
-        let request = |object: &ObjectEntry, chunk: &Chunk| drop(self.chunk(object, *chunk, Need::Soon));
+        later: impl Iterator<Item = &'b ObjectEntry>,
+    ) -> Option<()> {
         let mut left = READ_AHEAD;
-        for chunk in chunks.take(left) {
+        let mut take = |bytes: u64| {
+            (left, window) = (left.checked_sub(1)?, window.checked_sub(bytes)?);
+            Some(())
+        };
+        let request = |object: &ObjectEntry, chunk: &Chunk| drop(self.chunk(consumer, object, *chunk, Need::Soon));
+        for chunk in chunks {
+            take(chunk.bytes)?;
             request(object, chunk);
-            left -= 1;
         }
-        while left > 0
-            && let Some(object) = later.next()
-        {
+        for object in later {
             let Ok(footer) = self.footer(object, Need::Soon) else {
                 // Small objects have one chunk each, so their footers are downloaded together.
-                left = left.saturating_sub(1 + (object.batch_bytes >> 22) as usize);
+                take(object.batch_bytes)?;
                 continue;
             };
-            for chunk in footer.chunks.iter().take(left) {
+            for chunk in &footer.chunks {
+                take(chunk.bytes)?;
                 request(object, chunk);
-                left -= 1;
             }
         }
+        Some(())
     }
 }
 

@@ -1,19 +1,22 @@
 //! A replica's view of its partition's objects: the part of a manifest that it has compared with its own log.
 //!
-//! Only this comparison permits the deletion of local segments (invariant 13). Nothing is taken on the leader's word.
+//! No local segment is deleted without this comparison (invariant 13). Nothing is taken on the leader's word.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use levada_broker_log::{Offloaded, PartitionLog, ReadLimits, TierMode, TieredLog, TimestampOffset};
+use levada_broker_log::{Offloaded, PartitionLog, ReadLimits, TierMode, TieredLog, TimestampOffset, first_open_offset};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::archive::Archive;
-use crate::cache::Pending;
-use crate::error::TierError;
+use crate::cache::{Consumer, Pending};
+use crate::error::{FormatError, TierError};
 use crate::manifest::{Manifest, Retention};
 use crate::object::ObjectEntry;
+use crate::problems::Work;
+use crate::read_ahead::ReadAhead;
 use crate::reader::{ObjectReader, RemoteRead};
 use crate::search::{Search, complete};
 use crate::tier::Tier;
@@ -29,7 +32,7 @@ pub(crate) struct View {
 }
 
 impl View {
-    fn objects_from(&self, offset: i64) -> impl Iterator<Item = &ObjectEntry> {
+    pub(crate) fn objects_from(&self, offset: i64) -> impl Iterator<Item = &ObjectEntry> {
         self.manifest.objects_from(offset).take_while(|object| object.end_offset <= self.end_offset)
     }
 }
@@ -61,7 +64,9 @@ impl Resumption {
         object: &ObjectEntry,
         log_start: i64,
     ) -> Result<Self, TierError> {
-        let snapshot = archive.bucket.read(&object.key(&archive.keys), object.snapshot_range()).await?;
+        let key = object.key(&archive.keys);
+        let snapshot = archive.bucket.read(&key, object.snapshot_range()).await?;
+        first_open_offset(&snapshot).ok_or_else(|| FormatError::Damaged.of(&key))?;
         let log_start_offset = log_start.max(manifest.log_start_offset());
         let offloaded = Offloaded { log_start_offset, epochs: manifest.epochs().to_vec() };
         Ok(Self { offloaded, offset: object.end_offset, snapshot })
@@ -129,14 +134,29 @@ pub struct RemoteLog {
     pub(crate) log: PartitionLog,
     reader: ObjectReader,
     view: Mutex<Option<View>>,
+    /// Whether the store lacked objects of the view at the last check.
+    is_contradicted: AtomicBool,
+    wants_audit: AtomicBool,
 }
 
 impl RemoteLog {
     /// Knows no object before [`Self::refresh`].
     pub fn new(tier: &Arc<Tier>, topic_id: Uuid, log: PartitionLog) -> Self {
         let archive = tier.archive(topic_id, log.topic_partition().partition());
-        let reader = ObjectReader { env: tier.env.clone(), archive, caches: tier.caches.clone() };
-        Self { tier: Arc::clone(tier), log, reader, view: Mutex::default() }
+        let reader = ObjectReader {
+            env: tier.env.clone(),
+            archive,
+            caches: tier.caches.clone(),
+            read_ahead: ReadAhead::default(),
+        };
+        Self {
+            tier: Arc::clone(tier),
+            log,
+            reader,
+            view: Mutex::default(),
+            is_contradicted: false.into(),
+            wants_audit: false.into(),
+        }
     }
 
     /// The node's tiered storage.
@@ -148,17 +168,46 @@ impl RemoteLog {
         &self.reader.archive
     }
 
-    fn view(&self) -> Option<View> {
+    pub(crate) fn view(&self) -> Option<View> {
         self.view.lock().clone().filter(|view| view.truncations == TieredLog(&self.log).truncations())
     }
 
     fn current_view(&self) -> Result<View, Pending> {
-        self.view().ok_or_else(|| Pending::later(self.tier.failure(self.log.topic_partition())))
+        self.view().ok_or_else(|| Pending::later(self.tier.problems.failure(self.log.topic_partition())))
+    }
+
+    /// The manifest that was last read or written.
+    pub(crate) fn last_manifest(&self) -> Option<Arc<Manifest>> {
+        self.view.lock().as_ref().map(|view| Arc::clone(&view.manifest))
     }
 
     async fn newest_manifest(&self) -> Result<Arc<Manifest>, TierError> {
-        let known = self.view.lock().as_ref().map(|view| Arc::clone(&view.manifest));
-        self.archive().newest(known).await
+        // The number of a lost manifest may be used again.
+        self.archive().newest(self.last_manifest().filter(|_| !self.is_contradicted())).await
+    }
+
+    /// Whether the store lacked objects of the known manifest at the last check, so that a follower needs a newer one.
+    pub fn is_contradicted(&self) -> bool {
+        self.is_contradicted.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_contradicted(&self, is_contradicted: bool) {
+        self.is_contradicted.store(is_contradicted, Ordering::Release);
+        self.wants_audit.fetch_or(is_contradicted, Ordering::AcqRel);
+    }
+
+    /// Makes the leader compare its manifest with the store soon.
+    pub fn request_audit(&self) {
+        self.wants_audit.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn take_audit_request(&self) -> bool {
+        self.wants_audit.swap(false, Ordering::AcqRel)
+    }
+
+    /// Records how the latest attempt at some work has ended.
+    pub fn report(&self, work: Work, failure: Option<&TierError>) {
+        self.tier.problems.report(self.log.topic_partition(), work, failure);
     }
 
     /// Reads the newest manifest, and compares it with the log. Fails if the store is not the cluster's, in which a follower
@@ -182,7 +231,7 @@ impl RemoteLog {
         self.adopt(&view).await.map(|()| view)
     }
 
-    /// Takes over the view's log start offset, and permits the deletion of the local segments that it covers.
+    /// Takes over the view's log start offset, and notes which local segments it covers.
     pub(crate) async fn adopt(&self, view: &View) -> Result<(), TierError> {
         let start = view.manifest.log_start_offset();
         // The start of another history must not delete local records.
@@ -202,9 +251,9 @@ impl RemoteLog {
         Ok(())
     }
 
-    /// Deletes the records that are not on this leader's disk.
-    pub async fn delete_offloaded(&self) -> Result<(), TierError> {
-        self.delete_before(self.log.local_start_offset()).await
+    /// Deletes the records that are on no replica's disk. No follower has a record below `followers_start`.
+    pub async fn delete_offloaded(&self, followers_start: i64) -> Result<(), TierError> {
+        self.delete_before(self.log.local_start_offset().min(followers_start)).await
     }
 
     /// Applies the total retention to the uploaded records, on the leader. It sends no request, so records also expire
@@ -235,7 +284,27 @@ impl RemoteLog {
 
     /// Whether the latest work with the store has succeeded.
     pub fn is_healthy(&self) -> bool {
-        self.tier.failure(self.log.topic_partition()).is_none()
+        self.tier.problems.failure(self.log.topic_partition()).is_none()
+    }
+
+    /// How the leader of `epoch` continues after the uploaded records, if its log is a proper prefix of them.
+    pub async fn resumption_as_leader(&self, epoch: i32) -> Result<Option<Resumption>, TierError> {
+        self.archive().bucket.check_expected().await?;
+        let (view, log) = (self.load().await?, &self.log);
+        let (manifest, start, end) = (&view.manifest, log.log_start_offset(), log.log_end_offset());
+        let shares_objects =
+            manifest.last_snapshot_up_to(end).is_none_or(|object| object.end_offset == view.end_offset);
+        let own_epoch = log.epoch_of(end - 1).unwrap_or(-1);
+        let last = manifest.objects().next_back().filter(|last| end < last.end_offset && own_epoch <= last.last_epoch);
+        let Some(last) = last.filter(|_| shares_objects && manifest.writer.leader_epoch < epoch) else {
+            return Ok(None);
+        };
+        // The local segments are deleted, so their objects must exist (invariant 13).
+        let replaced =
+            manifest.objects_from(log.local_start_offset()).take_while(|it| it.start_offset < end).copied().collect();
+        let is_whole = self.archive().missing(replaced).await?.is_empty();
+        let resumption = Resumption::at(self.archive(), manifest, last, start).await?;
+        Ok((is_whole && resumption.includes(log)).then_some(resumption))
     }
 
     /// Downloads what a follower needs to continue at `end`.
@@ -250,21 +319,27 @@ impl RemoteLog {
 
     /// Reads whole batches from the one that holds `offset` on. It never waits for the store, and starts the downloads that
     /// it lacks.
-    pub async fn read(&self, offset: i64, limits: ReadLimits, read_committed: bool) -> Result<RemoteRead, Pending> {
+    pub async fn read(
+        &self,
+        consumer: Consumer,
+        offset: i64,
+        limits: ReadLimits,
+        read_committed: bool,
+    ) -> Result<RemoteRead, Pending> {
         let (view, local_start) = (self.current_view()?, self.log.local_start_offset());
         let Some(object) = view.objects_from(offset).next().filter(|object| object.start_offset <= offset) else {
             // A new leader's view may be older than a manifest that it is about to read.
             return Err(Pending::later(Some(TierError::Missing { from: offset, to: local_start.max(offset + 1) })));
         };
         let later = view.objects_from(object.end_offset).take_while(|later| later.start_offset < local_start);
-        let read = match self.reader.read(object, later, offset, limits) {
+        let read = match self.reader.read(consumer, object, later, offset, limits) {
             Ok(read) if read_committed && read.has_transactional => self.with_aborted(&view, offset, read).await,
             read => read,
         };
         match &read {
-            Ok(_) => self.tier.report_read(self.log.topic_partition(), offset, None),
+            Ok(_) => self.tier.problems.report_read(self.log.topic_partition(), offset, None),
             Err(Pending { failure: Some(error), .. }) => {
-                self.tier.report_read(self.log.topic_partition(), offset, Some(error));
+                self.tier.problems.report_read(self.log.topic_partition(), offset, Some(error));
             }
             Err(_) => {}
         }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use levada_broker_log::{TieredLog, TimestampOffset};
 use levada_wire::records::{Batch, BatchIter};
 
-use crate::cache::{Need, Pending};
+use crate::cache::{Consumer, Need, Pending};
 use crate::error::TierError;
 use crate::object::{Chunk, ObjectEntry};
 use crate::reader::ObjectReader;
@@ -40,7 +40,7 @@ impl Search<'_> {
     }
 
     async fn batches(&self, object: &ObjectEntry, chunk: Chunk) -> Result<Vec<Batch>, TierError> {
-        let content = complete(|| self.reader.chunk(object, chunk, Need::Now)).await?;
+        let content = complete(|| self.reader.chunk(Consumer::SHARED, object, chunk, Need::Now)).await?;
         let range = self.log.0.log_start_offset()..self.end_offset;
         let batches = BatchIter::new(content).map_while(Result::ok);
         Ok(batches.filter(|batch| range.contains(&batch.header.last_offset())).collect())

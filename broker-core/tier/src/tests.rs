@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::archive::Archive;
 use crate::bucket::Bucket;
-use crate::cache::{Cache, Download, Item, Need};
+use crate::cache::{Cache, Consumer, Download, Item, Need};
 use crate::error::{FormatError, TierError};
 use crate::garbage::Garbage;
 use crate::keys::{Keys, Name};
@@ -81,6 +81,7 @@ fn every_offset_of_an_object_is_found_and_every_flipped_bit_is_detected() {
             vec![AbortedTransaction { producer_id: 1, first_offset: 9, last_offset: 900, last_stable_offset: 901 }];
         let (entry, content) = builder.finish(ObjectParts { aborted: aborted.clone(), ..parts(1, seed as i64) });
         assert_eq!(ObjectEntry::from_numbers(entry.to_numbers()), entry);
+        assert_eq!(ObjectEntry::of_content(entry.name, 3, &content, 5), Ok(entry));
         let footer = Footer::decode(&entry, &part(&content, entry.footer_range())).unwrap();
         assert_eq!(footer.aborted, aborted);
         for offset in entry.start_offset..entry.end_offset {
@@ -257,7 +258,7 @@ async fn more_readers_than_the_cache_holds_all_get_their_chunk_with_one_download
     };
     let mut waiting: Vec<i64> = (0..20).collect();
     for _ in 0..100 {
-        waiting.retain(|id| cache.get((*id, 0), CHUNK as u64, Need::Now, download).is_err());
+        waiting.retain(|id| cache.get(Consumer::SHARED, (*id, 0), CHUNK as u64, Need::Now, download).is_err());
         assert!(cache.used() <= 3 * CHUNK);
         sleep(Duration::from_millis(500)).await;
     }
@@ -265,4 +266,26 @@ async fn more_readers_than_the_cache_holds_all_get_their_chunk_with_one_download
     sleep(Duration::from_secs(60)).await;
     cache.release_idle();
     assert_eq!(cache.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_consumers_that_fill_the_cache_starve_nobody() {
+    const CHUNK: usize = 100 << 10;
+    // One slow consumer has more partitions than fit, or each slot has a slow consumer of its own.
+    for (consumers, partitions, most_rounds) in [(1, 6, 2), (4, 4, 8)] {
+        let cache = Cache::new(4 * CHUNK);
+        let download = || -> Download { Box::pin(async { Ok(Item::Chunk(Bytes::new())) }) };
+        let read =
+            |consumer: i64, id| cache.get(Consumer::new(consumer), (id, 0), CHUNK as u64, Need::Now, download).is_ok();
+        for round in 0.. {
+            assert!(round <= most_rounds, "{consumers} consumers");
+            for id in (0..partitions).filter(|id| read(id % consumers, *id)) {
+                cache.keep((id, 0));
+            }
+            if read(99, 99) {
+                break;
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
 }

@@ -1,11 +1,10 @@
 //! What the tiered partitions of a node share: the store, the cache, the limit on uploads, and the list of problems.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_broker_config::TieredStorage;
-use levada_broker_log::TopicPartition;
 use levada_env::time::Duration;
 use levada_env::{Env, Instant};
 use parking_lot::Mutex;
@@ -18,36 +17,14 @@ use crate::bucket::{ANY_PROBE, Bucket, Transfers};
 use crate::cache::Caches;
 use crate::error::TierError;
 use crate::keys::{Keys, topic_prefix};
+use crate::problems::Problems;
 
 /// The objects that are built and uploaded at a time, each in memory.
 const UPLOADS: usize = 2;
 /// The objects of a deleted topic that are deleted at a time.
 const DELETIONS: usize = 8;
-/// A partition is reported once its work has failed for this long.
-const REPORT_AFTER: Duration = Duration::from_secs(5);
-/// A failing read is forgotten once no consumer has repeated it for this long.
-const FORGET_READ_AFTER: Duration = Duration::from_secs(30);
 /// The buffer of an upload is freed if no other upload takes it within this time.
 const KEEP_BUFFER: Duration = Duration::from_secs(3);
-
-/// A partition whose work with the store keeps failing.
-#[derive(Debug, Clone)]
-pub struct Stall {
-    /// The partition.
-    pub partition: TopicPartition,
-    /// The time of the first failure.
-    pub since: Instant,
-    /// The last failure.
-    pub error: TierError,
-}
-
-/// The latest offset of a partition that consumers cannot read.
-#[derive(Debug)]
-struct FailingRead {
-    offset: i64,
-    repeated: Instant,
-    stall: Stall,
-}
 
 /// The counters of a node's tiered storage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -58,7 +35,7 @@ pub struct TierMetrics {
     pub copy: Transfers,
     /// The memory of the read cache.
     pub cache_bytes: usize,
-    /// The number of [`Tier::stalls`].
+    /// The partitions and deleted topics with [`Problems::stalls`].
     pub stalled_partitions: usize,
 }
 
@@ -74,8 +51,8 @@ pub struct Tier {
     pub(crate) process: i64,
     cluster_id: String,
     bucket: Arc<Bucket>,
-    failures: Mutex<BTreeMap<TopicPartition, Stall>>,
-    failing_reads: Mutex<BTreeMap<TopicPartition, FailingRead>>,
+    /// What is failing.
+    pub problems: Problems,
     /// The buffers of finished uploads, because the page faults of a new one cost more than filling it.
     spare_buffers: Mutex<Vec<(Instant, Vec<u8>)>>,
     stopping: watch::Sender<bool>,
@@ -90,8 +67,7 @@ impl Tier {
             process: env.rng.next_u64() as i64,
             cluster_id: cluster_id.to_owned(),
             bucket: Arc::new(Bucket::new(&config, cluster_id)),
-            failures: Mutex::default(),
-            failing_reads: Mutex::default(),
+            problems: Problems::default(),
             spare_buffers: Mutex::default(),
             stopping: watch::Sender::new(false),
             config,
@@ -149,63 +125,28 @@ impl Tier {
         self.caches.footers.release_idle();
         self.caches.chunks.release_idle();
         self.spare_buffers.lock().retain(|(returned, _)| returned.elapsed() < KEEP_BUFFER);
-        self.failing_reads.lock().retain(|_, read| read.repeated.elapsed() < FORGET_READ_AFTER);
-    }
-
-    /// Records how a partition's latest work with the store has ended, and logs a change.
-    pub fn report(&self, partition: &TopicPartition, failure: Option<&TierError>) {
-        let mut failures = self.failures.lock();
-        let before = failures.remove(partition);
-        let Some(error) = failure else { return };
-        if before.as_ref().is_none_or(|before| std::mem::discriminant(&before.error) != std::mem::discriminant(error)) {
-            tracing::warn!(%partition, %error, "tiered storage has failed; retrying");
-        }
-        let since = before.map_or_else(Instant::now, |before| before.since);
-        failures.insert(partition.clone(), Stall { partition: partition.clone(), since, error: error.clone() });
-    }
-
-    /// Records how a consumer's read has ended. Only a success at the same offset clears a failure, because other objects
-    /// may be intact.
-    pub(crate) fn report_read(&self, partition: &TopicPartition, offset: i64, failure: Option<&TierError>) {
-        let (mut reads, now) = (self.failing_reads.lock(), Instant::now());
-        let before = reads.get(partition).map(|read| (read.offset, read.stall.since));
-        if let Some(error) = failure {
-            let since = before.map_or(now, |(_, since)| since);
-            let stall = Stall { partition: partition.clone(), since, error: error.clone() };
-            reads.insert(partition.clone(), FailingRead { offset, repeated: now, stall });
-        } else if before.is_some_and(|(failed, _)| failed == offset) {
-            reads.remove(partition);
-        }
-    }
-
-    pub(crate) fn failure(&self, partition: &TopicPartition) -> Option<TierError> {
-        self.failures.lock().get(partition).map(|stall| stall.error.clone())
-    }
-
-    /// The partitions that the operator should know of.
-    pub fn stalls(&self) -> Vec<Stall> {
-        let mut stalls = self.failures.lock().clone();
-        stalls.retain(|_, stall| stall.since.elapsed() >= REPORT_AFTER);
-        for (partition, read) in self.failing_reads.lock().iter() {
-            if read.repeated >= read.stall.since + REPORT_AFTER {
-                stalls.entry(partition.clone()).or_insert_with(|| read.stall.clone());
-            }
-        }
-        stalls.into_values().collect()
+        self.problems.forget_idle_reads();
     }
 
     /// The counters at this moment.
     pub fn metrics(&self) -> TierMetrics {
         let (fetch, copy) = self.bucket.transfers();
         let cache_bytes = self.caches.footers.used() + self.caches.chunks.used();
-        TierMetrics { fetch, copy, cache_bytes, stalled_partitions: self.stalls().len() }
+        let stalled: BTreeSet<_> = self.problems.stalls().into_iter().map(|stall| stall.subject).collect();
+        TierMetrics { fetch, copy, cache_bytes, stalled_partitions: stalled.len() }
     }
 
-    /// Deletes all objects of a deleted topic. Returns whether there were any.
-    pub async fn purge(&self, topic_id: Uuid) -> Result<bool, TierError> {
+    /// Deletes all objects of a deleted topic. Returns whether there were any. A cluster that `is_fenced` may be a copy,
+    /// whose original still needs them.
+    pub async fn purge(&self, topic_id: Uuid, is_fenced: bool) -> Result<bool, TierError> {
+        // In another store, the prefix would appear empty.
+        self.bucket.check_expected().await?;
         let (prefix, mut after) = (topic_prefix(&self.cluster_id, topic_id), String::new());
         loop {
             let page = self.bucket.list_page(&prefix, &after).await?;
+            if is_fenced && !page.keys.is_empty() {
+                return Err(TierError::NotPurged { prefix });
+            }
             for keys in page.keys.chunks(DELETIONS) {
                 let mut deletions = JoinSet::new();
                 for key in keys {

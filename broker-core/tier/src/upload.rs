@@ -17,6 +17,8 @@ use crate::remote_log::RemoteLog;
 /// An object is built in memory, and ends with the read that takes it past this size.
 const OBJECT_BYTES: usize = 28 << 20;
 const CHUNK_BYTES: usize = 4 << 20;
+/// An object expires with its newest record, so segments share one only if their ages differ by at most this.
+const AGE_SPREAD_MS: u64 = 60_000;
 
 /// The leadership of a partition in one epoch.
 pub trait Leader: Send + Sync {
@@ -37,7 +39,7 @@ pub trait Leader: Send + Sync {
 
 /// Where an upload from `start` ends: with a closed segment below the last stable offset, so that the list of aborted
 /// transactions is complete and the producer state is known. Small segments share an object. It never passes `limit`.
-pub(crate) fn upload_end(log: &PartitionLog, start: i64, limit: i64) -> Option<i64> {
+pub(crate) async fn upload_end(log: &PartitionLog, start: i64, limit: i64) -> Result<Option<i64>, LogError> {
     let stable_end = log.last_stable_offset(log.high_watermark()).min(limit);
     let (mut end, mut total) = (None, 0);
     for (segment_end, bytes) in TieredLog(log).closed_segments_after(start) {
@@ -47,7 +49,8 @@ pub(crate) fn upload_end(log: &PartitionLog, start: i64, limit: i64) -> Option<i
         }
         end = Some(segment_end);
     }
-    end
+    let Some(end) = end else { return Ok(None) };
+    TieredLog(log).end_of_same_age(start, end, AGE_SPREAD_MS).await.map(Some)
 }
 
 /// Uploads the next object of `offsets`, for the manifest with this number.
@@ -91,7 +94,7 @@ pub(crate) async fn upload_object(
     Ok(entry)
 }
 
-async fn compute<T: Send + 'static>(
+pub(crate) async fn compute<T: Send + 'static>(
     log: &PartitionLog,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, LogError> {

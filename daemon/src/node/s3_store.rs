@@ -17,6 +17,8 @@ const RETRIES: Retries =
     Retries { times: 2, first_wait: Duration::from_millis(100), longest_wait: Duration::from_secs(1) };
 const TIMEOUT: Duration = Duration::from_secs(15);
 const PAGE_KEYS: i32 = 1000;
+/// Amazon reserves this ending for directory buckets (S3 Express One Zone).
+const DIRECTORY_BUCKET_SUFFIX: &str = "--x-s3";
 
 const NO_CREDENTIALS: &str = "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile in ~/.aws, or \
     rsm.config.storage.aws.access.key.id and rsm.config.storage.aws.secret.access.key; on an EC2 instance with a role, set \
@@ -47,6 +49,11 @@ fn setting_or_variable(setting: Option<&str>, variables: [&str; 2]) -> Option<St
 
 impl S3Store {
     pub(super) fn new(settings: &Settings, bucket: String, prefix: String) -> Result<Self, NodeError> {
+        if bucket.ends_with(DIRECTORY_BUCKET_SUFFIX) {
+            return Err(NodeError::Config(format!(
+                "node.tiered.storage: {bucket} is an S3 directory bucket, whose listings are not sorted; use a general purpose bucket"
+            )));
+        }
         let credentials = match (settings.get(s3::ACCESS_KEY_ID), settings.get(s3::SECRET_ACCESS_KEY)) {
             (Some(id), Some(secret)) => {
                 CredentialSource::Keys { access_key: id.to_owned().into(), secret_key: secret.to_owned().into() }

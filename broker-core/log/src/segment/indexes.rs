@@ -2,9 +2,7 @@
 //!
 //! Index files are derived data: invalid ones are rebuilt in memory from the batch headers. They are written at the
 //! segment's roll, a clean shutdown or the next maintenance run, so that a read needs no disk space. The files are
-//! trusted below the recovery point and after a clean shutdown, so a pair must be complete or recognizably incomplete.
-//! The time index is therefore written and synced before the offset index is created, and any prefix of the offset
-//! index is valid.
+//! trusted only if their checksum matches: a wrong entry could expire a segment early, or hide records from a lookup.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +10,9 @@ use std::sync::Arc;
 
 use levada_env::{Disk, OpenOptions};
 
+use super::names::CHECKSUMS_SUFFIX;
 use super::scan::ScannedBatch;
+use crate::index_checksums::{Covered, IndexChecksums};
 use crate::offset_index::{ENTRY_LEN, OffsetIndex};
 use crate::time_index::TimeIndex;
 
@@ -42,6 +42,13 @@ impl<'a> IndexFiles<'a> {
         Self { disk, offset, time }
     }
 
+    pub(super) fn checksums(&self) -> IndexChecksums<'a> {
+        IndexChecksums {
+            disk: &**self.disk,
+            path: self.offset.with_extension(CHECKSUMS_SUFFIX.trim_start_matches('.')),
+        }
+    }
+
     /// Removes both files, if they exist.
     pub(super) fn remove(&self) -> io::Result<()> {
         for path in [&self.offset, &self.time] {
@@ -61,6 +68,9 @@ impl<'a> IndexFiles<'a> {
             Err(error) => Err(error),
         };
         let (Some(offset), Some(time)) = (read(&self.offset)?, read(&self.time)?) else { return Ok(None) };
+        if !self.checksums().matches(Covered::Lookup, [&offset, &time]) {
+            return Ok(None);
+        }
         let Some(offset) = OffsetIndex::decode(&offset, log_size) else { return Ok(None) };
         let Some(time) = TimeIndex::decode(&time) else { return Ok(None) };
         Ok(Some(Indexes { offset, time, stored: true }))
@@ -143,7 +153,8 @@ impl Indexes {
         files.sync(&files.time)?;
         self.write_offset(files)?;
         files.sync(&files.offset)?;
-        self.stored = true;
+        self.stored =
+            files.checksums().write(Covered::Lookup, [&self.offset.encode_from(0), &self.time.encode_from(0)]);
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ async fn machine(seed: u64, clean: bool) -> SimEnv {
     }
 }
 
-fn files(sim: &SimEnv) -> Vec<PathBuf> {
+pub(super) fn files(sim: &SimEnv) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for dir in [DIR.to_owned(), format!("{DIR}/topic-0")] {
         for entry in sim.disk.read_dir(dir.as_ref()).unwrap() {
@@ -102,10 +102,6 @@ async fn damage_one(seed: u64, clean: bool) {
     let log = manager.get(&partition()).unwrap();
     let at_risk = first_at_risk(path, &before, &after);
     let name = path.display();
-    if path.ends_with("log-start-offset-checkpoint") || path.ends_with("recovery-point-offset-checkpoint") {
-        // A number that changed into another number is undetectable.
-        return;
-    }
     assert_eq!(log.log_start_offset(), 0, "{name}");
     let mut at = 0;
     while at < at_risk.min(80) {
@@ -218,8 +214,8 @@ async fn checkpoints_past_the_end_of_the_log_are_not_trusted_then_or_later() {
         let text = sim.disk.read_file(&PathBuf::from(DIR).join(name), 1000).unwrap();
         String::from_utf8(text).unwrap()
     };
-    assert_eq!(known("recovery-point-offset-checkpoint"), format!("0\n1\ntopic 0 {end}\n"));
-    assert_eq!(known("cleaner-offset-checkpoint"), format!("0\n1\ntopic 0 {end}\n"));
+    assert_eq!(known("recovery-point-offset-checkpoint"), checkpoint::with_checksum(&format!("0\n1\ntopic 0 {end}\n")));
+    assert_eq!(known("cleaner-offset-checkpoint"), checkpoint::with_checksum(&format!("0\n1\ntopic 0 {end}\n")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,6 +14,7 @@ mod model;
 mod queue;
 mod reads;
 mod restore;
+mod side_files;
 mod support;
 mod sync;
 mod transactions;

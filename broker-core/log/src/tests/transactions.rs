@@ -15,7 +15,7 @@ fn record(producer_id: i64, epoch: i16, sequence: i32) -> Bytes {
     builder.finish().into()
 }
 
-async fn write(log: &PartitionLog, producer_id: i64, epoch: i16, sequence: i32) -> Result<i64, LogError> {
+pub(super) async fn write(log: &PartitionLog, producer_id: i64, epoch: i16, sequence: i32) -> Result<i64, LogError> {
     let guard = (!log.has_transaction(producer_id, epoch)).then(|| log.guard_transaction(producer_id, sequence));
     write_with(log, record(producer_id, epoch, sequence), guard).await
 }
@@ -49,7 +49,7 @@ pub(super) async fn end(
     Ok(info.base_offset)
 }
 
-async fn aborted(log: &PartitionLog, start: i64, end: i64) -> Vec<(i64, i64)> {
+pub(super) async fn aborted(log: &PartitionLog, start: i64, end: i64) -> Vec<(i64, i64)> {
     let found = log.aborted_transactions(start, end).await.unwrap();
     found.iter().map(|aborted| (aborted.first_offset, aborted.last_offset)).collect()
 }

@@ -17,7 +17,7 @@ use crate::api::response_memory::{HeldMemory, SLICE_OVERHEAD};
 use levada_broker_log::{LogError, LogRead, PartitionLog, ReadData};
 use levada_broker_replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
 use levada_broker_security::Operation;
-use levada_broker_tier::Pending;
+use levada_broker_tier::{Consumer, Pending};
 
 /// The result of a scan.
 pub(super) struct ScanResult {
@@ -154,8 +154,8 @@ impl Fetch {
         {
             data.preferred_read_replica = nearer;
         } else {
-            if self.follower.is_some() {
-                partition.check_follower_start(wanted.log_start_offset, wanted.fetch_offset)?;
+            if let Some(follower) = self.follower {
+                partition.check_follower_start(follower, wanted.log_start_offset, wanted.fetch_offset)?;
             }
             let read = match self.read(&partition, wanted, left, memory).await {
                 Err(ReplicaError::Offloaded) if self.follower.is_none() => {
@@ -193,7 +193,11 @@ impl Fetch {
                 let aborted = partition.log().aborted_transactions(start, reading.end_bound).await;
                 // The list lacks the transactions of a segment that was offloaded since the read (invariant 6).
                 partition.check_local(reader, wanted.fetch_offset)?;
-                aborted.inspect_err(|_| partition.read_failed())?
+                let aborted = aborted.inspect_err(|_| partition.read_failed())?;
+                // An abort in a hole may be presumed, and another replica may know better.
+                let known = aborted.iter().try_for_each(|it| partition.check_skippable(it.last_offset, it.last_offset));
+                known.inspect_err(|_| partition.read_failed())?;
+                aborted
             };
             // kafkajs relies on this order, and otherwise returns aborted records.
             aborted.sort_by_key(|aborted| aborted.first_offset);
@@ -275,7 +279,8 @@ impl Fetch {
         let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
         let waiting =
             |pending| Reading { capacity: max_bytes.max(1) as u64, pending: Some(pending), ..Reading::default() };
-        let read = match partition.read_remote(self.reader(), wanted.fetch_offset, options).await? {
+        let consumer = Consumer::new((self.ctx.client_address, &self.ctx.client_id, partition.topic_id()));
+        let read = match partition.read_remote(consumer, self.reader(), wanted.fetch_offset, options).await? {
             Ok(read) => read,
             Err(pending) => return Ok(waiting(pending)),
         };

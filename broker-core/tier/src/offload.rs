@@ -1,0 +1,41 @@
+//! Deletes the local segments that have passed the local retention, once a listing shows their objects (invariant 13).
+
+use levada_broker_log::TieredLog;
+use levada_object_store::StoreError;
+
+use crate::error::TierError;
+use crate::remote_log::RemoteLog;
+
+/// Offloads what is due, at most up to `limit`. It sends no request while nothing is due.
+pub async fn offload(remote: &RemoteLog, limit: i64) -> Result<(), TierError> {
+    let (log, archive, start) = (TieredLog(&remote.log), remote.archive(), remote.log.local_start_offset());
+    let Some(view) = remote.view().filter(|view| view.end_offset > start) else {
+        remote.set_contradicted(false);
+        return Ok(());
+    };
+    let is_full = remote.log.log_dir().is_full();
+    let end = log.offloadable_end().await?.min(view.end_offset).min(if is_full { i64::MAX } else { limit });
+    if end <= start {
+        return Ok(());
+    }
+    let objects = view.objects_from(start).take_while(|object| object.start_offset < end).copied().collect();
+    let lost = match tokio::try_join!(archive.bucket.check_used(), archive.missing(objects)) {
+        Ok(((), lost)) => lost,
+        // During an outage, a full disk relies on the manifest, unless the last check has contradicted that.
+        Err(TierError::Store(StoreError::Failed(_)) | TierError::TimedOut { .. })
+            if is_full && !remote.is_contradicted() =>
+        {
+            Vec::new()
+        }
+        Err(error @ (TierError::Unused { .. } | TierError::NotShared { .. })) => {
+            remote.set_contradicted(true);
+            return Err(error);
+        }
+        Err(error) => return Err(error),
+    };
+    remote.set_contradicted(!lost.is_empty());
+    if view.truncations == log.truncations() {
+        log.offload(lost.first().map_or(end, |object| object.start_offset)).await?;
+    }
+    lost.first().map_or(Ok(()), |object| Err(archive.lost(object)))
+}

@@ -1,0 +1,97 @@
+//! Finds the objects of a partition whose newest manifest is damaged or missing.
+//!
+//! The result lists none of them. The leader's log decides which belong to its history, and where that begins, so that no
+//! deleted or divergent record returns.
+
+use std::collections::BTreeMap;
+
+use crate::error::TierError;
+use crate::keys::Name;
+use crate::manifest::{Manifest, Writer};
+use crate::object::ObjectEntry;
+use crate::remote_log::RemoteLog;
+use crate::upload::compute;
+
+/// Far above the size of any object (invariant 9).
+const OBJECT_LIMIT: u64 = 1 << 30;
+
+/// Keeps what was downloaded, so that a failed attempt is not repeated from its start.
+#[derive(Debug, Default)]
+pub(crate) struct Rebuild {
+    /// `None` for a page, and for a damaged object.
+    entries: BTreeMap<Name, Option<ObjectEntry>>,
+}
+
+fn unless_lost<T>(result: Result<T, TierError>) -> Result<Option<T>, TierError> {
+    match result {
+        Err(error) if error.is_loss() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl Rebuild {
+    /// What stands for the lost manifest. `None` if the newest one is intact, and no object shows that a later one existed.
+    pub(crate) async fn substitute(&mut self, remote: &RemoteLog) -> Result<Option<Manifest>, TierError> {
+        let (archive, known) = (remote.archive(), remote.last_manifest());
+        let newest = archive.newest_number().await?;
+        let intact = unless_lost(archive.manifest(newest, None).await)?;
+        let mut keys = BTreeMap::new();
+        archive
+            .bucket
+            .list(&archive.keys.data(), |key| keys.extend(Name::in_key(&key).map(|name| (name, key))))
+            .await?;
+        let number =
+            keys.keys().map(|name| name.manifest).filter(|number| *number < i64::MAX - 1).fold(newest, i64::max);
+        let mut writer = known.map_or(Manifest::none().writer, |known| known.writer);
+        if let Some(intact) = intact {
+            if number == newest {
+                return Ok(None);
+            }
+            let listed: BTreeMap<_, _> =
+                intact.objects().chain(intact.set_aside()).map(|it| (it.name, Some(*it))).collect();
+            // The others are garbage, and their deletion may be in flight.
+            keys.retain(|name, _| name.manifest > newest || listed.contains_key(name));
+            self.entries.extend(listed);
+            writer = if intact.fences(writer) { intact.writer } else { writer };
+        }
+        // A page saves the download of its objects.
+        for (name, key) in &keys {
+            if *key == archive.keys.page(*name) && !self.entries.contains_key(name) {
+                let entries = unless_lost(archive.page(*name).await)?.into_iter().flat_map(|page| page.entries);
+                self.entries.extend(entries.map(|entry| (entry.name, Some(entry))).chain([(*name, None)]));
+            }
+        }
+        let mut objects = Vec::new();
+        for (name, key) in keys {
+            let Some((offsets, leader_epoch)) = archive.keys.parse_object(&key) else { continue };
+            if leader_epoch > writer.leader_epoch {
+                writer = Writer { leader_epoch, process: 0 };
+            }
+            if offsets.end > remote.log.log_start_offset() {
+                objects.extend(self.entry(remote, &key, name, leader_epoch).await?);
+            }
+        }
+        Ok(Some(Manifest::in_place_of(number, writer, objects)))
+    }
+
+    async fn entry(
+        &mut self,
+        remote: &RemoteLog,
+        key: &str,
+        name: Name,
+        leader_epoch: i32,
+    ) -> Result<Option<ObjectEntry>, TierError> {
+        if let Some(entry) = self.entries.get(&name) {
+            return Ok(*entry);
+        }
+        let _memory = remote.tier.uploads.acquire().await;
+        let content = remote.archive().bucket.read(key, 0..OBJECT_LIMIT).await?;
+        let now_ms = remote.tier.env.clock.wall_ms();
+        let decoded =
+            compute(&remote.log, move || ObjectEntry::of_content(name, leader_epoch, &content, now_ms)).await?;
+        let entry = unless_lost(decoded.map_err(|error| error.of(key)))?
+            .filter(|entry| entry.key(&remote.archive().keys) == key);
+        self.entries.insert(name, entry);
+        Ok(entry)
+    }
+}
