@@ -1,5 +1,6 @@
 //! Carries out a schedule. During each fault the healthy majority must serve; after it every replica must be complete again.
 
+pub(crate) mod damaged_files;
 mod damaged_leader;
 mod quorum_load;
 pub(crate) mod racks;
@@ -25,6 +26,9 @@ const LONG_ABSENCE: Duration = Duration::from_secs(50);
 
 pub(crate) fn simulate(schedule: &Schedule) {
     tracing::info!("{schedule}");
+    if schedule.seed >= damaged_files::FIRST_SEED {
+        return damaged_files::simulate(schedule.seed);
+    }
     if schedule.seed >= unclean::FIRST_SEED {
         return unclean::simulate(schedule.seed);
     }

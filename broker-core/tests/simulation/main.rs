@@ -139,6 +139,24 @@ fn tiered_seed_with_unclean_elections_and_transactions() {
 }
 
 #[test]
+fn seed_with_damaged_files() {
+    run(faults::damaged_files::FIRST_SEED);
+}
+
+#[test]
+fn tiered_seed_with_damaged_objects() {
+    run(faults::damaged_files::FIRST_SEED + 2);
+}
+
+#[test]
+#[ignore = "flips bits in, and removes, every kind of file, with and without tiered topics"]
+fn seeds_with_every_kind_of_damage() {
+    for seed in (faults::damaged_files::FIRST_SEED..).take(6) {
+        run(seed);
+    }
+}
+
+#[test]
 #[ignore = "runs one seed with tiered topics for each fault"]
 fn tiered_seeds_with_every_fault() {
     for seed in (tiered::FIRST_SEED..).take(Fault::ALL.len()) {
@@ -161,10 +179,12 @@ fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
 fn random_seeds() {
     let end = Instant::now() + Duration::from_secs(variable("LEVADA_SIM_SECONDS").unwrap_or(600));
     while Instant::now() < end {
-        // One run in four has tiered topics, and one in eight has unclean elections. One in five of the rest has racks.
+        // One run in four has tiered topics, one in eight has unclean elections, and one in eight has damaged files.
+        // One in five of the rest has racks.
         let first = match SystemRng.below(8) {
             0 => faults::unclean::FIRST_SEED,
             1 | 2 => tiered::FIRST_SEED,
+            3 => faults::damaged_files::FIRST_SEED,
             _ => 0,
         };
         run(first + SystemRng.below(faults::racks::FIRST_SEED / 4 * 5));

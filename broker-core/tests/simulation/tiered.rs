@@ -41,7 +41,9 @@ const HEALTHY: StoreFaults = StoreFaults {
 };
 
 pub(crate) struct Bucket {
-    store: SimStore,
+    pub store: SimStore,
+    /// Set while objects are damaged on purpose, and the brokers have yet to replace them.
+    pub is_damaged: bool,
     /// The offsets in each topic's newest manifest, and the number of requests when they were read.
     stored: BTreeMap<Uuid, (u64, Range<i64>)>,
 }
@@ -61,6 +63,9 @@ impl Bucket {
 
     /// Checks that each replica of `broker` has, or finds in the store, every record that no client has deleted.
     pub(crate) fn check(&mut self, broker: &Broker, ledger: &Ledger) {
+        if self.is_damaged {
+            return;
+        }
         let image = broker.image();
         for replica in broker.metrics().partitions.into_iter().filter(|replica| replica.remote.is_some()) {
             let Some(topic) = image.topic(&replica.topic) else { continue };
@@ -88,7 +93,7 @@ impl World {
         let settings =
             TieredStorage { task_interval: Duration::from_millis(400), ..TieredStorage::new(Arc::new(store.clone())) };
         self.machines.values_mut().for_each(|machine| machine.tiered_storage = Some(settings.clone()));
-        self.bucket = Some(Bucket { store, stored: BTreeMap::new() });
+        self.bucket = Some(Bucket { store, is_damaged: false, stored: BTreeMap::new() });
     }
 
     /// Lets records reach the store, perhaps takes it down for a moment, and makes the store unreliable.
@@ -96,8 +101,7 @@ impl World {
         let Some(store) = self.bucket.as_ref().map(|bucket| bucket.store.clone()) else { return };
         self.run_for(Duration::from_secs(4));
         if self.rng.below(3) == 0 {
-            tracing::info!("==== the store is down");
-            store.set_faults(StoreFaults { fail_percent: 100, ..HEALTHY });
+            self.take_bucket_down();
             self.run_up_to(4000);
         }
         let faults = StoreFaults {
@@ -110,6 +114,13 @@ impl World {
         };
         tracing::info!("==== {faults:?}");
         store.set_faults(faults);
+    }
+
+    pub(crate) fn take_bucket_down(&mut self) {
+        if let Some(bucket) = &self.bucket {
+            tracing::info!("==== the store is down");
+            bucket.store.set_faults(StoreFaults { fail_percent: 100, ..HEALTHY });
+        }
     }
 
     pub(crate) fn heal_bucket(&mut self) {

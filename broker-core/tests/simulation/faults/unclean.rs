@@ -20,7 +20,7 @@ use levada_wire::records::control::ControlType;
 use parking_lot::Mutex;
 
 use crate::audit::{Entry, Reader};
-use crate::machine::{Machine, wall_ms};
+use crate::machine::{Backup, Machine, wall_ms};
 use crate::router::{BROKER_TIMEOUT_MS, Router, Target};
 use crate::tiered;
 use crate::workload::{Producer, create_coordinators};
@@ -84,7 +84,19 @@ pub(super) fn simulate(seed: u64) {
             let (survivor, second) = (pick(&world), pick(&world));
             tracing::info!(survivor, "==== one replica remains");
             replicas.iter().filter(|id| **id != survivor).for_each(|id| world.node(*id).power_off());
+            // A survivor that reaches the store continues after the uploaded records, if it can.
+            let forks = world.rng.below(3) > 0;
+            if forks {
+                world.take_bucket_down();
+            }
             world.start_and_wait(survivor);
+            if forks {
+                world.run_until("the survivor is elected", |world| {
+                    world.image().topic(TOPIC).unwrap().partitions[0].leader == survivor
+                });
+                world.run_for(Duration::from_secs(1));
+                world.heal_bucket();
+            }
             // The survivor may have any history.
             known.lock().end_offset = 0;
             world.complete("the leader serves its history", read(world.router(), known.clone()));
@@ -118,6 +130,17 @@ pub(super) fn simulate(seed: u64) {
         replicas.iter().all(|id| world.machines[id].inspect(is_offloaded) == Some(true))
     });
     world.reunite(&replicas, &known);
+    tracing::info!("==== only a replica with an empty disk remains");
+    let survivor = replicas[replicas.len() - 1];
+    for id in &replicas {
+        world.node(*id).power_off();
+    }
+    world.run_until("the partition has no leader", |world| {
+        world.image().topic(TOPIC).unwrap().partitions[0].leader == -1
+    });
+    world.node(survivor).restore(&Backup::new());
+    world.start_and_wait(survivor);
+    world.complete("the leader serves the uploaded records", read(world.router(), known.clone()));
     world.machines.values_mut().for_each(Machine::power_off);
     tracing::info!(known = ?*known.lock(), "digest");
 }
