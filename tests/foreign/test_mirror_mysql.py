@@ -146,6 +146,7 @@ def test_sqlite_keeps_an_srid_in_json_and_reports_it_for_a_blob(pipe, tmp_path):
 
 
 def test_why_names_a_setting_that_the_server_has_lost(pipe):
+    pipe.source.sql("CREATE TABLE t (id int PRIMARY KEY)")
     pipe.create(SOURCE, pipe.source_config())
     try:
         with pipe.stopped(SOURCE):

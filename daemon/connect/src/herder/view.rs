@@ -279,7 +279,9 @@ impl View {
             let all = self.config.read();
             let own = all.config(sink).filter(|own| !preset::is_mirror(own) && keeps_by_key(&Config::new(), own))?;
             let is_source = |config: &Config| {
-                preset::is_mirror(config) && config.contains_key("topic.prefix") && keeps_by_key(config, own)
+                preset::is_mirror(config)
+                    && preset::setting(config, "topic.prefix").is_some()
+                    && keeps_by_key(config, own)
             };
             all.names().filter(|name| all.config(name).is_some_and(is_source)).map(str::to_owned).collect()
         };
