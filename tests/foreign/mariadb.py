@@ -20,7 +20,8 @@ class Server:
     def install(self, home: pathlib.Path, *options: str) -> None:
         self.options = [f"--datadir={home}/data", "--innodb-log-file-size=16M", *options]
         install = ["mariadb-install-db", "--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force"]
-        subprocess.run([*install, *self.options], check=True, capture_output=True)
+        # The script would split this option at its spaces.
+        subprocess.run([*install, *(option for option in self.options if not option.startswith("--init-connect"))], check=True, capture_output=True)
 
     @property
     def url(self) -> str:
