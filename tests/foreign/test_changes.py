@@ -169,3 +169,17 @@ def test_validation_creates_nothing_and_names_the_wrong_key(rest, scratch):
     assert rejected(**{"path.create": "false"}) == rejected(path=str(scratch / "file/below")) == ["path"]
     assert rejected(**{"value.converter": connect.STRING}) == ["value.converter"]
     assert "preset" in rejected(preset="change")
+
+
+@pytest.mark.parametrize("placement", ["dylib", "process"])
+def test_an_older_library_with_a_key_named_preset_gets_no_defaults(daemons, scratch, placement):
+    release, out = levada.ROOT / "tests/released/525a1e41", scratch / "out.txt"
+    subprocess.run(["cc", "-std=c11", "-shared", "-fPIC", "-I", release, "-o", scratch / "libold.so", release / "connector.c"], check=True, timeout=60)
+    worker = connect.Connect(daemons([f"plugin.placement={placement}"], plugin_path=scratch).rest_url)
+    # The worker's preset would reject a second partition.
+    assert worker.call("POST", "/v1/topics", {"name": "counted", "partitions": 2}).status == 201
+    for name, config in {"in": {"connector.class": "c.Count", "topic": "counted", "count": "5"},
+                         "out": {"connector.class": "c.Lines", "topics": "counted", "file": str(out)}}.items():
+        assert worker.create(name, config | {"preset": "changes", "value.converter": connect.STRING}).status == 201
+        assert "preset_defaults" not in worker.get(f"/v1/connectors/{name}/definition").body
+    eventually(lambda: out.exists() and len(out.read_text().splitlines()), 5, worker)
