@@ -96,6 +96,7 @@ want_venv() {
 want_sql() {
   have mariadbd || [ -x /usr/sbin/mariadbd ] || WANT+=(mariadb-server-core)
   want mariadb mariadb-client-core
+  have pgbouncer || [ -x /usr/sbin/pgbouncer ] || WANT+=(pgbouncer)
   want sqlite3 sqlite3
 }
 

@@ -89,3 +89,21 @@ def temporary_server(**settings):
             yield server
         finally:
             server.stop()
+
+
+@contextlib.contextmanager
+def pgbouncer(server, *settings):
+    """The port of a PgBouncer in transaction mode, whose clients all share one connection of the user postgres."""
+    port = levada.free_port()
+    lines = ["[databases]", f"* = host=127.0.0.1 port={server.port} user=postgres", "[pgbouncer]", "listen_addr = 127.0.0.1", f"listen_port = {port}",
+             "unix_socket_dir =", "auth_type = any", "pool_mode = transaction", "default_pool_size = 1", *settings]
+    with open(os.path.join(server.home, "pgbouncer.ini"), "w", encoding="utf-8") as file:
+        file.write("\n".join(lines) + "\n")
+    command = [shutil.which("pgbouncer") or "/usr/sbin/pgbouncer", file.name]
+    with subprocess.Popen(command, cwd="/", preexec_fn=levada.die_with_parent, **_as_postgres()) as process:
+        try:
+            ready = [f"{BIN}/pg_isready", "-q", "-h", "127.0.0.1", "-p", str(port), "-U", "postgres"]
+            levada.wait_for(lambda: subprocess.run(ready, check=False).returncode == 0, 60, "PgBouncer responds")
+            yield port
+        finally:
+            process.kill()

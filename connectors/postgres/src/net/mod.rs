@@ -11,6 +11,7 @@ mod tls;
 
 pub(crate) use crate::quoting::{identifier, literal};
 pub(crate) use dial::{Dialer, Stream};
+pub(crate) use pooled::Pooled;
 pub(crate) use replication::{Frame, PG_EPOCH_MICROS, Replication};
 pub(crate) use session::Credentials;
 pub(crate) use source_server::SourceServer;

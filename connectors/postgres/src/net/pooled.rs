@@ -1,7 +1,10 @@
 //! The settings of a session behind a pooler. Each transaction may run on another server connection, which other clients share,
 //! so each sets them for itself (invariant 14).
 
-use crate::quoting::{identifier, literal};
+use crate::{
+    error::Error,
+    quoting::{identifier, literal},
+};
 use std::{
     fmt::Write,
     sync::atomic::{AtomicBool, Ordering},
@@ -9,20 +12,35 @@ use std::{
 
 /// The state of a pooled session.
 #[derive(Debug)]
-pub(super) struct Pooled {
+pub(crate) struct Pooled {
     /// The `SET LOCAL` statements.
     settings: String,
     is_in_transaction: AtomicBool,
 }
 
 impl Pooled {
+    /// A query that returns a row if the options of [`Self::with_options`] have reached the server, so that no pooler is in between.
+    pub(crate) const IS_DIRECT: &str = "SELECT true WHERE current_setting('levada.session', true) = 'on'";
+
+    /// `config` with start-up options.
+    pub(crate) fn with_options(config: &tokio_postgres::Config, options: &str) -> tokio_postgres::Config {
+        let mut config = config.clone();
+        config.options(format!("-c levada.session=on {}", options.trim_end()));
+        config
+    }
+
+    /// Whether a pooler may have rejected a session because of its start-up options.
+    pub(crate) fn rejects_options(error: &Error) -> bool {
+        error.code() == Some("08P01")
+    }
+
     /// For a session whose start-up `options` did not reach the server.
-    pub(super) fn new(options: &str) -> Self {
+    pub(crate) fn new(options: &str) -> Self {
         Self { settings: local_settings(options), is_in_transaction: AtomicBool::new(false) }
     }
 
     /// Adds a setting, as it is written after `SET`.
-    pub(super) fn add(&mut self, setting: &str) {
+    pub(crate) fn add(&mut self, setting: &str) {
         // A default applies only to later transactions.
         let statement = format!("SET LOCAL {}\n; ", setting.replacen("default_transaction_", "transaction_", 1));
         self.settings = self.settings.replace(&statement, "") + &statement;
@@ -33,19 +51,19 @@ impl Pooled {
         self.is_in_transaction.load(Ordering::Relaxed)
     }
 
-    /// The query to send for `sql`, in which only the first statement may begin or end a transaction.
-    pub(super) fn query(&self, sql: &str) -> String {
+    /// The query to send for `sql`, in which only the first statement may begin or end a transaction, and the last may commit.
+    pub(crate) fn query(&self, sql: &str) -> String {
         let was_open = self.is_in_transaction();
-        let is_open =
-            sql.starts_with("BEGIN") || (was_open && !sql.starts_with("COMMIT") && !sql.starts_with("ROLLBACK"));
+        let ends = sql.starts_with("COMMIT") || (sql.starts_with("ROLLBACK") && !sql.starts_with("ROLLBACK TO"));
+        let is_open = (was_open || sql.starts_with("BEGIN")) && !ends && !sql.ends_with("COMMIT");
         self.is_in_transaction.store(is_open, Ordering::Relaxed);
         // The statements before a `BEGIN` in one query become part of its transaction.
-        if was_open { sql.to_owned() } else { format!("{}{sql}", self.settings) }
+        if was_open || ends { sql.to_owned() } else { format!("{}{sql}", self.settings) }
     }
 }
 
 /// The `SET LOCAL` statements for the settings in the start-up parameter `options`.
-pub(crate) fn local_settings(options: &str) -> String {
+fn local_settings(options: &str) -> String {
     let (mut statements, mut word, mut characters) = (String::new(), String::new(), options.chars().chain([' ']));
     while let Some(character) = characters.next() {
         if !character.is_ascii_whitespace() {
@@ -103,5 +121,7 @@ mod tests {
         let pooled = Pooled::new("-c a=1");
         let has_settings = ["SELECT", "BEGIN", "SELECT", "ROLLBACK", "SELECT"].map(|sql| pooled.query(sql) != sql);
         assert_eq!(has_settings, [true, true, false, false, true]);
+        let failed_commit = ["BEGIN", "ROLLBACK TO a", "SELECT; COMMIT", "ROLLBACK", "BEGIN; COMMIT", "SELECT"];
+        assert_eq!(failed_commit.map(|sql| pooled.query(sql) != sql), [true, false, false, false, true, true]);
     }
 }

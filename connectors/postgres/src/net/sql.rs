@@ -8,11 +8,6 @@ use std::{future::poll_fn, io, pin::pin, task::Poll, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage, SimpleQueryRow, Statement};
 
-/// A setting among the start-up options, which shows whether they have reached the server.
-const MARKER: &str = "levada.session";
-/// The SQLSTATE with which a pooler rejects start-up options.
-const PROTOCOL_VIOLATION: &str = "08P01";
-
 /// The lock that a statement takes on a table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lock {
@@ -100,17 +95,16 @@ impl Sql {
             .map(|(name, value)| format!("-c {name}={}", value.replace(' ', "\\ ")))
             .collect::<Vec<_>>()
             .join(" ");
-        let (options, mut with_options) = (format!("{common} {options}"), config.clone());
-        with_options.options(format!("-c {MARKER}=on {}", options.trim_end()));
+        let options = format!("{common} {options}");
+        let with_options = Pooled::with_options(&config, &options);
         let (client, driver) = match Box::pin(dialer.session(async |stream| open(&with_options, stream).await)).await {
-            Err(error) if error.code() == Some(PROTOCOL_VIOLATION) => {
+            Err(error) if Pooled::rejects_options(&error) => {
                 Box::pin(dialer.session(async |stream| open(&config, stream).await)).await?
             }
             other => other?,
         };
         let mut sql = Self { client, driver, timeout, pooled: None };
-        let marker = format!("SELECT true WHERE current_setting('{MARKER}', true) = 'on'");
-        if sql.row("the session can't be prepared", &marker).await?.is_none() {
+        if sql.row("the session can't be prepared", Pooled::IS_DIRECT).await?.is_none() {
             sql.pooled = Some(Pooled::new(&options));
         }
         Ok(sql)

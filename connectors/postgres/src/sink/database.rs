@@ -86,7 +86,7 @@ impl Database for Postgres {
 
     async fn connect(&self, supervisor: &Supervisor) -> Result<Connection, Failure> {
         supervisor.cancel_token.take();
-        let session = Session::connect(&self.settings, &supervisor.probe.dialer).await?;
+        let mut session = Session::connect(&self.settings, &supervisor.probe.dialer).await?;
         if self.settings.mirror.is_some() {
             session.act_as_replica().await?;
         }

@@ -3,11 +3,12 @@
 use super::config::Settings;
 use crate::{
     error::{Error, Result},
-    net::{self, Dialer, SESSION},
+    net::{self, Dialer, Pooled, SESSION},
 };
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::Sink as _;
 use std::{
+    borrow::Cow,
     collections::HashMap,
     future::poll_fn,
     pin::pin,
@@ -49,8 +50,8 @@ pub(super) struct Session {
     driver: JoinHandle<()>,
     pid: i32,
     statements: Mutex<HashMap<String, Statement>>,
-    /// Whether to use named statements, which a transaction-mode pooler does not keep.
-    named: bool,
+    /// Set behind a pooler, where no setting, named statement or temporary table may outlive its transaction (invariant 14).
+    pooled: Option<Pooled>,
 }
 
 impl Drop for Session {
@@ -66,9 +67,22 @@ impl Session {
         settings.login.check()?;
         let mut config = settings.login.client();
         config.application_name(url.get("ApplicationName").unwrap_or("levada"));
-        config.options(options(settings));
-        let any = matches!(url.get("targetServerType"), Some("any"));
-        let config = &config;
+        let (options, any) = (options(settings), matches!(url.get("targetServerType"), Some("any")));
+        let mut session = match Box::pin(Self::open(&Pooled::with_options(&config, &options), dialer, any)).await {
+            Err(error) if Pooled::rejects_options(&error) => Box::pin(Self::open(&config, dialer, any)).await?,
+            other => other?,
+        };
+        if session.rows("the session can't be prepared", Pooled::IS_DIRECT).await?.is_empty() {
+            (session.pooled, session.pid) = (Some(Pooled::new(&options)), 0);
+        } else if url.get("prepareThreshold") == Some("0") {
+            session.pooled = Some(Pooled::new(""));
+        }
+        session.enable_connection_check(settings).await;
+        Ok(session)
+    }
+
+    /// Authenticates. Only with `any` is a standby accepted.
+    async fn open(config: &tokio_postgres::Config, dialer: &Dialer, any: bool) -> Result<Self> {
         let (client, driver, pid) = dialer
             .session(async move |stream| {
                 let (client, driver) = net::open(config, stream).await?;
@@ -87,16 +101,13 @@ impl Session {
                 Ok((client, driver, pid.unwrap_or(0)))
             })
             .await?;
-        let named = url.get("prepareThreshold") != Some("0");
-        let session = Self { client, driver, pid, statements: Mutex::default(), named };
-        session.enable_connection_check(settings).await;
-        Ok(session)
+        Ok(Self { client, driver, pid, statements: Mutex::default(), pooled: None })
     }
 
     /// Makes the server check during a statement that the client is still connected, if it supports that.
     async fn enable_connection_check(&self, settings: &Settings) {
         let name = "client_connection_check_interval";
-        if !self.named || settings.url.get("options").is_some_and(|options| options.contains(name)) {
+        if !self.keeps_state() || settings.url.get("options").is_some_and(|options| options.contains(name)) {
             return;
         }
         // Servers before version 14 lack this setting, and some operating systems do not support it.
@@ -108,19 +119,19 @@ impl Session {
 
     /// Skips foreign keys and ordinary triggers, as logical replication does, if the user may. Each table has its own topic,
     /// so a row can arrive before the row that it references.
-    pub(super) async fn act_as_replica(&self) -> Result<()> {
-        let name = "session_replication_role";
-        // A pooler would pass the setting on to other clients.
-        if !self.named {
-            return Ok(());
-        }
+    pub(super) async fn act_as_replica(&mut self) -> Result<()> {
+        let (name, is_local) = ("session_replication_role", self.pooled.is_some());
+        // The URL's options take precedence.
         let sql = format!(
-            "SELECT set_config(name, 'replica', false) FROM pg_settings WHERE name = '{name}' AND source <> 'client'"
+            "SELECT set_config(name, 'replica', {is_local}) FROM pg_settings WHERE name = '{name}' \
+             AND source NOT IN ('client', 'session')"
         );
-        match self.run(&format!("{name} can't be set"), &sql).await {
-            Err(error) if error.code() == Some("42501") => Ok(()),
-            result => result,
+        match (self.rows(&format!("{name} can't be set"), &sql).await, &mut self.pooled) {
+            (Ok(rows), Some(pooled)) if !rows.is_empty() => pooled.add(&format!("{name} = replica")),
+            (Err(error), _) if error.code() != Some("42501") => return Err(error),
+            _ => {}
         }
+        Ok(())
     }
 
     /// The token for cancelling this session's statement from another connection.
@@ -140,12 +151,17 @@ impl Session {
 
     /// Whether session state survives the end of a transaction.
     pub(crate) fn keeps_state(&self) -> bool {
-        self.named
+        self.pooled.is_none()
+    }
+
+    fn with_settings<'a>(&self, sql: &'a str) -> Cow<'a, str> {
+        self.pooled.as_ref().map_or(sql.into(), |pooled| pooled.query(sql).into())
     }
 
     /// Runs a query and returns its rows as text. `action` describes a failure.
     pub(super) async fn rows(&self, action: &str, sql: &str) -> Result<Vec<SimpleQueryRow>> {
-        let messages = self.client.simple_query(sql).await.map_err(|error| Error::sql(action, &error))?;
+        let messages =
+            self.client.simple_query(&self.with_settings(sql)).await.map_err(|error| Error::sql(action, &error))?;
         let row = |message| match message {
             SimpleQueryMessage::Row(row) => Some(row),
             _ => None,
@@ -155,14 +171,14 @@ impl Session {
 
     /// Runs statements that return no rows.
     pub(super) async fn run(&self, action: &str, sql: &str) -> Result<()> {
-        self.client.batch_execute(sql).await.map_err(|error| Error::sql(action, &error))
+        self.client.batch_execute(&self.with_settings(sql)).await.map_err(|error| Error::sql(action, &error))
     }
 
     /// Runs a statement with text parameters, and returns the number of affected rows.
     pub(super) async fn execute(&self, action: &str, sql: &str, parameters: &[Vec<u8>]) -> Result<u64> {
         let failed = |error| Error::sql(action, &error);
         let texts: Vec<_> = parameters.iter().map(|text| Text(text)).collect();
-        if !self.named {
+        if !self.keeps_state() {
             let typed: Vec<_> = texts.iter().map(|text| (text as &(dyn ToSql + Sync), Type::TEXT)).collect();
             return self.client.execute_typed(sql, &typed).await.map_err(failed);
         }
