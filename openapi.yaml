@@ -2087,6 +2087,7 @@ components:
         target: {type: string, description: Without credentials}
         health: {type: string, description: The worse health of the two connectors}
         causes: {type: array, items: {type: string}}
+        problems: {$ref: "#/components/schemas/Problems"}
         phase: {type: string, description: What the source is doing, examples: [snapshot, streaming]}
         lag: {type: [integer, "null"], description: The records that the sink has yet to write}
         slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless a PostgreSQL source runs}

@@ -217,5 +217,6 @@ def test_a_purged_binlog_is_repaired_and_a_recreated_table_is_held(pipe):
     pipe.source.sql("DROP TABLE again", "CREATE TABLE again (id int PRIMARY KEY)")
     levada.wait_for(lambda: pipe.reports().get(f"{pipe.source.name}.again", {}).get("needs_confirmation"), 60, "the table is held")
     assert len(pipe.target.read(pipe.source.name, "again").rows) == 8
-    assert pipe.cli("resync", SOURCE, "again").returncode == 0
+    assert pipe.cli("resync", SOURCE, "again").returncode == 4 and len(pipe.target.read(pipe.source.name, "again").rows) == 8
+    assert pipe.cli("resync", SOURCE, "again", "--max-deletes", "8").returncode == 0
     assert pipe.differences() == {}

@@ -170,7 +170,8 @@ def test_the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation(mi
     pipe.source.sql("INSERT INTO reborn VALUES ('newer')", "ALTER TABLE other ADD c int DEFAULT 7")
     pipe.wait_until_equal({"other"})
     assert copied(pipe, "reborn") == 8
-    run(pipe, 0, "resync", SOURCE, "reborn")
+    assert "--max-deletes 8" in run(pipe, 4, "resync", SOURCE, "reborn") and copied(pipe, "reborn") == 8
+    run(pipe, 0, "resync", SOURCE, "reborn", "--max-deletes", "8")
     assert not pipe.differences()
     pipe.wait_until_settled()
 

@@ -111,8 +111,12 @@ fn alter_table_offsets(
             loaded => loaded?,
         };
         let metadata = &loaded.metadata;
-        let is_reloading = State::read(metadata)
-            .is_ok_and(|state| state.is_some_and(|state| state.owner.connector == connector && state.reload.is_some()));
+        let state = State::read(metadata).ok().flatten().filter(|state| state.owner.connector == connector);
+        if state.as_ref().is_some_and(|state| state.owner.mirror_id != settings.keys.mirror_id) {
+            tracing::warn!(connector, table = %ident, "the table's offsets stay, because its sink has another mirror.id");
+            return Ok(());
+        }
+        let is_reloading = state.is_some_and(|state| state.reload.is_some());
         let branch = if is_reloading { RELOAD_BRANCH } else { branch };
         let mut offsets = match Offsets::read(metadata, branch, &key) {
             Ok(offsets) if offsets == Offsets::default() => return Ok(()),

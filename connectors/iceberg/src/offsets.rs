@@ -215,6 +215,11 @@ impl Offsets {
         self.topics.retain(|_, topic| !topic.partitions.is_empty());
     }
 
+    /// Forgets all positions.
+    pub(crate) fn clear(&mut self) {
+        self.topics.clear();
+    }
+
     /// The form for a snapshot's summary, with each position as an array. Earlier releases parse it too.
     fn short_form(&self) -> Json {
         let mut json = json!(self);

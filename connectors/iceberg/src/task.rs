@@ -12,8 +12,8 @@ use crate::{
     table::{Maintainer, Services, TableSink},
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Diagnostic, Done, ErrorKind, Gauge, ItemProgress, Progress, Result, SinkRecord,
-    SinkTask, SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress, Progress,
+    Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
 };
 use levada_connector_kit::problems::Problems;
 use levada_iceberg::{catalog::Catalog, storage::Observer};
@@ -534,17 +534,23 @@ impl Running {
 
     fn report_outages(&self) {
         let is_total = self.tables.values().all(|lane| lane.outage.is_some());
-        let problem = |lane: &Lane| {
+        let problem = |(key, lane): (&Arc<str>, &Lane)| {
             let message = &lane.outage.as_ref()?.message;
-            Some(if is_total {
+            let report = if is_total {
                 Diagnostic::stalled(format!("a commit is retried: {message}"))
             } else {
                 Diagnostic::degraded(format!(
                     "one table has stopped, and resumes from its own offsets if the topic still retains them: {message}"
                 ))
+            }
+            .with_kind(DiagnosticKind::TABLE_STOPPED);
+            Some(if self.services.settings.keys.is_mirror() {
+                report.with_topic(&**key)
+            } else {
+                report.with_table(&**key)
             })
         };
-        self.problems.set("commit", self.tables.values().filter_map(problem).collect());
+        self.problems.set("commit", self.tables.iter().filter_map(problem).collect());
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
@@ -645,7 +651,7 @@ impl Running {
                 "compaction or snapshot expiry failed, and is tried again after the next commit: {error}"
             ))
         });
-        self.problems.set("tables", tables().flat_map(|(_, table)| table.findings()).cloned().chain(failed).collect());
+        self.problems.set("tables", tables().flat_map(|(_, table)| table.findings()).chain(failed).collect());
         let item = |(name, lane): (&Arc<str>, &Lane)| {
             let table = &lane.table;
             let (done, buffered) = (table.committed_records, table.buffered_records() as u64);

@@ -103,7 +103,7 @@ impl Verifier {
             absent => {
                 let wanted =
                     table_name(&self.settings.routing, topic, &shape.description.schema, &shape.description.name);
-                let owner = Owner { connector: self.connector.clone(), topic: topic.to_string(), topic_id: None };
+                let owner = Owner { connector: self.connector.clone(), topic: topic.to_string(), ..Owner::default() };
                 let (ident, loaded) = match self.directory.find(&*self.catalog, &owner, Some(&wanted))? {
                     Some((ident, loaded)) => (ident, Some(loaded)),
                     None => (wanted.clone(), load(&*self.catalog, &wanted)?),

@@ -6,8 +6,7 @@ use super::{
     store::{ConnectorStatus, State},
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
-use levada_bus::LostRecords;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity};
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
 use serde::{Deserialize, Serialize};
@@ -324,7 +323,7 @@ fn stall(number: usize, health: &TaskHealth) -> Option<Cause> {
     })
 }
 
-/// Records that are skipped or lost while the task otherwise makes progress.
+/// Records that are skipped while the task otherwise makes progress.
 fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = Cause> {
     let failed = health.failed_records.iter().filter(|failed| failed.is_majority && !health.ended);
     let failed = failed.map(move |failed| {
@@ -332,24 +331,7 @@ fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = Cause> {
         let suggested_fix = suggested_fix(*stage);
         format!("task {number}: most records fail and are skipped ({total} so far), the last one in {stage}: {error}; {suggested_fix}")
     });
-    let lost = health.lost.iter().map(move |lost| {
-        let LostRecords { partition: TopicPartition { topic, partition }, from, to } = lost;
-        format!(
-            "task {number}: records of topic {topic}, partition {partition}, were deleted before they were read, \
-             between offsets {from} and {}; write them again if they are needed, raise retention.ms or \
-             retention.bytes of the topic, and restart the task to clear this warning",
-            to - 1
-        )
-    });
-    let failed = failed.map(|message| CauseKind::SkippedRecords.with(message));
-    failed.chain(lost.map(|message| CauseKind::LostRecords.with(message)))
-}
-
-/// Quotes a name as one shell word, for a command in a message.
-pub fn shell_word(name: &str) -> String {
-    let plain =
-        !name.is_empty() && !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "_./-".contains(c));
-    if plain { name.to_owned() } else { format!("'{}'", name.replace('\'', "'\\''")) }
+    failed.map(|message| CauseKind::SkippedRecords.with(message))
 }
 
 /// The suggested fix for records that fail in `stage`.
@@ -432,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_skipped_and_lost_records_despite_progress() {
+    fn reports_skipped_records_despite_progress() {
         let derived = |health| derive(Some(&status(State::Running, &[State::Running])), &[(0, health)], None);
         let failed = |is_majority| TaskHealth {
             failed_records: Some(FailedRecords {
@@ -448,14 +430,6 @@ mod tests {
         assert!(health.causes[0].message().contains("no JSON; set value.converter"), "{:?}", health.causes);
         let health = derived(failed(false));
         assert_eq!((health.state, health.findings.len()), (HealthState::Healthy, 1));
-        let partition = TopicPartition { topic: "t".into(), partition: 3 };
-        let lost = vec![LostRecords { partition, from: 5, to: 9 }];
-        let health = derived(TaskHealth { lost, ..TaskHealth::default() });
-        assert_eq!(health.state, HealthState::Degraded);
-        assert!(
-            health.causes[0].message().contains("topic t, partition 3")
-                && health.causes[0].message().contains("5 and 8")
-        );
     }
 
     #[test]

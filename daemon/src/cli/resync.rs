@@ -3,10 +3,11 @@
 use super::{
     CliError, complete,
     output::{self, Output, Table, painted},
-    remote::{Access, Rest, block_on, decode},
+    remote::{Access, Rest, block_on, connectors_of, decode},
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
+use levada_connector_api::Action;
 use levada_env::time::{self, Duration};
 use levada_rest::v1::{Dismissal, Resync, ResyncRequest, ResyncTable};
 use levada_verify::{State, Verdict};
@@ -24,7 +25,7 @@ const POLL: Duration = Duration::from_millis(300);
 
 The exit code is 0 if all tables are resynchronized, 4 if a copy still differs, 2 for an invalid request, and 1 otherwise.")]
 pub(super) struct ResyncArgs {
-    /// CDC source connector
+    /// CDC source connector, or mirror
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub source: String,
     /// Tables, as schema.table [default: all that `levada why` reports]
@@ -52,14 +53,16 @@ pub(super) struct ResyncArgs {
 /// Runs `levada resync`.
 pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
     let (rest, format) = (Rest::new(&arguments.access.target()?)?, arguments.access.output);
-    let path = ["v1", "connectors", &arguments.source, "resync"];
+    let mirror = block_on(connectors_of(&rest, &arguments.source))?;
+    let source = mirror.map_or_else(|| arguments.source.clone(), |mirror| mirror.source());
+    let path = ["v1", "connectors", &source, "resync"];
     let post =
         |path: &[&str], body: Json| block_on(async { Ok(rest.call(Method::POST, path, &[], Some(&body)).await?) });
     if arguments.cancel {
         return block_on(async { Ok(rest.call(Method::DELETE, &path, &[], None).await.map(drop)?) });
     }
     if arguments.dismiss {
-        let path = ["v1", "connectors", &arguments.source, "table-changes", "dismiss"];
+        let path = ["v1", "connectors", &source, "table-changes", "dismiss"];
         let data = post(&path, json!(Dismissal { tables: arguments.tables.clone() }))?;
         let Dismissal { tables } = decode(&data)?;
         let list = if tables.is_empty() { "nothing".to_owned() } else { tables.join(", ") };
@@ -84,15 +87,16 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
     let names: Vec<_> = unfinished.map(|table| table.table.clone()).collect();
     let is_done = names.is_empty();
     Output { data, names, text: text(&resync) }.print(format)?;
-    let differs =
-        resync.tables.iter().flat_map(|table| &table.sinks).any(|sink| sink.verdict == Some(Verdict::Different));
-    match resync.reason {
-        Some(reason) => Err(CliError::runtime(reason)),
-        None if is_done => Ok(()),
-        None if differs => {
-            Err(CliError::drift("a copy still differs from its source; `levada verify SINK` lists the rows"))
+    let differing =
+        resync.tables.iter().flat_map(|table| &table.sinks).find(|sink| sink.verdict == Some(Verdict::Different));
+    match (&resync.reason, differing) {
+        (Some(reason), _) => Err(CliError::runtime(reason.clone())),
+        _ if is_done => Ok(()),
+        (_, Some(own)) => {
+            let verify = Action::levada("verify", &[&own.sink], &[]);
+            Err(CliError::drift(format!("a copy still differs from its source; `{verify}` lists the rows")))
         }
-        None => Err(CliError::runtime(
+        _ => Err(CliError::runtime(
             "not every copy could be repaired; once it is correct, close the report with --dismiss",
         )),
     }
@@ -104,9 +108,9 @@ fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
     for ResyncTable { table, has_lost_rows, sinks, other_sinks, .. } in &plan.tables {
         lines.push(format!("{table}: all rows are sent again"));
         let limit = match max_deletes {
-            Some(rows) => format!("up to {rows}"),
+            Some(rows) => format!("up to {rows}; if there are more, none is"),
             None if *has_lost_rows => "any number of them".to_owned(),
-            None => "up to 1 % of its rows".to_owned(),
+            None => "up to 1 % of its rows; if there are more, none is".to_owned(),
         };
         lines.extend(
             sinks.iter().map(|own| format!("  sink {}: rows that the source lacks are deleted, {limit}", own.sink)),

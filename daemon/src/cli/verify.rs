@@ -3,10 +3,11 @@
 use super::{
     CliError, complete,
     output::{self, Format, Output, Table, clean, painted},
-    remote::{Access, Rest, block_on, decode},
+    remote::{Access, Rest, block_on, connectors_of, decode},
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
+use levada_connector_api::Action;
 use levada_env::time::{self, Duration};
 use levada_verify::{Counts, Report, Request, RowReport, State, TableReport, Verdict};
 use reqwest::Method;
@@ -24,7 +25,7 @@ const BAR_WIDTH: u64 = 24;
 
 The exit code is 0 if all tables are equal, 4 if rows differ, and 1 if a table could not be compared.")]
 pub(super) struct VerifyArgs {
-    /// Sink connector
+    /// Sink connector, or mirror
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub sink: String,
     /// Source or target table to compare; repeatable [default: all]
@@ -69,8 +70,10 @@ fn parse_millis(text: &str) -> Result<u64, std::io::Error> {
 
 /// Runs `levada verify`.
 pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
-    let (rest, path) =
-        (Rest::new(&arguments.access.target()?)?, ["v1", "connectors", &arguments.sink, "verifications"]);
+    let rest = Rest::new(&arguments.access.target()?)?;
+    let mirror = block_on(connectors_of(&rest, &arguments.sink))?;
+    let sink = mirror.map_or_else(|| arguments.sink.clone(), |mirror| mirror.sink());
+    let path = ["v1", "connectors", &sink, "verifications"];
     if arguments.cancel {
         return block_on(async { Ok(rest.call(Method::DELETE, &path, &[], None).await.map(drop)?) });
     }
@@ -111,8 +114,8 @@ pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: F
         (Verdict::Equal, _) => Ok(()),
         (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
         (Verdict::Different, _) => Err(CliError::drift(format!(
-            "the target differs from its source; `levada verify {} --repair` corrects missing, extra and different rows",
-            report.connector
+            "the target differs from its source; `{}` corrects missing, extra and different rows",
+            Action::levada("verify", &[&report.connector], &["--repair"])
         ))),
         (verdict, Some(reason)) => Err(CliError::runtime(format!("{}: {reason}", verdict.name()))),
         (verdict, None) => Err(CliError::runtime(format!("not every table was compared: {}", verdict.name()))),

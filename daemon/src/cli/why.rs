@@ -4,7 +4,7 @@ use super::{
     CliError, complete,
     connectors::{Overview, overview, overview_of},
     output::{Format, Output, Tone, clean, painted, print, say},
-    remote::{Access, Rest, block_on, decode},
+    remote::{Access, Rest, block_on, connectors_of, decode},
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
@@ -113,7 +113,10 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
     let mut all = Vec::new();
     let mut text = Vec::new();
     if let Some(name) = &arguments.name {
-        all.push(diagnose(rest, overview_of(rest, name).await?).await);
+        let mirror = connectors_of(rest, name).await?;
+        for name in mirror.map_or_else(|| vec![name.clone()], |mirror| vec![mirror.source(), mirror.sink()]) {
+            all.push(diagnose(rest, overview_of(rest, &name).await?).await);
+        }
     } else {
         let connectors = overview(rest).await?;
         let count = connectors.len();
@@ -136,8 +139,8 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
     let names = all.iter().map(|one| one.found.name.clone()).collect();
     let data: Vec<Json> = all.iter().map(Diagnosis::data).collect();
     let data = match (&arguments.name, data) {
-        (Some(_), data) => data.into_iter().next().unwrap_or_default(),
-        (None, data) => data.into(),
+        (Some(_), data) if data.len() == 1 => data.into_iter().next().unwrap_or_default(),
+        (_, data) => data.into(),
     };
     Ok(Output { data, names, text: text.join("\n") })
 }

@@ -51,7 +51,7 @@ pub trait Host {
     /// Whether the sink has `preset=mirror`, and so applies a reload only at its end.
     fn is_mirror(&self) -> bool;
 
-    /// Why the sink has stopped one of its tables, if it has. The table of `topic` is preferred.
+    /// Why the sink has stopped the table of a topic, if it has.
     fn stopped_table(&self, topic: &str) -> Option<String>;
 
     /// Whether the sink consumes a topic.

@@ -123,20 +123,13 @@ fn send_all(
 
 /// The report before a repair. It has a reason if the table must not be repaired.
 fn plan(table: &Table, max_deletes: Option<u64>, obstacle: Option<&String>) -> RepairReport {
-    let (found, rows) = (table.report.differences.clone(), table.report.target_rows);
-    let (deletes, limit) = (
-        found.get(&Difference::Extra).copied().unwrap_or(0),
-        max_deletes.unwrap_or_else(|| table.report.default_max_deletes()),
-    );
+    let found = table.report.differences.clone();
     let reason = if table.layout.key_columns == 0 {
         Some("the table has no key".to_owned())
     } else if obstacle.is_some() {
         obstacle.cloned()
-    } else if deletes > limit {
-        Some(format!(
-            "it would delete {deletes} of {rows} rows, and the limit is {limit}. Check that this is the right database, then \
-             pass --max-deletes {deletes}"
-        ))
+    } else if let Err(excess) = table.report.check_deletes(max_deletes) {
+        Some(format!("{excess}. Check that this is the right database, then pass --max-deletes {}", excess.deletes))
     } else {
         table.report.reason.clone()
     };

@@ -1,5 +1,6 @@
 //! What a verification is asked to do, and what it has found. These types are the bodies of the REST API.
 
+use levada_connector_cdc::mirror::{DeleteLimit, TooManyDeletes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -132,9 +133,10 @@ pub struct TableReport {
 }
 
 impl TableReport {
-    /// The rows that a repair may delete unless its request sets a limit: 1 % of the table.
-    pub fn default_max_deletes(&self) -> u64 {
-        self.target_rows / 100
+    /// Decides whether a repair with this `max_deletes` may delete the extra rows (invariant 15).
+    pub fn check_deletes(&self, max_deletes: Option<u64>) -> Result<(), TooManyDeletes> {
+        let extra = self.differences.get(&Difference::Extra).copied().unwrap_or(0);
+        DeleteLimit::new(max_deletes, false).check(self.target_rows, extra)
     }
 }
 

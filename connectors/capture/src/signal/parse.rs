@@ -1,5 +1,6 @@
 //! Parses signals, such as the rows of the signal table.
 
+use levada_connector_cdc::mirror::Confirmation;
 use serde_json::{Value, json};
 
 /// The maximum number of tables that may wait to be read.
@@ -40,8 +41,8 @@ pub struct Request {
     pub tables: Vec<String>,
     /// Conditions on rows. The first that matches a table applies to it.
     pub conditions: Vec<Condition>,
-    /// Whether a user has confirmed that the rows may replace those of a mirror's copies.
-    pub is_confirmed: bool,
+    /// Set if a user has confirmed that the rows may replace those of a mirror's copies.
+    pub confirmation: Option<Confirmation>,
 }
 
 /// A condition on the rows of tables.
@@ -79,7 +80,7 @@ impl Request {
         for pattern in tables.iter().chain(conditions.iter().map(|condition| &condition.table)) {
             crate::pattern::check_pattern(pattern)?;
         }
-        Ok(Self { tables, conditions, is_confirmed: data.get("levada_confirmed") == Some(&Value::Bool(true)) })
+        Ok(Self { tables, conditions, confirmation: Confirmation::of(data) })
     }
 }
 
@@ -213,19 +214,19 @@ mod tests {
         let expected = Signal::Execute(Request {
             tables: tables.clone(),
             conditions: vec![condition("public.u")],
-            is_confirmed: false,
+            confirmation: None,
         });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected));
         assert_eq!(Signal::parse("stop-snapshot", Some("{}")).unwrap(), Some(Signal::Stop(Vec::new())));
         assert_eq!(Signal::parse("anything", None).unwrap(), None);
         let data = r#"{"data-collections": ["public.t"], "type": "BLOCKING"}"#;
         let expected =
-            Signal::Block(Request { tables: vec!["public.t".to_owned()], conditions: Vec::new(), is_confirmed: false });
+            Signal::Block(Request { tables: vec!["public.t".to_owned()], conditions: Vec::new(), confirmation: None });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected));
         assert!(Signal::parse("stop-snapshot", Some(data)).is_err());
         let data = r#"{"data-collections": ["public.t", "public.u"], "additional-condition": "id > 5"}"#;
         let conditions = vec![condition("public.t"), condition("public.u")];
-        let expected = Signal::Execute(Request { tables, conditions, is_confirmed: false });
+        let expected = Signal::Execute(Request { tables, conditions, confirmation: None });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected), "the older form");
         for wrong in
             [r#"{"a.b": "id > 5"}"#, r#"[{"data-collection": "a.b"}]"#, r#"[{"data-collection": "(", "filter": "x"}]"#]

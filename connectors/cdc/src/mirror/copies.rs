@@ -3,7 +3,7 @@
 //! The catalog shows the present and the stream the past. So a source passes a scan to [`Copies::observe`] only once its stream
 //! has reached the position of that scan, and stores the copies together with its position.
 
-use super::{Announced, Layout, Phase, ReadPoint, SeenTable, TableCopy};
+use super::{Announced, Confirmation, DeleteLimit, Layout, Phase, ReadPoint, SeenTable, TableCopy};
 use crate::{
     change::{
         Certainty::{Certain, Notice, Possible},
@@ -237,10 +237,12 @@ impl Copies {
         is_new
     }
 
-    /// Takes a request to read a table again. `is_confirmed` says that a user has made it.
-    pub fn request(&mut self, name: &str, is_confirmed: bool, wants_reload: bool) -> Resync {
+    /// Takes a request to read a table again. A user's request has a `confirmation`.
+    pub fn request(&mut self, name: &str, confirmation: Option<&Confirmation>, wants_reload: bool) -> Resync {
         // A table without a copy is read when a scan finds it.
         let Some(mut copy) = self.by_name.get(name).cloned() else { return Resync::Reload };
+        let is_confirmed = confirmation.is_some();
+        let wants_reload = wants_reload || (is_confirmed && copy.may_be_discarded);
         match copy.phase {
             Phase::Following if !wants_reload && !copy.layout.key.is_empty() => return Resync::InPlace,
             Phase::Following => (copy.phase, copy.is_limited) = (Phase::Reloading, true),
@@ -248,7 +250,7 @@ impl Copies {
             Phase::Held | Phase::Gone => copy.phase = Phase::Awaiting,
             _ => {}
         }
-        copy.is_limited &= !is_confirmed;
+        copy.confirmed_limit = confirmation.map(|confirmation| confirmation.limit(name)).or(copy.confirmed_limit);
         copy.progress = None;
         self.put(name.to_owned(), copy);
         Resync::Reload
@@ -287,16 +289,19 @@ impl Copies {
     /// Ends the read that began with the copy `before`.
     pub fn end_read(&mut self, before: &TableCopy, read: ReadPoint, now_ms: i64) {
         self.update(before.table_id, |copy| {
-            (copy.phase, copy.progress) = (Phase::Following, None);
+            (copy.phase, copy.progress, copy.confirmed_limit) = (Phase::Following, None, None);
             if before.progress.is_some() {
                 // Some rows are as old as the first attempt, so all changes since then still apply.
                 copy.resumed_until = read.until;
                 return;
             }
             (copy.read, copy.resumed_until) = (Some(read), 0);
-            if !copy.is_limited {
+            let is_limited = before.delete_limit() != DeleteLimit::UNLIMITED;
+            copy.may_be_discarded = is_limited && before.phase != Phase::Unread;
+            if !is_limited || before.confirmed_limit.is_some() {
                 copy.history.changes.retain(|change| change.certainty == Notice);
-            } else if before.phase != Phase::Unread && !copy.layout.key.is_empty() {
+            }
+            if copy.may_be_discarded && !copy.layout.key.is_empty() {
                 let text = "it was reloaded, and a sink discards a reload that lacks many rows";
                 copy.history.add(Change::new(Possible, "reload", text), now_ms);
             }
@@ -409,6 +414,9 @@ fn needs_confirmation(copy: &TableCopy, table_id: u64) -> bool {
 
 fn hold(copy: &mut TableCopy, subject: &str, text: &str, now_ms: i64) {
     (copy.phase, copy.history.is_gone, copy.progress) = (Phase::Held, false, None);
+    // Earlier evidence and consent were about other rows.
+    copy.confirmed_limit = None;
+    copy.history.changes.iter_mut().for_each(|change| change.removes_rows = false);
     copy.history.set_notice(GONE, None, now_ms);
     copy.history.add(Change { needs_confirmation: true, ..Change::new(Certain, subject, text) }, now_ms);
 }
@@ -426,6 +434,7 @@ fn taken_over(known: &TableCopy, seen: &SeenTable, now_ms: i64) -> TableCopy {
         copy.history.topic.clone_from(&seen.topic);
     }
     copy.generation = known.generation + u64::from(known.phase == Phase::Awaiting);
+    copy.confirmed_limit = known.confirmed_limit.filter(|_| known.phase != Phase::Gone);
     (copy.phase, copy.is_limited) = match known.phase {
         Phase::Unread => (Phase::Unread, true),
         Phase::Awaiting => (Phase::Reloading, known.is_limited),
@@ -531,7 +540,7 @@ mod tests {
         let causes: [fn(&mut Copies); 4] = [
             |copies| copies.lose_changes(false, 1),
             |copies| copies.doubt(1),
-            |copies| assert_eq!(copies.request("s.t", true, false), Resync::Reload),
+            |copies| assert_eq!(copies.request("s.t", Some(&Confirmation::default()), false), Resync::Reload),
             |copies| {
                 let before = copies.begin_read(&seen("t", 1), 1).unwrap();
                 copies.make_textual(1, 2, 23);
@@ -576,9 +585,14 @@ mod tests {
         assert_eq!(scan(copies, &[("t", 2)]), []);
         assert_eq!(copies.fed_by(2).unwrap().name, "u");
         assert_eq!(copies.held().map(|(name, _)| name).collect::<Vec<_>>(), ["s.t"]);
-        assert_eq!(copies.request("s.t", false, false), Resync::Rejected);
-        assert_eq!(copies.request("s.t", true, false), Resync::Reload);
-        assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::End))]);
+        assert_eq!(copies.request("s.t", None, false), Resync::Rejected);
+        assert_eq!(copies.request("s.t", Some(&Confirmation::default()), false), Resync::Reload);
+        assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
+        for (limit, end) in [(DeleteLimit::Rows(5), Reload::EndWithin(5)), (DeleteLimit::UNLIMITED, Reload::End)] {
+            copies.request("s.t", Some(&Confirmation([("s.t".to_owned(), limit)].into())), false);
+            copies.unlogged(2, Unlogged::Cascade, 1);
+            assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(end))]);
+        }
         assert!(copies.named("s.t").unwrap().history.changes.is_empty());
     }
 
@@ -591,8 +605,8 @@ mod tests {
         copies.lose_changes(true, 1);
         assert_eq!(scan(copies, &[("t", 2), ("other", 3)]), []);
         assert_eq!(copies.held().count(), 2);
-        copies.request("s.t", true, false);
-        assert_eq!(scan(copies, &[("t", 2), ("other", 3)]), [read("p.s.t", Some(Reload::End))]);
+        copies.request("s.t", Some(&Confirmation::default()), false);
+        assert_eq!(scan(copies, &[("t", 2), ("other", 3)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
         let copy = copies.fed_by(2).unwrap();
         assert_ne!(copy.description(&copy.layout).id, 2, "its column numbers may differ");
     }

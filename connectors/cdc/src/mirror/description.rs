@@ -65,6 +65,11 @@ impl Description {
         row.parameters.insert(PARAMETER.to_owned(), serde_json::to_string(self).unwrap_or_default());
     }
 
+    /// The table's qualified name.
+    pub fn qualified(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
     /// The column that a field holds.
     pub fn column_of(&self, field: &str) -> Option<&ColumnDescription> {
         self.columns.iter().find(|column| column.field() == field)

@@ -2,14 +2,6 @@
 
 use super::{ColumnDescription, Description};
 
-/// A reload without evidence may remove one row in this many, as `levada verify --repair` may.
-const ROWS_PER_DELETION: u64 = 100;
-
-/// Whether a reload that ends with [`super::Reload::EndWithinLimit`] may replace `old_rows` by `new_rows`.
-pub fn is_within_limit(old_rows: u64, new_rows: u64) -> bool {
-    old_rows.saturating_sub(new_rows) <= old_rows / ROWS_PER_DELETION
-}
-
 /// The differences between the description that a copy has and a newer one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes<'a> {

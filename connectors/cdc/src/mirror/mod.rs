@@ -8,16 +8,20 @@ mod announcement;
 mod copies;
 mod description;
 pub mod follow;
+mod guard;
 mod layout;
 mod reload;
+mod remedy;
 pub mod survey;
 mod table_copy;
 
 pub use announcement::{announced_schema, announcement};
 pub use copies::{Copies, Observation, Resync};
 pub use description::{ColumnDescription, Description};
+pub use guard::{Confirmation, DeleteLimit, DiscardedReload, TooManyDeletes, identifying_columns};
 pub use layout::{Announced, Layout, LayoutColumn};
 pub use reload::Reload;
+pub use remedy::{resync_remedy, unknown_source};
 pub use table_copy::{Phase, ReadPoint, SeenTable, TableCopy};
 
 use levada_connector_api::{Header, Headers, Schema, SchemaType, Value};

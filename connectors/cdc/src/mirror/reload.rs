@@ -1,9 +1,11 @@
 //! The header that marks the records of a reload.
 
-use super::{header_text, text_header};
+use super::{DeleteLimit, header_text, text_header};
 use levada_connector_api::{Header, Headers};
 
 const HEADER: &str = "__levada.reload";
+/// The start of a mark that has a number of rows. Earlier releases do not know it, and so keep the old rows.
+const END_WITHIN: &str = "end-within:";
 
 /// A record's part in a reload, which replaces all rows of a table.
 ///
@@ -18,31 +20,54 @@ pub enum Reload {
     Row,
     /// An announcement that the new rows are complete. They replace the old ones in one transaction.
     End,
-    /// Like `End`, but nothing shows that many rows are gone. The sink discards the new rows if they are too few.
+    /// Like `End`, but the sink discards the new rows if over 1 % of the old ones would disappear.
     EndWithinLimit,
+    /// Like `End`, but the sink discards the new rows if more than this many old ones would disappear.
+    EndWithin(u64),
 }
 
 impl Reload {
-    const ALL: [Self; 5] = [Self::Skip, Self::Begin, Self::Row, Self::End, Self::EndWithinLimit];
+    /// The mark that ends a reload with this limit.
+    pub(super) fn end(limit: DeleteLimit) -> Self {
+        match limit {
+            DeleteLimit::UNLIMITED => Self::End,
+            DeleteLimit::OnePercent => Self::EndWithinLimit,
+            DeleteLimit::Rows(rows) => Self::EndWithin(rows),
+        }
+    }
 
-    const fn name(self) -> &'static str {
+    /// The limit of the reload that it ends, or `None` if it ends none.
+    pub fn delete_limit(self) -> Option<DeleteLimit> {
         match self {
-            Self::Skip => "skip",
-            Self::Begin => "begin",
-            Self::Row => "row",
-            Self::End => "end",
-            Self::EndWithinLimit => "end-within-limit",
+            Self::Skip | Self::Begin | Self::Row => None,
+            Self::End => Some(DeleteLimit::UNLIMITED),
+            Self::EndWithinLimit => Some(DeleteLimit::OnePercent),
+            Self::EndWithin(rows) => Some(DeleteLimit::Rows(rows)),
         }
     }
 
     /// The mark in a record's headers.
     pub fn of(headers: &Headers) -> Option<Self> {
-        let name = header_text(headers, HEADER)?;
-        Self::ALL.into_iter().find(|mark| mark.name() == name)
+        Some(match header_text(headers, HEADER)? {
+            "skip" => Self::Skip,
+            "begin" => Self::Begin,
+            "row" => Self::Row,
+            "end" => Self::End,
+            "end-within-limit" => Self::EndWithinLimit,
+            other => Self::EndWithin(other.strip_prefix(END_WITHIN)?.parse().ok()?),
+        })
     }
 
     /// The header that gives a record this mark.
     pub fn header(self) -> Header {
-        text_header(HEADER, self.name())
+        let name = match self {
+            Self::Skip => "skip",
+            Self::Begin => "begin",
+            Self::Row => "row",
+            Self::End => "end",
+            Self::EndWithinLimit => "end-within-limit",
+            Self::EndWithin(rows) => &format!("{END_WITHIN}{rows}"),
+        };
+        text_header(HEADER, name)
     }
 }

@@ -1,6 +1,6 @@
 //! What a mirroring source knows of one copy: the table that feeds it, what it was last told, and whether it has to be reloaded.
 
-use super::{Description, Layout, Reload};
+use super::{DeleteLimit, Description, Layout, Reload};
 use crate::{
     change::{
         Certainty::{Likely, Possible},
@@ -108,9 +108,15 @@ pub struct TableCopy {
     /// How often a user has confirmed a new table for it. That table may have the old one's id, and other column numbers.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) generation: u64,
-    /// Whether nothing explains it if the next reload lacks many rows.
+    /// Whether the catalog has no evidence that lifts the default [`DeleteLimit`] of the next reload.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) is_limited: bool,
+    /// The limit with which a user has requested the next reload. It takes precedence over `is_limited`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) confirmed_limit: Option<DeleteLimit>,
+    /// Whether a sink may have discarded the last reload, and then holds its copy until the next.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) may_be_discarded: bool,
     /// Whether changes are missing since the last scan, so that the catalog's differences are no evidence.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) is_after_gap: bool,
@@ -186,9 +192,14 @@ impl TableCopy {
 
     /// The mark that ends its next read, or `None` if that read needs no marks. Only rows with a key can be sent twice.
     pub fn end_of_read(&self) -> Option<Reload> {
-        let end = if self.is_limited { Reload::EndWithinLimit } else { Reload::End };
+        let end = Reload::end(self.delete_limit());
         let is_first = self.phase == Phase::Unread || self.progress.is_some();
         (!is_first || self.layout.key.is_empty()).then_some(end)
+    }
+
+    /// The limit of its next reload (invariant 15).
+    pub(super) fn delete_limit(&self) -> DeleteLimit {
+        self.confirmed_limit.unwrap_or(DeleteLimit::new(None, !self.is_limited))
     }
 
     /// Requests a reload because of something that the stream or the catalog has shown.
@@ -298,6 +309,7 @@ impl TableCopy {
     /// Notes that some of the table's changes are missing from the stream.
     pub(super) fn lose_changes(&mut self, now_ms: i64) {
         (self.is_after_gap, self.is_limited, self.progress) = (true, true, None);
+        self.confirmed_limit.take_if(|limit| *limit == DeleteLimit::UNLIMITED);
         if self.phase != Phase::Unread {
             self.history.changes.iter_mut().for_each(|change| change.removes_rows = false);
             self.history.add(Change::new(Likely, "gap", "some of its changes are missing from the stream"), now_ms);

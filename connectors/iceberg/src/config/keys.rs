@@ -80,6 +80,10 @@ pub(crate) struct Keys {
     /// then delete. Another connector that has mirrored into it stops doing so. Specific to Levada.
     #[config(key = "iceberg.tables.takeover-enabled", default = "false", importance = "low", group = "Tables")]
     pub takes_over: bool,
+    /// With `preset=mirror`, distinguishes the sink from those of the same name on other clusters, whose offsets in the target
+    /// a reset leaves alone. `levada mirror` sets it. Do not change it. Specific to Levada.
+    #[config(key = "mirror.id", importance = "low", group = "Tables")]
+    pub mirror_id: Option<String>,
     /// Whether all columns of a new table are optional, except its id columns.
     #[config(key = "iceberg.tables.schema-force-optional", default = "false", group = "Tables")]
     pub force_optional: bool,

@@ -7,10 +7,12 @@
 //! Entries take 24 bytes each and lie in sorted runs in a spill file. Memory holds one key for each page of a run, and a
 //! bitmap of the deleted positions of each file.
 
+mod difference;
 mod key_index;
 mod pages;
 mod runs;
 
+pub(crate) use difference::count_missing;
 pub(crate) use key_index::{KeyIndex, Lookup};
 pub(crate) use pages::Pages;
 pub(crate) use runs::{Entry, Location};

@@ -76,6 +76,16 @@ impl Runs {
         self.merge(0, Vec::new(), is_known)
     }
 
+    /// Visits all entries in order.
+    pub(super) fn for_each(mut self, mut visit: impl FnMut(Entry)) -> io::Result<()> {
+        self.compact(&|_| true)?;
+        let mut cursor = Cursor { run: self.runs.first(), next_page: 0, entries: Vec::new(), at: 0 };
+        while let Some(entry) = cursor.advance()? {
+            visit(entry);
+        }
+        Ok(())
+    }
+
     /// Replaces the runs from `first` on by one that also has the sorted `entries`.
     fn merge(&mut self, first: usize, entries: Vec<Entry>, is_known: &dyn Fn(u32) -> bool) -> io::Result<()> {
         let mut cursors = vec![Cursor { run: None, next_page: 0, entries, at: 0 }];

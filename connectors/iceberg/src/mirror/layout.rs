@@ -10,6 +10,7 @@ use crate::{
 use levada_connector_kit::debezium::mirror::{
     Description,
     follow::{Changes, counterpart},
+    identifying_columns,
 };
 use levada_iceberg::{Field, Schema, Type};
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,12 @@ impl Layout {
         let mut ids: Vec<_> = columns.filter_map(|column| Some(self.bindings.get(column.field())?.id)).collect();
         ids.sort_unstable();
         if key.is_empty() { Identity::Row(ids) } else { Identity::Key(ids) }
+    }
+
+    /// The ids of the fields by which this layout's rows are found among those of a reload, in each of the two.
+    pub(crate) fn identifying_fields<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = (i32, i32)> {
+        let columns = identifying_columns(&self.description, &new.description).into_iter();
+        columns.filter_map(|(was, now)| Some((self.bindings.get(was.field())?.id, new.bindings.get(now.field())?.id)))
     }
 
     /// The binding of a field of a record whose description may be older or newer.

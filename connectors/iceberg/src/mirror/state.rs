@@ -3,6 +3,7 @@
 use super::Layout;
 use crate::error::Failure;
 use levada_connector_api::ConnectorError;
+use levada_connector_kit::debezium::mirror::DiscardedReload;
 use levada_iceberg::TableMetadata;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -17,6 +18,9 @@ pub(crate) struct Owner {
     pub connector: String,
     pub topic: String,
     pub topic_id: Option<String>,
+    /// The `mirror.id` of the connector.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror_id: Option<String>,
 }
 
 impl Owner {
@@ -64,6 +68,9 @@ pub(crate) struct State {
     pub superseded_below: i64,
     /// Why the table may differ from its source until it is resynchronized.
     pub warning: Option<String>,
+    /// The last reload, if it would have deleted too many rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub discarded: Option<DiscardedReload>,
 }
 
 impl State {
@@ -83,6 +90,11 @@ impl State {
     /// The table property that stores it.
     pub(crate) fn property(&self) -> (String, String) {
         (PROPERTY.to_owned(), serde_json::to_string(self).unwrap_or_default())
+    }
+
+    /// Whether only a reload may change the table.
+    pub(crate) fn is_held(&self) -> bool {
+        self.discarded.as_ref().is_some_and(|reload| reload.holds_copy)
     }
 
     /// The layout that records are written in.
@@ -108,6 +120,11 @@ pub(crate) struct Tracked {
 impl Tracked {
     pub(crate) fn new(owner: Owner, replaced: Option<Owner>, branch: String) -> Self {
         Self { state: State { owner, ..State::default() }, branch, generation: 0, schema_id: None, replaced }
+    }
+
+    /// Whether the table is being taken over from a sink with another id, whose offsets no reset has removed.
+    pub(crate) fn has_foreign_offsets(&self) -> bool {
+        self.replaced.as_ref().is_some_and(|other| other.mirror_id != self.state.owner.mirror_id)
     }
 
     /// Reads the state, and returns whether it or the schema has changed. During a reload, the current schema of

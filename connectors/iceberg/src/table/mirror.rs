@@ -14,8 +14,8 @@ use crate::{
     row::schema,
     survey::has_rows,
 };
-use levada_connector_api::{ConnectorError, Diagnostic};
-use levada_connector_kit::debezium::mirror::Reload;
+use levada_connector_api::{ConnectorError, Diagnostic, DiagnosticKind, Impact};
+use levada_connector_kit::debezium::mirror::{Reload, resync_remedy};
 use levada_iceberg::{
     Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
@@ -31,6 +31,9 @@ use xxhash_rust::xxh3::xxh3_64;
 const MAX_STEPS: usize = 12;
 /// How often a table tries to take a name that is not available.
 const RENAME_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
+
+const NAME_TAKEN: DiagnosticKind = DiagnosticKind::new("name_taken", Impact::None);
+const COPY_IN_DOUBT: DiagnosticKind = DiagnosticKind::new("copy_in_doubt", Impact::WrongData);
 
 /// The link between a topic and its table.
 pub(crate) struct Mirror {
@@ -52,7 +55,12 @@ impl Mirror {
         let (connector, topic) = (services.context.connector().to_owned(), owned.partition.topic.to_string());
         let has_begun = owned.start > Some(0);
         let mirror = Self {
-            owner: Owner { connector, topic, topic_id: owned.topic_id.clone() },
+            owner: Owner {
+                connector,
+                topic,
+                topic_id: owned.topic_id.clone(),
+                mirror_id: services.settings.keys.mirror_id.clone(),
+            },
             shapes: Shapes::default(),
             bound: None,
             named: None,
@@ -153,8 +161,8 @@ impl Mirror {
             self.settle(table, services, assignment)?;
             let Some(tracked) = tracked(table) else { return Ok(false) };
             let (state, generation) = (&tracked.state, tracked.generation);
-            let is_ignored =
-                record.offset < state.superseded_below || (mark == Some(Reload::Row) && state.reload.is_none());
+            let needs_reload = mark == Some(Reload::Row) || (mark.is_none() && state.is_held());
+            let is_ignored = record.offset < state.superseded_below || (needs_reload && state.reload.is_none());
             if is_ignored || table.has_record(record, slot, assignment)? {
                 return Ok(false);
             }
@@ -163,13 +171,18 @@ impl Mirror {
             if is_bound && mark == state.reload.as_ref().map(|_| Reload::Row) && !clears_warning(state, event) {
                 return Ok(true);
             }
+            // The end of a reload reads its rows.
+            if mark.and_then(Reload::delete_limit).is_some() && table.buffered_records() > 0 {
+                table.commit(services, assignment)?;
+                continue;
+            }
             let Some(target) = table.target.as_deref_mut() else { return Ok(false) };
             let (next, metadata) = (target.cursors.get(&slot).map(|it| it.next), target.reload(services, assignment)?);
             let has_moved = target.cursors.get(&slot).map(|cursor| cursor.next) != next;
             let Some(tracked) = target.mirror.as_ref().filter(|it| it.generation == generation && !has_moved) else {
                 continue;
             };
-            match Current::new(target, &metadata, keys)?.next(event, slot, shape)? {
+            match Current::new(target, &metadata, keys)?.next(event, slot, shape, services)? {
                 Some(_) if !target.buffer.operations.is_empty() => drop(table.commit(services, assignment)?),
                 Some(transition) => {
                     transition.commit(target, &metadata, Some((slot, record.offset)), services, assignment)?;
@@ -197,7 +210,7 @@ impl Mirror {
         if self.named == Some(tracked.generation) {
             return Ok(());
         }
-        let State { source, warning, .. } = tracked.state.clone();
+        let State { source, warning, discarded, .. } = tracked.state.clone();
         let wanted = source
             .as_ref()
             .map(|(schema, name)| table_name(&services.settings.routing, &self.owner.topic, schema, name));
@@ -227,10 +240,16 @@ impl Mirror {
         self.due_at = obstacle.as_ref().map(|_| Instant::now() + RENAME_INTERVAL);
         self.named = self::tracked(table).map(|tracked| tracked.generation);
         let name = source.map_or_else(|| "TABLE".to_owned(), |(schema, name)| format!("{schema}.{name}"));
-        let warning = warning.map(|text| format!("table {}: {text}. Run `levada resync SOURCE {name}`", table.ident));
-        for (subject, text) in [("name", obstacle), ("warning", warning)] {
+        let topic = &self.owner.topic;
+        let report = |kind, text| Diagnostic::degraded(text).with_kind(kind).with_table(&name).with_topic(topic);
+        let warning = warning.map(|text| report(COPY_IN_DOUBT, format!("table {}: {text}", table.ident)));
+        for (subject, finding) in [
+            ("name", obstacle.map(|text| report(NAME_TAKEN, text))),
+            ("warning", warning.map(|warning| warning.with_remedy(resync_remedy("Run", None, &name, None)))),
+            ("reload", discarded.map(|reload| reload.diagnostic(topic))),
+        ] {
             table.findings.remove(subject);
-            table.findings.extend(text.map(|text| (subject, Diagnostic::degraded(text))));
+            table.findings.extend(finding.map(|finding| (subject, finding)));
         }
         Ok(())
     }
@@ -293,7 +312,8 @@ impl Mirror {
             loaded = self.load_or_create(table, shape, services)?;
         }
         let replaced = other(&loaded)?;
-        if let Some(other) = replaced.as_ref().filter(|it| !it.has_names_of(&self.owner) && !settings.keys.takes_over) {
+        let is_foreign = |it: &Owner| !it.has_names_of(&self.owner) || it.mirror_id != self.owner.mirror_id;
+        if let Some(other) = replaced.as_ref().filter(|it| is_foreign(it) && !settings.keys.takes_over) {
             return Err(Failure::Task(ConnectorError::config(format!(
                 "connector {} mirrors topic {} into it; choose other names with iceberg.tables.name-template, or set \
                  iceberg.tables.takeover-enabled=true if that connector was removed",

@@ -13,7 +13,7 @@ use crate::{
     mirror::Tracked,
     row::{Effect, Key, Mapper, hazards, schema},
 };
-use levada_connector_api::{self as connect, ConnectorError, Diagnostic, SinkRecord};
+use levada_connector_api::{self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, SinkRecord};
 use levada_iceberg::{
     Commit, Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
@@ -113,8 +113,9 @@ impl TableSink {
             .map(|operation| (operation.slot, operation.offset))
     }
 
-    pub(crate) fn findings(&self) -> impl Iterator<Item = &Diagnostic> {
-        self.findings.values()
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Diagnostic> {
+        let named = |it: Diagnostic| if it.table.is_some() { it } else { it.with_table(self.ident.to_string()) };
+        self.findings.values().cloned().map(named)
     }
 
     /// The table's next offset in an owned partition, as of the last load.
@@ -348,11 +349,10 @@ impl TableSink {
         });
         if has_existed || (has_skipped && matches!(services.settings.routing, Routing::All(_))) {
             let text = format!(
-                "table {} was created after the connector had begun to read, so it lacks earlier records; to write \
-                 them, stop the connector and run `levada offsets reset`",
+                "table {} was created after the connector had begun to read, so it lacks earlier records",
                 self.ident
             );
-            self.findings.insert("created", Diagnostic::note(text));
+            self.findings.insert("created", gap(Diagnostic::note(text).with_remedy(rewind(services))));
         }
     }
 
@@ -535,30 +535,27 @@ impl TableSink {
             );
             self.findings.insert("waiting", Diagnostic::degraded(text));
         }
+        let verify = || Remedy::levada("check the result with", "verify", &[services.context.connector()], &[]);
         let incomplete = target.incomplete_column.take();
         if let Some(column) = incomplete.as_ref().filter(|_| target.mirror.is_some()) {
             let text = format!(
                 "table {}: an update omitted unchanged large values of `{column}` that the table did not have yet. A \
-                 resynchronization brings them; check the result with `levada verify`",
+                 resynchronization brings them",
                 self.ident
             );
-            self.findings.insert("incomplete", Diagnostic::note(text));
+            self.findings.insert("incomplete", Diagnostic::note(text).with_remedy(verify()));
         } else if let Some(column) = incomplete {
             let text = format!(
                 "table {} has null instead of unchanged large values of `{column}`, which the previous versions of the \
-                 rows lack, as after a column was renamed; take a snapshot of the source table, then restart this \
-                 connector to clear this message",
+                 rows lack, as after a column was renamed; take a snapshot of the source table",
                 self.ident
             );
-            self.findings.insert("incomplete", Diagnostic::degraded(text));
+            self.findings.insert("incomplete", gap(Diagnostic::degraded(text).with_remedy(verify())));
         }
         if std::mem::take(&mut target.was_replaced) {
-            let text = format!(
-                "table {} was replaced, and the connector has continued after its last commit; to write all records \
-                 again, stop the connector and run `levada offsets reset`",
-                self.ident
-            );
-            self.findings.insert("replaced", Diagnostic::note(text));
+            let text =
+                format!("table {} was replaced, and the connector has continued after its last commit", self.ident);
+            self.findings.insert("replaced", gap(Diagnostic::note(text).with_remedy(rewind(services))));
         }
         self.committed_records += (before - self.buffered_records()) as u64;
         result
@@ -579,4 +576,13 @@ fn has_other_sources(target: &Target, slot: Slot, assignment: &Assignment) -> bo
         || target.offsets.has_other_than(own)
         || target.buffer.operations.iter().any(|operation| operation.slot != slot)
         || assignment.of_topic(Some(&own.topic)).len() > 1
+}
+
+/// Marks a report as a new gap, which the worker remembers (invariant 17).
+fn gap(report: Diagnostic) -> Diagnostic {
+    report.with_kind(DiagnosticKind::GAP).with_occurrence(super::now_ms().to_string())
+}
+
+fn rewind(services: &Services) -> Remedy {
+    Remedy::levada("to write all records again, run", "offsets reset", &[services.context.connector()], &["--stop"])
 }

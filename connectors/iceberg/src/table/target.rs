@@ -177,7 +177,10 @@ impl Target {
         self.partitioner = if spec.fields.is_empty() { None } else { Some(Partitioner::new(schema, spec)?) };
         self.stores_envelopes =
             ["op", "after"].iter().all(|name| schema.fields.iter().any(|field| field.name == *name));
-        let offsets = Offsets::read(&metadata, &self.branch, &self.offsets_key).map_err(ConnectorError::from)?;
+        let mut offsets = Offsets::read(&metadata, &self.branch, &self.offsets_key).map_err(ConnectorError::from)?;
+        if self.mirror.as_ref().is_some_and(Tracked::has_foreign_offsets) {
+            offsets.clear();
+        }
         self.check_offsets(&offsets, assignment, services.context.connector())?;
         for (slot, owned) in assignment.of_topic(self.only_topic()) {
             let committed = offsets.get(&owned.partition).map(|position| position.next);

@@ -13,11 +13,12 @@ use crate::{
     config::Keys,
     error::Failure,
     event::{Action, Event},
+    index::count_missing,
     mirror::{Followed, Layout, RELOAD_BRANCH, Reloading, Rules, Shape, State, Tracked},
 };
 use levada_connector_api::ConnectorError;
-use levada_connector_kit::debezium::mirror::{Reload, follow};
-use levada_iceberg::{Change, Error, Schema, Table, TableMetadata, catalog::CatalogError};
+use levada_connector_kit::debezium::mirror::{DeleteLimit, DiscardedReload, Reload};
+use levada_iceberg::{Change, Error, MAIN_BRANCH, Schema, Table, TableMetadata, catalog::CatalogError};
 use std::sync::Arc;
 
 /// What a transition does to the rows.
@@ -67,14 +68,20 @@ impl<'a> Current<'a> {
     }
 
     /// The next commit that an event needs before it can be written, if there is one.
-    pub(super) fn next(&self, event: &Event<'_>, slot: Slot, shape: &Shape) -> Result<Option<Transition>, Failure> {
+    pub(super) fn next(
+        &self,
+        event: &Event<'_>,
+        slot: Slot,
+        shape: &Shape,
+        services: &Services,
+    ) -> Result<Option<Transition>, Failure> {
         let (state, mark) = (&self.tracked.state, Reload::of(&event.record.headers));
-        let ends = matches!(mark, Some(Reload::End | Reload::EndWithinLimit));
+        let limit = mark.and_then(Reload::delete_limit);
         if mark == Some(Reload::Begin) {
             return self.begin(shape, event.record.offset).map(Some);
         }
         let Some(reload) = &state.reload else {
-            if ends {
+            if limit.is_some() {
                 let warning = "the end of a reload arrived without its beginning, so the rows were not replaced";
                 return Ok(Some(Transition {
                     consumes: true,
@@ -84,14 +91,12 @@ impl<'a> Current<'a> {
             return self.follow(shape, event.record.offset)?.map_or_else(|| self.warn(event, slot), |it| Ok(Some(it)));
         };
         if mark.is_none() && event.action != Action::Announce {
-            return self.discard("the source abandoned a reload, so the rows were not replaced".to_owned()).map(Some);
+            let warning = "the source abandoned a reload, so the rows were not replaced";
+            return self.discard(|state| state.warning = Some(warning.to_owned())).map(Some);
         }
-        match self.follow(shape, event.record.offset)? {
-            None if ends => {
-                let transition = self.end(reload, mark == Some(Reload::EndWithinLimit))?;
-                Ok(Some(Transition { consumes: true, ..transition }))
-            }
-            other => Ok(other),
+        match (self.follow(shape, event.record.offset)?, limit) {
+            (None, Some(limit)) => Ok(Some(Transition { consumes: true, ..self.end(reload, limit, services)? })),
+            (other, _) => Ok(other),
         }
     }
 
@@ -166,7 +171,9 @@ impl<'a> Current<'a> {
         if has_no_offsets && self.may_get_duplicates(state)? {
             return self.store(|state| state.warning = Some(DUPLICATES.to_owned())).map(Some);
         }
-        clears_warning(state, event).then(|| self.store(|state| state.warning = None)).transpose()
+        clears_warning(state, event)
+            .then(|| self.store(|state| (state.warning, state.discarded) = (None, None)))
+            .transpose()
     }
 
     fn may_get_duplicates(&self, state: &State) -> Result<bool, Failure> {
@@ -199,19 +206,47 @@ impl<'a> Current<'a> {
         Ok(Transition { state, schema, rows: Rows::Begin, consumes: true })
     }
 
-    fn end(&self, reload: &Reloading, is_limited: bool) -> Result<Transition, Failure> {
-        if is_limited {
-            let (old, new) = (self.count(&self.tracked.branch)?, self.count(RELOAD_BRANCH)?);
-            if !follow::is_within_limit(old, new) {
-                return self.discard(format!(
-                    "a reload was discarded, because it would have left {new} of {old} rows. Check that the source reads \
-                     the right database"
-                ));
-            }
+    /// Returns why a reload's rows must not replace the readers', if too many would disappear (invariant 15).
+    fn check_deletes(
+        &self,
+        reload: &Reloading,
+        limit: DeleteLimit,
+        services: &Services,
+    ) -> Result<Option<DiscardedReload>, Failure> {
+        let rows = if limit == DeleteLimit::UNLIMITED { 0 } else { self.count(&self.tracked.branch)? };
+        if limit.check(rows, rows).is_ok() {
+            return Ok(None);
+        }
+        let (stored, new) = (self.tracked.state.layout.as_ref().unwrap_or(&reload.layout), &reload.layout);
+        let (old_schema, new_schema) = (self.metadata.schema()?, self.table.metadata().schema()?);
+        let field = |schema: &Schema, id| schema.fields.iter().find(|field| field.id == id).cloned();
+        let (old_fields, new_fields): (Vec<_>, Vec<_>) = stored
+            .identifying_fields(new)
+            .filter_map(|(old, new)| field(old_schema, old).zip(field(new_schema, new)))
+            .unzip();
+        let head = |branch: &str| self.metadata.head(branch).map(|head| head.snapshot_id);
+        let mut deletes = rows;
+        if let Some((old, new)) = head(&self.tracked.branch).or(head(MAIN_BRANCH)).zip(head(RELOAD_BRANCH))
+            && !old_fields.is_empty()
+        {
+            let total = rows + self.count(RELOAD_BRANCH)?;
+            let (old, new) = (self.table.scan(old, &old_fields)?, self.table.scan(new, &new_fields)?);
+            deletes = count_missing(old, new, Arc::clone(&services.pages), |done| {
+                services.report_step("checking a reload", done as usize, total as usize);
+                if services.context.cancelled() { Err(ConnectorError::cancelled()) } else { Ok(()) }
+            })?;
+        }
+        let (stored, new) = (&stored.description, &new.description);
+        Ok(limit.check(rows, deletes).err().map(|cause| DiscardedReload::new(new.qualified(), cause, stored, new)))
+    }
+
+    fn end(&self, reload: &Reloading, limit: DeleteLimit, services: &Services) -> Result<Transition, Failure> {
+        if let Some(discarded) = self.check_deletes(reload, limit, services)? {
+            return self.discard(|state| state.discarded = Some(discarded));
         }
         let mut transition = self.store(|state| {
             (state.layout, state.superseded_below) = (Some(reload.layout.clone()), reload.offset);
-            (state.reload, state.warning) = (None, None);
+            (state.reload, state.warning, state.discarded) = (None, None, None);
         })?;
         // Keep the columns that another engine has added meanwhile.
         let fields = &mut transition.schema.fields;
@@ -223,8 +258,9 @@ impl<'a> Current<'a> {
         Ok(Transition { rows: Rows::Publish, ..transition })
     }
 
-    fn discard(&self, warning: String) -> Result<Transition, Failure> {
-        let transition = self.store(|state| (state.reload, state.warning) = (None, Some(warning)))?;
+    fn discard(&self, note: impl FnOnce(&mut State)) -> Result<Transition, Failure> {
+        let mut transition = self.store(note)?;
+        transition.state.reload = None;
         Ok(Transition { schema: self.metadata.schema()?.clone(), rows: Rows::Discard, ..transition })
     }
 
@@ -238,7 +274,7 @@ const DUPLICATES: &str = "it has no key, and had rows when the connector began t
 
 /// Whether an event shows that a table with a warning is being resynchronized.
 pub(super) fn clears_warning(state: &State, event: &Event<'_>) -> bool {
-    state.warning.is_some()
+    (state.warning.is_some() || state.discarded.is_some())
         && state.reload.is_none()
         && event.is_snapshot()
         && state.layout.as_ref().is_some_and(|layout| !layout.is_keyless())

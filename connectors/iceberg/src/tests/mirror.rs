@@ -340,7 +340,7 @@ fn a_reload_that_loses_too_many_rows_is_discarded_until_it_is_confirmed() {
         pipeline.send(log.begin(&numbers[..count]).into_iter().chain([marked(mark, log.announce())]));
         pipeline.restart();
         assert_eq!(pipeline.warehouse.rows("public.log").len(), expected);
-        assert_eq!(pipeline.degraded().contains("197 of 200 rows"), count == 197);
+        assert_eq!(pipeline.degraded().contains("delete 3 of 200 rows"), count == 197);
     }
 }
 

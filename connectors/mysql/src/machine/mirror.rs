@@ -12,7 +12,7 @@ use levada_connector_api::Str;
 use levada_connector_capture::signal::TableRequest;
 use levada_connector_cdc::{
     StreamEvent,
-    mirror::{Phase, Resync, SeenTable},
+    mirror::{Confirmation, Phase, Resync, SeenTable},
 };
 use std::sync::Arc;
 
@@ -145,13 +145,13 @@ pub(super) fn reject_value(table: &Table, column: usize, capture: &mut Capture) 
 /// Takes a request for tables, and returns those that are read in chunks. The others are reloaded, without a condition.
 pub(super) fn request(
     mut tables: Vec<TableRequest>,
-    is_confirmed: bool,
+    confirmation: Option<&Confirmation>,
     wants_reload: bool,
     capture: &mut Capture,
 ) -> Vec<TableRequest> {
     tables.retain(|TableRequest { table, .. }| {
         let history = &mut capture.history;
-        match history.tracker.copies.as_mut().map(|copies| copies.request(table, is_confirmed, wants_reload)) {
+        match history.tracker.copies.as_mut().map(|copies| copies.request(table, confirmation, wants_reload)) {
             Some(Resync::InPlace) | None => return true,
             Some(Resync::Reload) => history.request_scan(),
             Some(Resync::Rejected) => {

@@ -130,14 +130,14 @@ fn request_tables(id: &str, request: Request, is_blocking: bool, tables: &[Liste
     if !Resync::accept(&mut capture.history.resync, id) {
         return;
     }
-    let is_confirmed = request.is_confirmed;
+    let confirmation = request.confirmation.clone();
     let names = tables.iter().map(|table| table.name.to_string());
     let names: Vec<_> = names.filter(|name| !capture.planner.scope.is_signal_table(name)).collect();
     let blocking = capture.offset.blocking.iter().flat_map(|blocking| &blocking.tables);
     let gathering = Gathering::after(capture.offset.incremental.tables.iter().chain(blocking));
     match resolve(id, request, &names, gathering, |text| capture.warn(text)) {
         Ok(requested) if capture.config.preset.is_mirror() => {
-            let in_chunks = mirror::request(requested, is_confirmed, is_blocking, capture);
+            let in_chunks = mirror::request(requested, confirmation.as_ref(), is_blocking, capture);
             Reads::request_chunks(capture, in_chunks);
         }
         // No repair reaches a log of changes, so only a truncation removes the rows that a table has lost.

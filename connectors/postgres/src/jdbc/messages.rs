@@ -26,7 +26,7 @@ pub(crate) fn in_words(text: &str, user: &str) -> String {
 /// The key to blame for a connection error. `user` is the name of the user's key.
 pub(crate) fn access_key(error: &Error, user: &'static str) -> &'static str {
     match error {
-        Error::UnresolvedPlaceholder("database.password") => "connection.password",
+        Error::NoPassword | Error::UnresolvedPlaceholder("database.password") => "connection.password",
         Error::UnresolvedPlaceholder(_) => user,
         Error::Server { code, .. } if code == "28P01" => "connection.password",
         Error::Server { code, .. } if code.starts_with("28") => user,

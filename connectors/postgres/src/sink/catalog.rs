@@ -53,9 +53,7 @@ impl Catalog for Postgres {
     const REFRESH: Refresh = Refresh::OnMismatch;
 
     async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>, Failure> {
-        // A mirrored source may have two tables whose names differ only in case.
-        let is_exact = self.settings.mirror.is_some();
-        Ok(schema::load(&connection.session, name, is_exact).await?)
+        Ok(schema::load(&connection.session, name, &self.settings).await?)
     }
 
     async fn define_columns(

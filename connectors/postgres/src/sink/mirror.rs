@@ -43,6 +43,10 @@ impl Mirroring for Postgres {
             .collect())
     }
 
+    fn only(table: &Table) -> &'static str {
+        table.only()
+    }
+
     fn declared(column: &NewColumn) -> &str {
         &column.sql
     }

@@ -39,7 +39,18 @@ impl Preview for Postgres {
         }
         let create = schema::create_sql(name, &columns, fields);
         let (sql, columns) = (schema::quoted(name), columns.iter().map(described).collect());
-        Ok((Table { oid: 0, version: String::new(), name: name.clone(), sql, copies: true, columns }, create))
+        Ok((
+            Table {
+                oid: 0,
+                version: String::new(),
+                name: name.clone(),
+                sql,
+                copies: true,
+                spares_children: false,
+                columns,
+            },
+            create,
+        ))
     }
 
     fn write_sql(&self, plan: &Arc<Plan>, record: &SinkRecord, change: &Change<'_>) -> Result<String, Failure> {

@@ -373,7 +373,15 @@ mod tests {
         };
         let name = TableName { schema: None, name: "t".to_owned() };
         let columns = ["k", "a", "b"].map(column).into();
-        Arc::new(Table { oid: 1, version: String::new(), name, sql: "t".to_owned(), copies: true, columns })
+        Arc::new(Table {
+            oid: 1,
+            version: String::new(),
+            name,
+            sql: "t".to_owned(),
+            copies: true,
+            spares_children: false,
+            columns,
+        })
     }
 
     fn plan(table: &Arc<Table>) -> Plan {

@@ -3,6 +3,7 @@
 pub(super) mod version;
 
 use super::{
+    config::{InsertMode, Settings},
     encode::ColumnType,
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
     session::Session,
@@ -47,11 +48,23 @@ pub(super) struct Table {
     pub sql: String,
     /// Whether it supports COPY.
     pub copies: bool,
+    /// Whether statements leave out the rows of the tables that inherit from it, which are copies of their own (invariant 15).
+    pub spares_children: bool,
     /// Columns in order.
     pub columns: Vec<Column>,
 }
 
 impl Table {
+    /// What precedes its name in a statement that reads, updates or deletes rows.
+    pub(super) fn only(&self) -> &'static str {
+        if self.spares_children { "ONLY " } else { "" }
+    }
+
+    /// Its name in such a statement.
+    pub(super) fn rows_sql(&self) -> String {
+        format!("{}{}", self.only(), self.sql)
+    }
+
     /// The error for an outdated description.
     pub(super) fn altered(&self) -> Error {
         Error::Altered(self.name.to_string())
@@ -74,9 +87,10 @@ pub(super) fn quoted(name: &TableName) -> String {
     }
 }
 
-/// Describes the table with exactly this name, or else, unless `is_exact`, the only one in the schema whose name differs
-/// only in case.
-pub(super) async fn load(session: &Session, name: &TableName, is_exact: bool) -> Result<Option<Table>> {
+/// Describes the table with exactly this name, or else the only one in the schema whose name differs only in case.
+pub(super) async fn load(session: &Session, name: &TableName, settings: &Settings) -> Result<Option<Table>> {
+    // A mirrored source may have two tables whose names differ only in case.
+    let is_exact = settings.mirror.is_some();
     let action = format!("table {name} can't be looked up");
     let place = match &name.schema {
         Some(schema) => format!("n.nspname = {}", literal(schema)),
@@ -109,7 +123,31 @@ pub(super) async fn load(session: &Session, name: &TableName, is_exact: bool) ->
     let found = TableName { schema: Some(text(first, 1)?.to_owned()), name: text(first, 2)?.to_owned() };
     let copies = matches!(text(first, 3)?, "r" | "p");
     let columns = columns(session, &action, oid).await?;
-    Ok(Some(Table { oid, version: text(first, 4)?.to_owned(), sql: quoted(&found), name: found, copies, columns }))
+    let spares_children = text(first, 3)? == "r" && has_only_own_rows(session, &action, oid, settings).await?;
+    Ok(Some(Table {
+        oid,
+        version: text(first, 4)?.to_owned(),
+        sql: quoted(&found),
+        name: found,
+        copies,
+        spares_children,
+        columns,
+    }))
+}
+
+/// Whether all rows that the sink writes to an ordinary table are stored in that table. An upsert sees no other rows, but a
+/// trigger, a rule or TimescaleDB may route new ones to its children. A mirror gets each child's rows from the child's topic.
+async fn has_only_own_rows(session: &Session, action: &str, oid: u32, settings: &Settings) -> Result<bool> {
+    if settings.insert_mode != InsertMode::Upsert {
+        return Ok(false);
+    }
+    let sql = format!(
+        "SELECT relhasrules OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 4 > 0 AND NOT tgisinternal), \
+         EXISTS (SELECT FROM pg_extension WHERE extname = 'timescaledb') FROM pg_class c WHERE oid = {oid}"
+    );
+    let rows = session.rows(action, &sql).await?;
+    let [may_route, has_timescale] = [0, 1].map(|at| rows.first().is_some_and(|row| row.get(at) == Some("t")));
+    Ok(!has_timescale && (settings.mirror.is_some() || !may_route))
 }
 
 async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column>> {

@@ -118,7 +118,7 @@ pub(super) async fn run(mut writer: Writer<'_>, steps: &[Step]) -> Result<(), Er
             Step::Truncate(table) | Step::Clear(table) => {
                 let verb = if matches!(step, Step::Clear(_)) { "DELETE FROM" } else { "TRUNCATE" };
                 let action = format!("table {} can't be emptied", table.name);
-                writer.session.run(&action, &format!("{verb} {}", table.sql)).await?;
+                writer.session.run(&action, &format!("{verb} {}", table.rows_sql())).await?;
                 writer.loads.set(table, Load::Running);
             }
         }

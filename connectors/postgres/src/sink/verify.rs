@@ -84,7 +84,7 @@ impl Verify for Postgres {
         let column =
             |column: &Option<usize>| column.map_or("NULL".to_owned(), |at| identifier(&table.columns[at].name));
         let columns = scan.columns.iter().map(column).collect::<Vec<_>>().join(", ");
-        let read = PagedRead { columns, from: &table.sql, condition: None, key, page_rows: scan.page_rows };
+        let read = PagedRead { columns, from: &table.rows_sql(), condition: None, key, page_rows: scan.page_rows };
         let (mut row, mut failure) = (Row::default(), None);
         let outcome = read.run(&sql, |line| {
             row.clear();

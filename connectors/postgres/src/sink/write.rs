@@ -136,11 +136,12 @@ impl StatementLayout<'_> {
         let update = || {
             let set: Vec<_> =
                 self.others().map(|column| format!("{} = {}", self.name(column), self.value(column, staged))).collect();
-            (!set.is_empty())
-                .then(|| format!("UPDATE {} AS t SET {} FROM {source} WHERE {matches}", table.sql, set.join(", ")))
+            (!set.is_empty()).then(|| {
+                format!("UPDATE {} AS t SET {} FROM {source} WHERE {matches}", table.rows_sql(), set.join(", "))
+            })
         };
         match verb {
-            Verb::Delete => vec![format!("DELETE FROM {} AS t USING {source} WHERE {matches}", table.sql)],
+            Verb::Delete => vec![format!("DELETE FROM {} AS t USING {source} WHERE {matches}", table.rows_sql())],
             Verb::DeleteEqual => vec![self.delete_equal(source, staged)],
             Verb::Update => update().into_iter().collect(),
             Verb::Insert => vec![self.insert(source, staged)],
@@ -153,7 +154,7 @@ impl StatementLayout<'_> {
                 vec![format!("{} ON CONFLICT ({}) DO {action}", self.insert(source, staged), keys.join(", "))]
             }
             Verb::UpdateThenInsert => {
-                let absent = format!(" WHERE NOT EXISTS (SELECT FROM {} AS t WHERE {matches})", table.sql);
+                let absent = format!(" WHERE NOT EXISTS (SELECT FROM {} AS t WHERE {matches})", table.rows_sql());
                 update().into_iter().chain([self.insert(source, staged) + &absent]).collect()
             }
         }
@@ -166,7 +167,7 @@ impl StatementLayout<'_> {
             own.push(format!("t.{}", self.name(index)));
             given.push(format!("CAST({} AS {})", self.value(index, staged), column.declared));
         }
-        let (table, own, given) = (&table.sql, own.join(", "), given.join(", "));
+        let (table, own, given) = (table.rows_sql(), own.join(", "), given.join(", "));
         format!(
             "DELETE FROM {table} WHERE (tableoid, ctid) IN (SELECT o, c FROM (SELECT t.tableoid AS o, t.ctid AS c, g.n, \
              row_number() OVER (PARTITION BY g.r) AS i FROM {table} AS t JOIN (SELECT ROW({given})::text AS r, count(*) AS n \

@@ -173,7 +173,9 @@ impl Mirror {
     }
 
     fn resync(&mut self, id: &str, tables: &[&str], is_confirmed: bool) -> serde_json::Value {
-        let data = json!({ "data-collections": tables, "levada_confirmed": is_confirmed });
+        let limits: serde_json::Value = tables.iter().map(|table| (*table, u64::MAX)).collect();
+        let data =
+            json!({ "data-collections": tables, "levada_confirmed": is_confirmed, "levada_max_deletes": limits });
         let (id, text) =
             (format!("levada-resync-{id}"), json!({ "type": "execute-snapshot", "data": data }).to_string());
         self.run.as_ref().unwrap().context.signal(TaskSignal { id: id.clone(), text, next: None });

@@ -7,7 +7,7 @@ use crate::{
     endpoint::Access,
     error::{Class, Error, Result, URL_KEY},
 };
-use levada_connector_api::config::KeyError;
+use levada_connector_api::Diagnostic;
 use levada_connector_kit::jdbc::{
     Backend,
     sink::{
@@ -32,7 +32,7 @@ impl Checks for Target {
         connection: &mut Connection,
         _name: &TableName,
         table: &Table,
-    ) -> Result<Option<KeyError>> {
+    ) -> Result<Option<Diagnostic>> {
         let column = table.columns.iter().find(|column| !column.generated);
         let column = column.map(|column| connection.backend.quote(&column.name)).unwrap_or_default();
         let (table, mode) = (&table.sql, self.settings.insert_mode);
@@ -44,7 +44,7 @@ impl Checks for Target {
         prepare(connection, statements.into_iter().flatten()).await
     }
 
-    async fn check_create(&self, connection: &mut Connection, name: Option<&TableName>) -> Result<Option<KeyError>> {
+    async fn check_create(&self, connection: &mut Connection, name: Option<&TableName>) -> Result<Option<Diagnostic>> {
         let any = TableName { schema: None, name: "any_table".to_owned() };
         let table = catalog::quoted(connection.backend, name.unwrap_or(&any));
         prepare(connection, [format!("CREATE TABLE IF NOT EXISTS {table} (id INT)")]).await
@@ -58,7 +58,7 @@ impl Checks for Target {
         Error::no_response(seconds).to_string()
     }
 
-    fn diagnose(error: Error, keys: KeyNames, connected: bool) -> Option<(Level, KeyError)> {
+    fn diagnose(error: Error, keys: KeyNames, connected: bool) -> Option<(Level, Diagnostic)> {
         if matches!(error, Error::Runtime(_)) {
             return None;
         }
@@ -72,7 +72,7 @@ impl Checks for Target {
 async fn prepare(
     connection: &mut Connection,
     statements: impl IntoIterator<Item = String>,
-) -> Result<Option<KeyError>> {
+) -> Result<Option<Diagnostic>> {
     for sql in statements {
         match connection.prepare("the sink lacks a privilege", sql).await {
             Err(error) if error.class() == Class::Denied => return Err(error),

@@ -1,7 +1,7 @@
 //! Polls all connectors every few seconds for the positions of sink groups and for changes of health, which go into the log
 //! and the connector's events (invariant 11: within 10 s).
 
-use super::{positions::SinkPositions, retention, view::View};
+use super::{gaps, positions::SinkPositions, retention, view::View};
 use crate::{
     config_provider::Providers,
     health::{Health, HealthState},
@@ -66,9 +66,12 @@ async fn poll_positions(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
                 found.track_transactions(view.positions(&name).as_deref(), Instant::now());
                 if is_mirror {
                     let (bus, now_ms) = (own.as_deref().unwrap_or(bus), view.events.clock.wall_ms());
-                    let previous =
-                        view.positions(&name).map(|previous| previous.standstills.clone()).unwrap_or_default();
-                    found.standstills = retention::watch(bus, &consumer, &found.partitions, &previous, now_ms).await;
+                    let previous = view.positions(&name).unwrap_or_default();
+                    for lost in gaps::never_consumed(&previous.partitions, &found.partitions) {
+                        view.statuses.put_lost(&name, &lost);
+                    }
+                    found.standstills =
+                        retention::watch(bus, &consumer, &found.partitions, &previous.standstills, now_ms).await;
                 }
                 view.positions.write().insert(name, Arc::new(found));
             }

@@ -53,6 +53,7 @@ impl HerderHandle {
             ));
         }
         let held = self.hold(name).await?;
+        self.remember_unconsumed(name);
         let plugin = self.plugin_of(&held.config)?;
         match plugin.info.kind {
             ConnectorKind::Source => {
@@ -74,9 +75,16 @@ impl HerderHandle {
         }
     }
 
+    /// Stores the gaps of which a sink's offsets are the only evidence (invariant 17).
+    fn remember_unconsumed(&self, name: &str) {
+        let positions = self.view.positions(name).unwrap_or_default();
+        super::gaps::unconsumed(&positions.partitions).for_each(|lost| self.view.statuses.put_lost(name, &lost));
+    }
+
     /// Removes the offsets of a stopped connector, except those that keep renamed columns masked (invariant 16).
     pub async fn reset_offsets(&self, name: &str) -> Result<String, HerderError> {
         let held = self.hold(name).await?;
+        self.remember_unconsumed(name);
         let plugin = self.plugin_of(&held.config)?;
         // A task that is still stopping may commit more offsets.
         let group = match plugin.info.kind {
@@ -96,7 +104,10 @@ impl HerderHandle {
                 self.bus_of(&held.config).await.delete_group(&group).await?;
             }
             None if changes.is_empty() => {}
-            None => self.offset_store.put(name, &changes, None).await?,
+            None => {
+                self.remember_source_reset(name).await?;
+                self.offset_store.put(name, &changes, None).await?;
+            }
         }
         Ok(message("reset", is_confirmed))
     }

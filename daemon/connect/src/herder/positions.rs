@@ -119,8 +119,7 @@ impl SinkPositions {
                 position.start - 1
             ))
         });
-        let at_risk = self.standstills.values().filter_map(|standstill| standstill.warning.clone());
-        deleted.chain(at_risk).collect()
+        deleted.collect()
     }
 }
 

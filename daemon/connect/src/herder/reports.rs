@@ -8,6 +8,7 @@ use crate::{
     task::{TaskId, TaskStatus, TaskStatusListener},
 };
 use levada_bus::{BoxFuture, LostRecords};
+use levada_connector_api::Diagnostic;
 use levada_env::Clock;
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
@@ -77,6 +78,10 @@ impl TaskStatusListener for TaskReports {
             self.statuses.put_lost(&task.connector, lost);
         }
         Box::pin(self.statuses.flush())
+    }
+
+    fn gap_found(&self, task: &TaskId, gap: &Diagnostic) {
+        self.statuses.put_gap(&task.connector, gap);
     }
 
     fn topic_active(&self, task: &TaskId, topic: &str) {

@@ -2,7 +2,7 @@
 //! can resume only while its topic has its next record.
 
 use levada_bus::{Bus, ConsumerOptions, GroupPosition};
-use levada_connector_api::TopicPartition;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, TopicPartition};
 use levada_env::time::{self, Duration};
 use std::collections::BTreeMap;
 
@@ -12,12 +12,14 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a topic's settings are trusted.
 const REFRESH_MS: i64 = 30_000;
 
+const RECORDS_EXPIRING: DiagnosticKind = DiagnosticKind::new("records_expiring", Impact::MissingData);
+
 /// A partition whose committed offset has not moved since the last poll, although records wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Standstill {
     offset: i64,
     looked_up_at_ms: i64,
-    pub warning: Option<String>,
+    pub warning: Option<Diagnostic>,
 }
 
 /// The standstills of a sink.
@@ -76,7 +78,7 @@ async fn look_up(
 }
 
 /// Warns when the next record has used half of the retention. A topic's size is not known here, so its records count.
-fn warning(position: &GroupPosition, offset: i64, retention: Retention, age_ms: i64) -> Option<String> {
+fn warning(position: &GroupPosition, offset: i64, retention: Retention, age_ms: i64) -> Option<Diagnostic> {
     let is_in_older_half = offset - position.start < position.end - offset;
     let (key, state) = match retention {
         Retention { ms: Some(ms), .. } if age_ms >= ms / 2 => {
@@ -87,11 +89,17 @@ fn warning(position: &GroupPosition, offset: i64, retention: Retention, age_ms: 
         }
         _ => return None,
     };
-    Some(format!(
+    let text = format!(
         "the records of topic {} from offset {offset} are not written yet, and {state}; fix what stops their table, or raise \
          {key} of the topic",
         position.partition.topic
-    ))
+    );
+    Some(
+        Diagnostic::note(text)
+            .with_kind(RECORDS_EXPIRING)
+            .with_topic(&*position.partition.topic)
+            .with_occurrence(offset.to_string()),
+    )
 }
 
 #[cfg(test)]
@@ -104,9 +112,9 @@ mod tests {
         let position = GroupPosition { partition, committed: None, start: 0, end: 100, high_watermark: 100 };
         let (by_time, by_size) = (Retention { ms: Some(600_000), bytes: None }, Retention { ms: None, bytes: Some(9) });
         assert_eq!(warning(&position, 10, by_time, 299_000), None);
-        assert!(warning(&position, 10, by_time, 300_000).unwrap().contains("in 5 minutes"));
+        assert!(warning(&position, 10, by_time, 300_000).unwrap().message.contains("in 5 minutes"));
         assert_eq!(warning(&position, 60, by_size, 0), None);
-        assert!(warning(&position, 40, by_size, 0).unwrap().contains("retention.bytes"));
+        assert!(warning(&position, 40, by_size, 0).unwrap().message.contains("retention.bytes"));
         assert_eq!(warning(&position, 0, Retention::default(), i64::MAX), None);
     }
 }

@@ -1,6 +1,6 @@
 //! What the configurations of a source and a sink say about the sink's copies of the source's tables. Pure.
 
-use crate::preset::is;
+use crate::preset::{is, is_mirror};
 use levada_connector_api::Config;
 
 /// The sink's key that allows automatic comparisons.
@@ -27,6 +27,13 @@ pub(super) fn keeps_by_key(source: &Config, sink: &Config) -> bool {
     is(sink, "iceberg.tables.upsert-mode-enabled", "true")
         || is_set(sink, "iceberg.tables.cdc-field")
         || !(is(sink, "iceberg.tables.debezium-enabled", "false") || source.iter().chain(sink).any(unwraps))
+}
+
+/// Whether a resynchronization would empty a sink's copy, because the source begins it with a truncation.
+pub(super) fn is_emptied_by_resync(source: &Config, sink: &Config) -> bool {
+    is(source, "snapshot.new.tables", "reload")
+        && !is_mirror(source)
+        && (is_iceberg(sink) || is(sink, "truncate.enabled", "true"))
 }
 
 /// Whether a sink allows automatic comparisons.

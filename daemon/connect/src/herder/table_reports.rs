@@ -1,14 +1,19 @@
 //! Decides what the changes of a source's table mean for its sinks and for its health (ADR 17). Pure.
 
 use crate::{
-    health::{CauseKind, Health, shell_word},
+    health::{CauseKind, Health},
     store::{Certainty, Review, TableChange, TableRecord},
 };
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_cdc::mirror::{resync_remedy, unknown_source};
 use serde::{Deserialize, Serialize};
 
 /// The tables that the health names.
 const NAMED_TABLES: usize = 20;
+
+const TABLE_NOTICE: DiagnosticKind = DiagnosticKind::new("table_notice", Impact::None);
+const TABLE_CHANGED: DiagnosticKind = DiagnosticKind::new("table_changed", Impact::WrongData);
+const RESYNCHRONIZING: DiagnosticKind = DiagnosticKind::new("resynchronizing", Impact::None);
 
 /// The open changes of one table. An element of `GET /v1/connectors/{connector}/table-changes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,9 +39,8 @@ pub struct ChangedTable {
 
 impl ChangedTable {
     /// The command that corrects its copies.
-    fn command(&self, source: &str) -> String {
-        let limit = self.max_deletes.map(|rows| format!(" --max-deletes {rows}")).unwrap_or_default();
-        format!("levada resync {} {}{limit}", shell_word(source), shell_word(&self.table))
+    fn resync(&self, instruction: &str, source: &str) -> Remedy {
+        resync_remedy(instruction, Some(source), &self.table, self.max_deletes)
     }
 }
 
@@ -142,18 +146,16 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
 
 /// Adds a source's changed tables to its health (invariant 11).
 pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health) {
-    let (word, mut tables) = (shell_word(source), Vec::from_iter(tables));
+    let mut tables = Vec::from_iter(tables);
     tables.sort_by_key(|table| (!table.needs_confirmation, table.outdated_sinks.is_empty(), table.causes.is_empty()));
     for changed in tables.iter().take(NAMED_TABLES) {
         let ChangedTable { table, causes, notices, outdated_sinks, remarks, is_automatic, needs_confirmation, .. } =
             changed;
-        let (command, dismissal) =
-            (changed.command(source), format!("levada resync {word} {} --dismiss", shell_word(table)));
+        let dismissal = |instruction| Remedy::levada(instruction, "resync", &[source, table], &["--dismiss"]);
         if !notices.is_empty() {
-            health.findings.push(Diagnostic::note(format!(
-                "table {table}: {}. To dismiss this, run `{dismissal}`",
-                notices.join("; ")
-            )));
+            let text = notices.join("; ");
+            let notice = Diagnostic::note(format!("table {table}: {text}")).with_kind(TABLE_NOTICE).with_table(table);
+            health.findings.push(notice.with_occurrence(text).with_remedy(dismissal("To dismiss this, run")));
         }
         if causes.is_empty() {
             continue;
@@ -161,32 +163,32 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
         let outdated = outdated_sinks.iter().map(|sink| format!("the copy in sink {sink} is out of date"));
         let facts: Vec<_> = causes.iter().cloned().chain(outdated).chain(remarks.iter().cloned()).collect();
         let facts = facts.join("; ");
-        let text = if *needs_confirmation {
-            format!(
-                "table {table} is held: {facts}. If its copies should get the source's current rows, run `{command}`"
-            )
-        } else if *is_automatic {
-            format!("table {table} is being resynchronized: {facts}")
-        } else if let Some(rows) = changed.max_deletes {
-            format!(
-                "table {table} changed without row events: {facts}. If the source is the right database, run `{command}` to send \
-                 its rows again and delete the {rows} that it lacks from the copy. To accept this instead, run `{dismissal}`"
-            )
-        } else {
-            format!(
-                "table {table} changed without row events: {facts}. Run `{command}` to send its rows again, or add --dismiss to accept this"
-            )
+        let is_cause = !outdated_sinks.is_empty() || *needs_confirmation;
+        let about = |kind, state: &str| {
+            let text = format!("table {table} {state}: {facts}");
+            let report = if is_cause { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
+            report.with_kind(kind).with_table(table).with_occurrence(causes.join("; "))
         };
-        if outdated_sinks.is_empty() && !needs_confirmation {
-            health.findings.push(Diagnostic::note(text));
+        let report = if *needs_confirmation {
+            about(DiagnosticKind::TABLE_HELD, "is held")
+                .with_remedy(changed.resync("If its copies should get the source's current rows, run", source))
+        } else if *is_automatic {
+            about(RESYNCHRONIZING, "is being resynchronized")
         } else {
-            health.degrade(CauseKind::TableChanged.with(text));
+            let instruction = changed.max_deletes.map_or_else(|| "Run".to_owned(), |rows| format!("If the source is the right database, and the copy should lose the {rows} rows that it lacks, run"));
+            about(TABLE_CHANGED, "changed without row events")
+                .with_remedy(changed.resync(&instruction, source))
+                .with_remedy(dismissal("To accept this instead, run"))
+        };
+        if is_cause {
+            health.degrade(CauseKind::TableChanged.of(report));
+        } else {
+            health.findings.push(report);
         }
     }
     if let Some(more) = tables.len().checked_sub(NAMED_TABLES).filter(|more| *more > 0) {
-        health.findings.push(Diagnostic::note(format!(
-            "{more} more tables have changed; `levada resync {word}` takes all reported tables"
-        )));
+        let remedy = Remedy::levada("for all reported tables, run", "resync", &[source], &[]);
+        health.findings.push(Diagnostic::note(format!("{more} more tables have changed")).with_remedy(remedy));
     }
 }
 
@@ -194,9 +196,23 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
 pub(super) fn report_copies(sink: &str, source: &str, tables: &[ChangedTable], health: &mut Health) {
     let outdated = tables.iter().filter(|changed| changed.outdated_sinks.iter().any(|name| name == sink));
     for changed @ ChangedTable { table, .. } in outdated.take(NAMED_TABLES) {
-        let (word, command) = (shell_word(source), changed.command(source));
-        let remedy = format!("`levada why {word}` has the cause, and `{command}` corrects it");
-        health.degrade(CauseKind::TableChanged.with(format!("its copy of {table} is out of date; {remedy}")));
+        let report = Diagnostic::degraded(format!("its copy of {table} is out of date"))
+            .with_kind(TABLE_CHANGED)
+            .with_table(table)
+            .with_remedy(Remedy::levada("for the cause, run", "why", &[source], &[]))
+            .with_remedy(changed.resync("To correct it, run", source));
+        health.degrade(CauseKind::TableChanged.of(report));
+    }
+}
+
+/// Completes the commands in a sink's reports with the source that writes their topic.
+pub(super) fn name_sources(health: &mut Health, source_of: impl Fn(&str) -> Option<String>) {
+    for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
+        for argument in report.remedies.iter_mut().filter_map(unknown_source) {
+            if let Some(source) = report.topic.as_deref().and_then(&source_of) {
+                *argument = source;
+            }
+        }
     }
 }
 
@@ -297,7 +313,7 @@ mod tests {
         assert_eq!(
             health(&assessment).cause_messages(),
             ["table public.a b changed without row events: it moved; the copy in sink lake is out of date. Run \
-              `levada resync shop 'public.a b'` to send its rows again, or add --dismiss to accept this"]
+              `levada resync shop 'public.a b'`. To accept this instead, run `levada resync shop 'public.a b' --dismiss`"]
         );
         assert_eq!(assess(&record(Certain), &Review::default(), &[equal]).settled_ms, Some(10));
     }

@@ -4,11 +4,14 @@ use crate::{
     health::{CauseKind, Health},
     store::LastVerification,
 };
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_verify::{Report, State, TableReport, Verdict};
 
 /// The tables that a message names.
 const NAMED_TABLES: usize = 5;
+
+const TARGET_DIFFERS: DiagnosticKind = DiagnosticKind::new("target_differs", Impact::WrongData);
+const NOT_VERIFIED: DiagnosticKind = DiagnosticKind::new("not_verified", Impact::None);
 
 /// The result after a run. Only a comparison that finds a table equal clears its difference.
 pub(super) fn updated(before: Option<LastVerification>, report: &Report, is_partial: bool) -> LastVerification {
@@ -48,23 +51,30 @@ pub(super) fn report(sink: &str, last: &LastVerification, health: &mut Health) {
             if all.len() > NAMED_TABLES { format!(" and {} more", all.len() - NAMED_TABLES) } else { String::new() };
         (!all.is_empty()).then(|| all[..all.len().min(NAMED_TABLES)].join(", ") + &more)
     };
+    let verify = |instruction, options| Remedy::levada(instruction, "verify", &[sink], options);
+    let about = |verdict, mut report: Diagnostic| {
+        let mut tables = last.tables.iter().filter(|(_, own)| **own == verdict).map(|(name, _)| name.clone());
+        report.table = tables.next().filter(|_| tables.next().is_none());
+        report
+    };
     if let Some(tables) = names(Verdict::Different) {
-        health.degrade(CauseKind::TargetDiffers.with(format!(
-            "the last verification found that the target differs from its source in {tables}; `levada verify {sink}` lists the \
-             rows, and --repair corrects them"
-        )));
+        let text = format!("the last verification found that the target differs from its source in {tables}");
+        let report = about(Verdict::Different, Diagnostic::degraded(text).with_kind(TARGET_DIFFERS))
+            .with_remedy(verify("to list the rows, run", &[]))
+            .with_remedy(verify("To correct them, run", &["--repair"]));
+        health.degrade(CauseKind::TargetDiffers.of(report));
     }
+    let note = |text: String| Diagnostic::note(text).with_kind(NOT_VERIFIED);
     for verdict in [Verdict::Inconclusive, Verdict::NotVerifiable] {
-        let line =
-            |tables| format!("{} in the last verification: {tables}; `levada verify {sink}` shows why", verdict.name());
-        health.findings.extend(names(verdict).map(line).map(Diagnostic::note));
+        let report =
+            names(verdict).map(|tables| note(format!("{} in the last verification: {tables}", verdict.name())));
+        health
+            .findings
+            .extend(report.map(|report| about(verdict, report).with_remedy(verify("for the reason, run", &[]))));
     }
-    health.findings.extend(
-        last.reason
-            .iter()
-            .map(|reason| format!("the last verification compared no table: {reason}"))
-            .map(Diagnostic::note),
-    );
+    health
+        .findings
+        .extend(last.reason.iter().map(|reason| note(format!("the last verification compared no table: {reason}"))));
 }
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
 //! Gives a verification the connectors, their stages and the log. Everything here blocks.
 
-use super::view::View;
+use super::{
+    gaps::{Gaps, Verified},
+    view::View,
+};
 use crate::{
-    health::{CauseKind, HealthState},
+    health::HealthState,
     plugin::{Factory, Lifetime, Plugin, Registry},
     preset,
     sink_task::SinkTaskOptions,
@@ -12,8 +15,8 @@ use crate::{
 };
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
 use levada_connector_api::{
-    Config, ConnectorError, NodeSettings, Result, SourceOffset, SourcePartition, TaskSignal, TopicPartition,
-    verify::TargetCheck,
+    Action, Config, ConnectorError, DiagnosticKind, NodeSettings, Result, SourceOffset, SourcePartition, TaskSignal,
+    TopicPartition, verify::TargetCheck,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
 use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
@@ -76,7 +79,7 @@ impl Services {
         };
         let (mut writers, other_sinks) = (of_kind("source"), of_kind("sink"));
         let names = control.request.source.clone().map_or_else(|| writers.clone(), |one| vec![one]);
-        let (mut sources, mut rejection, mut tables) = (Vec::new(), None, Vec::new());
+        let (mut sources, mut rejection, mut records) = (Vec::new(), None, Vec::new());
         for name in names {
             let connector = self.connector(&name, &registry)?;
             let Factory::Source(create) = &connector.plugin.factory else {
@@ -87,14 +90,15 @@ impl Services {
                 continue;
             };
             let stages = self.stages(&connector.config, &plugins, &unregistered)?;
-            let mut retired_topics = Vec::new();
+            let (mut retired_topics, own) =
+                (Vec::new(), TableRecord::all(&host.source_offsets(&name)?).collect::<Vec<_>>());
             if preset::is_mirror(&connector.config) {
-                let (gone, live): (Vec<_>, Vec<_>) =
-                    TableRecord::all(&host.source_offsets(&name)?).partition(|record| record.is_gone);
-                let is_retired = |topic: &String| live.iter().all(|record| record.topic != *topic);
-                retired_topics.extend(gone.into_iter().map(|record| record.topic).filter(is_retired));
-                tables.extend(live);
+                let is_retired = |topic: &&String| own.iter().all(|record| record.is_gone || record.topic != **topic);
+                retired_topics.extend(
+                    own.iter().filter(|record| record.is_gone).map(|record| &record.topic).filter(is_retired).cloned(),
+                );
             }
+            records.extend(own);
             sources.push(Source { topics: self.view.topics(&name), retired_topics, name, check, stages });
             host.sources.push(connector);
         }
@@ -106,12 +110,29 @@ impl Services {
         writers.retain(|name| sources.iter().all(|source| source.name != *name));
         let written = writers.iter().flat_map(|name| self.view.topics(name));
         host.shared_topics = written.filter(|topic| host.subscribes(topic)).collect();
-        host.narrow(&control.request.tables, &tables);
+        host.narrow(&control.request.tables, &records);
         control.update(|report| {
             (report.sources, report.other_sinks) =
                 (sources.iter().map(|source| source.name.clone()).collect(), other_sinks);
         });
-        levada_verify::run(&host, sources, self.stages(&host.sink.config, &plugins, &unregistered)?, control)
+        let written = sources.iter().flat_map(|source| source.topics.clone());
+        let topics: Vec<_> = written.filter(|topic| !host.has_other_source(topic)).collect();
+        let (statuses, request) = (&self.view.statuses, &control.request);
+        let before = statuses.read(|all| Gaps::of(all, name));
+        let tables =
+            levada_verify::run(&host, sources, self.stages(&host.sink.config, &plugins, &unregistered)?, control)?;
+        if request.ignore_columns.is_empty() && !control.is_cancelled() {
+            let verified = Verified {
+                tables: &tables,
+                records: &records,
+                topics: &topics,
+                is_complete: request.tables.is_empty(),
+            };
+            for key in statuses.read(|all| Gaps::of(all, name)).repaired(name, &before, &verified) {
+                statuses.remove(key);
+            }
+        }
+        Ok(tables)
     }
 
     /// Resolves and checks a connector's configuration, as the start of a task does.
@@ -185,7 +206,9 @@ impl Worker<'_> {
         let topics_of = |wanted: &String| {
             let is_called =
                 |name: &str| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
-            let found = tables.iter().filter(|record| is_called(&record.table) && self.subscribes(&record.topic));
+            let found = tables
+                .iter()
+                .filter(|record| !record.is_gone && is_called(&record.table) && self.subscribes(&record.topic));
             Some(found.map(|record| record.topic.clone()).collect::<Vec<_>>()).filter(|topics| !topics.is_empty())
         };
         let topics = chosen.iter().map(topics_of).collect::<Option<Vec<_>>>().unwrap_or_default().concat();
@@ -235,9 +258,9 @@ impl Host for Worker<'_> {
 
     fn stopped_table(&self, topic: &str) -> Option<String> {
         let (view, name) = (&self.services.view, &self.sink.name);
-        let causes = view.health(name, view.status(name).as_ref(), &view.running_tasks()).1.causes.into_iter();
-        let reported = causes.filter(|cause| self.is_mirror() && cause.kind == CauseKind::Reported);
-        reported.map(|cause| cause.message()).max_by_key(|message| message.contains(&format!("topic {topic} ")))
+        let (_, health) = view.health(name, view.status(name).as_ref(), &view.running_tasks());
+        let mut stops = health.diagnostics().filter(|report| report.kind == DiagnosticKind::TABLE_STOPPED);
+        stops.find(|report| report.topic.as_deref() == Some(topic)).map(ToString::to_string)
     }
 
     fn subscribes(&self, topic: &str) -> bool {
@@ -294,7 +317,7 @@ impl Host for Worker<'_> {
         let setting = |key: &str| self.sink.config.get(key).map_or("", |value| value.trim());
         let place = match setting("errors.deadletterqueue.topic.name") {
             "" => "set errors.deadletterqueue.topic.name to keep them".to_owned(),
-            _ => format!("`levada dlq list {}` shows them", self.sink.name),
+            _ => format!("`{}` shows them", Action::levada("dlq list", &[&self.sink.name], &[])),
         };
         setting("errors.tolerance").eq_ignore_ascii_case("all").then(|| {
             format!("the sink skips the records that it rejects (errors.tolerance=all), and would reject them in a repair too; {place}")

@@ -3,6 +3,7 @@
 use super::{
     error::HerderError,
     events::EventLog,
+    gaps::Gaps,
     model::ConnectorDescription,
     outage::Outage,
     plan::TaskSet,
@@ -239,9 +240,11 @@ impl View {
         if status.is_some_and(|status| status.tasks.len() < configured) {
             health.report_missing_task();
         }
-        super::lost_records::report(&self.statuses.read(|all| all.lost(name)), &mut health);
+        self.statuses.read(|all| Gaps::of(all, name)).report(name, || self.effective_config(name), &mut health);
+        table_reports::name_sources(&mut health, |topic| self.cdc_source_of(topic));
         if let Some(positions) = self.positions(name) {
             health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));
+            health.findings.extend(positions.standstills.values().filter_map(|standstill| standstill.warning.clone()));
             positions.report_transaction(&mut health);
         }
         if let Some(last) = self.last_verification(name) {
@@ -289,6 +292,11 @@ impl View {
             let read = self.topics(sink);
             self.topics(source).iter().any(|topic| read.contains(topic))
         })
+    }
+
+    fn cdc_source_of(&self, topic: &str) -> Option<String> {
+        let mut sources = self.names().into_iter().filter(|name| self.setting(name, "topic.prefix").is_some());
+        sources.find(|name| self.topics(name).iter().any(|written| written == topic))
     }
 
     /// The tables that a source reports as changed without row events. Only its owner knows them.

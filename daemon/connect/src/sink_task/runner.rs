@@ -408,7 +408,7 @@ impl Runner {
     }
 
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
-        unrecoverable::report(&self.shared, &self.consumer.take_unrecoverable());
+        unrecoverable::report(&self.shared, &[self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat());
         let started = Instant::now();
         let is_merging = self.is_merging();
         let earlier = self.waiting.pop_back_if(|batch| is_merging && batch.is_continued_by(&fetched));
@@ -632,10 +632,7 @@ impl Runner {
             None => self.shared.call_succeeded("fetch"),
             Some(error) => self.shared.call_failed("fetch", &error),
         }
-        let lost = self.consumer.take_lost();
-        if !lost.is_empty() {
-            self.shared.add_lost(lost);
-        }
+        unrecoverable::report(&self.shared, &self.consumer.take_lost());
     }
 
     /// Shuts down gracefully: commits, then closes.

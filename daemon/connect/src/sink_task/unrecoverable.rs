@@ -1,4 +1,4 @@
-//! Reports the records that a sink skips because the log has lost them (invariant 11).
+//! Reports the records that a sink skips because the log has lost or deleted them (invariant 17).
 
 use crate::task::{SharedTaskState, TaskMetrics};
 use levada_bus::LostRecords;

@@ -3,7 +3,7 @@
 use super::record::to_bytes;
 use bytes::Bytes;
 use levada_bus::LostRecords;
-use levada_connector_api::TopicPartition;
+use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -99,9 +99,27 @@ pub enum StatusKey {
         /// The offset of the first lost record.
         from: i64,
     },
+    /// `status-gap-SUBJECT:connector-NAME`: a sink has reported a gap. Kafka Connect and earlier releases ignore this key.
+    Gap {
+        /// The connector's name.
+        connector: String,
+        /// What all occurrences of the gap have in common.
+        subject: String,
+    },
 }
 
 impl StatusKey {
+    pub(crate) fn of_lost(connector: &str, lost: &LostRecords) -> Self {
+        let (topic, partition) = (lost.partition.topic.to_string(), lost.partition.partition);
+        Self::Lost { connector: connector.to_owned(), topic, partition, from: lost.from }
+    }
+
+    /// A later occurrence replaces an earlier one with the same subject and message.
+    pub(crate) fn of_gap(connector: &str, gap: &Diagnostic) -> Self {
+        let subject = gap.clone().with_kind(DiagnosticKind::OTHER).with_occurrence("").id();
+        Self::Gap { connector: connector.to_owned(), subject }
+    }
+
     /// Reads a key of the status topic.
     pub fn parse(key: &[u8]) -> Option<Self> {
         let key = std::str::from_utf8(key).ok()?;
@@ -119,6 +137,10 @@ impl StatusKey {
             let (connector, topic) = (connector.to_owned(), topic.to_owned());
             return Some(Self::Lost { connector, topic, partition: partition.parse().ok()?, from: from.parse().ok()? });
         }
+        if let Some(gap) = key.strip_prefix("status-gap-") {
+            let (subject, connector) = gap.split_once(":connector-")?;
+            return Some(Self::Gap { connector: connector.to_owned(), subject: subject.to_owned() });
+        }
         // A topic's name holds no colon, so the first one ends it.
         let (topic, connector) = key.strip_prefix("status-topic-")?.split_once(":connector-")?;
         Some(Self::Topic { connector: connector.to_owned(), topic: topic.to_owned() })
@@ -130,6 +152,7 @@ impl StatusKey {
             Self::Connector(name) => format!("status-connector-{name}"),
             Self::Task(name, number) => format!("status-task-{name}-{number}"),
             Self::Topic { connector, topic } => format!("status-topic-{topic}:connector-{connector}"),
+            Self::Gap { connector, subject } => format!("status-gap-{subject}:connector-{connector}"),
             Self::Lost { connector, topic, partition, from } => {
                 format!("status-lost-{topic}:{partition}:{from}:connector-{connector}")
             }
@@ -142,6 +165,7 @@ impl StatusKey {
             Self::Connector(name)
             | Self::Task(name, _)
             | Self::Topic { connector: name, .. }
+            | Self::Gap { connector: name, .. }
             | Self::Lost { connector: name, .. } => name,
         }
     }
@@ -159,6 +183,8 @@ pub enum StatusValue {
         /// Milliseconds since the epoch.
         discovered: i64,
     },
+    /// The last report of a gap.
+    Gap(Box<Diagnostic>),
     /// The end of a range of lost records.
     Lost {
         /// The offset after the last lost record.
@@ -185,6 +211,7 @@ pub(super) fn encode(key: &StatusKey, value: &StatusValue) -> Bytes {
                 "discoverTimestamp": discovered,
             } })
         }
+        StatusValue::Gap(gap) => json!(gap),
         StatusValue::Lost { to } => json!({ "end_offset": to }),
     })
 }
@@ -193,6 +220,9 @@ pub(super) fn encode(key: &StatusKey, value: &StatusValue) -> Bytes {
 pub(super) fn parse(key: &StatusKey, value: &[u8]) -> Option<StatusValue> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let text = |name: &str| value.get(name).and_then(Value::as_str).map(str::to_owned);
+    if let StatusKey::Gap { .. } = key {
+        return serde_json::from_value(value).ok().map(StatusValue::Gap);
+    }
     if let StatusKey::Lost { .. } = key {
         return Some(StatusValue::Lost { to: value.get("end_offset")?.as_i64()? });
     }
@@ -249,7 +279,7 @@ impl StatusState {
     pub fn connector(&self, name: &str) -> Option<&Status> {
         match self.entries.get(&StatusKey::Connector(name.to_owned()))? {
             StatusValue::Status(status) => Some(status),
-            StatusValue::Topic { .. } | StatusValue::Lost { .. } => None,
+            StatusValue::Topic { .. } | StatusValue::Lost { .. } | StatusValue::Gap(_) => None,
         }
     }
 
@@ -279,6 +309,16 @@ impl StatusState {
                 let partition = TopicPartition { topic: topic.as_str().into(), partition: *partition };
                 Some(LostRecords { partition, from: *from, to: *to })
             }
+            _ => None,
+        });
+        of_connector.collect()
+    }
+
+    /// The gaps that a sink has reported.
+    pub(crate) fn gaps(&self, name: &str) -> Vec<Diagnostic> {
+        let first = StatusKey::Gap { connector: name.to_owned(), subject: String::new() };
+        let of_connector = self.entries.range(first..).map_while(|(key, value)| match value {
+            StatusValue::Gap(gap) if key.connector() == name => Some(Diagnostic::clone(gap)),
             _ => None,
         });
         of_connector.collect()

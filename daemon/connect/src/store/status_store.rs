@@ -15,6 +15,7 @@ use super::{
     write_lease::WriteMode,
 };
 use levada_bus::{LostRecords, TopicRecord, WriteRecord};
+use levada_connector_api::Diagnostic;
 use levada_env::time::{self, Duration};
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -113,7 +114,7 @@ impl StatusStore {
             .await?;
         let newest = loaded.iter().filter_map(|(_, value)| match value {
             StatusValue::Status(status) => Some(status.generation),
-            StatusValue::Topic { .. } | StatusValue::Lost { .. } => None,
+            StatusValue::Topic { .. } | StatusValue::Lost { .. } | StatusValue::Gap(_) => None,
         });
         self.generation.store(newest.max().unwrap_or_default().saturating_add(1), Ordering::Release);
         self.logged.lock().clone_from(&loaded);
@@ -218,10 +219,22 @@ impl StatusStore {
         self.update(key, |known| known.is_none().then_some(StatusValue::Topic { task, discovered: now }));
     }
 
-    /// Notes that a sink has skipped records which the log had lost.
+    /// Notes a gap that a sink has reported, unless it has very many (invariant 9).
+    pub(crate) fn put_gap(&self, connector: &str, gap: &Diagnostic) {
+        const MAX_GAPS: usize = 2000;
+        let has_room = self.read(|all| all.gaps(connector).len()) < MAX_GAPS;
+        self.update(StatusKey::of_gap(connector, gap), |known| {
+            (has_room || known.is_some()).then(|| StatusValue::Gap(Box::new(gap.clone())))
+        });
+    }
+
+    /// Notes that a sink has skipped records that were gone. Once a partition has many ranges, the preceding one is extended
+    /// (invariant 9).
     pub(crate) fn put_lost(&self, connector: &str, lost: &LostRecords) {
-        let (topic, partition) = (lost.partition.topic.to_string(), lost.partition.partition);
-        let key = StatusKey::Lost { connector: connector.to_owned(), topic, partition, from: lost.from };
+        const MAX_RANGES: usize = 100;
+        let mut earlier = self.read(|all| all.lost(connector));
+        earlier.retain(|known| known.partition == lost.partition && known.from <= lost.from);
+        let key = StatusKey::of_lost(connector, earlier.last().filter(|_| earlier.len() >= MAX_RANGES).unwrap_or(lost));
         self.update(key, |known| match known {
             Some(StatusValue::Lost { to }) if *to >= lost.to => None,
             _ => Some(StatusValue::Lost { to: lost.to }),

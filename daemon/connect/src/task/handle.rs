@@ -1,7 +1,7 @@
 //! The herder's handle to a running task.
 
 use super::{FailedRecords, FailingCall, SignalError, TaskId, TaskMetrics, supervisor::SharedTaskState};
-use levada_bus::{BoxFuture, LostRecords};
+use levada_bus::BoxFuture;
 use levada_connector_api::{Diagnostic, Progress, TaskSignal, TopicPartition};
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -91,8 +91,6 @@ pub struct TaskHealth {
     pub failing: Vec<FailingCall>,
     /// Records that failed and were skipped.
     pub failed_records: Option<FailedRecords>,
-    /// Sink: records that were deleted before it read them.
-    pub lost: Vec<LostRecords>,
     /// The problems that the task reports.
     pub problems: Vec<Diagnostic>,
 }

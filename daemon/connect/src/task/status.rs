@@ -1,6 +1,7 @@
 //! Identity and states of a task.
 
 use levada_bus::{BoxFuture, LostRecords};
+use levada_connector_api::Diagnostic;
 use std::{fmt, sync::Arc};
 
 /// A task of a connector.
@@ -45,7 +46,10 @@ pub trait TaskStatusListener: Send + Sync {
     /// The task moved a first record from or to `topic` (KIP-558).
     fn topic_active(&self, _task: &TaskId, _topic: &str) {}
 
-    /// The task skips records that the log has lost. The future resolves once that is durable.
+    /// A sink task has reported a new gap.
+    fn gap_found(&self, _task: &TaskId, _gap: &Diagnostic) {}
+
+    /// The task skips records that are gone. The future resolves once that is durable.
     fn records_lost(&self, _task: &TaskId, _lost: &[LostRecords]) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }

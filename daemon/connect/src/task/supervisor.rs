@@ -12,8 +12,10 @@ use super::{
     signals::{SignalError, Signals as TaskSignals},
     thread::{self, Next},
 };
-use levada_bus::{LostRecords, OwnerToken};
-use levada_connector_api::{ConnectorError, Diagnostic, Progress, Severity, TaskSignal, TopicPartition};
+use levada_bus::OwnerToken;
+use levada_connector_api::{
+    ConnectorError, Diagnostic, DiagnosticKind, Progress, Severity, TaskSignal, TopicPartition,
+};
 use levada_env::{Instant, blocking::block_on};
 use parking_lot::{Condvar, Mutex};
 use std::{
@@ -57,7 +59,6 @@ pub(crate) struct SharedTaskState {
     /// Sink: records between the position and the end of its partitions.
     unread: AtomicU64,
     partitions: Mutex<Vec<TopicPartition>>,
-    lost: Mutex<Vec<LostRecords>>,
     failing: FailingCalls,
     reported_progress: Mutex<Option<(i64, Progress)>>,
     problems: Problems,
@@ -97,7 +98,6 @@ impl SharedTaskState {
             progress_micros: AtomicU64::new(0),
             unread: AtomicU64::new(0),
             partitions: Mutex::default(),
-            lost: Mutex::default(),
             failing: FailingCalls::default(),
             reported_progress: Mutex::new(None),
             problems: Problems::default(),
@@ -279,19 +279,6 @@ impl SharedTaskState {
         *self.partitions.lock() = partitions;
     }
 
-    /// Notes records that were deleted before the task read them. They are reported until the task ends.
-    pub(crate) fn add_lost(&self, lost: Vec<LostRecords>) {
-        for lost in lost {
-            TaskMetrics::add(&self.metrics.sink_record_lost, u64::try_from(lost.to - lost.from).unwrap_or(0));
-            let mut known = self.lost.lock();
-            // Merge with the partition's earlier lost range, even though the records between the two ranges were read.
-            match known.iter_mut().find(|known| known.partition == lost.partition) {
-                Some(known) => known.to = lost.to,
-                None => known.push(lost),
-            }
-        }
-    }
-
     /// Notes whether the task has pending work. When work arrives after an idle period, the time without progress is
     /// measured from now.
     fn set_work(&self, place: &AtomicU64, amount: u64) {
@@ -333,12 +320,27 @@ impl SharedTaskState {
 
     /// Stores the problems that the task reports (invariant 11).
     pub(crate) fn set_problems(&self, problems: Vec<Diagnostic>) {
+        let before = self.problems.list();
         self.problems.replace(problems);
+        for gap in
+            self.problems.list().iter().filter(|problem| self.is_remembered(problem) && !before.contains(problem))
+        {
+            self.runtime.listener.gap_found(&self.id, gap);
+        }
+    }
+
+    /// Whether the worker stores a problem and decides when it ends, as for the gaps of a sink (invariant 17).
+    fn is_remembered(&self, problem: &Diagnostic) -> bool {
+        self.has_lag && problem.kind == DiagnosticKind::GAP
+    }
+
+    fn current_problems(&self) -> Vec<Diagnostic> {
+        self.problems.list().into_iter().filter(|problem| !self.is_remembered(problem)).collect()
     }
 
     /// Whether the task reports a problem that the health shows as a cause.
     pub(crate) fn has_problems(&self) -> bool {
-        self.problems.list().iter().any(|problem| problem.severity != Severity::Note)
+        self.current_problems().iter().any(|problem| problem.severity != Severity::Note)
     }
 
     /// Queues a signal for the task.
@@ -458,8 +460,7 @@ impl SharedTaskState {
             abandoned: *self.end.lock() == Some(End::Abandoned),
             failing: self.failing.list(),
             failed_records: self.metrics.recent.summary(),
-            lost: self.lost.lock().clone(),
-            problems: self.problems.list(),
+            problems: self.current_problems(),
         }
     }
 

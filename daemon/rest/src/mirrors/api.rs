@@ -27,9 +27,9 @@ impl Api {
         Self { router: (rest.mirrors.router)(rest.clone()), authorization: headers.get(header::AUTHORIZATION).cloned() }
     }
 
-    /// Reads a resource; `None` if that fails.
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
-        serde_json::from_value(self.call(Method::GET, path, None).await.ok()?).ok()
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RestError> {
+        let body = self.call(Method::GET, path, None).await?;
+        serde_json::from_value(body).map_err(|error| RestError::new(StatusCode::BAD_GATEWAY, error.to_string()))
     }
 
     pub(super) async fn change(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), RestError> {

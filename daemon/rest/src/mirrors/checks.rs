@@ -10,7 +10,7 @@ use crate::{
     error::RestError,
     v1::{MirrorFinding, MirrorPlan, PlannedTable},
 };
-use levada_connector_api::Config;
+use levada_connector_api::{Config, DiagnosticKind};
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey};
 use std::collections::BTreeMap;
 
@@ -18,8 +18,7 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 const SOURCE: &str = "source";
 const TARGET: &str = "target";
-/// How the PostgreSQL client says that it has no password to send, and how MySQL says that it got none.
-const NO_PASSWORD: [&str; 2] = ["password missing", "(using password: NO)"];
+const PASSWORD_KEYS: [&str; 2] = ["database.password", "connection.password"];
 /// The tables that a message names.
 const NAMED_TABLES: usize = 20;
 
@@ -58,20 +57,18 @@ pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result
         plan.findings.extend((!plan.exists).then(|| error(SOURCE, text)));
         return Ok(plan);
     }
+    // The source's own message about an empty selection names keys that the user has not written.
+    let is_empty = source.as_ref().is_ok_and(|source| source.tables.is_empty());
     let (of_source, of_sink) = tokio::join!(
-        doctor(rest, SOURCE, &source_name, &definition.source),
-        doctor(rest, TARGET, &sink_name, &definition.sink)
+        doctor(rest, SOURCE, &source_name, &definition.source, is_empty.then_some(TABLES_KEY)),
+        doctor(rest, TARGET, &sink_name, &definition.sink, None)
     );
     let (mut of_source, mut of_sink) = (of_source?, of_sink?);
     let is_usable = |findings: &[MirrorFinding]| !findings.iter().any(|finding| finding.is_error);
     match &source {
         Err(cause) if is_usable(&of_source) => of_source = vec![error(SOURCE, cause.to_string())],
         Err(_) => {}
-        Ok(source) => {
-            // The source's own message about an empty selection names keys that the user has not written.
-            of_source.retain(|finding| !source.tables.is_empty() || !finding.message.starts_with(TABLES_KEY));
-            of_source.extend(source_errors(definition, source));
-        }
+        Ok(source) => of_source.extend(source_errors(definition, source)),
     }
     if is_usable(&of_sink) {
         let tables = source.as_ref().map(|source| source.tables.clone()).unwrap_or_default();
@@ -88,27 +85,35 @@ pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result
         }
     }
     plan.findings = [of_source, of_sink, topic_errors(rest, name).await?].concat();
-    let lacks_password = |one: &&mut MirrorFinding| NO_PASSWORD.iter().any(|text| one.message.contains(text));
-    for MirrorFinding { side, message, .. } in plan.findings.iter_mut().filter(lacks_password) {
-        *message = format!(
-            "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
-            side.to_ascii_uppercase()
-        );
-    }
     plan.findings.sort_by_key(|finding| !finding.is_error);
     Ok(plan)
 }
 
-async fn doctor(rest: &RestState, side: &str, name: &str, config: &Config) -> Result<Vec<MirrorFinding>> {
+/// The findings of a connector. Of those about the key `explained`, only unmatched patterns remain, which have their fix.
+async fn doctor(
+    rest: &RestState,
+    side: &str,
+    name: &str,
+    config: &Config,
+    explained: Option<&str>,
+) -> Result<Vec<MirrorFinding>> {
     let entries = config.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
     let raw = entries.chain([("name".to_owned(), Some(name.to_owned()))]).collect();
-    let found = rest.herder.findings(&raw).await?.findings.into_iter().map(|finding| MirrorFinding {
+    let mut found = rest.herder.findings(&raw).await?.findings;
+    found.retain(|one| {
+        explained.is_none() || one.key.as_deref() != explained || one.kind == DiagnosticKind::UNMATCHED_PATTERN
+    });
+    let lacks_password = |key: &str| PASSWORD_KEYS.contains(&key) && !config.contains_key(key);
+    let found = found.into_iter().map(|finding| MirrorFinding {
         side: side.to_owned(),
         is_error: finding.severity == "error",
-        message: match finding.key.filter(|key| !finding.message.contains(key)) {
-            Some(key) => format!("{key}: {}", finding.message),
-            None => finding.message,
-        },
+        message: match finding.key {
+Some(key) if lacks_password(&key) => format!(
+                "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
+side.to_ascii_uppercase()),
+Some(key) => format!("{key}: {}", finding.message),
+None => finding.message,
+},
     });
     Ok(found.collect())
 }

@@ -23,13 +23,16 @@ pub(super) async fn create(rest: &RestState, api: &Api, definition: &Definition)
         Ok(()) => "nothing was created".to_owned(),
         Err(cause) => format!("{}; run `levada mirror --remove {name}`", cause.message()),
     };
-    Err(RestError::new(error.status(), format!("{}; {outcome}", error.message())))
+    Err(RestError::new(error.status(), format!("{}; {outcome}", error.message().trim_end_matches(';'))))
 }
 
 /// The connectors are created as stopped, so that nothing of an earlier mirror with this name is left when they start.
 async fn start(rest: &RestState, api: &Api, definition: &Definition) -> Result<()> {
     let name = &definition.name;
-    let connectors = [(name.sink(), &definition.sink), (name.source(), &definition.source)];
+    // A name is unique only within its cluster. Offsets in the target that have this id belong to a mirror that has ended.
+    let mut sink = definition.sink.clone();
+    sink.insert("mirror.id".to_owned(), format!("{name}@{}", rest.cluster_id));
+    let connectors = [(name.sink(), &sink), (name.source(), &definition.source)];
     delete(api, name).await?;
     for (connector, config) in &connectors {
         let body = json!({ "name": connector, "config": config, "initial_state": "STOPPED" });
@@ -39,6 +42,7 @@ async fn start(rest: &RestState, api: &Api, definition: &Definition) -> Result<(
     for topic in checks::topics(rest, name).await?.0 {
         rest.admin.topics.delete(&topic).await?;
     }
+    api.change(Method::DELETE, &format!("/v1/connectors/{}/lost-records", name.sink()), None).await?;
     for (connector, _) in &connectors {
         api.change(Method::PUT, &format!("/connectors/{connector}/resume"), None).await?;
     }

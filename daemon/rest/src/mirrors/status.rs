@@ -9,10 +9,11 @@ use super::{
 use crate::{
     RestState,
     error::RestError,
-    v1::{ChangedTable, ConnectorHealth, Mirror, MirrorTable, TableState, VerificationSummary},
+    v1::{ChangedTable, ConnectorHealth, Mirror, MirrorTable, Problem, TableState, VerificationSummary},
 };
+use axum::http::StatusCode;
 use levada_connect::herder::Offsets;
-use levada_connector_api::Progress;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Progress};
 use levada_connector_cdc::{
     TABLE_KEY,
     mirror::{Phase, TableCopy},
@@ -24,8 +25,6 @@ use std::collections::BTreeMap;
 /// The healths from worst to best. In the first [`NOT_RUNNING`], no record moves.
 const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
 const NOT_RUNNING: usize = 4;
-/// What a sink says of a table that it does not write. Its other causes, such as a discarded reload, are warnings.
-const SINK_STOP: &str = "has stopped";
 const SLOT_GAUGE: &str = "postgres_slot_retained_bytes";
 
 /// What the connectors of a mirror report.
@@ -37,8 +36,8 @@ pub(super) struct Reports {
     pub offsets: Offsets,
     pub progress: Progress,
     pub changes: Vec<ChangedTable>,
-    pub source_causes: Vec<String>,
-    pub sink_causes: Vec<String>,
+    pub source_causes: Vec<Diagnostic>,
+    pub sink_causes: Vec<Diagnostic>,
     /// The sink's lag by topic.
     pub lags: BTreeMap<String, u64>,
     /// The last verdicts by target table.
@@ -51,7 +50,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     let (of_source, of_sink) = (health(api, &source).await, health(api, &sink).await);
     let rank = |health: &ConnectorHealth| HEALTHS.iter().position(|known| *known == health.health).unwrap_or(0);
     let worst = rank(&of_source).min(rank(&of_sink));
-    let progress: Option<Value> = api.get(&format!("/v1/connectors/{source}/progress")).await;
+    let progress: Option<Value> = api.get(&format!("/v1/connectors/{source}/progress")).await.ok();
     let offsets = rest.herder.offsets(&source).await.unwrap_or_default();
     let changes = api.get(&format!("/v1/connectors/{source}/table-changes")).await.unwrap_or_default();
     let (positions, verification) = (rest.herder.view().positions(&sink), rest.herder.stored_verification(&sink));
@@ -67,8 +66,8 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
             .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
             .unwrap_or_default(),
         changes,
-        source_causes: of_source.causes.clone(),
-        sink_causes: of_sink.causes.clone(),
+        source_causes: causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect(),
+        sink_causes: causes_of(&of_sink).map(|cause| cause.diagnostic.clone()).collect(),
         lags: lags.collect(),
         verdicts: verdicts.map(|table| (table.table.clone(), table.verdict)).collect(),
     };
@@ -82,6 +81,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         target: sink_config.as_ref().map(endpoint::address).unwrap_or_default(),
         health: HEALTHS[worst].to_owned(),
         causes: causes.collect(),
+        problems: causes_of(&of_source).chain(causes_of(&of_sink)).cloned().collect(),
         phase: reports.progress.phase.clone(),
         lag: positions.map(|positions| positions.lag()),
         slot_bytes: slot.and_then(|gauge| u64::try_from(gauge.value).ok()),
@@ -94,20 +94,28 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
 }
 
 async fn health(api: &Api, connector: &str) -> ConnectorHealth {
-    api.get(&format!("/v1/connectors/{connector}/health")).await.unwrap_or_else(|| ConnectorHealth {
-        name: connector.to_owned(),
-        causes: vec!["the connector does not exist; remove the mirror, and create it again".to_owned()],
-        ..ConnectorHealth::default()
-    })
+    api.get(&format!("/v1/connectors/{connector}/health"))
+        .await
+        .unwrap_or_else(|error| unknown_health(connector, &error))
 }
 
-/// Whether a message has `name` as a whole word.
-fn mentions(message: &str, name: &str) -> bool {
-    let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    message.match_indices(name).any(|(at, _)| {
-        let (before, after) = (&message[..at], &message[at + name.len()..]);
-        !before.ends_with(|c| is_part(c) || c == '.') && !after.strip_prefix('.').unwrap_or(after).starts_with(is_part)
-    })
+/// Stands in for a health that could not be read. Only a 404 shows that the connector is gone; a rebalance also fails a request.
+pub(super) fn unknown_health(connector: &str, error: &RestError) -> ConnectorHealth {
+    let (health, cause) = if error.status() == StatusCode::NOT_FOUND {
+        ("FAILED", "the connector does not exist; remove the mirror, and create it again".to_owned())
+    } else {
+        ("STALLED", format!("its health cannot be read at present: {}", error.message()))
+    };
+    ConnectorHealth {
+        name: connector.to_owned(),
+        health: health.to_owned(),
+        causes: vec![cause],
+        ..ConnectorHealth::default()
+    }
+}
+
+fn causes_of(health: &ConnectorHealth) -> impl Iterator<Item = &Problem> {
+    health.problems.iter().take(health.causes.len())
 }
 
 /// The names that a target can give the copy of a table.
@@ -131,15 +139,15 @@ pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
             target_names(table, reports.is_one_database),
             reports.changes.iter().find(|change| change.table == *table),
         );
-        let is_about = |cause: &&String| {
-            topic.is_some_and(|topic| mentions(cause, topic))
-                || names.iter().any(|name| mentions(cause, &format!("table {name}")))
+        let is_about = |cause: &&Diagnostic| match &cause.topic {
+            Some(own) => topic == Some(own),
+            None => cause.table.as_ref().is_some_and(|own| names.contains(own)),
         };
         let of_sink: Vec<_> = reports.sink_causes.iter().filter(is_about).collect();
         // The source names a table that it does not follow if it holds the table, or cannot read it.
-        let is_unread = |cause: &&String| copy.phase != Phase::Following && mentions(cause, table);
+        let is_unread = |cause: &&Diagnostic| copy.phase != Phase::Following && cause.table.as_deref() == Some(*table);
         let of_source = reports.source_causes.iter().rfind(is_unread);
-        let is_stopped = of_source.is_some() || of_sink.iter().any(|cause| cause.contains(SINK_STOP));
+        let is_stopped = of_source.is_some() || of_sink.iter().any(|cause| cause.kind == DiagnosticKind::TABLE_STOPPED);
         let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
         let lag = topic.and_then(|topic| reports.lags.get(topic)).copied();
         let state = match () {
@@ -147,16 +155,16 @@ pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
             () if is_stopped || !reports.is_running => TableState::Stopped,
             () if rows_read.is_some() => TableState::Copying,
             () if change.is_some_and(|change| !change.causes.is_empty()) => TableState::OutOfDate,
+            () if of_sink.iter().any(|cause| cause.has_impact()) => TableState::OutOfDate,
             () if lag.is_none() || copy.phase != Phase::Following => TableState::Waiting,
             () => TableState::Streaming,
         };
         let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices));
-        let remarks = remarks.filter(|remark| of_source != Some(*remark));
         MirrorTable {
             table: (*table).to_owned(),
             topic: topic.map(str::to_owned),
             state,
-            details: of_source.into_iter().chain(of_sink).chain(remarks).cloned().collect(),
+            details: of_source.into_iter().chain(of_sink).map(ToString::to_string).chain(remarks.cloned()).collect(),
             rows_read,
             lag,
             verdict: names.iter().find_map(|name| reports.verdicts.get(name)).copied(),

@@ -3,9 +3,14 @@
 use super::{
     checks::target_errors,
     definition::{Definition, differing_keys},
-    status::{Reports, tables},
+    status::{Reports, tables, unknown_health},
 };
-use crate::v1::{MirrorRequest, TableState};
+use crate::{
+    error::RestError,
+    v1::{MirrorRequest, TableState},
+};
+use axum::http::StatusCode;
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
 
@@ -143,10 +148,10 @@ fn each_table_has_its_own_state() {
             history("public.new", "old", "reloading"),
             history("public.old", "old", "vacated"),
         ],
-        source_causes: vec!["table public.held is held: the server is another one".to_owned()],
+        source_causes: vec![Diagnostic::degraded("unlike table public.new, it is held").with_table("public.held")],
         sink_causes: vec![
-            "the table of topic m.a_b has stopped: a view depends on a column".to_owned(),
-            "a reload of table a was discarded".to_owned(),
+            Diagnostic::degraded("a view joins table a").with_kind(DiagnosticKind::TABLE_STOPPED).with_topic("m.a_b"),
+            Diagnostic::degraded("its maintenance has stopped").with_topic("m.a"),
         ],
         lags: [("m.a".to_owned(), 3)].into(),
         ..Reports::default()
@@ -155,4 +160,13 @@ fn each_table_has_its_own_state() {
     let expected =
         [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Stopped, TableState::Waiting];
     assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None, None]).collect::<Vec<_>>());
+}
+
+#[test]
+fn only_a_missing_connector_is_a_reason_to_remove_a_mirror() {
+    let health = |status| unknown_health("m-sink", &RestError::new(status, "no leader"));
+    assert!(health(StatusCode::NOT_FOUND).causes[0].contains("remove the mirror"));
+    for status in [StatusCode::CONFLICT, StatusCode::INTERNAL_SERVER_ERROR] {
+        assert_eq!(health(status).causes, ["its health cannot be read at present: no leader"]);
+    }
 }

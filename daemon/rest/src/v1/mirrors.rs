@@ -1,6 +1,6 @@
 //! Bodies of `/v1/mirrors`.
 
-use super::VerificationSummary;
+use super::{Problem, VerificationSummary};
 use levada_connector_api::Config;
 use levada_verify::Verdict;
 use serde::{Deserialize, Serialize};
@@ -112,6 +112,8 @@ pub struct Mirror {
     pub health: String,
     /// Why they are not healthy, each with the connector's name.
     pub causes: Vec<String>,
+    /// The causes as data.
+    pub problems: Vec<Problem>,
     /// What the source is doing, such as `snapshot` or `streaming`; empty if it has not reported that.
     pub phase: String,
     /// The records that the sink has yet to write.

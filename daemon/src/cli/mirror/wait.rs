@@ -142,7 +142,7 @@ fn is_read(plan: &MirrorPlan, mirror: &Mirror) -> bool {
 
 /// Whether a cause concerns a selected table that the source does not report, such as one that it may not publish.
 fn lacks_table(plan: &MirrorPlan, mirror: &Mirror) -> bool {
-    let is_named = |table: &str| mirror.causes.iter().any(|cause| cause.contains(&format!("table {table} ")));
+    let is_named = |table: &str| mirror.problems.iter().any(|cause| cause.diagnostic.table.as_deref() == Some(table));
     let is_reported = |table: &str| mirror.tables.iter().any(|reported| reported.table == table);
     plan.tables.iter().any(|planned| is_named(&planned.table) && !is_reported(&planned.table))
 }

@@ -2,7 +2,7 @@
 
 use super::{Dialect, KeyNames, database::DriverResult, naming::TableName, plan::Catalog};
 use crate::jdbc::runtime::{CHECK_TIMEOUT, run_check};
-use levada_connector_api::{Config, config::KeyError};
+use levada_connector_api::{Config, Diagnostic};
 
 /// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,17 +24,17 @@ pub trait Checks: Catalog {
         connection: &mut Self::Connection,
         name: &TableName,
         table: &Self::Table,
-    ) -> DriverResult<Option<KeyError>, Self>;
+    ) -> DriverResult<Option<Diagnostic>, Self>;
 
     /// Checks the privileges for creating a table. `name` is `None` if it depends on the record.
     async fn check_create(
         &self,
         connection: &mut Self::Connection,
         name: Option<&TableName>,
-    ) -> DriverResult<Option<KeyError>, Self>;
+    ) -> DriverResult<Option<Diagnostic>, Self>;
 
     /// Under `preset=mirror`, checks that the target's own constraints and columns allow a copy.
-    async fn check_mirror(&self, _connection: &mut Self::Connection) -> DriverResult<Vec<KeyError>, Self> {
+    async fn check_mirror(&self, _connection: &mut Self::Connection) -> DriverResult<Vec<Diagnostic>, Self> {
         Ok(Vec::new())
     }
 
@@ -46,16 +46,16 @@ pub trait Checks: Catalog {
 
     /// Converts an error that occurred before or after a check had `connected`. Returns `None` for errors in the configuration
     /// alone, which its own rules report.
-    fn diagnose(error: Self::Error, keys: KeyNames, connected: bool) -> Option<(Level, KeyError)>;
+    fn diagnose(error: Self::Error, keys: KeyNames, connected: bool) -> Option<(Level, Diagnostic)>;
 }
 
 /// Creates a finding.
-pub fn finding(key: &str, message: String) -> KeyError {
-    KeyError { key: key.to_owned(), message }
+pub fn finding(key: &str, message: String) -> Diagnostic {
+    Diagnostic::note(message).with_key(key)
 }
 
 /// The findings of one level.
-pub(super) fn findings<D: Checks>(dialect: Dialect, config: &Config, level: Level) -> Vec<KeyError> {
+pub(super) fn findings<D: Checks>(dialect: Dialect, config: &Config, level: Level) -> Vec<Diagnostic> {
     let mut connected = false;
     let result = run_check(async {
         let database = D::new(dialect, config)?;
@@ -74,7 +74,7 @@ pub(super) fn findings<D: Checks>(dialect: Dialect, config: &Config, level: Leve
     Vec::from_iter(found.filter(|(found, _)| *found == level).map(|(_, found)| found))
 }
 
-async fn advise<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Vec<KeyError>, D> {
+async fn advise<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Vec<Diagnostic>, D> {
     let mut advice = Vec::from_iter(examine(database, connection).await?);
     if database.settings().mirror.is_some() {
         advice.extend(database.check_mirror(connection).await?);
@@ -83,7 +83,7 @@ async fn advise<D: Checks>(database: &D, connection: &mut D::Connection) -> Driv
 }
 
 /// Checks the privileges, and the table if all records go to the same one.
-async fn examine<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Option<KeyError>, D> {
+async fn examine<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Option<Diagnostic>, D> {
     let (settings, key) = (database.settings(), database.settings().keys.table);
     let name = match settings.naming.only_table().map(|text| settings.table_name(text, key)) {
         Some(Ok(name)) => name,
@@ -94,6 +94,6 @@ async fn examine<D: Checks>(database: &D, connection: &mut D::Connection) -> Dri
     match database.load_table(connection, &name).await? {
         Some(table) => database.check_write(connection, &name, &table).await,
         None if settings.create => database.check_create(connection, Some(&name)).await,
-        None => Ok(Some(finding(key, database.missing_table(&name)))),
+        None => Ok(Some(finding(key, database.missing_table(&name)).with_table(name.to_string()))),
     }
 }

@@ -3,7 +3,7 @@
 //! The fencing protocol is described in [`super::ledger`].
 
 use super::naming::TableName;
-use levada_connector_api::{Committed, ConnectorError, OffsetChange, SinkRecord, TopicPartition};
+use levada_connector_api::{Committed, ConnectorError, OffsetChange, Remedy, SinkRecord, TopicPartition};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -167,8 +167,13 @@ pub(super) fn row_is_gone(table: &TableName, partition: &TopicPartition, connect
     let TopicPartition { topic, partition } = partition;
     format!(
         "table {table} has lost the row of partition {topic}-{partition}: the target seems to be restored from a backup \
-         that was taken before the sink first read this partition. To write its records again, run `levada offsets set \
-         {connector} {topic}/{partition}=0 --stop`, or give another offset to begin there"
+         that was taken before the sink first read this partition. {}, or give another offset to begin there",
+        Remedy::levada(
+            "To write its records again, run",
+            "offsets set",
+            &[connector, &format!("{topic}/{partition}=0")],
+            &["--stop"]
+        )
     )
 }
 

@@ -10,11 +10,9 @@ use super::{
 };
 use crate::jdbc::selector::{Selector, VERSION, unavailable};
 use levada_connector_api::{
-    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, OffsetChange,
-    PlannedWrite, PreviewLimits, Projection, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext,
-    TopicPartition,
-    config::{KeyError, Rule},
-    verify::TargetCheck,
+    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, Diagnostic,
+    OffsetChange, PlannedWrite, PreviewLimits, Projection, Result, SinkConnector, SinkRecord, SinkTask,
+    SinkTaskContext, TopicPartition, config::Rule, verify::TargetCheck,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +27,7 @@ type StartTask = fn(Dialect, &Config, Arc<dyn SinkTaskContext>) -> Result<Box<dy
 /// The sink's functions for one database. Everything below them is statically dispatched.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryPoints {
-    findings: fn(Dialect, &Config, Level) -> Vec<KeyError>,
+    findings: fn(Dialect, &Config, Level) -> Vec<Diagnostic>,
     start_task: StartTask,
     alter_offsets: fn(Dialect, &Config, &str, &[OffsetChange]) -> Result<()>,
     preview: fn(Dialect, &Config, &[SinkRecord]) -> Result<Vec<PlannedWrite>>,
@@ -78,10 +76,13 @@ impl SinkConnector for JdbcSink {
         config_def.rules.push(Rule::new(move |config| unsupported(dialect, config)));
         config_def.advice.push(Rule::new(move |config| native_types_advice(dialect, config)));
         config_def.advice.push(Rule::new(rounding_advice));
-        config_def.rules.push(Rule::new(move |config| {
-            select(config).map_or_else(unavailable, |sink| (sink.findings)(dialect, config, Level::Error))
+        config_def.rules.push(Rule::diagnosing(move |config| {
+            select(config).map_or_else(
+                |error| unavailable(error).into_iter().map(Diagnostic::from).collect(),
+                |sink| (sink.findings)(dialect, config, Level::Error),
+            )
         }));
-        config_def.advice.push(Rule::new(move |config| {
+        config_def.advice.push(Rule::diagnosing(move |config| {
             select(config).map(|sink| (sink.findings)(dialect, config, Level::Advice)).unwrap_or_default()
         }));
         ConnectorInfo {

@@ -7,14 +7,13 @@
 //! the table, so that a row that a restore has removed is not mistaken for one that never existed.
 
 use super::{
-    Dialect, Settings,
+    Settings,
     claims::{self, Claims, SESSION_STEP},
-    database::{Database, DriverResult, SinkError},
+    database::{Database, DriverResult},
     naming::TableName,
 };
-use crate::problems::Problems;
-use levada_connector_api::{Config, ConnectorError, OffsetChange, Result, SinkTaskContext, TopicPartition};
-use std::{collections::BTreeMap, sync::Arc};
+use levada_connector_api::{ConnectorError, OffsetChange, Result, SinkTaskContext, TopicPartition};
+use std::collections::BTreeMap;
 
 pub use super::claims::Claim;
 
@@ -259,20 +258,14 @@ impl Ledger {
 }
 
 /// Changes stored offsets while no task runs.
-pub(super) fn alter<D: OffsetStore>(
-    dialect: Dialect,
-    config: &Config,
+pub(super) async fn alter<D: OffsetStore>(
+    database: &D,
+    connection: &mut D::Connection,
     connector: &str,
     changes: &[OffsetChange],
-) -> Result<()> {
-    let database = D::new(dialect, config).map_err(|error| error.into_connector_error(dialect.key_names()))?;
+) -> DriverResult<(), D> {
     let Some(mut ledger) = Ledger::new(database.settings(), connector)? else { return Ok(()) };
     let changes: Vec<_> = changes.iter().map(claims::change).collect();
-    database.run_alteration(async {
-        let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
-        ledger.create::<D>(&mut connection).await?;
-        D::alter_offsets(&mut connection, &ledger.table, &changes).await?;
-        D::close(connection).await;
-        Ok(())
-    })
+    ledger.create::<D>(connection).await?;
+    D::alter_offsets(connection, &ledger.table, &changes).await
 }

@@ -18,6 +18,8 @@ pub const SOURCE_TYPE: &str = "__levada.source.type";
 
 /// A row schema in the target's terms.
 pub(super) struct Translation {
+    /// The qualified name of the source's table.
+    pub source_table: String,
     /// The source's description with the target's names, and only the columns that are written.
     pub description: Description,
     /// The fields that are written, in the source's order. They include those that a transform has added.
@@ -48,8 +50,9 @@ impl Translation {
                 "the record lacks a key column of table {table}; no transform may remove or rename one"
             ));
         }
+        let source_table = source.qualified();
         let description = Description { schema: table.schema.unwrap_or_default(), name: table.name, columns, ..source };
-        Ok(Some(Self { description, fields }))
+        Ok(Some(Self { source_table, description, fields }))
     }
 
     /// The route to `table`. `column` gives the name that a field's column has there, if it has one.

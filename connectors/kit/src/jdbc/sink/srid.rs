@@ -4,17 +4,20 @@
 use super::{
     Settings,
     encode::structs::srid,
+    event::row_schema,
     plan::{Catalog, Plan, TableDescription},
     route::Route,
 };
-use levada_connector_api::{Diagnostic, SinkRecord, Struct, Value};
+use crate::debezium::mirror::{Description, resync_remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SinkRecord, Struct, Value};
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::atomic::{AtomicBool, Ordering},
 };
 
 /// The maximum number of reported columns (invariant 9).
 const MAX_REPORTED: usize = 100;
+const LOST_SRID: DiagnosticKind = DiagnosticKind::new("lost_srid", Impact::WrongData);
 
 /// A column of a plan that receives geometries.
 #[derive(Debug)]
@@ -24,9 +27,9 @@ pub struct SpatialColumn {
     pub(super) is_reported: AtomicBool,
 }
 
-/// The messages about the columns that have dropped an SRID since the task started.
+/// The reports, by their ids, of the columns that have dropped an SRID since the task started.
 #[derive(Default)]
-pub(super) struct LostSrids(BTreeSet<String>);
+pub(super) struct LostSrids(BTreeMap<String, Diagnostic>);
 
 impl LostSrids {
     /// Checks a row that is about to be written.
@@ -39,20 +42,33 @@ impl LostSrids {
             // During a reload, the plan has the staging table.
             let (names, route) = (plan.table.names(), Route::direct(settings, record).ok().flatten());
             let (name, table) = (names.names[column.target], route.as_ref().map_or(names.table, |route| &route.table));
+            let source = record.value_schema.as_ref().and_then(|schema| Description::of(row_schema(schema))?.ok());
+            let source = source.map_or_else(|| "TABLE".to_owned(), |source| source.qualified());
             let text = format!(
-                "column {name} of table {table} cannot hold the SRID of its geometries, which is lost; {remedy}, restart the \
-                 task, and run `levada resync SOURCE TABLE`. To accept the loss, set rounding.allowed=true"
+                "column {name} of table {table} cannot hold the SRID of its geometries, which is lost. To accept the loss, set rounding.allowed=true"
             );
-            if self.0.len() < MAX_REPORTED && self.0.insert(text.clone()) {
-                tracing::warn!("{text}");
+            let report = if settings.rounding {
+                Diagnostic::note(text)
+            } else {
+                Diagnostic::degraded(text).with_kind(LOST_SRID)
+            };
+            let report = report
+                .with_table(table.to_string())
+                .with_topic(&**record.original_topic())
+                .with_occurrence(name)
+                .with_remedy(resync_remedy(
+                    &format!("Otherwise {remedy}, restart the task, and run"),
+                    None,
+                    &source,
+                    None,
+                ));
+            if self.0.len() < MAX_REPORTED && self.0.insert(report.id(), report.clone()).is_none() {
+                tracing::warn!("{report}");
             }
         }
     }
 
-    pub(super) fn problems(&self, settings: &Settings) -> Vec<Diagnostic> {
-        self.0
-            .iter()
-            .map(|text| if settings.rounding { Diagnostic::note(text) } else { Diagnostic::degraded(text) })
-            .collect()
+    pub(super) fn problems(&self) -> Vec<Diagnostic> {
+        self.0.values().cloned().collect()
     }
 }

@@ -216,8 +216,8 @@ impl<D: Mirroring> Task<D> {
     fn report_tables(&self) {
         let warnings = self.follower.iter().flat_map(Follower::warnings);
         let owned = warnings.filter(|(topic, _)| self.stops.owned.iter().any(|owned| *owned.topic == ***topic));
-        let notes = self.follower.iter().flat_map(|follower| follower.notices.values()).map(Diagnostic::note);
-        let degraded = owned.map(|(_, text)| Diagnostic::degraded(text));
+        let notes = self.follower.iter().flat_map(|follower| follower.notices.values()).cloned();
+        let degraded = owned.map(|(_, warning)| warning.clone());
         self.problems.set("tables", self.stops.problems().chain(degraded).chain(notes).collect());
     }
 
@@ -230,7 +230,7 @@ impl<D: Mirroring> Task<D> {
             let Err(error) = self.attempt(work) else {
                 self.retries = Retries::default();
                 self.problems.set("batch", Vec::new());
-                self.problems.set("srid", self.writer.lost_srids.problems(self.database.settings()));
+                self.problems.set("srid", self.writer.lost_srids.problems());
                 return Ok(None);
             };
             let (class, settings) = (error.classify(), self.database.settings());

@@ -258,9 +258,7 @@ impl<D: Verify> Projector<D> {
         let settings = self.database.settings();
         // Until its end, a reload changes only the staging table.
         if let Some(mark) = Reload::of(&record.headers).filter(|_| settings.mirror.is_some()) {
-            let row = announced_schema(&record.headers)
-                .and_then(Result::ok)
-                .filter(|_| matches!(mark, Reload::End | Reload::EndWithinLimit));
+            let row = announced_schema(&record.headers).and_then(Result::ok).filter(|_| mark.delete_limit().is_some());
             let Some(row) = row else { return Ok(None) };
             let translation = Translation::of(settings, &record.topic, &row).map_err(Mismatch)?;
             return Ok(translation.map(|translation| Effect::Truncate(table_of(&translation.description).to_string())));

@@ -15,7 +15,7 @@ use crate::{
     signal::{Gathering, JsonSignal, Request, Signal, TableRequest, resolve},
 };
 use levada_connector_api::TaskSignal;
-use levada_connector_cdc::mirror::Resync;
+use levada_connector_cdc::mirror::{Confirmation, Resync};
 use std::collections::VecDeque;
 
 /// The received signals that are not executed yet.
@@ -118,11 +118,11 @@ impl Signals {
         let reloads = capture.config.reloads_new_tables() && capture.ledger.is_resync(&id);
         let own = capture.config.snapshot.signal_table.as_deref();
         let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
-        let (tables, is_confirmed) = (&mut capture.ledger.tables, request.is_confirmed);
+        let (tables, confirmation) = (&mut capture.ledger.tables, request.confirmation.clone());
         let gathering = Gathering::after(tables.waiting(method));
         match (resolve(&id, request, &names, gathering, |text| capture.output.warn(text)), method) {
             (Ok(asked), _) if capture.config.preset.is_mirror() => {
-                request_of_mirror(capture, asked, method, is_confirmed);
+                request_of_mirror(capture, asked, method, confirmation.as_ref());
             }
             (Ok(asked), _) if reloads => capture.ledger.members.request(asked.into_iter().map(|asked| asked.table)),
             (Ok(asked), Method::InChunks) => tables.request_in_chunks(asked),
@@ -136,10 +136,15 @@ impl Signals {
 }
 
 /// Requests tables of a mirror. Those that cannot be read in chunks are reloaded, and a reload has no condition.
-fn request_of_mirror(capture: &mut Capture, asked: Vec<TableRequest>, method: Method, is_confirmed: bool) {
+fn request_of_mirror(
+    capture: &mut Capture,
+    asked: Vec<TableRequest>,
+    method: Method,
+    confirmation: Option<&Confirmation>,
+) {
     let mut in_chunks = Vec::new();
     for requested in asked {
-        match capture.planner.copies.request(&requested.table, is_confirmed, method == Method::Whole) {
+        match capture.planner.copies.request(&requested.table, confirmation, method == Method::Whole) {
             Resync::InPlace => in_chunks.push(requested),
             Resync::Reload => {}
             Resync::Rejected => {

@@ -36,6 +36,7 @@ fn tables_follow_their_source() {
     changes_one_equal_row_without_a_key(&server);
     a_table_may_have_the_name_of_an_upserts_new_row(&server);
     reloads_out_of_sight(&server);
+    the_limit_counts_the_rows_that_disappear(&server);
     a_replayed_end_publishes_no_later_reload(&server);
     an_adopted_table_loses_no_column(&server);
     a_key_keeps_dropped_columns(&server);
@@ -98,7 +99,7 @@ fn advice_names_what_the_targets_constraints_need() {
     let advice = || server.connector().info().config_def.advice(&config);
     assert_eq!(advice().len(), 2, "{:?}", advice());
     for found in advice() {
-        server.sql(found.message.split_once(" run ").unwrap().1);
+        server.sql(found.message.split_once(" run: ").unwrap().1);
     }
     assert!(advice().is_empty(), "{:?}", advice());
 }
@@ -152,4 +153,23 @@ fn a_new_table_does_not_make_the_sink_describe_the_others_again() {
     first.insert(&["2"]).write(&mut sink);
     assert!(!server.log()[start..].contains("pg_namespace"), "{}", &server.log()[start..]);
     assert_eq!(server.rows("SELECT * FROM a ORDER BY 1"), ["1", "2"]);
+}
+
+#[test]
+fn statements_on_a_parent_spare_its_children() {
+    let server = Server::start();
+    for (name, key, columns) in
+        [("keyed", "PRIMARY KEY", "1 id integer key, 2 a text"), ("bag", "", "1 id integer, 2 a text")]
+    {
+        server.sql(&format!(
+            "CREATE TABLE {name} (id int {key}, a text, own text); CREATE TABLE {name}_child () INHERITS ({name});
+             INSERT INTO {name}_child VALUES (1, 'x'), (2, 'x'), (3, 'x')"
+        ));
+        let mut topic = Topic::new(name, columns);
+        let mut sink = server.mirror(&[&topic], &[]);
+        topic.insert(&["1|x"]).write(&mut sink);
+        topic.event("d", "1|x", "").event("d", "2|x", "").event("t", "", "").write(&mut sink);
+        topic.reload(columns, &["3|y"]).end(Reload::EndWithinLimit).write(&mut sink);
+        assert_eq!(server.rows(&format!("SELECT id, a FROM {name} ORDER BY 1, 2")), ["1|x", "2|x", "3|x", "3|y"]);
+    }
 }

@@ -95,7 +95,7 @@ pub(super) fn reloads_out_of_sight(target: &impl Target) {
     assert_eq!(target.rows("SELECT * FROM r"), ["1|1"; 3]);
 
     let problem = topic.reload(keyless, &["4|4"]).end(Reload::EndWithinLimit).problem(&mut sink);
-    assert!(problem.contains("only 1 of 3") && problem.contains("levada resync"), "{problem}");
+    assert!(problem.contains("delete 3 of 3 rows") && problem.contains("levada resync"), "{problem}");
     assert_eq!(target.rows("SELECT * FROM r"), ["1|1"; 3]);
     sink.stop();
     let mut sink = target.mirror(&[&topic], &[]);
@@ -105,6 +105,26 @@ pub(super) fn reloads_out_of_sight(target: &impl Target) {
     let drop_index =
         if target.keys()["connection.url"].contains("mysql") { "DROP INDEX r_n ON r" } else { "DROP INDEX r_n" };
     target.rows(drop_index);
+}
+
+/// New rows do not make up for those that disappear, and the events of a rejected table do not reach the copy either.
+pub(super) fn the_limit_counts_the_rows_that_disappear(target: &impl Target) {
+    for (name, columns, deletes) in [("keyed", "1 id integer key, 2 a text", 2), ("bag", "1 id integer, 2 a text", 3)] {
+        let (mut topic, new) = (Topic::new(name, columns), ["1|", "2|B", "7|x", "8|x", "9|x"]);
+        let (mut sink, rows) =
+            (target.mirror(&[&topic], &[]), || target.rows(&format!("SELECT * FROM {name} ORDER BY id")));
+        let old = ["1|", "2|b", "3|c", "4|d"];
+        topic.insert(&old).write(&mut sink);
+        topic.description.id = 2;
+        let problem = topic.reload(columns, &new).end(Reload::EndWithin(deletes - 1)).problem(&mut sink);
+        assert!(problem.contains(&format!("{name} --max-deletes {deletes}`")), "{problem}");
+        sink.stop();
+        let mut sink = target.mirror(&[&topic], &[]);
+        assert_eq!(topic.event("t", "", "").insert(&["3|other"]).problem(&mut sink), problem);
+        assert_eq!(rows(), old);
+        topic.reload(columns, &new[..4]).end(Reload::EndWithin(deletes)).insert(&new[4..]).write(&mut sink);
+        assert_eq!(rows(), new);
+    }
 }
 
 /// Without stored offsets, a restart can replay the end of one reload while the next is being collected.

@@ -5,6 +5,7 @@ use crate::{
     store::{NamedReview, OffsetStore, Review, TableRecord, Undecided},
 };
 use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_connector_cdc::mirror::DiscardedReload;
 use levada_converters::BuiltinRegistry;
 use levada_env::{
     Clock, RealClock,
@@ -49,8 +50,7 @@ impl Outcome {
             let obstacle = table.repair.as_ref().and_then(|repair| repair.reason.as_ref());
             let obstacle = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
             let reason = format!("rows differ: {}{obstacle}", differences.join(", "));
-            let extra = table.differences.get(&Difference::Extra).copied();
-            let max_deletes = extra.filter(|rows| *rows > table.default_max_deletes());
+            let max_deletes = table.check_deletes(None).err().map(|excess| excess.deletes);
             return Self { max_deletes, ..Self::new(Verdict::Different, &reason) };
         }
         match (&table.reason, table.verdict) {
@@ -195,9 +195,18 @@ impl Comparison {
         let mut found = outcomes(view, &source, &sink, &tables);
         let is_repair = control.request.repair;
         if is_repair && view.is_mirror(&source) && view.is_mirror(&sink) {
-            // A reload has replaced these rows, and their number shows that the sink has not discarded it.
+            // A reload has replaced these rows, unless the sink reports that it has discarded it.
             for outcome in found.values_mut().filter(|outcome| outcome.reason == KEYLESS_AND_CHANGING) {
                 *outcome = Outcome::new(Verdict::Equal, "");
+            }
+            let (_, health) = view.health(&sink, view.status(&sink).as_ref(), &view.running_tasks());
+            for report in health.diagnostics().filter(|report| report.kind == DiscardedReload::KIND) {
+                let Some(table) = &report.table else { continue };
+                let max_deletes = found.get(table).and_then(|outcome| outcome.max_deletes);
+                found.insert(
+                    table.clone(),
+                    Outcome { verdict: Verdict::Different, reason: report.to_string(), max_deletes },
+                );
             }
         }
         let outcome = |table: &String| (table.clone(), found.remove(table).unwrap_or_else(|| otherwise.clone()));

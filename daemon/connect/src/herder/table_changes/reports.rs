@@ -10,7 +10,10 @@ use crate::{
     },
     store::{Review, TableRecord},
 };
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_cdc::mirror::resync_remedy;
 use levada_env::{Clock, RealClock};
+use std::collections::BTreeSet;
 
 /// The comparison or repair of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +67,39 @@ impl HerderHandle {
         self.view.events.add(source, "dismissal", None, format!("changes of tables dismissed: {}", names.join(", ")));
         self.assess_tables(source).await;
         Ok(names)
+    }
+
+    /// Called before a source's offsets are reset. Its reports end with them, and its next snapshot has no event for a deleted
+    /// row. So both become gaps of the sinks that have copied its tables (invariant 17).
+    pub(in crate::herder) async fn remember_source_reset(&self, source: &str) -> Result<(), HerderError> {
+        let (view, stored) = (&*self.view, self.offset_store.all(source).await?);
+        let (consumers, reports) = (Consumers::of(view, &self.options, source).await, view.changed_tables(source));
+        let gap =
+            |report: Diagnostic| report.with_kind(DiagnosticKind::GAP).with_occurrence(RealClock.wall_ms().to_string());
+        let mut sinks = BTreeSet::new();
+        for record in TableRecord::all(&stored).filter(|record| !record.is_gone && consumers.is_current(record)) {
+            let table = &record.table;
+            let open = reports.iter().find(|report| report.table == *table && !report.causes.is_empty());
+            for sink in consumers.keyed(&record).into_iter().filter(|sink| !view.topics(&sink.name).is_empty()) {
+                if let Some(causes) = open.filter(|_| sink.is_direct).map(|report| report.causes.join("; ")) {
+                    let text = format!(
+                        "its copy of {table} was not corrected before the offsets of {source} were reset: {causes}"
+                    );
+                    let report = gap(Diagnostic::degraded(text)).with_table(table).with_topic(&record.topic);
+                    view.statuses
+                        .put_gap(&sink.name, &report.with_remedy(resync_remedy("Run", Some(source), table, None)));
+                }
+                sinks.insert(sink.name);
+            }
+        }
+        for sink in sinks {
+            let text = format!(
+                "the offsets of source {source} were reset, so rows that it has deleted may remain in the target"
+            );
+            let repair = Remedy::levada("after its snapshot, run", "verify", &[&sink], &["--repair"]);
+            view.statuses.put_gap(&sink, &gap(Diagnostic::note(text)).with_remedy(repair));
+        }
+        Ok(())
     }
 
     /// Removes the comparisons of a deleted sink. Those of a source stay, like the offsets that they refer to.

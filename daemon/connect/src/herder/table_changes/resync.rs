@@ -12,12 +12,14 @@ use crate::{
         error::HerderError,
         handle::HerderHandle,
         resync_model::{Resync, ResyncRequest, ResyncRun, ResyncSink, ResyncTable},
+        sink_copies::is_emptied_by_resync,
         table_reports::open_changes,
         verify_host::deliver,
     },
     store::{Review, StatusKey, TableRecord, TaskRequest, Undecided},
 };
-use levada_connector_api::SourcePartition;
+use levada_connector_api::{Action, SourcePartition};
+use levada_connector_cdc::mirror::{Confirmation, DeleteLimit};
 use levada_converters::BuiltinRegistry;
 use levada_env::{
     Clock, Instant, RealClock, Rng, SystemRng,
@@ -68,7 +70,7 @@ pub enum ResyncError {
 
 /// The member `levada_resync` of the source's position.
 #[derive(Deserialize)]
-struct Confirmation {
+struct Receipt {
     id: String,
     done: bool,
     unread: Vec<String>,
@@ -91,6 +93,8 @@ struct Job {
     /// The tables as they were when it was planned.
     records: Vec<TableRecord>,
     repairs: Vec<Repair>,
+    /// The limits of a user's request.
+    confirmation: Option<Confirmation>,
 }
 
 impl HerderHandle {
@@ -110,11 +114,17 @@ impl HerderHandle {
         let records = self.select_tables(source, &request.tables, &consumers).await?;
         let mut report = new_report(source);
         let (mut repairs, mut topics) = (Vec::<Repair>::new(), BTreeSet::new());
+        let mut confirmation = Confirmation::default();
         for record in &records {
             let (own, sinks) = (view.own_review(source, record), consumers.keyed(record));
-            let has_lost_rows = open_changes(record, &own).iter().any(|change| change.removes_rows);
+            // One limit holds for the plan, the reload and the repairs (invariant 15). A routed table may share its copy with others.
+            let has_lost_rows = open_changes(record, &own).iter().any(|change| change.removes_rows)
+                && sinks.iter().all(|sink| sink.is_direct);
+            let limit = DeleteLimit::new(request.max_deletes, has_lost_rows);
+            confirmation.0.insert(record.table.clone(), limit);
             for sink in &sinks {
-                let max_deletes = request.max_deletes.or((has_lost_rows && sink.is_direct).then_some(u64::MAX));
+                self.check_enforceable(source, &sink.name, limit)?;
+                let max_deletes = limit.max_deletes();
                 let is_alike = |repair: &&mut Repair| {
                     repair.is_direct
                         && sink.is_direct
@@ -148,7 +158,8 @@ impl HerderHandle {
             return Ok(Resync { state: State::Finished, phase: String::new(), ..report });
         }
         let run = self.register(ResyncRun { report: report.clone().into(), ..ResyncRun::default() })?;
-        tokio::spawn(Job { herder: self.clone(), schemas, run, source: source.to_owned(), records, repairs }.run());
+        let (source, confirmation) = (source.to_owned(), Some(confirmation));
+        tokio::spawn(Job { herder: self.clone(), schemas, run, source, records, repairs, confirmation }.run());
         Ok(report)
     }
 
@@ -168,7 +179,9 @@ impl HerderHandle {
         tracing::info!(connector = source, "{text}");
         self.view.events.add(source, "resync", None, text);
         let source = source.to_owned();
-        tokio::spawn(Job { herder: self.clone(), schemas, run, source, records, repairs: Vec::new() }.run());
+        tokio::spawn(
+            Job { herder: self.clone(), schemas, run, source, records, repairs: Vec::new(), confirmation: None }.run(),
+        );
         Ok(())
     }
 
@@ -193,6 +206,20 @@ impl HerderHandle {
         let run = self.view.resyncs.lock().get(source).cloned()?;
         run.cancel();
         Some(run.report.lock().clone())
+    }
+
+    /// No sink can limit what a truncation deletes (invariant 15).
+    fn check_enforceable(&self, source: &str, sink: &str, limit: DeleteLimit) -> Result<(), HerderError> {
+        let config = |name| self.view.effective_config(name).unwrap_or_default();
+        if limit == DeleteLimit::UNLIMITED || !is_emptied_by_resync(&config(source), &config(sink)) {
+            return Ok(());
+        }
+        Err(HerderError::BadRequest(format!(
+            "Connector {source} truncates a table before it sends the rows again (snapshot.new.tables=reload), which would empty \
+             the copy in sink {sink}. Run `{}` instead, or lift the limit with --max-deletes {}",
+            Action::levada("verify", &[sink], &["--repair"]),
+            u64::MAX
+        )))
     }
 
     fn check_running(&self, source: &str) -> Result<(), ResyncError> {
@@ -340,7 +367,10 @@ impl Job {
     async fn snapshot(&self) -> Result<(i64, Vec<String>), ResyncError> {
         let Resync { id, tables, .. } = self.run.report.lock().clone();
         let patterns: Vec<_> = tables.iter().map(|table| pattern(&table.table)).collect();
-        let data = json!({ "data-collections": patterns, "levada_confirmed": !self.run.is_automatic });
+        let mut data = json!({ "data-collections": patterns });
+        if let Some(confirmation) = &self.confirmation {
+            confirmation.attach(&mut data);
+        }
         let text = json!({ "type": "execute-snapshot", "data": data }).to_string();
         let server = |record: &TableRecord| ("server".to_owned(), record.server.clone().into());
         let partition: SourcePartition = self.records.iter().take(1).map(server).collect();
@@ -354,9 +384,8 @@ impl Job {
                 Err(error) if error.is_retriable() => None,
                 Err(error) => return Err(HerderError::from(error).into()),
             };
-            let confirmation =
-                position.and_then(|position| Confirmation::deserialize(position.get("levada_resync")?).ok());
-            if let Some(Confirmation { done, unread, .. }) = confirmation.filter(|confirmation| confirmation.id == id) {
+            let receipt = position.and_then(|position| Receipt::deserialize(position.get("levada_resync")?).ok());
+            if let Some(Receipt { done, unread, .. }) = receipt.filter(|receipt| receipt.id == id) {
                 let confirmed_ms = *confirmed_ms.get_or_insert_with(|| RealClock.wall_ms());
                 if done {
                     return Ok((confirmed_ms, unread));

@@ -6,6 +6,7 @@ use super::{
     resync::MAX_TABLES,
 };
 use crate::{health::HealthState, herder::handle::HerderHandle, store::StatusKey};
+use levada_connector_cdc::mirror::DeleteLimit;
 use levada_converters::BuiltinRegistry;
 use levada_env::{
     Instant,
@@ -174,7 +175,7 @@ impl Watch {
             tables,
             source: check.named_source.clone(),
             repair: check.repairs,
-            max_deletes: check.has_lost_rows.then_some(u64::MAX),
+            max_deletes: DeleteLimit::new(None, check.has_lost_rows).max_deletes(),
             keeps_foreign_rows: true,
             ..Request::default()
         };

@@ -44,6 +44,10 @@ pub(crate) struct OwnConfig {
     /// resynchronization then deletes those that the source lacks. Otherwise such a table stops.
     #[config(key = "mirror.adopt.tables", default = "false", importance = "low", group = "Levada")]
     pub adopt_tables: bool,
+    /// With `preset=mirror`, distinguishes the sink from those of the same name on other clusters, whose offsets in the target
+    /// a reset leaves alone. `levada mirror` sets it. Do not change it.
+    #[config(key = "mirror.id", importance = "low", group = "Levada")]
+    pub mirror_id: Option<String>,
     /// Delivery guarantee. `transaction` stores the offsets in a database table, in the same transaction as the rows,
     /// so that no record is written twice, even after a crash. `none` gives at-least-once delivery.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]

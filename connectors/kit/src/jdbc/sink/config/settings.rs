@@ -138,6 +138,8 @@ pub struct Settings {
     pub typing: TypingRule,
     /// Set under `preset=mirror`.
     pub mirror: Option<MirrorSettings>,
+    /// The value of `mirror.id`.
+    pub mirror_id: Option<String>,
 }
 
 /// Settings that all dialects have, under different key names.
@@ -321,6 +323,7 @@ impl Settings {
             widen: given.own.widen,
             rounding: given.own.rounding,
             defer: given.own.defer,
+            mirror_id: given.own.mirror_id,
             mirror: (given.own.preset == Preset::Mirror).then_some(MirrorSettings {
                 drops_columns: given.own.drop_columns,
                 adopts_tables: given.own.adopt_tables,

@@ -3,12 +3,11 @@
 use super::{
     ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
     driver::Mirroring,
-    refill::Refill,
+    refill::{Refill, count_deletes_sql},
     state::{Pending, Side, State, Store, quoted},
 };
 use crate::debezium::mirror::{
-    Description,
-    follow::{counterpart, is_within_limit},
+    DeleteLimit, Description, DiscardedReload, follow::counterpart, identifying_columns, resync_remedy,
 };
 use crate::jdbc::{
     Backend,
@@ -22,7 +21,9 @@ use crate::jdbc::{
         route::{Route, Translation, table_of},
     },
 };
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 
+const COLUMNS_KEPT: DiagnosticKind = DiagnosticKind::new("columns_kept", Impact::None);
 /// PostgreSQL's own type for points.
 const PLAIN_POINT: &str = "point";
 
@@ -36,7 +37,7 @@ pub(super) enum Request {
     /// An empty staging table.
     Begin,
     /// The staging table's rows in the table.
-    End { is_limited: bool },
+    End(DeleteLimit),
 }
 
 /// One change of a topic's tables.
@@ -45,13 +46,15 @@ pub(super) struct Change<'a, D: Mirroring> {
     pub connection: &'a mut D::Connection,
     pub store: &'a Store,
     pub topic: &'a str,
+    /// The qualified name of the source's table, if the records have one.
+    pub source_table: String,
     /// The offset of the first record.
     pub offset: i64,
     pub state: State,
     /// Set if the records cannot be written completely.
-    pub gap: Option<String>,
+    pub gap: Option<Diagnostic>,
     /// Set if the table keeps columns that the source has lost.
-    pub notice: Option<String>,
+    pub notice: Option<Diagnostic>,
 }
 
 impl<D: Mirroring> Change<'_, D> {
@@ -67,6 +70,7 @@ impl<D: Mirroring> Change<'_, D> {
         }
         if self.state.topic_id.as_ref().zip(topic_id.as_ref()).is_some_and(|(stored, current)| stored != current) {
             self.state.target.iter_mut().for_each(|tracked| tracked.description.version = 0);
+            self.state.forget_discarded_reload();
         }
         self.state.topic_id = topic_id.or(self.state.topic_id.take());
         Ok(())
@@ -80,7 +84,7 @@ impl<D: Mirroring> Change<'_, D> {
         }
         let side = match request {
             // The staging table belongs to a later reload than these replayed records.
-            Request::Write(Side::Staging) | Request::End { .. } if self.offset < self.state.reload_offset => {
+            Request::Write(Side::Staging) | Request::End(_) if self.offset < self.state.reload_offset => {
                 return Ok(None);
             }
             Request::Announce => Side::Target,
@@ -90,7 +94,7 @@ impl<D: Mirroring> Change<'_, D> {
                 self.drop_staging().await?;
                 Side::Staging
             }
-            Request::End { is_limited } => return self.end(&wanted, is_limited).await.map(|()| None),
+            Request::End(limit) => return self.end(&wanted, limit).await.map(|()| None),
         };
         if side == Side::Staging {
             // The rest of a reload that has ended is replayed.
@@ -109,8 +113,8 @@ impl<D: Mirroring> Change<'_, D> {
                     format!("make ({}) its primary key", key.join(", "))
                 };
                 let text = format!(
-                    "the source's key has changed, but its rows were not reloaded into table {table}; {fix}, and then run \
-                     `levada resync SOURCE TABLE`"
+                    "the source's key has changed, but its rows were not reloaded into table {table}; {fix}, {}",
+                    self.resync("and then run")
                 );
                 return Err(Mismatch(text).into());
             }
@@ -118,8 +122,8 @@ impl<D: Mirroring> Change<'_, D> {
         };
         let table = table_of(&plan.result.description);
         if request == Request::Write(Side::Target) && self.state.may_have_rows {
-            let sql = quoted(self.backend(), &table);
-            if self.count(&table).await? > 0 {
+            let sql = self.own_rows(&table).await?;
+            if self.count(&table, &format!("SELECT count(*) FROM {sql}")).await? > 0 {
                 let text = format!(
                     "table {table} has rows and the source has no key, so the snapshot would duplicate them; run \
                      `DELETE FROM {sql};` in the target"
@@ -161,6 +165,10 @@ impl<D: Mirroring> Change<'_, D> {
         }
         self.state.is_released = false;
         self.save().await
+    }
+
+    fn resync(&self, instruction: &str) -> Remedy {
+        resync_remedy(instruction, None, &self.source_table, None)
     }
 
     fn backend(&self) -> Backend {
@@ -221,29 +229,51 @@ impl<D: Mirroring> Change<'_, D> {
         Wanted { description, columns: wanted.columns.clone() }
     }
 
-    async fn end(&mut self, wanted: &Wanted, is_limited: bool) -> DriverResult<(), D> {
+    async fn end(&mut self, wanted: &Wanted, limit: DeleteLimit) -> DriverResult<(), D> {
         if self.state.staging.is_none() {
             return self.drop_staging().await;
         }
         if self.follow(Side::Staging, &self.staged(wanted), false).await?.is_err() {
             return Err(Mismatch("the source's key has changed within a reload".to_owned()).into());
         }
-        self.state.warning = None;
-        let table = table_of(self.state.target.as_ref().map_or(&wanted.description, |tracked| &tracked.description));
-        if is_limited && self.database.load_table(self.connection, &table).await?.is_some() {
-            let (rows, staged) = (self.count(&table).await?, self.count(&self.store.staging(self.topic)).await?);
-            if !is_within_limit(rows, staged) {
-                self.state.warning = Some(format!(
-                    "table {table} keeps its old rows: the source read it again and found only {staged} of {rows}. If that \
-                     is right, run `levada resync SOURCE TABLE`"
-                ));
-                return self.drop_staging().await;
-            }
-        }
-        if self.follow(Side::Target, wanted, true).await?.is_ok() {
+        (self.state.discarded, self.state.warning) = (self.check_deletes(&wanted.description, limit).await?, None);
+        if self.state.discarded.is_none() && self.follow(Side::Target, wanted, true).await?.is_ok() {
             self.state.may_have_rows = false;
         }
         self.drop_staging().await
+    }
+
+    /// Returns why the staging table's rows must not replace the table's, if too many would disappear (invariant 15).
+    async fn check_deletes(
+        &mut self,
+        new: &Description,
+        limit: DeleteLimit,
+    ) -> DriverResult<Option<DiscardedReload>, D> {
+        if limit == DeleteLimit::UNLIMITED {
+            return Ok(None);
+        }
+        let stored = self.state.target.as_ref().map_or(new, |tracked| &tracked.description).clone();
+        // The table may have its new name already.
+        for table in [table_of(&stored), table_of(new)] {
+            let (names, backend) = (self.column_names(&table).await?, self.backend());
+            if names.is_empty() {
+                continue;
+            }
+            let (old_columns, new_columns): (Vec<_>, Vec<_>) = (identifying_columns(&stored, new).into_iter())
+                .map(|(old, new)| (old.name.as_str(), new.name.as_str()))
+                .filter(|(old, _)| names.iter().any(|name| ddl::is_same_column(backend, name, old)))
+                .unzip();
+            let (own, staging) = (self.own_rows(&table).await?, quoted(backend, &self.store.staging(self.topic)));
+            let rows = self.count(&table, &format!("SELECT count(*) FROM {own}")).await?;
+            let deletes = if old_columns.is_empty() || limit.check(rows, rows).is_ok() {
+                rows
+            } else {
+                self.count(&table, &count_deletes_sql(backend, (&own, &old_columns), (&staging, &new_columns))).await?
+            };
+            let cause = limit.check(rows, deletes).err();
+            return Ok(cause.map(|cause| DiscardedReload::new(self.source_table.clone(), cause, &stored, new)));
+        }
+        Ok(None)
     }
 
     /// The state comes first, so that it never names a table that is gone.
@@ -290,7 +320,8 @@ impl<D: Mirroring> Change<'_, D> {
             None if stored.is_some() && !refills && self.offset > 0 => {
                 let forget = self.store.forget_own_sql::<D>(self.connection, self.topic);
                 let text = format!(
-                    "table {current} is gone; restore it, or run `{forget}` in the target and then `levada resync SOURCE TABLE`"
+                    "table {current} is gone; restore it, or run `{forget}` in the target {}",
+                    self.resync("and then")
                 );
                 return Err(Mismatch(text).into());
             }
@@ -305,18 +336,22 @@ impl<D: Mirroring> Change<'_, D> {
             current = table_of(&after.description);
         }
         if !plan.unwritten.is_empty() {
-            self.gap = Some(format!(
-                "table {current} may lack values of {}, because records from before a change of type were replayed; when the \
-                 replay has ended, run `levada resync SOURCE TABLE`, and restart the task to clear this warning",
+            let text = format!(
+                "table {current} may lack values of {}, because records from before a change of type were replayed",
                 plan.unwritten.join(", ")
-            ));
+            );
+            let gap = Diagnostic::degraded(text)
+                .with_kind(DiagnosticKind::GAP)
+                .with_occurrence(jiff::Timestamp::now().to_string());
+            self.gap = Some(gap.with_remedy(self.resync("when the replay has ended, run")));
         }
         if !plan.spared.is_empty() {
-            self.notice = Some(format!(
+            let text = format!(
                 "table {current} keeps columns that its source no longer has ({}), because the sink drops none from an \
                  adopted table; drop them unless you need them, and restart the task to clear this note",
                 plan.spared.join(", ")
-            ));
+            );
+            self.notice = Some(Diagnostic::note(text).with_kind(COLUMNS_KEPT));
         }
         *self.state.side(side) = Some(plan.result.clone());
         if self.state != before {
@@ -337,7 +372,7 @@ impl<D: Mirroring> Change<'_, D> {
 
     /// The rows of a table that the sink does not know may have no other copy.
     async fn check_adoptable(&mut self, name: &TableName) -> DriverResult<(), D> {
-        let sql = format!("SELECT 1 FROM {} LIMIT 1", quoted(self.backend(), name));
+        let sql = format!("SELECT 1 FROM {} LIMIT 1", self.own_rows(name).await?);
         if self.database.settings().mirror.is_some_and(|mirror| mirror.adopts_tables)
             || self.execute(name, &sql).await?.is_empty()
         {
@@ -379,12 +414,16 @@ impl<D: Mirroring> Change<'_, D> {
             }
             Step::Alter(_) if side == Side::Target && !settings.evolve => {}
             Step::Alter(alteration) => self.alter(name, alteration).await?,
-            Step::Clear => drop(self.execute(name, &format!("DELETE FROM {sql}")).await?),
+            Step::Clear => {
+                let rows = self.own_rows(name).await?;
+                self.execute(name, &format!("DELETE FROM {rows}")).await?;
+            }
             Step::Refill { key } => {
-                let (_, actual) = self.inspect(name).await?;
+                let (table, actual) = self.inspect(name).await?;
                 let staging = quoted(backend, &self.store.staging(self.topic));
                 let statements =
-                    Refill { backend, table: &sql, actual: &actual, staging: &staging, mapping }.statements(key);
+                    Refill { backend, table: &sql, only: D::only(&table), actual: &actual, staging: &staging, mapping }
+                        .statements(key);
                 if !is_transactional {
                     D::begin(self.connection).await?;
                 }
@@ -450,8 +489,14 @@ impl<D: Mirroring> Change<'_, D> {
         Ok(table.iter().flat_map(|table| table.names().names).map(str::to_owned).collect())
     }
 
-    async fn count(&mut self, name: &TableName) -> DriverResult<u64, D> {
-        let rows = self.execute(name, &format!("SELECT count(*) FROM {}", quoted(self.backend(), name))).await?;
+    /// A table in SQL, without the tables that inherit from it.
+    async fn own_rows(&mut self, name: &TableName) -> DriverResult<String, D> {
+        let only = self.database.load_table(self.connection, name).await?.as_ref().map_or("", D::only);
+        Ok(format!("{only}{}", quoted(self.backend(), name)))
+    }
+
+    async fn count(&mut self, name: &TableName, sql: &str) -> DriverResult<u64, D> {
+        let rows = self.execute(name, sql).await?;
         let count = rows.iter().flatten().find_map(|count| count.parse().ok());
         Ok(count.ok_or_else(|| Mismatch(format!("the rows of table {name} cannot be counted")))?)
     }

@@ -26,6 +26,11 @@ pub trait Mirroring: WritePath {
     /// Runs a statement, and returns its rows as strings. `action` describes a failure.
     async fn query(connection: &mut Self::Connection, action: &str, sql: &str) -> DriverResult<Vec<Vec<String>>, Self>;
 
+    /// What precedes a table's name in a statement that must spare the tables which inherit from it.
+    fn only(_table: &Self::Table) -> &'static str {
+        ""
+    }
+
     /// The type of a new column, in SQL.
     fn declared(column: &Self::NewColumn) -> &str;
 

@@ -19,7 +19,9 @@ use crate::{
         route::{Route, Translation},
     },
 };
-use levada_connector_api::{Result, Schema, SinkRecord, SinkTaskContext, TopicPartition, verify::REPAIR_HEADER};
+use levada_connector_api::{
+    Diagnostic, Result, Schema, SinkRecord, SinkTaskContext, TopicPartition, verify::REPAIR_HEADER,
+};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -51,11 +53,11 @@ pub(in crate::jdbc::sink) struct Follower {
     /// The first offset of each topic that the current batch has not dealt with.
     next: HashMap<Arc<str>, i64>,
     /// The stored warning of each topic that has one.
-    warnings: BTreeMap<String, String>,
+    warnings: BTreeMap<String, Diagnostic>,
     /// The warning of each topic whose replay was incomplete.
-    gaps: BTreeMap<String, String>,
+    gaps: BTreeMap<String, Diagnostic>,
     /// The notice of each topic whose table has kept columns since the task started.
-    pub(in crate::jdbc::sink) notices: BTreeMap<String, String>,
+    pub(in crate::jdbc::sink) notices: BTreeMap<String, Diagnostic>,
 }
 
 impl Follower {
@@ -66,7 +68,7 @@ impl Follower {
     }
 
     /// The warnings about tables that run, each with its topic.
-    pub(in crate::jdbc::sink) fn warnings(&self) -> impl Iterator<Item = (&String, &String)> {
+    pub(in crate::jdbc::sink) fn warnings(&self) -> impl Iterator<Item = (&String, &Diagnostic)> {
         self.warnings.iter().chain(&self.gaps)
     }
 
@@ -96,7 +98,10 @@ impl Follower {
     ) -> DriverResult<(), D> {
         if self.store.exists(database, connection).await? {
             let states = self.store.read::<D>(connection, None).await?;
-            self.warnings = states.into_iter().filter_map(|(topic, state)| Some((topic, state.warning?))).collect();
+            self.warnings = states
+                .into_iter()
+                .filter_map(|(topic, state)| state.diagnostic(&topic).map(|warning| (topic, warning)))
+                .collect();
         }
         Ok(())
     }
@@ -151,9 +156,7 @@ impl Follower {
         let request = match (mark, announced.is_some()) {
             (Some(Reload::Skip), _) | (Some(Reload::Row), true) => return Ok(Way::Skipped),
             (Some(Reload::Begin), _) => Request::Begin,
-            (Some(Reload::End), _) => Request::End { is_limited: false },
-            (Some(Reload::EndWithinLimit), _) => Request::End { is_limited: true },
-            (Some(Reload::Row), false) => Request::Write(Side::Staging),
+            (Some(mark), _) => mark.delete_limit().map_or(Request::Write(Side::Staging), Request::End),
             (None, true) => Request::Announce,
             (None, false) => Request::Write(Side::Target),
         };
@@ -191,16 +194,29 @@ impl Follower {
 
         let lock = self.store.staging(topic).name;
         let (store, offset) = (&self.store, first.offset);
-        let mut change =
-            Change { database, connection, store, topic, offset, state: State::default(), gap: None, notice: None };
+        let source_table = translation.as_ref().map(|it| it.source_table.clone()).unwrap_or_default();
+        let mut change = Change {
+            database,
+            connection,
+            store,
+            topic,
+            source_table,
+            offset,
+            state: State::default(),
+            gap: None,
+            notice: None,
+        };
         let mut way = Way::Skipped;
         D::begin_change(change.connection, &lock).await?;
         let result = Box::pin(async {
             let partition = TopicPartition { topic: Arc::clone(topic), partition: first.partition };
             writer.fence(change.connection, partition).await?;
             change.load(self.context.topic_id(topic)).await?;
-            if ends_warning {
-                change.state.warning = None;
+            if change.state.is_held() && matches!(request, Request::Announce | Request::Write(Side::Target)) {
+                return Ok(());
+            }
+            if ends_warning && !change.state.is_held() {
+                change.state.forget_discarded_reload();
                 change.save().await?;
             }
             let has_values = run.iter().any(|record| !record.value.is_null());
@@ -222,18 +238,25 @@ impl Follower {
         D::finish_change(change.connection, &lock, result).await?;
         D::reset(change.connection);
 
-        if let Some(notice) = change.notice {
-            self.context.warn(&notice);
-            self.notices.insert(topic.to_string(), notice);
-        }
-        self.gaps.extend(change.gap.map(|text| (topic.to_string(), text)));
-        match change.state.warning {
-            Some(warning) => drop(self.warnings.insert(topic.to_string(), warning)),
-            None => drop(self.warnings.remove(&**topic)),
-        }
+        let Change { state, source_table, notice, gap, .. } = change;
+        self.keep_reports(topic, &source_table, &state, (notice, gap));
         let Request::Write(side) = request else { return Ok(Way::Skipped) };
         self.prepared.insert(Arc::clone(topic), Prepared { side, schema, way: way.clone() });
         Ok(way)
+    }
+
+    fn keep_reports(
+        &mut self,
+        topic: &str,
+        table: &str,
+        state: &State,
+        (notice, gap): (Option<Diagnostic>, Option<Diagnostic>),
+    ) {
+        let entry = |report: Diagnostic| (topic.to_owned(), report.with_topic(topic).with_table(table));
+        self.notices.extend(notice.inspect(|notice| self.context.warn(&notice.message)).map(entry));
+        self.gaps.extend(gap.map(entry));
+        self.warnings.remove(topic);
+        self.warnings.extend(state.diagnostic(topic).map(|warning| (topic.to_owned(), warning)));
     }
 }
 

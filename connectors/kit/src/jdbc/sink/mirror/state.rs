@@ -11,8 +11,8 @@ use crate::jdbc::{
         naming::TableName,
     },
 };
-use crate::problems::Problems;
-use levada_connector_api::{Config, OffsetChange, Result};
+use crate::{debezium::mirror::DiscardedReload, problems::Problems};
+use levada_connector_api::{Config, ConnectorError, Diagnostic, OffsetChange, Remedy, Result};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -52,11 +52,30 @@ pub(super) struct State {
     pub may_have_rows: bool,
     /// Whether the offsets were reset, which gives up the claim to the table.
     pub is_released: bool,
-    /// Why the last reload was discarded.
+    /// The `mirror.id` of the sink that wrote this.
+    pub mirror_id: Option<String>,
+    /// The last reload, if it was discarded.
+    pub discarded: Option<DiscardedReload>,
+    /// The same as a message, which earlier releases stored instead.
     pub warning: Option<String>,
 }
 
 impl State {
+    /// The report of a discarded reload.
+    pub(super) fn diagnostic(&self, topic: &str) -> Option<Diagnostic> {
+        let of_text = |text| Diagnostic::degraded(text).with_kind(DiscardedReload::KIND).with_topic(topic);
+        self.discarded.as_ref().map(|reload| reload.diagnostic(topic)).or(self.warning.as_ref().map(of_text))
+    }
+
+    /// Whether only a reload may change the table.
+    pub(super) fn is_held(&self) -> bool {
+        self.discarded.as_ref().is_some_and(|reload| reload.holds_copy)
+    }
+
+    pub(super) fn forget_discarded_reload(&mut self) {
+        (self.discarded, self.warning) = (None, None);
+    }
+
     pub(super) fn side(&mut self, side: Side) -> &mut Option<Tracked> {
         match side {
             Side::Target => &mut self.target,
@@ -77,15 +96,17 @@ pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
     connector: &str,
     changes: &[OffsetChange],
 ) -> Result<()> {
-    ledger::alter::<D>(dialect, config, connector, changes)?;
     let database = D::new(dialect, config).map_err(|error| error.into_connector_error(dialect.key_names()))?;
-    if database.settings().mirror.is_none() || !changes.is_empty() {
-        return Ok(());
-    }
-    let store = Store::new(database.settings(), connector)?;
+    let store = database.settings().mirror.map(|_| Store::new(database.settings(), connector)).transpose()?;
     database.run_alteration(Box::pin(async {
         let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
-        store.release(&database, &mut connection).await?;
+        if let Some(store) = &store {
+            store.check_owner(&database, &mut connection).await?;
+        }
+        ledger::alter(&database, &mut connection, connector, changes).await?;
+        if let Some(store) = store.as_ref().filter(|_| changes.is_empty()) {
+            store.release(&database, &mut connection).await?;
+        }
         D::close(connection).await;
         Ok(())
     }))
@@ -96,13 +117,14 @@ pub(super) struct Store {
     name: TableName,
     offsets: Option<TableName>,
     connector: String,
+    mirror_id: Option<String>,
 }
 
 impl Store {
     pub(super) fn new(settings: &Settings, connector: &str) -> Result<Self> {
         let offsets = settings.offsets_table_name()?;
         let name = TableName { schema: offsets.as_ref().and_then(|name| name.schema.clone()), name: TABLE.to_owned() };
-        Ok(Self { name, offsets, connector: connector.to_owned() })
+        Ok(Self { name, offsets, connector: connector.to_owned(), mirror_id: settings.mirror_id.clone() })
     }
 
     /// The staging table of a topic.
@@ -177,7 +199,8 @@ impl Store {
         let backend = D::backend(connection);
         let text = |text: &str| D::literal(connection, text);
         let target = target.map_or_else(|| "NULL".to_owned(), |name| text(&quoted(backend, name)));
-        let state = text(&serde_json::to_string(state).unwrap_or_default());
+        let state = State { mirror_id: self.mirror_id.clone(), ..state.clone() };
+        let state = text(&serde_json::to_string(&state).unwrap_or_default());
         let (table, connector, own) = (quoted(backend, &self.name), text(&self.connector), text(topic));
         // MySQL's upsert would also match another topic's row, by its target.
         let row = format!("connector = {connector} AND topic = {own}");
@@ -192,6 +215,25 @@ impl Store {
         D::query(connection, &action, &sql).await.map(drop)
     }
 
+    /// Fails if a sink with this name and another id has tables here, because the stored offsets are then that sink's.
+    async fn check_owner<D: Mirroring>(&self, database: &D, connection: &mut D::Connection) -> DriverResult<(), D> {
+        if !self.exists(database, connection).await? {
+            return Ok(());
+        }
+        let states = self.read::<D>(connection, None).await?;
+        let is_foreign = |state: &State| !state.is_released && state.mirror_id != self.mirror_id;
+        let Some((topic, state)) = states.iter().find(|(_, state)| is_foreign(state)) else { return Ok(()) };
+        let id = state.mirror_id.as_ref().map_or_else(|| "no mirror.id".to_owned(), |id| format!("mirror.id={id}"));
+        let sql = format!("DELETE FROM {};", self.rows::<D>(connection, &self.connector, None));
+        let text = format!(
+            "another sink named {}, with {id}, mirrors topic {topic} into this target; choose another name",
+            self.connector
+        );
+        let conflict =
+            Diagnostic::stalled(text).with_remedy(Remedy::sql("If that mirror has ended, run in the target", sql));
+        Err(ConnectorError::config(conflict.to_string()).into())
+    }
+
     /// Gives up all tables, so that another connector can adopt them. The descriptions stay, because a replay needs them.
     pub(super) async fn release<D: Mirroring>(
         &self,
@@ -202,7 +244,7 @@ impl Store {
             return Ok(());
         }
         for (topic, mut state) in self.read::<D>(connection, None).await? {
-            (state.is_released, state.staging, state.warning) = (true, None, None);
+            (state.is_released, state.staging) = (true, None);
             state.pending.take_if(|pending| pending.side == Side::Staging);
             state.target.iter_mut().for_each(|tracked| tracked.created = false);
             self.write::<D>(connection, &topic, None, &state).await?;

@@ -1,7 +1,7 @@
 //! The tables that a problem has stopped, and when each is tried again. Pure state.
 
 use super::driver::Blame;
-use levada_connector_api::{Diagnostic, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
@@ -72,6 +72,8 @@ impl Stops {
                 "the table of topic {} has stopped: {reason}. It resumes by itself from offset {offset}",
                 partition.topic
             ))
+            .with_kind(DiagnosticKind::TABLE_STOPPED)
+            .with_topic(&*partition.topic)
         })
     }
 

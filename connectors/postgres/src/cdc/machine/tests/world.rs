@@ -198,7 +198,9 @@ impl World {
             let mark = Reload::of(&event.record.headers);
             let rows = if mark.is_some() { &mut staged } else { &mut copy };
             match (mark, &event.row) {
-                (Some(Reload::End | Reload::EndWithinLimit), _) => copy = std::mem::take(&mut staged),
+                (Some(Reload::End | Reload::EndWithinLimit | Reload::EndWithin(_)), _) => {
+                    copy = std::mem::take(&mut staged);
+                }
                 (Some(Reload::Begin), _) | (None | Some(Reload::Row), Some((_, 't', ..))) => rows.clear(),
                 (Some(Reload::Skip), _) | (_, None) => {}
                 (_, Some((_, 'd', id, _))) => drop(rows.remove(id)),

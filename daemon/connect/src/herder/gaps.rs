@@ -1,0 +1,202 @@
+//! The known gaps of a sink: the records that were gone before it read them, and the gaps that it has reported itself.
+//!
+//! They are in the status topic, so they survive restarts, rebalances and changes of the offsets. They stay until a verification
+//! finds their tables equal, or a user dismisses them (invariant 17). Pure.
+
+use super::sink_copies::keeps_by_key;
+use crate::{
+    health::{CauseKind, Health, HealthState},
+    store::{StatusKey, StatusState, TableRecord},
+};
+use levada_bus::{GroupPosition, LostRecords};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy, Severity, TopicPartition};
+use levada_verify::{TableReport, Verdict};
+
+/// The maximum number of ranges that are named for one partition.
+const NAMED: usize = 20;
+
+/// The gaps of one sink.
+#[derive(Default)]
+pub(super) struct Gaps {
+    /// Sorted by partition and offset.
+    lost: Vec<LostRecords>,
+    reported: Vec<Diagnostic>,
+}
+
+impl Gaps {
+    pub(super) fn of(statuses: &StatusState, sink: &str) -> Self {
+        Self { lost: statuses.lost(sink), reported: statuses.gaps(sink) }
+    }
+
+    /// Adds them to the sink's health. `config` returns its effective configuration.
+    pub(super) fn report(self, sink: &str, config: impl FnOnce() -> Option<Config>, health: &mut Health) {
+        let is_repairable =
+            !self.lost.is_empty() && config().is_some_and(|config| keeps_by_key(&Config::new(), &config));
+        let lost = self.lost.chunk_by(|a, b| a.partition == b.partition).filter_map(|of_partition| {
+let LostRecords { partition: TopicPartition { topic, partition }, to, .. } = of_partition.last()?;
+let offsets = offsets(of_partition);
+let text = format!(
+                "skipped offsets {offsets} of topic {topic}, partition {partition}, whose records the log has lost, or which were \
+                 deleted before they were read (retention.ms, retention.bytes); restore or write them again if they are needed"
+);
+let mut gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(&**topic);
+let repair = Remedy::levada("If they came from a CDC source, run", "verify", &[sink], &["--repair"]);
+gap.remedies.extend(is_repairable.then_some(repair));
+Some(CauseKind::LostRecords.of(gap.with_occurrence(format!("{partition}: {offsets}, before {to}"))))
+});
+        for mut cause in lost.chain(self.reported.into_iter().map(|gap| CauseKind::Reported.of(gap))) {
+            let dismissal =
+                Remedy::levada("To end this report, run", "connectors dismiss", &[sink, &cause.diagnostic.id()], &[]);
+            cause.diagnostic.remedies.push(dismissal);
+            if cause.diagnostic.severity == Severity::Note {
+                health.findings.push(cause.diagnostic);
+                continue;
+            }
+            health.causes.push(cause);
+            if matches!(health.state, HealthState::Healthy | HealthState::Starting) {
+                health.state = HealthState::Degraded;
+            }
+        }
+    }
+
+    /// The keys of the gaps that a verification has closed. A gap must not have changed since `before` the run.
+    pub(super) fn repaired(&self, sink: &str, before: &Self, verified: &Verified<'_>) -> Vec<StatusKey> {
+        let lost =
+            self.lost.iter().filter(|lost| before.lost.contains(lost) && verified.covers_topic(&lost.partition.topic));
+        let is_covered = |gap: &Diagnostic| match (&gap.topic, &gap.table) {
+            (Some(topic), _) => verified.covers_topic(topic),
+            (None, Some(name)) => verified.are_equal(|table| table.table == *name),
+            (None, None) => verified.is_complete && verified.are_equal(|_| true),
+        };
+        let reported = self.reported.iter().filter(|gap| before.reported.contains(gap) && is_covered(gap));
+        lost.map(|lost| StatusKey::of_lost(sink, lost))
+            .chain(reported.map(|gap| StatusKey::of_gap(sink, gap)))
+            .collect()
+    }
+}
+
+/// The result of a verification of all columns.
+pub(super) struct Verified<'a> {
+    pub tables: &'a [TableReport],
+    /// The tables of its sources.
+    pub records: &'a [TableRecord],
+    /// The topics that only its sources have written.
+    pub topics: &'a [String],
+    /// Whether it has compared all tables.
+    pub is_complete: bool,
+}
+
+impl Verified<'_> {
+    fn are_equal(&self, is_meant: impl Fn(&&TableReport) -> bool) -> bool {
+        self.tables.iter().filter(is_meant).map(|table| table.verdict).max() == Some(Verdict::Equal)
+    }
+
+    /// A topic that is no table's own gets its records by routing, and may feed any table.
+    fn covers_topic(&self, topic: &str) -> bool {
+        let own = self.records.iter().filter(|record| record.topic == topic).min_by_key(|record| record.is_gone);
+        self.topics.iter().any(|verified| verified == topic)
+            && match own {
+                Some(record) => self.are_equal(|table| table.source_tables.contains(&record.table)),
+                None => self.is_complete && self.are_equal(|_| true),
+            }
+    }
+}
+
+/// The deleted records that a sink's group has not consumed. No task can notice them once the group's offsets are changed.
+pub(super) fn unconsumed(positions: &[GroupPosition]) -> impl Iterator<Item = LostRecords> {
+    positions.iter().filter_map(|position| deleted_from(position, position.committed?))
+}
+
+/// The records that were deleted between two polls from partitions in which the group has no offset. No task notices them.
+pub(super) fn never_consumed(before: &[GroupPosition], now: &[GroupPosition]) -> Vec<LostRecords> {
+    let unread = now.iter().filter(|position| position.committed.is_none() && position.start > 0);
+    let deleted = |position: &GroupPosition| {
+        let earlier = before.iter().find(|earlier| earlier.partition == position.partition)?;
+        deleted_from(position, earlier.committed.unwrap_or(earlier.start))
+    };
+    unread.filter_map(deleted).collect()
+}
+
+fn deleted_from(position: &GroupPosition, from: i64) -> Option<LostRecords> {
+    (from < position.start).then(|| LostRecords { partition: position.partition.clone(), from, to: position.start })
+}
+
+/// The offsets as text, with adjacent and overlapping ranges joined.
+fn offsets(lost: &[LostRecords]) -> String {
+    let mut ranges: Vec<(i64, i64)> = Vec::new();
+    for lost in lost {
+        match ranges.last_mut() {
+            Some((_, to)) if lost.from <= *to => *to = lost.to.max(*to),
+            _ => ranges.push((lost.from, lost.to)),
+        }
+    }
+    let name = |&(from, to): &(i64, i64)| match to.saturating_sub(1) {
+        last if last > from => format!("{from} to {last}"),
+        _ => from.to_string(),
+    };
+    let mut names: Vec<String> = ranges.iter().take(NAMED).map(name).collect();
+    names.extend((ranges.len() > NAMED).then(|| format!("and {} more ranges", ranges.len() - NAMED)));
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gaps(to: i64) -> Gaps {
+        let lost =
+            |topic: &str| LostRecords { partition: TopicPartition { topic: topic.into(), partition: 0 }, from: 1, to };
+        let reported = vec![Diagnostic::degraded("nulls").with_table("copy_a").with_occurrence(to.to_string())];
+        Gaps { lost: ["a", "b", "routed"].map(lost).into(), reported }
+    }
+
+    #[test]
+    fn a_verification_closes_only_the_earlier_gaps_of_its_equal_tables() {
+        let record = |name: &str| TableRecord { table: name.into(), topic: name.into(), ..TableRecord::default() };
+        let table = |name: &str, verdict| TableReport {
+            table: format!("copy_{name}"),
+            source_tables: vec![name.into()],
+            verdict,
+            ..TableReport::default()
+        };
+        let (records, topics, now) = (&["a", "b"].map(record), &["a", "b", "routed"].map(str::to_owned), gaps(5));
+        let closed = |before, of_b, is_complete| {
+            let tables = &[table("a", Verdict::Equal), table("b", of_b)];
+            now.repaired("s", &gaps(before), &Verified { tables, records, topics, is_complete })
+        };
+        assert_eq!(
+            closed(5, Verdict::Inconclusive, true),
+            [StatusKey::of_lost("s", &now.lost[0]), StatusKey::of_gap("s", &now.reported[0])]
+        );
+        assert_eq!([true, false].map(|is_complete| closed(5, Verdict::Equal, is_complete).len()), [4, 3]);
+        assert_eq!(closed(4, Verdict::Equal, true), []);
+    }
+
+    #[test]
+    fn records_can_expire_before_the_first_commit() {
+        let partition = || TopicPartition { topic: "t".into(), partition: 0 };
+        let at =
+            |committed, start| [GroupPosition { partition: partition(), committed, start, end: 9, high_watermark: 9 }];
+        assert_eq!(
+            never_consumed(&at(None, 2), &at(None, 5)),
+            [LostRecords { partition: partition(), from: 2, to: 5 }]
+        );
+        assert_eq!(never_consumed(&at(Some(7), 2), &at(None, 5)), [], "the offsets were reset");
+        assert_eq!(never_consumed(&[], &at(None, 5)), []);
+    }
+
+    #[test]
+    fn names_the_offsets_of_each_partition_and_hides_no_worse_state() {
+        let lost = [(0, 10, 20), (0, 15, 18), (0, 20, 25), (0, 40, 41), (1, 0, 2)].map(|(partition, from, to)| {
+            LostRecords { partition: TopicPartition { topic: "t".into(), partition }, from, to }
+        });
+        for (state, expected) in
+            [(HealthState::Healthy, HealthState::Degraded), (HealthState::Failed, HealthState::Failed)]
+        {
+            let mut health = Health { state, causes: Vec::new(), findings: Vec::new() };
+            Gaps { lost: lost.to_vec(), ..Gaps::default() }.report("s", || None, &mut health);
+            assert_eq!((health.state, health.causes.len()), (expected, 2));
+            assert!(health.causes[0].message().starts_with("skipped offsets 10 to 24, 40 of topic t, partition 0,"));
+        }
+    }
+}
