@@ -61,12 +61,20 @@ fn kind_of(path: &Path) -> String {
     if is_metadata { format!("metadata/{name}") } else { name }
 }
 
-/// In text, this prefers the end of a line and the lowest bits, so that the result still parses.
+/// In text, this raises a number at the end of a line, so that the result still parses.
 fn flip_bit(rng: &SeededRng, bytes: &mut [u8]) {
-    let is_last_digit = |at: &usize| bytes[*at].is_ascii_digit() && bytes.get(at + 1) == Some(&b'\n');
-    let digits: Vec<usize> = (4..bytes.len()).filter(is_last_digit).collect();
+    let (mut digits, mut end) = (Vec::new(), 0);
+    for line in bytes.split(|byte| *byte == b'\n') {
+        end += line.len();
+        let word = line.rsplit(|byte| *byte == b' ').next().unwrap();
+        if word.len() < line.len() && word.iter().all(u8::is_ascii_digit) {
+            digits.extend((end - word.len()..end).filter(|at| !b"79".contains(&bytes[*at])));
+        }
+        end += 1;
+    }
     if bytes.is_ascii() && !digits.is_empty() {
-        bytes[digits[rng.below(digits.len() as u64) as usize]] ^= 1;
+        let digit = &mut bytes[digits[rng.below(digits.len() as u64) as usize]];
+        *digit |= 1 << digit.trailing_ones();
     } else if !bytes.is_empty() {
         bytes[rng.below(bytes.len() as u64) as usize] ^= 1 << rng.below(8);
     }
@@ -80,7 +88,8 @@ fn damage_files(world: &mut World, kind: &str, removes: bool) {
     let holders = world.ids().into_iter().filter(|id| world.machines[id].backup().keys().any(|path| is_target(path)));
     let victim = holders.max_by_key(|_| world.rng.next_u64()).unwrap_or(1);
     tracing::info!(victim, kind, removes, "==== files are damaged");
-    if world.rng.below(2) == 0 {
+    // Recovery relies on the checkpoints most after a crash.
+    if !kind.ends_with("offset-checkpoint") && world.rng.below(2) == 0 {
         world.shut_down(victim);
     } else {
         world.under_load(|world| world.node(victim).kill());

@@ -130,17 +130,20 @@ pub(super) fn simulate(seed: u64) {
         replicas.iter().all(|id| world.machines[id].inspect(is_offloaded) == Some(true))
     });
     world.reunite(&replicas, &known);
-    tracing::info!("==== only a replica with an empty disk remains");
-    let survivor = replicas[replicas.len() - 1];
-    for id in &replicas {
-        world.node(*id).power_off();
+    // Of five nodes all vote, so the loss of three would cost the majority.
+    if replicas.len() == 2 {
+        tracing::info!("==== only a replica with an empty disk remains");
+        let survivor = replicas[replicas.len() - 1];
+        for id in &replicas {
+            world.node(*id).power_off();
+        }
+        world.run_until("the partition has no leader", |world| {
+            world.image().topic(TOPIC).unwrap().partitions[0].leader == -1
+        });
+        world.node(survivor).restore(&Backup::new());
+        world.start_and_wait(survivor);
+        world.complete("the leader serves the uploaded records", read(world.router(), known.clone()));
     }
-    world.run_until("the partition has no leader", |world| {
-        world.image().topic(TOPIC).unwrap().partitions[0].leader == -1
-    });
-    world.node(survivor).restore(&Backup::new());
-    world.start_and_wait(survivor);
-    world.complete("the leader serves the uploaded records", read(world.router(), known.clone()));
     world.machines.values_mut().for_each(Machine::power_off);
     tracing::info!(known = ?*known.lock(), "digest");
 }
