@@ -131,6 +131,9 @@ def meaning(value, kind, has_postgres_text):
 class Mirror:
     """A source database, a target, and the connectors `source` and `sink` on `node`."""
 
+    # The values that a rule of the source changes, and what it makes of each.
+    masks = None
+
     def __init__(self, server, node, name, target):
         self.source, self.node, self.target = Database(server, name), node, target
         self.rest = connect.Connect(node.rest_url)
@@ -182,6 +185,9 @@ class Mirror:
             return "the table is missing"
         if sorted(copy.columns) != sorted(table.columns):
             return f"the columns are {copy.columns} instead of {table.columns}"
+
+        if self.masks:
+            table.rows = [[self.masks.get(value, value) for value in row] for row in table.rows]
 
         def rows(of):
             places = [(of.columns.index(column), kind) for column, kind in zip(table.columns, kinds, strict=True)]

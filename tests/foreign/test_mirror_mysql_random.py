@@ -1,10 +1,11 @@
 """Random migrations of MySQL and MariaDB under random writes, backlogs, kill -9 and server crashes. The mirror ends up equal by itself."""
 import contextlib
 import random
-import threading
+import re
 
 import pytest
 
+import canary
 import mirror
 import mirror_iceberg
 import mirror_mysql
@@ -12,7 +13,7 @@ import mirror_targets
 import postgres
 
 # The first column of every table holds numbers, and is never dropped. `{n}` is a random number.
-VALUES = {"int": "{n}", "bigint": "{n}", "decimal": "{n} / 4", "varchar": "'v{n}'", "text": "'t{n}'",
+VALUES = {"int": "{n}", "bigint": "{n}", "decimal": "{n} / 4", "varchar": "'v{n}'", "text": "'t{n}'", "tinytext": canary.SECRET,
           "datetime": "'2024-01-01' + INTERVAL {n}000001 MICROSECOND"}
 ADDED = ["int", "int NOT NULL", "varchar(40) DEFAULT 'd'", "datetime(6) DEFAULT now(6)", "decimal(12, 2) DEFAULT 1.5 AFTER {key}", "text AFTER {key}"]
 RETYPED = ["bigint", "int NOT NULL", "varchar(40)", "varchar(2)", "decimal(12, 2)"]
@@ -39,7 +40,11 @@ MIGRATIONS = [
     "ALTER TABLE parts TRUNCATE PARTITION low",
     "DELETE FROM child_parent ORDER BY id LIMIT 2",
 ]
-FIXED = ("parts", "child", "child_parent")
+SWAP = "CREATE TABLE _{t}_gho LIKE {t}; INSERT INTO _{t}_gho SELECT * FROM {t}; RENAME TABLE {t} TO _{t}_del, _{t}_gho TO {t}; DROP TABLE _{t}_del"
+FIXED = ("parts", "child", canary.TABLE)
+TIMEOUTS = f"SET lock_wait_timeout = {canary.LOCK_TIMEOUT_SECONDS}, innodb_lock_wait_timeout = {canary.LOCK_TIMEOUT_SECONDS};"
+# The errors that another session can cause: too many connections, a lock timeout, a read lock, a read-only server and a killed query.
+DISTURBANCES = {"1040", "1205", "1223", "1290", "1317"}
 CASES = [("mariadb", "sqlite", 1), ("mariadb", "postgres", 2), ("mariadb", "iceberg", 3), ("mysql", "postgres", 4), ("mysql", "mariadb", 5),
          ("mysql", "sqlite", 6)]
 
@@ -63,36 +68,35 @@ def write(tables, dice):
     return dice.choice([insert, insert, update, update, f"DELETE FROM {table} WHERE {key} = {values[0]}"])
 
 
-@contextlib.contextmanager
+def errors(database, text, *flags):
+    """Runs the application's statements, and returns their error codes. None may fail because of Levada."""
+    output = database.run(TIMEOUTS + text, *flags).stderr
+    codes = re.findall(r"^ERROR (\d+)", output, re.MULTILINE)
+    assert DISTURBANCES.isdisjoint(codes), output
+    return codes
+
+
 def writes(database, seed):
     """Writes to random tables. A statement that a constraint, a concurrent migration or a crash rejects is skipped."""
-    stop, done = threading.Event(), []
-
-    def work():
-        dice = random.Random(seed)
+    def work(stop):
+        dice, done = random.Random(seed), 0
         while not stop.wait(0.05):
             if tables := database.columns():
-                done.append(database.run("".join(f"{write(tables, dice)}; DO SLEEP(0.01);\n" for _ in range(20)), "--force"))
+                done += 20 - len(errors(database, "".join(f"{write(tables, dice)}; DO SLEEP(0.01);\n" for _ in range(20)), "--force"))
+        return done
 
-    thread = threading.Thread(target=work)
-    thread.start()
-    try:
-        yield
-        assert thread.is_alive() and done
-    finally:
-        stop.set()
-        thread.join()
+    return canary.application(work)
 
 
 def migrate(database, dice, new):
     """Applies random migrations until the server accepts one, and returns it."""
     while True:
         tables = database.columns()
-        table = dice.choice(sorted(name for name in tables if name not in FIXED))
+        table = dice.choice(sorted(name for name in tables if not name.startswith(FIXED)))
         key, *others = [name for name, _ in tables[table]]
         c, d = (dice.choice(others or ["missing"]) for _ in range(2))
         text = dice.choice(MIGRATIONS).format(t=table, key=key, c=c, d=d, new=new, added=dice.choice(ADDED).format(key=key), retyped=dice.choice(RETYPED))
-        if database.run(text).returncode == 0:
+        if not errors(database, text):
             return text
 
 
@@ -105,7 +109,8 @@ def test_a_mirror_ends_up_equal(daemons, tmp_path, source, kind, seed):
         setups = {"one": mirror_mysql.KEYED, "two": mirror_mysql.KEYED, "three": mirror_mysql.KEYED, "keyless": mirror_mysql.KEYLESS,
                   "parts": mirror_mysql.PARTITIONED, "child": mirror_mysql.CHILD}
         pipe.source.sql(*(setup.format(t=table) for table, setup in setups.items()))
-        pipe.start()
+        masked = canary.MaskedColumn(pipe, "tinytext", SWAP, seed)
+        pipe.start(source=masked.rule)
         pipe.wait_until_equal()
         restarts = dice.sample(range(mirror.STEPS), 2)
 
@@ -114,11 +119,14 @@ def test_a_mirror_ends_up_equal(daemons, tmp_path, source, kind, seed):
                 print("kill -9 of the server")
                 server.kill9()
                 server.start()
-            return migrate(pipe.source, dice, f"n{number}")
+            text = masked.next_migration(number)
+            assert not errors(pipe.source, text), text
+            return f"{text}\n{migrate(pipe.source, dice, f'n{number}')}"
 
         with writes(pipe.source, seed):
             mirror.disturb(pipe, dice, step)
         pipe.wait_until_equal(timeout=300)
         pipe.wait_until_settled(timeout=300)
         pipe.verify()
+        masked.assert_hidden()
         pipe.node.kill9()

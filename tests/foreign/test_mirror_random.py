@@ -2,7 +2,6 @@
 import contextlib
 import itertools
 import random
-import threading
 
 import pg8000.native
 import pytest
@@ -11,6 +10,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
+import canary
 import mirror
 import mirror_iceberg
 import mirror_targets
@@ -18,7 +18,7 @@ import postgres
 
 AVRO = "io.confluent.connect.avro.AvroConverter"
 # The first column of every table holds numbers, and is never dropped. `{n}` is a random number.
-VALUES = {"integer": "{n}", "bigint": "{n}", "numeric": "{n} / 4.0", "text": "'v{n}'", "boolean": "{n} % 2 = 0",
+VALUES = {"integer": "{n}", "bigint": "{n}", "numeric": "{n} / 4.0", "text": "'v{n}'", "boolean": "{n} % 2 = 0", "character varying": canary.SECRET,
           "timestamp with time zone": "'2024-01-01Z'::timestamptz + interval '{n}.000001 s'"}
 ADDED = ["int", "int NOT NULL DEFAULT 7", "text DEFAULT md5(random()::text)", "timestamptz DEFAULT now()", "boolean DEFAULT true",
          "numeric(12, 2) DEFAULT 1.5"]
@@ -48,6 +48,10 @@ MIGRATIONS = [
     "ALTER TABLE parts DETACH PARTITION parts_low",
     "ALTER TABLE parts ATTACH PARTITION parts_low FOR VALUES FROM (0) TO (5)",
 ]
+SWAP = "CREATE TABLE {t}_new (LIKE {t} INCLUDING ALL); INSERT INTO {t}_new TABLE {t}; DROP TABLE {t}; ALTER TABLE {t}_new RENAME TO {t}"
+# The SQLSTATEs that random statements cause by themselves: a wrong value, a constraint, a deadlock with each other, and a wrong name or type.
+OWN_ERRORS = ("22", "23", "40P01", "42601", "427", "428", "42P01", "42P16")
+NO_REPLICA_IDENTITY = "55000"
 
 
 def postgres_target(server, name, _directory):
@@ -67,54 +71,64 @@ def server():
 
 def choose_table(connection, dice, but=()):
     """A table's name, and the names and types of its columns."""
-    name = dice.choice(sorted(name for _, name in connection.run(mirror.TABLES) if name not in but))
+    name = dice.choice(sorted(name for _, name in connection.run(mirror.TABLES) if not name.startswith(but)))
     return name, connection.run(mirror.COLUMNS, name=name)
 
 
-def write(connection, dice):
+@contextlib.contextmanager
+def session(database):
+    with database.connect() as connection:
+        connection.run(f"SET lock_timeout = '{canary.LOCK_TIMEOUT_SECONDS}s'")
+        yield connection
+
+
+def attempt(connection, text, has_lost_key=lambda: False):
+    """Whether a statement succeeds. It must not fail because of Levada, except that PostgreSQL rejects changes of any published table that lost its key."""
+    try:
+        connection.run(text)
+    except pg8000.native.DatabaseError as error:
+        code = error.args[0]["C"]
+        if not (code.startswith(OWN_ERRORS) or (code == NO_REPLICA_IDENTITY and has_lost_key())):
+            raise AssertionError(text) from error
+        return False
+    return True
+
+
+def write(connection, dice, unkeyed):
     table, columns = choose_table(connection, dice)
     if not columns:
-        return
+        return False
     key, values = columns[0][0], [VALUES[kind].format(n=dice.randrange(1, 60)) for _, kind in columns]
     column = dice.randrange(len(columns))
     insert = f"INSERT INTO {table} VALUES ({', '.join(values)})"
     update = f"UPDATE {table} SET {columns[column][0]} = {dice.choice([values[column], 'NULL'])} WHERE {key} = {dice.randrange(1, 60)}"
-    connection.run(dice.choice([insert, insert, update, update, f"DELETE FROM {table} WHERE {key} = {values[0]}"]))
+    return attempt(connection, dice.choice([insert, insert, update, update, f"DELETE FROM {table} WHERE {key} = {values[0]}"]), lambda: table in unkeyed)
 
 
-@contextlib.contextmanager
-def writes(database, seed):
-    """Writes to random tables. A statement that a constraint or a concurrent migration rejects is skipped."""
-    stop, done = threading.Event(), []
-
-    def work():
-        dice = random.Random(seed)
-        with database.connect() as connection:
+def writes(database, seed, unkeyed):
+    """Writes to random tables. `unkeyed` has the names of those whose key a migration has dropped."""
+    def work(stop):
+        dice, done = random.Random(seed), 0
+        with session(database) as connection:
             while not stop.wait(0.01):
-                with contextlib.suppress(pg8000.native.DatabaseError):
-                    done.append(write(connection, dice))
+                done += write(connection, dice, unkeyed)
+        return done
 
-    thread = threading.Thread(target=work)
-    thread.start()
-    try:
-        yield
-        assert thread.is_alive() and done
-    finally:
-        stop.set()
-        thread.join()
+    return canary.application(work)
 
 
-def migrate(connection, dice, new):
+def migrate(connection, dice, new, unkeyed):
     """Applies random migrations until PostgreSQL accepts one, and returns it."""
     while True:
-        table, columns = choose_table(connection, dice, but=("parts", "parts_low"))
+        table, columns = choose_table(connection, dice, but=("parts", canary.TABLE))
         key, *others = [name for name, _ in columns]
         c, d = (dice.choice(others or ["missing"]) for _ in range(2))
         constraint = connection.run(f"SELECT min(conname) FROM pg_constraint WHERE conrelid = '{table}'::regclass AND contype = 'p'")[0][0]
         text = dice.choice(MIGRATIONS).format(t=table, key=key, c=c, d=d, new=new, constraint=constraint, added=dice.choice(ADDED),
                                               retyped=dice.choice(RETYPED).format(c=c))
-        with contextlib.suppress(pg8000.native.DatabaseError):
-            connection.run(text)
+        if "DROP CONSTRAINT" in text or table in unkeyed:
+            unkeyed.update((table, new))
+        if attempt(connection, text, lambda table=table: table in unkeyed):
             return text
 
 
@@ -145,16 +159,24 @@ def test_a_mirror_ends_up_equal(server, daemons, tmp_path, kind, seed):
         pipe = mirror.Mirror(server, daemons(), name, target)
         setups = {"first": mirror.KEYED, "second": mirror.KEYED, "third": mirror.KEYED, "keyless": mirror.KEYLESS, "parts": mirror.PARTITIONED}
         pipe.source.sql(*(setup.format(t=table) for table, setup in setups.items()))
-        pipe.start()
+        masked, unkeyed = canary.MaskedColumn(pipe, "varchar", SWAP, seed), set()
+        pipe.start(source=masked.rule)
         pipe.create("ordinary", {"connector.class": "FileStreamSink", "file": str(tmp_path / "events"), "topics.regex": r"shop\..*",
                                  "key.converter": AVRO, "value.converter": AVRO})
         pipe.wait_until_equal()
-        with writes(pipe.source, seed), pipe.source.connect() as connection:
+        with writes(pipe.source, seed, unkeyed), session(pipe.source) as connection:
+            def step(number):
+                connection.run(text := masked.next_migration(number))
+                return f"{text}\n{migrate(connection, dice, f'n{number}', unkeyed)}"
+
             dice = random.Random(seed)
-            mirror.disturb(pipe, dice, lambda step: migrate(connection, dice, f"n{step}"))
+            mirror.disturb(pipe, dice, step)
         pipe.wait_until_equal()
         pipe.wait_until_settled()
         pipe.verify()
+        masked.assert_hidden()
+        # By now, the tables that lost their key accept changes again.
+        pipe.source.sql(*(f"DELETE FROM {table} WHERE random() < 0" for _, table in pipe.source.tables()))
         assert pipe.health("ordinary")["health"] == "HEALTHY" and (tmp_path / "events").stat().st_size > 0
         assert count_valid_events(pipe.node) > 0
         pipe.node.kill9()
