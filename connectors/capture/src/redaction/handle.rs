@@ -151,6 +151,9 @@ impl Redaction {
     /// Takes tables from the catalog, each partition after its root. Others were dropped, unless `only` one id was looked up.
     pub fn observe(&self, seen: &[SeenTable], only: Option<u64>) {
         self.change(|tables, rules| {
+            if only.is_none() {
+                tables.pass_on_orphaned_rules(seen, rules);
+            }
             for table in seen {
                 tables.observe(table, rules);
             }

@@ -71,6 +71,8 @@ pub(super) struct Table {
     pub expected: Vec<Column>,
     pub is_partition: bool,
     pub is_gone: bool,
+    /// Whether a scan of all tables has missed it, and has looked for its successor.
+    pub is_closed: bool,
 }
 
 pub(super) fn live(columns: &[Column]) -> impl Iterator<Item = &Column> + Clone {

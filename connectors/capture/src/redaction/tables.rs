@@ -1,7 +1,7 @@
 //! All known tables, and how names pass between them.
 
 use super::{
-    column::SeenColumn,
+    column::{Column, SeenColumn},
     rules::Rules,
     table::{Name, SeenTable, Table, live},
 };
@@ -95,6 +95,36 @@ impl Tables {
             self.holders.remove(&name);
         }
         self.checked.remove(&id);
+    }
+
+    /// A table that is renamed and swapped between two scans leaves neither its id nor its name. So its rules pass to each unknown,
+    /// younger table that has its other columns, and either a protected one or as many columns. `seen` has all tables.
+    pub(super) fn pass_on_orphaned_rules(&mut self, seen: &[SeenTable], rules: &Rules) {
+        let unknown: Vec<_> = seen.iter().filter(|new| !self.by_id.contains_key(&new.id)).collect();
+        let ids: BTreeSet<_> = seen.iter().map(|table| table.id).collect();
+        let is_lost =
+            |(id, table): &(&u64, &Table)| !ids.contains(id) && !table.is_closed && table.has_protected_columns();
+        let lost: Vec<_> = self.by_id.iter().filter(is_lost).map(|(id, table)| (*id, table.clone())).collect();
+        for (id, old) in lost {
+            self.update(id, |table| table.is_closed = true);
+            let name_of = |new: &SeenTable| Name::new((&new.namespace, &new.name));
+            if old.is_partition || seen.iter().any(|new| name_of(new) == old.name) {
+                continue;
+            }
+            let (protected, others): (Vec<_>, Vec<_>) = live(&old.columns).partition(|column| column.is_protected());
+            let has = |new: &SeenTable, column: &Column| new.columns.iter().any(|own| column.is_named(&own.name));
+            let alike =
+                unknown.iter().copied().filter(|new| new.id > id && others.iter().all(|column| has(new, column)));
+            let (mut heirs, rest): (Vec<_>, Vec<_>) =
+                alike.partition(|new| protected.iter().any(|column| has(new, column)));
+            if heirs.is_empty() {
+                heirs.extend(rest.into_iter().filter(|new| new.columns.len() == protected.len() + others.len()));
+            }
+            for heir in heirs {
+                self.rename(heir.id, &name_of(heir), rules);
+                self.update(heir.id, |table| table.expected.extend(live(&old.columns).cloned()));
+            }
+        }
     }
 
     pub(super) fn observe(&mut self, seen: &SeenTable, rules: &Rules) {

@@ -133,3 +133,16 @@ fn an_excluded_table_stays_excluded_unless_it_replaces_a_captured_one() {
     assert!(!redaction.selects(None, ("s", "vault")) && !redaction.selects(Some(1), ("s", "third")));
     assert!(redaction.selects(None, T) && redaction.selects(Some(2), T));
 }
+
+#[test]
+fn a_table_that_is_renamed_and_swapped_between_two_scans_passes_its_rules_on() {
+    for (columns, expected) in [("id n email more", "..*."), ("id n mail", "..?"), ("id email", "..")] {
+        let redaction = redaction(&[MASK]);
+        redaction.observe(&[table(1, "t", "id n email")], None);
+        redaction.observe(&[], Some(1));
+        redaction.observe(&[table(2, "u", columns)], None);
+        assert_eq!(announced(&redaction, 2, "u", columns), expected);
+        redaction.observe(&[table(2, "u", columns), table(3, "later", "id n email")], None);
+        assert_eq!(announced(&redaction, 3, "later", "id n email"), "...");
+    }
+}
