@@ -20,7 +20,7 @@ pub struct Declaration {
     pub writes_tombstones: bool,
     /// Whether a source writes Debezium's delete events, which a transform can turn into tombstones.
     pub writes_delete_events: bool,
-    /// If a record with a null value fails a sink, the settings that prevent this.
+    /// If a record with a null value fails a sink, the settings that prevent this. Empty if it has no such key.
     pub fails_on_tombstones: Option<Vec<Setting>>,
     /// If a sink holds records until more arrive, the settings that add a timer.
     pub waits_without_timer: Option<Vec<Setting>>,

@@ -15,6 +15,7 @@
 
 pub mod batch;
 pub mod describe;
+mod diagnostics;
 pub mod forward;
 mod guard;
 pub mod header;

@@ -1,6 +1,6 @@
 //! Configuration errors.
 
-use crate::ConnectorError;
+use crate::{ConnectorError, Diagnostic};
 use std::fmt;
 
 /// The error of one key.
@@ -50,5 +50,17 @@ impl fmt::Display for ConfigErrors {
 impl From<ConfigErrors> for ConnectorError {
     fn from(errors: ConfigErrors) -> Self {
         Self::config(errors.to_string())
+    }
+}
+
+impl From<KeyError> for Diagnostic {
+    fn from(error: KeyError) -> Self {
+        Self::note(error.message).with_key(error.key)
+    }
+}
+
+impl From<Diagnostic> for KeyError {
+    fn from(diagnostic: Diagnostic) -> Self {
+        Self { message: diagnostic.to_string(), key: diagnostic.key.unwrap_or_else(|| "connector.class".to_owned()) }
     }
 }

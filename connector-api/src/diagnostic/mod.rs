@@ -3,7 +3,6 @@
 //! Tasks report diagnostics through their context, and validation rules return them. Programs branch on the fields, and never
 //! search the message. `Display` is the one place that renders a diagnostic and quotes its commands.
 
-mod compatibility;
 mod kind;
 mod remedy;
 mod report;

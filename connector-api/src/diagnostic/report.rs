@@ -5,7 +5,7 @@ use super::{
     remedy::Remedy,
 };
 use crate::{
-    Severity,
+    Problem, Severity,
     problem::{MAX_PROBLEMS, truncate},
 };
 use serde::{Deserialize, Serialize};
@@ -177,5 +177,17 @@ impl fmt::Display for Diagnostic {
             line.push_str(&remedy.to_string());
         }
         f.write_str(&line)
+    }
+}
+
+impl From<Problem> for Diagnostic {
+    fn from(problem: Problem) -> Self {
+        Self::new(problem.severity, problem.text)
+    }
+}
+
+impl From<Diagnostic> for Problem {
+    fn from(diagnostic: Diagnostic) -> Self {
+        Self { severity: diagnostic.severity, text: diagnostic.to_string() }
     }
 }

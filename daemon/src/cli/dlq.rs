@@ -10,6 +10,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
+use levada_connector_api::Action;
 use levada_env::time::{self, Duration};
 use levada_rest::{
     admin::{DeadLetters, Part, Resend, SnapshotOffer},
@@ -230,7 +231,8 @@ fn the_one_beginning_with<'a>(
 
 fn no_such_error(connector: &str, id: &str) -> CliError {
     CliError::runtime(format!(
-        "no dead letter record has the error {id:?}; `levada dlq list {connector}` shows the errors"
+        "no dead letter record has the error {id:?}; `{}` shows the errors",
+        Action::levada("dlq list", &[connector], &[])
     ))
 }
 

@@ -1,5 +1,7 @@
 //! Turns a registry's rejection of an incompatible schema into a short message with the fix.
 
+use levada_connector_api::Action;
+
 /// The problems that a message lists.
 const MAX_PROBLEMS: usize = 3;
 
@@ -43,7 +45,7 @@ pub(super) fn remedy(subject: &str, is_external: bool) -> String {
     let step = if is_external {
         format!("send {{\"compatibility\": \"NONE\"}} to the registry with PUT /config/{subject}")
     } else {
-        format!("run `levada schemas compatibility {subject} --set NONE`")
+        format!("run `{}`", Action::levada("schemas compatibility", &[subject], &["--set", "NONE"]))
     };
     format!(". If the topic's consumers can read both versions, {step}")
 }

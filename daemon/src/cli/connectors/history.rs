@@ -47,7 +47,10 @@ pub(super) async fn rollback(rest: &Rest, arguments: &RollbackArgs) -> Result<()
     };
     let (Some(target), Some(current)) = (target, versions.last()) else {
         let wanted = arguments.to.map_or_else(|| "earlier version".to_owned(), |number| format!("version {number}"));
-        return Err(CliError::runtime(format!("{name} has no {wanted}; see `levada connectors history {name}`")));
+        return Err(CliError::runtime(format!(
+            "{name} has no {wanted}; see `{}`",
+            levada_connector_api::Action::levada("connectors history", &[name], &[])
+        )));
     };
     let deployed = Deployed { config: raw(current), ..deployed::existing(rest, name).await? };
     let plan = plan(name, &deployed, target);

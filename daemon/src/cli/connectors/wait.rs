@@ -4,6 +4,7 @@ use super::{Overview, overview::progress_text, overview_of};
 use crate::cli::{CliError, output::say, remote::Rest};
 use clap::Args;
 use levada_connect::store::TargetState;
+use levada_connector_api::Action;
 use levada_env::{
     Instant,
     time::{self, Duration},
@@ -96,7 +97,8 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         if failed >= FAILED_POLLS || (failed > 0 && is_last_poll) {
             let outcome = if is_degraded { "is degraded" } else { "has failed" };
             return Err(CliError::runtime(format!(
-                "{name} {outcome}; `levada why {name}` shows the cause and the fix"
+                "{name} {outcome}; `{}` shows the cause and the fix",
+                Action::levada("why", &[name], &[])
             )));
         }
         match snapshot.filter(|snapshot| snapshot.phase == "snapshot") {

@@ -9,6 +9,7 @@ use crate::cli::{
 use clap::{Args, ValueEnum};
 use clap_complete::ArgValueCandidates;
 use levada_client::{Producer, ProducerOptions, ProducerRecord};
+use levada_connector_api::Action;
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
 use levada_wire::records::Compression;
@@ -113,7 +114,8 @@ async fn produce(kafka: &Kafka, arguments: &ProduceArgs) -> Result<(), CliError>
     if producer.load_topic(&arguments.topic, false).await?.is_none() {
         let topic = &arguments.topic;
         return Err(CliError::runtime(format!(
-            "topic {topic} does not exist; `levada topics create {topic}` creates it"
+            "topic {topic} does not exist; `{}` creates it",
+            Action::levada("topics create", &[topic], &[])
         )));
     }
     let mut common = Vec::new();

@@ -6,6 +6,7 @@ use crate::cli::{
     output::{Cell, Format, Output, Table, Tone, say},
 };
 use clap::{Args, Subcommand};
+use levada_connector_api::Action;
 use levada_env::{Disk, RealDisk};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -130,7 +131,7 @@ pub(in crate::cli) fn run(arguments: &ContextArgs) -> Result<(), CliError> {
             let next = if current {
                 "it is the current one".to_owned()
             } else {
-                format!("`levada context use {name}` makes it the current one")
+                format!("`{}` makes it the current one", Action::levada("context use", &[name], &[]))
             };
             say(&format!("context {name} is saved; {next}"));
             Ok(())

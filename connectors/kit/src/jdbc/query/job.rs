@@ -131,7 +131,7 @@ impl Job {
             )
         });
         let missed = self.numbering.report(settings.mode, &self.target, connector);
-        missed.into_iter().chain(rejection).map(Diagnostic::degraded).chain(self.identity_gap.map(Diagnostic::note))
+        missed.into_iter().chain(rejection.map(Diagnostic::degraded)).chain(self.identity_gap.map(Diagnostic::note))
     }
 }
 

@@ -4,6 +4,7 @@
 //! fingerprint. The id up to which rows may have been missed is stored in the offset, so the report lasts until the user changes that.
 
 use super::{Instant, Mode, fingerprint::Fingerprint};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use std::fmt::Display;
 
 /// The result of a survey.
@@ -61,7 +62,7 @@ impl Numbering {
     }
 
     /// The report for the health, if rows may have been missed.
-    pub(super) fn report(&self, mode: Mode, target: &dyn Display, connector: &str) -> Option<String> {
+    pub(super) fn report(&self, mode: Mode, target: &dyn Display, connector: &str) -> Option<Diagnostic> {
         let last = self.missed_up_to?;
         let (cause, member) = if mode.uses_timestamp() {
             let time = Instant::of_parts(last, None).text();
@@ -69,10 +70,16 @@ impl Numbering {
         } else {
             (format!("was recreated or restored, or has reused ids, so rows up to id {last}"), "incrementing")
         };
-        Some(format!(
-            "{target} {cause} may have been missed. Run `levada offsets reset {connector} --stop` to read all tables again. To read \
-             only this table again, set \"{member}\" in its offset to 0 and remove \"missed_up_to\" with `levada offsets set`; \
-             removing only \"missed_up_to\" dismisses this report"
-        ))
+        let message = format!(
+            "{target} {cause} may have been missed. To read only this table again, set \"{member}\" in its offset to 0 and remove \
+             \"missed_up_to\" with `levada offsets set`; removing only \"missed_up_to\" dismisses this report"
+        );
+        let found = Diagnostic::degraded(message).with_kind(DiagnosticKind::new("missed_rows", Impact::MissingData));
+        Some(found.with_remedy(Remedy::levada(
+            "To read all tables again, run",
+            "offsets reset",
+            &[connector],
+            &["--stop"],
+        )))
     }
 }

@@ -1,38 +1,14 @@
-//! Conversions to and from [`Problem`] and [`KeyError`], which have only a message.
+//! The JSON form of diagnostics.
 //!
-//! On the plugin interface, a diagnostic is the additional member `diagnostic` of those types' JSON. A side that does not know the
+//! A diagnostic is the additional member `diagnostic` of a [`Problem`] or a [`KeyError`]. A side that does not know the
 //! member still reads the rendered line.
 
-use super::report::Diagnostic;
-use crate::{Problem, Result, abi::json, config::KeyError, problem::MAX_PROBLEMS};
+use super::json;
+use crate::{Diagnostic, Problem, Result, config::KeyError, problem::MAX_PROBLEMS};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 const MEMBER: &str = "diagnostic";
-
-impl From<Problem> for Diagnostic {
-    fn from(problem: Problem) -> Self {
-        Self::new(problem.severity, problem.text)
-    }
-}
-
-impl From<Diagnostic> for Problem {
-    fn from(diagnostic: Diagnostic) -> Self {
-        Self { severity: diagnostic.severity, text: diagnostic.to_string() }
-    }
-}
-
-impl From<KeyError> for Diagnostic {
-    fn from(error: KeyError) -> Self {
-        Self::note(error.message).with_key(error.key)
-    }
-}
-
-impl From<Diagnostic> for KeyError {
-    fn from(diagnostic: Diagnostic) -> Self {
-        Self { message: diagnostic.to_string(), key: diagnostic.key.unwrap_or_else(|| "connector.class".to_owned()) }
-    }
-}
 
 impl Diagnostic {
     /// Encodes a task's diagnostics for the plugin interface.
