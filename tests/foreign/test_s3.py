@@ -309,7 +309,8 @@ def test_doctor_names_the_key_and_the_mend(store, bucket, scratch):
     threading.Thread(target=refusing.serve_forever, daemon=True).start()
     at = f"http://127.0.0.1:{refusing.server_port}"
     nowhere = f"http://127.0.0.1:{levada.free_port()}"
-    cases = [({}, 0, ["no findings"]),
+    cases = [({"rotate.schedule.interval.ms": "60000"}, 0, ["no findings"]),
+             ({"flush.size": "10", "rotate.schedule.interval.ms": "-1"}, 0, ["no timer closes", "--set rotate.schedule.interval.ms=60000"]),
              ({"s3.bucket.name": "missing"}, 2, ["s3.bucket.name", "NoSuchBucket", "create bucket missing"]),
              ({"store.url": at, "aws.access.key.id": "301-PermanentRedirect-eu-west-1"}, 2, ["s3.region", "the bucket is in region eu-west-1"]),
              ({"store.url": at, "aws.access.key.id": "403-InvalidAccessKeyId-"}, 2, ["aws.access.key.id", "set aws.access.key.id to a key that exists"]),
