@@ -131,7 +131,9 @@ fn hosted(class: &'static str) -> (Arc<Host>, ConnectorInfo) {
     let described = host.describe().unwrap().classes.into_iter().find(|it| it.class.ends_with(class)).unwrap();
     let mut info = described.connector_info().unwrap().unwrap();
     let checks = Arc::clone(&host);
-    info.config_def.rules.push(Rule::always(move |config| checks.validate(&described.class, config).unwrap().errors));
+    info.config_def.rules.push(
+        Rule::diagnosing(move |config| checks.validate(&described.class, config).unwrap().errors).unconditional(),
+    );
     (host, info)
 }
 
