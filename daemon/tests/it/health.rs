@@ -169,7 +169,7 @@ async fn records_that_are_deleted_before_a_sink_reads_them_are_reported() {
     };
     eventually("it is told before the sink runs again", deleted).await;
     request(&world.rest, "PUT", "/connectors/late/resume", None).await;
-    world.health("late", "DEGRADED", &["topic lines, partition 0", "offsets 40 and 46", "retention.ms"]).await;
+    world.health("late", "DEGRADED", &["topic lines, partition 0", "offsets 40 to 46", "retention.ms"]).await;
     world.lag("late", 0).await;
     let metrics = request(&world.rest, "GET", "/metrics", None).await.1;
     let line = "kafka_connect_sink_task_metrics_sink_record_lost_total{connector=\"late\",task=\"0\"} 7";
