@@ -60,6 +60,11 @@ impl RestError {
         Self { status, message: format!("HTTP {} {reason}", status.as_u16()), bare: true }
     }
 
+    /// Appends the fix to the message.
+    pub(crate) fn with_fix(self, fix: &str) -> Self {
+        Self { message: format!("{}: {fix}", self.message), ..self }
+    }
+
     /// The operation timed out.
     pub fn timeout() -> Self {
         let text = "Request timed out. The worker is currently busy with the operation; it may still be completed";

@@ -98,8 +98,8 @@ impl<S: Send + Sync> FromRequest<S> for OptionalJsonBody {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, RestError> {
         if !is_json(request.headers()) {
-            let message = "HTTP 415 Unsupported Media Type: the body must be JSON; with curl, add -H 'Content-Type: application/json'";
-            return Err(RestError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+            let fix = "the body must be JSON; with curl, add -H 'Content-Type: application/json'";
+            return Err(RestError::http(StatusCode::UNSUPPORTED_MEDIA_TYPE).with_fix(fix));
         }
         let body = Bytes::from_request(request, state).await.map_err(|rejection| {
             let status = rejection.status();

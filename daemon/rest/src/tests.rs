@@ -506,7 +506,8 @@ async fn validation_reports_warnings_alongside_errors() {
     let found = api.call("PUT", path, good.clone()).await.json();
     assert_eq!((&found["error_count"], &found["warning_count"]), (&json!(0), &json!(2)));
     assert_eq!(found["findings"][0]["key"], json!(null), "a slip is about no key that there is");
-    let advice = json!({ "key": "batch.size", "severity": "warning", "message": "more is faster" });
+    let kind = json!({ "name": "other", "impact": "none" });
+    let advice = json!({ "key": "batch.size", "severity": "warning", "kind": kind, "message": "more is faster" });
     assert_eq!(found["findings"][1], advice);
     // Connect's own response has no field for warnings.
     let plain = api.call("PUT", "/connector-plugins/FakeSource/config/validate", good.clone()).await;
