@@ -106,7 +106,7 @@ def test_the_remedies_of_doctor_suffice_for_a_target_with_the_sources_schema(ser
 
     def remedies():
         done = subprocess.run([levada.BINARY, "doctor", file], capture_output=True, text=True, timeout=60, check=False, cwd=tmp_path)
-        return re.findall(r"run (ALTER .*?;)", " ".join(done.stdout.split()))
+        return re.findall(r"run: (ALTER .*?;)", " ".join(done.stdout.split()))
 
     as_superuser, as_owner = remedies()
     try:
