@@ -1001,6 +1001,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getResync
+      parameters: [{$ref: "#/components/parameters/run"}]
       summary: The progress or result of the source's latest resynchronization on its worker
       responses:
         "200":
@@ -1039,6 +1040,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
     delete:
       operationId: cancelResync
+      parameters: [{$ref: "#/components/parameters/run"}]
       summary: Cancel the source's running resynchronization; a snapshot that has begun continues
       responses:
         "202":
@@ -1051,6 +1053,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getVerification
+      parameters: [{$ref: "#/components/parameters/run"}]
       summary: The progress or result of the sink's latest verification
       description: After a restart or a change of the sink's worker, the result has an empty `id`, and only the verdict of each table.
       responses:
@@ -1089,6 +1092,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
     delete:
       operationId: cancelVerification
+      parameters: [{$ref: "#/components/parameters/run"}]
       summary: Cancel the sink's running verification
       responses:
         "202":
@@ -1898,6 +1902,11 @@ components:
     password: {type: http, scheme: basic}
     token: {type: http, scheme: bearer}
   parameters:
+    run:
+      name: id
+      in: query
+      description: Selects one of the connector's last four requested runs instead of its latest run, which the worker may have started
+      schema: {type: string}
     connector: {name: connector, in: path, required: true, description: Name of the connector, schema: {type: string}}
     task: {name: task, in: path, required: true, description: Number of the task; anything else is 404, schema: {type: integer, minimum: 0}}
     mirror: {name: mirror, in: path, required: true, description: Name of the mirror, schema: {type: string}}

@@ -61,6 +61,19 @@ def test_a_resynchronization_deletes_no_more_than_its_dry_run_says(pipe):
     pipe.wait_until_settled()
 
 
+def test_the_result_of_a_run_outlasts_the_next_run(pipe):
+    def finished(path):
+        run_id = pipe.rest.call("POST", path, {"tables": ["items"]}).body["id"]
+        levada.wait_for(lambda: pipe.rest.get(f"{path}?id={run_id}").body["state"] == "finished", 90, "the run ends")
+        return pipe.rest.get(f"{path}?id={run_id}").body
+
+    started(pipe, KEYED, "items")
+    for path in (f"/v1/connectors/{SINK}/verifications", f"/v1/connectors/{SOURCE}/resync"):
+        first, second = finished(path), finished(path)
+        assert pipe.rest.get(f"{path}?id={first['id']}").body == first != second == pipe.rest.get(path).body
+        assert [pipe.rest.call(method, f"{path}?id=unknown").status for method in ("GET", "DELETE")] == [404, 404]
+
+
 def lose_an_update(pipe):
     """Deletes the records of an update while the sink is stopped."""
     def end():

@@ -4,7 +4,7 @@ use super::{
     RestState, body,
     connectors::not_found,
     error::RestError,
-    extract::{OptionalJsonBody, Params},
+    extract::{OptionalJsonBody, Params, Query},
     v1::{ChangedTable, Dismissal, Resync, ResyncRequest},
 };
 use axum::{Json, extract::State, http::StatusCode};
@@ -52,20 +52,29 @@ pub(crate) async fn start(
 }
 
 /// `GET /v1/connectors/{connector}/resync`.
-pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<Resync>> {
-    let name = params.get(0);
-    rest.herder.view().resync_of(name).map(Json).ok_or_else(|| no_resync(&rest, name))
+pub(crate) async fn get(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<Resync>> {
+    let (name, id) = (params.get(0), query.first("id"));
+    rest.herder.view().resync_of(name, id).map(Json).ok_or_else(|| no_resync(&rest, name, id))
 }
 
 /// `DELETE /v1/connectors/{connector}/resync`.
-pub(crate) async fn cancel(State(rest): State<RestState>, params: Params) -> Result<(StatusCode, Json<Resync>)> {
-    let name = params.get(0);
-    Ok((StatusCode::ACCEPTED, Json(rest.herder.cancel_resync(name).ok_or_else(|| no_resync(&rest, name))?)))
+pub(crate) async fn cancel(
+    State(rest): State<RestState>,
+    params: Params,
+    query: Query,
+) -> Result<(StatusCode, Json<Resync>)> {
+    let (name, id) = (params.get(0), query.first("id"));
+    Ok((StatusCode::ACCEPTED, Json(rest.herder.cancel_resync(name, id).ok_or_else(|| no_resync(&rest, name, id))?)))
 }
 
-fn no_resync(rest: &RestState, name: &str) -> RestError {
+fn no_resync(rest: &RestState, name: &str, id: Option<&str>) -> RestError {
     if !rest.herder.view().contains(name) {
         return not_found(name);
+    }
+    if let Some(id) = id {
+        return RestError::not_found(format!(
+            "Connector {name} has no resynchronization {id}; its worker may have restarted or changed, so request it again"
+        ));
     }
     RestError::not_found(format!(
         "Connector {name} has not been resynchronized since its worker started or took it over"

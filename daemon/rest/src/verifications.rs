@@ -4,7 +4,7 @@ use super::{
     RestState, body,
     connectors::not_found,
     error::RestError,
-    extract::{OptionalJsonBody, Params},
+    extract::{OptionalJsonBody, Params, Query},
 };
 use axum::{Json, extract::State, http::StatusCode};
 use levada_connect::schemas::for_converters;
@@ -23,10 +23,17 @@ pub(crate) async fn start(
     Ok((StatusCode::ACCEPTED, Json(run.report())))
 }
 
-/// `GET`. The stored verdicts take the place of a run that ended before a restart or on another worker.
-pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<Report>, RestError> {
+/// `GET`. Without an id, the stored verdicts take the place of a run that ended before a restart or on another worker.
+pub(crate) async fn get(
+    State(rest): State<RestState>,
+    params: Params,
+    query: Query,
+) -> Result<Json<Report>, RestError> {
+    if let Some(id) = query.first("id") {
+        return Ok(Json(find(&rest, params.get(0), Some(id))?.report()));
+    }
     let (run, stored) =
-        (latest(&rest, params.get(0)).map(|run| run.report()), rest.herder.stored_verification(params.get(0)));
+        (find(&rest, params.get(0), None).map(|run| run.report()), rest.herder.stored_verification(params.get(0)));
     let is_newer = |stored: &Report| {
         run.as_ref().ok().is_none_or(|run| run.finished_ms.is_some() && run.finished_ms < stored.finished_ms)
     };
@@ -37,16 +44,18 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
 pub(crate) async fn cancel(
     State(rest): State<RestState>,
     params: Params,
+    query: Query,
 ) -> Result<(StatusCode, Json<Report>), RestError> {
-    let run = latest(&rest, params.get(0))?;
+    let run = find(&rest, params.get(0), query.first("id"))?;
     run.cancel();
     Ok((StatusCode::ACCEPTED, Json(run.report())))
 }
 
-fn latest(rest: &RestState, sink: &str) -> Result<Arc<Control>, RestError> {
+fn find(rest: &RestState, sink: &str, id: Option<&str>) -> Result<Arc<Control>, RestError> {
     if !rest.herder.view().contains(sink) {
         return Err(not_found(sink));
     }
-    let none = || RestError::not_found(format!("Connector {sink} has no verification on its worker"));
-    rest.herder.verification(sink).ok_or_else(none)
+    let named = id.map(|id| format!(" {id}")).unwrap_or_default();
+    let none = || RestError::not_found(format!("Connector {sink} has no verification{named} on its worker"));
+    rest.herder.verification(sink, id).ok_or_else(none)
 }

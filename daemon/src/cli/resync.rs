@@ -127,12 +127,10 @@ fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
 
 /// Waits for the end of a run. An interrupt leaves it running.
 async fn follow(rest: &Rest, path: &[&str], mut data: Json) -> Result<(Json, Resync), CliError> {
-    let (id, mut phase) = (data["id"].clone(), String::new());
+    let lost = || CliError::runtime("the resynchronization was lost: the source's worker has restarted or changed");
+    let mut phase = String::new();
     loop {
         let resync: Resync = decode(&data)?;
-        if data["id"] != id {
-            return Err(CliError::runtime("another resynchronization has replaced this one"));
-        }
         if resync.state != State::Running {
             return Ok((data, resync));
         }
@@ -141,7 +139,7 @@ async fn follow(rest: &Rest, path: &[&str], mut data: Json) -> Result<(Json, Res
             phase = resync.phase;
         }
         time::sleep(POLL).await;
-        data = rest.get(path).await?;
+        data = rest.find_run(path, &resync.id).await?.ok_or_else(lost)?;
     }
 }
 

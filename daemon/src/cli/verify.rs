@@ -127,7 +127,7 @@ async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Result<(Json, 
     let mut stop = levada_env::signal::StopSignal::install()
         .map_err(|cause| CliError::environment(format!("signals: {cause}")))?;
     let mut data = rest.call(Method::POST, path, &[], Some(&json!(request))).await?;
-    let id = data["id"].clone();
+    let lost = || CliError::runtime("the verification was lost: the sink's worker has restarted or changed");
     loop {
         let report: Report = decode(&data)?;
         if stderr().is_terminal() {
@@ -136,19 +136,14 @@ async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Result<(Json, 
             let line = format!("{bar} {} rows, {:.40}", report.rows_read, clean(&report.phase));
             eprint!("\r{}\u{1b}[K", if report.state == State::Running { &line } else { "" });
         }
-        if data["id"] != id {
-            return Err(CliError::runtime(
-                "the verification was lost: the sink's worker has restarted or changed, or another run has begun",
-            ));
-        }
         if report.state != State::Running {
             return Ok((data, report));
         }
         if time::timeout(POLL, stop.recv()).await.is_ok() {
-            rest.call(Method::DELETE, path, &[], None).await?;
+            rest.call(Method::DELETE, path, &[("id", &report.id)], None).await?;
             return Err(CliError::runtime("the verification was cancelled"));
         }
-        data = rest.get(path).await?;
+        data = rest.find_run(path, &report.id).await?.ok_or_else(lost)?;
     }
 }
 

@@ -32,6 +32,7 @@ mod reports;
 mod restarts;
 mod resync_model;
 mod retention;
+mod runs;
 mod sink_copies;
 mod slot;
 mod table_changes;

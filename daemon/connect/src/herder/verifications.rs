@@ -46,10 +46,15 @@ pub enum VerifyError {
 
 impl HerderHandle {
     /// Starts a verification of a sink. [`Control::report`] has its progress, and then its result.
-    pub fn verify(
+    pub fn verify(&self, sink: &str, request: Request, schemas: BuiltinRegistry) -> Result<Arc<Control>, VerifyError> {
+        self.start_verification(sink, request, false, schemas)
+    }
+
+    fn start_verification(
         &self,
         sink: &str,
         mut request: Request,
+        is_scheduled: bool,
         schemas: BuiltinRegistry,
     ) -> Result<Arc<Control>, VerifyError> {
         let invalid = |text: String| Err(HerderError::BadRequest(text).into());
@@ -64,7 +69,7 @@ impl HerderHandle {
         request.rows_per_second = request.rows_per_second.or(self.view.verification_rate(sink));
         let mut runs = self.view.verifications.lock();
         let is_running = |run: &&Arc<Control>| run.report().state == State::Running;
-        if runs.get(sink).as_ref().is_some_and(is_running) {
+        if runs.get(sink, None).as_ref().is_some_and(is_running) {
             return Err(VerifyError::Busy(format!("A verification of {sink} is running; wait for it, or cancel it")));
         }
         let permit = Arc::clone(&self.view.verification_permits).try_acquire_owned().map_err(|_| {
@@ -72,7 +77,7 @@ impl HerderHandle {
         })?;
         let (id, name) = (format!("{:016x}", SystemRng.next_u64()), sink.to_owned());
         let report = Report {
-            id,
+            id: id.clone(),
             connector: name.clone(),
             phase: "starting".to_owned(),
             started_ms: RealClock.wall_ms(),
@@ -89,13 +94,13 @@ impl HerderHandle {
         };
         levada_env::thread::spawn("verify", body)
             .map_err(|error| VerifyError::Busy(format!("No thread can be started: {error}")))?;
-        runs.insert(sink.to_owned(), Arc::clone(&control));
+        runs.push(sink, id, is_scheduled, Arc::clone(&control));
         Ok(control)
     }
 
-    /// The latest run of a sink on this worker.
-    pub fn verification(&self, sink: &str) -> Option<Arc<Control>> {
-        self.view.verifications.lock().get(sink).cloned()
+    /// A sink's run on this worker: the one with this id, or the latest.
+    pub fn verification(&self, sink: &str, id: Option<&str>) -> Option<Arc<Control>> {
+        self.view.verifications.lock().get(sink, id).cloned()
     }
 
     /// The verdicts that a sink's verifications have stored, on any worker. They name no row.
@@ -126,13 +131,13 @@ impl HerderHandle {
                 for name in view.names() {
                     let interval = view.setting(&name, INTERVAL_KEY).and_then(|text| text.trim().parse::<i64>().ok());
                     let Some(interval) = interval.filter(|interval| *interval > 0) else { continue };
-                    let cancelled = herder.verification(&name).and_then(|run| run.report().finished_ms);
+                    let cancelled = herder.verification(&name, None).and_then(|run| run.report().finished_ms);
                     let last = view.statuses.notes.results.get(&name).map(|last| last.finished_ms).max(cancelled);
                     let is_due = now - last.unwrap_or(*first_seen.entry(name.clone()).or_insert(now)) >= interval;
                     if is_due
                         && view.target_state(&name) == Some(TargetState::Started)
                         && view.workload().owns(&StatusKey::Connector(name.clone()))
-                        && let Err(error) = herder.verify(&name, Request::default(), schemas.clone())
+                        && let Err(error) = herder.start_verification(&name, Request::default(), true, schemas.clone())
                     {
                         tracing::debug!(connector = name, %error, "a scheduled verification waits");
                     }

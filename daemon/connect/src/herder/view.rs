@@ -9,6 +9,7 @@ use super::{
     plan::TaskSet,
     positions::SinkPositions,
     resync_model::{Resync, ResyncRun},
+    runs::Runs,
     sink_copies::keeps_by_key,
     table_reports::{self, ChangedTable},
     verdicts,
@@ -51,14 +52,14 @@ pub struct View {
     pub(super) operations: RwLock<BTreeMap<String, (&'static str, Instant)>>,
     /// The consumer group positions of sinks at the last poll.
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
-    /// The latest verification of each sink on this worker.
-    pub(super) verifications: parking_lot::Mutex<BTreeMap<String, Arc<levada_verify::Control>>>,
+    /// The recent verifications of each sink on this worker.
+    pub(super) verifications: parking_lot::Mutex<Runs<levada_verify::Control>>,
     /// The permits of all verifications on this worker, including automatic ones.
     pub(super) verification_permits: Arc<tokio::sync::Semaphore>,
     /// The reported tables of each source that this worker owns.
     pub(super) changed_tables: RwLock<BTreeMap<String, Vec<ChangedTable>>>,
-    /// The latest resynchronization of each source on this worker.
-    pub(super) resyncs: parking_lot::Mutex<BTreeMap<String, Arc<ResyncRun>>>,
+    /// The recent resynchronizations of each source on this worker.
+    pub(super) resyncs: parking_lot::Mutex<Runs<ResyncRun>>,
     /// What each connector declares.
     pub(super) profiles: RwLock<BTreeMap<String, crate::pipeline::End>>,
     /// What the last comparison of the profiles has found for each connector.
@@ -309,9 +310,9 @@ impl View {
         self.statuses.reviews.get(source, source, &record.review_name(self.is_mirror(source)))
     }
 
-    /// The latest resynchronization of a source on this worker.
-    pub fn resync_of(&self, source: &str) -> Option<Resync> {
-        self.resyncs.lock().get(source).map(|run| run.report.lock().clone())
+    /// A source's resynchronization on this worker: the one with this id, or the latest.
+    pub fn resync_of(&self, source: &str, id: Option<&str>) -> Option<Resync> {
+        self.resyncs.lock().get(source, id).map(|run| run.report.lock().clone())
     }
 
     /// What the verifications of a sink have found, on any worker.

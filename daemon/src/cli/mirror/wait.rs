@@ -70,23 +70,22 @@ impl Watcher<'_> {
                 started => break started?,
             }
         };
-        let id = data["id"].clone();
         loop {
             let report: Report = decode(&data)?;
-            if data["id"] != id {
-                let reason = Some("another run has replaced it, or the sink's worker has changed".to_owned());
-                let lost = Report { reason, verdict: Some(Verdict::Inconclusive), ..Report::default() };
-                return Ok((json!(lost), lost));
-            }
             if report.state != State::Running {
                 return Ok((data, report));
             }
             if let Err(error) = self.poll().await {
                 // The run would wait for the stopped table. The first error is the one to report.
-                let _ = self.rest.call(Method::DELETE, &path, &[], None).await;
+                let _ = self.rest.call(Method::DELETE, &path, &[("id", &report.id)], None).await;
                 return Err(error);
             }
-            data = self.rest.get(&path).await?;
+            let Some(next) = self.rest.find_run(&path, &report.id).await? else {
+                let reason = Some("the sink's worker has restarted or changed".to_owned());
+                let lost = Report { reason, verdict: Some(Verdict::Inconclusive), ..Report::default() };
+                return Ok((json!(lost), lost));
+            };
+            data = next;
         }
     }
 

@@ -108,6 +108,15 @@ impl Rest {
         }
     }
 
+    /// The report of the verification or resynchronization with this id; `None` if the node no longer has it.
+    pub(in crate::cli) async fn find_run(&self, path: &[&str], id: &str) -> Result<Option<Json>> {
+        match self.call(Method::GET, path, &[("id", id)], None).await {
+            Err(failure) if failure.is_not_found() => Ok(None),
+            // A node of an earlier release returns its latest run.
+            response => Ok(Some(response?).filter(|report| report["id"] == id)),
+        }
+    }
+
     /// `GET` of a body that is not JSON.
     pub(in crate::cli) async fn text(&self, path: &[&str]) -> Result<String> {
         self.send(Method::GET, path, &[], None).await?.text().await.map_err(|cause| self.unreachable(&cause))

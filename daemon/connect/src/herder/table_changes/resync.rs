@@ -188,22 +188,22 @@ impl HerderHandle {
     /// Makes a run its source's latest one, unless others have to end first.
     fn register(&self, run: ResyncRun) -> Result<Arc<ResyncRun>, ResyncError> {
         let run = Arc::new(run);
-        let source = run.report.lock().connector.clone();
+        let Resync { id, connector: source, .. } = run.report.lock().clone();
         let mut runs = self.view.resyncs.lock();
         runs.retain(|name, run| self.view.contains(name) || run.is_running());
-        let own = runs.get(&source).filter(|own| own.is_running());
-        let others = runs.iter().filter(|(name, other)| **name != source && other.is_running()).count();
+        let own = runs.get(&source, None).filter(|own| own.is_running());
+        let others = runs.latest().filter(|(name, other)| *name != source && other.is_running()).count();
         if own.is_some_and(|own| run.is_automatic || !own.is_automatic) || others >= MAX_RUNS {
             return Err(ResyncError::Busy(source));
         }
         own.inspect(|own| own.cancel());
-        runs.insert(source, Arc::clone(&run));
+        runs.push(&source, id, run.is_automatic, Arc::clone(&run));
         Ok(run)
     }
 
     /// Ends a source's resynchronization at its next step. Returns its report, if there is one.
-    pub fn cancel_resync(&self, source: &str) -> Option<Resync> {
-        let run = self.view.resyncs.lock().get(source).cloned()?;
+    pub fn cancel_resync(&self, source: &str, id: Option<&str>) -> Option<Resync> {
+        let run = self.view.resyncs.lock().get(source, id).cloned()?;
         run.cancel();
         Some(run.report.lock().clone())
     }

@@ -115,7 +115,7 @@ impl Watch {
                 changed.load(&source, &stored.unwrap_or_default());
             }
             // A run that ends during the assessment must not be repeated, so this is checked before it.
-            let is_idle = view.resyncs.lock().get(&source).is_none_or(|run| !run.is_running());
+            let is_idle = view.resyncs.lock().get(&source, None).is_none_or(|run| !run.is_running());
             let mut due = herder.assess_tables(&source).await;
             open.extend(due.iter().map(|due| step_id(&source, due)));
             due.retain(|due| self.attempts.get(&step_id(&source, due)).is_none_or(Attempts::allow_another));
@@ -198,7 +198,7 @@ impl Watch {
         let view = &self.herder.view;
         let is_own = |table: &String| running.steps.iter().any(|step| step.1 == *table);
         let is_requested =
-            view.resyncs.lock().get(&running.source).is_some_and(|run| run.is_running() && !run.is_automatic);
+            view.resyncs.lock().get(&running.source, None).is_some_and(|run| run.is_running() && !run.is_automatic);
         running.check.repairs
             && (is_requested
                 || view
