@@ -31,4 +31,26 @@ pub struct Declaration {
     pub monitors_advice: bool,
     /// The keys that keep data out of the connector's output. A misspelling of one makes the connector DEGRADED.
     pub hiding_keys: Vec<String>,
+    /// What it does with the rows of tables.
+    pub rows: RowHandling,
+}
+
+/// What a CDC source or a sink does with the rows of tables. The worker derives from this which sinks keep a copy of a table, and
+/// which differences such a copy has on purpose.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RowHandling {
+    /// Whether a source leaves out the existing rows, or inserts.
+    pub skips_rows: bool,
+    /// Whether a source leaves out deletes, or a sink ignores them.
+    pub skips_deletes: bool,
+    /// Whether a source sends a truncation before it sends a table's rows again.
+    pub truncates_before_snapshot: bool,
+    /// Whether each record replaces a sink's row with the same key.
+    pub upserts_records: bool,
+    /// Whether a change event does, unless a transform has flattened it.
+    pub upserts_events: bool,
+    /// Whether a truncation event empties a sink's table.
+    pub applies_truncations: bool,
 }

@@ -44,7 +44,7 @@ pub mod verify;
 pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConnectorConfig};
 pub use connector::{ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange};
-pub use declaration::{Declaration, Setting};
+pub use declaration::{Declaration, RowHandling, Setting};
 pub use diagnostic::{Action, Diagnostic, DiagnosticKind, Impact, Remedy};
 pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 /// Derives [`config::ConfigEnum`] for an enum of unit variants.

@@ -93,6 +93,22 @@ def test_migrations_are_reported_across_a_crash_until_they_are_resynchronized(pi
     assert "levada_table" not in pipe.rest.get("/connectors/source/offsets").body["offsets"][0]["partition"]
 
 
+@pytest.mark.long
+def test_a_sink_on_another_worker_reports_its_outdated_copy(server, cluster, unique):
+    cluster.wait_until_whole()
+    pipe = Pipeline(server, cluster.nodes[1], unique("db").replace("-", "_").lower())
+    create(pipe, "renamed")
+    pipe.capture(**FAST)
+    pipe.copy(**SINK)
+    wait_for_copies(pipe, "renamed")
+    assert len({pipe.rest.get(f"/connectors/{name}/status").body["tasks"][0]["worker_id"] for name in ("source", "sink")}) == 2
+    pipe.source("ALTER TABLE renamed RENAME a TO b")
+    levada.wait_for(lambda: health(pipe, "sink")["health"] == "DEGRADED", 90, "the sink reports its copy")
+    assert "`levada resync source public.renamed`" in health(pipe, "sink")["causes"][0]
+    resync(pipe, 0)
+    levada.wait_for(lambda: health(pipe, "sink")["health"] == "HEALTHY", 60, "the report ends")
+
+
 def test_maintenance_is_never_reported_and_only_a_rewrite_is_read(pipe):
     create(pipe, "indexed", "vacuumed", "marker")
     pipe.capture(**FAST)

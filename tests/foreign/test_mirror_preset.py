@@ -36,9 +36,9 @@ def mirrors(server, daemons, unique):
     return make
 
 
-def started(pipe, setup, *tables):
+def started(pipe, setup, *tables, sink=None):
     pipe.source.sql(*(setup.format(t=table) for table in tables))
-    pipe.start()
+    pipe.start(sink=sink)
     pipe.wait_until_equal()
     pipe.wait_until_settled()
     return pipe

@@ -16,6 +16,7 @@ from test_mirror_preset import run, started, wait_for_cause
 from test_mirror_random import TARGETS
 
 LONG = pytest.mark.long
+NO_AUTOMATIC_REPAIR = {"verify.table.changes": "false"}
 
 
 @pytest.fixture(scope="module")
@@ -74,19 +75,56 @@ def test_the_result_of_a_run_outlasts_the_next_run(pipe):
         assert [pipe.rest.call(method, f"{path}?id=unknown").status for method in ("GET", "DELETE")] == [404, 404]
 
 
-def lose_an_update(pipe):
+def lose_an_update(pipe, statement="UPDATE items SET n = n + 1"):
     """Deletes the records of an update while the sink is stopped."""
     def end():
         return admin.delete_records([partition])[partition].result().low_watermark
 
     admin, partition = AdminClient({"bootstrap.servers": pipe.node.bootstrap}), TopicPartition("shop.public.items", 0, OFFSET_END)
     before = end()
-    pipe.source.sql("UPDATE items SET n = n + 1")
+    pipe.source.sql(statement)
     levada.wait_for(lambda: end() > before + 8, 60, "the events and their marker are deleted")
 
 
+@pytest.mark.parametrize(("pipe", "setup", "statement"), [
+    pytest.param("postgres", KEYED, "UPDATE items SET n = n + 1", id="keyed"),
+    pytest.param("postgres", KEYLESS, mirror.ROWS.format(t="items"), id="keyless", marks=LONG),
+    pytest.param("iceberg", KEYED, "UPDATE items SET n = n + 1", id="iceberg", marks=LONG)], indirect=["pipe"])
+def test_a_gap_is_repaired_by_itself(pipe, setup, statement):
+    started(pipe, setup, "items")
+    with pipe.stopped(SINK):
+        lose_an_update(pipe, statement)
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+
+
+@LONG
+def test_the_automatic_repair_of_a_gap_keeps_to_the_limit_of_deletes(pipe):
+    started(pipe, KEYED, "items")
+    with pipe.stopped(SINK):
+        lose_an_update(pipe, "WITH gone AS (DELETE FROM items WHERE id > 4) UPDATE items SET n = 0 WHERE id <= 4")
+    counts = "SELECT count(*), count(*) FILTER (WHERE n = 0) FROM items"
+    levada.wait_for(lambda: pipe.target.database.sql(counts) == [[8, 4]], 90, "the remaining rows are corrected")
+    wait_for_cause(pipe, SINK, "skipped offsets")
+    assert "--max-deletes 4" in run(pipe, 4, *advised(pipe, "verify")[0])
+    run(pipe, 0, "resync", SOURCE, "items", "--max-deletes", "4")
+    pipe.wait_until_settled()
+
+
+@LONG
+def test_a_difference_that_a_resynchronization_leaves_stays_reported(pipe):
+    started(pipe, KEYED, "items")
+    pipe.target.database.sql("INSERT INTO items VALUES (100)")
+    run(pipe, 4, "resync", SOURCE, "items")
+    pipe.node.restart()
+    wait_for_cause(pipe, SINK, "public.items", "1 extra")
+    [command] = advised(pipe, "resync")
+    run(pipe, 0, *command)
+    pipe.wait_until_settled()
+
+
 def test_a_gap_outlasts_a_crash_and_a_reset_until_it_is_repaired(pipe):
-    started(pipe, KEYED, "items", "other")
+    started(pipe, KEYED, "items", "other", sink=NO_AUTOMATIC_REPAIR)
     with pipe.stopped(SINK):
         lose_an_update(pipe)
     wait_for_cause(pipe, SINK, "skipped offsets", "shop.public.items")
@@ -102,7 +140,7 @@ def test_a_gap_outlasts_a_crash_and_a_reset_until_it_is_repaired(pipe):
 
 @LONG
 def test_a_reset_hides_no_gap_and_a_dismissal_hides_no_later_one(pipe):
-    started(pipe, KEYED, "items").verify()
+    started(pipe, KEYED, "items", sink=NO_AUTOMATIC_REPAIR).verify()
     with pipe.stopped(SINK):
         lose_an_update(pipe)
         levada.wait_for(lambda: "before the sink consumed" in str(pipe.health(SINK)), 60, "the worker sees the deletion")

@@ -4,7 +4,7 @@ use crate::{
     config::{CaptureConfig, EventsConfig},
     naming::Naming,
 };
-use levada_connector_api::{Config, ConnectorConfig, Declaration};
+use levada_connector_api::{Config, ConnectorConfig, Declaration, Preset};
 
 /// The declaration of a source whose `namespace` is called `schema` or `database`.
 pub fn declare(config: &Config, namespace: &str) -> Declaration {
@@ -27,5 +27,12 @@ pub fn declare(config: &Config, namespace: &str) -> Declaration {
     declared.writes_delete_events = !events.skipped.iter().any(|operation| operation == "d");
     declared.writes_tombstones = declared.writes_delete_events && events.tombstones_on_delete;
     declared.monitors_advice = true;
+    let is = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
+    declared.rows.skips_rows = events.skipped.iter().any(|operation| operation == "c")
+        || is("snapshot.mode", "no_data")
+        || is("snapshot.mode", "never");
+    declared.rows.skips_deletes = !declared.writes_delete_events;
+    declared.rows.truncates_before_snapshot =
+        is("snapshot.new.tables", "reload") && !Preset::Mirror.is_selected(config);
     declared
 }

@@ -3,18 +3,25 @@
 use crate::identity::is_default;
 use serde::{Deserialize, Serialize};
 
+/// The counter that orders the changes of one table. Only its source increments it, and it never goes back.
+///
+/// An increment skips ahead to the source's time in milliseconds, because earlier releases compare it with the times of their
+/// comparisons. This release compares it only with other revisions of the same table.
+pub type Revision = i64;
+
 /// How sure it is that a copy of the table is wrong after a change. A full history drops the least one first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Certainty {
     /// The rows may be the same as before. Only a comparison that finds differences is reported.
-    Possible,
-    /// Users should know of it, but reading the table again would not help.
-    Notice,
+    Possible = 0,
     /// A copy is wrong unless a comparison finds it equal.
-    Likely,
+    Likely = 2,
     /// A copy is wrong.
-    Certain,
+    Certain = 3,
+    /// Users should know of it, but reading the table again would not help. A certainty of a later release counts as this.
+    #[serde(other)]
+    Notice = 1,
 }
 
 /// One change.
@@ -23,8 +30,9 @@ pub(crate) struct Change {
     /// What it is about. It replaces an earlier change with the same subject and certainty.
     pub subject: String,
     pub certainty: Certainty,
-    /// When it was detected, in milliseconds since the epoch. It is later than all earlier changes of its table.
-    pub at_ms: i64,
+    /// The revision of its table's history that added it.
+    #[serde(rename = "at_ms")]
+    pub revision: Revision,
     /// The cause, as a clause about the table.
     pub text: String,
     /// Whether it is evidence that any number of rows may be gone.
@@ -46,7 +54,7 @@ impl Change {
         Self {
             subject: subject.into(),
             certainty,
-            at_ms: 0,
+            revision: 0,
             text: text.into(),
             removes_rows: false,
             needs_confirmation: false,

@@ -3,7 +3,7 @@
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
-        Change, StreamEvent,
+        Change, Revision, StreamEvent,
     },
     diff::diff,
     identity::{Table, is_default},
@@ -66,6 +66,9 @@ pub(crate) struct History {
     pub topic: String,
     #[serde(rename = "levada_changes", skip_serializing_if = "is_default")]
     pub changes: Vec<Change>,
+    /// The revision of the last change, even if that change has been removed. Earlier releases do not store it.
+    #[serde(rename = "levada_revision", skip_serializing_if = "is_default")]
+    pub last_added: Revision,
     /// Whether no captured table has this name now.
     #[serde(rename = "levada_gone", skip_serializing_if = "is_default")]
     pub is_gone: bool,
@@ -81,19 +84,24 @@ pub(crate) struct History {
 }
 
 impl History {
-    fn last_ms(&self) -> i64 {
-        self.changes.iter().map(|change| change.at_ms).max().unwrap_or(0)
+    pub(crate) fn revision(&self) -> Revision {
+        self.changes.iter().map(|change| change.revision).fold(self.last_added, Revision::max)
+    }
+
+    /// What remains once no table has its name.
+    pub(crate) fn ended(&self) -> Self {
+        Self { topic: self.topic.clone(), last_added: self.revision(), is_gone: true, ..Self::default() }
     }
 
     pub(crate) fn add(&mut self, change: Change, now_ms: i64) {
-        let at_ms = now_ms.max(self.last_ms().saturating_add(1));
+        self.last_added = now_ms.max(self.revision().saturating_add(1));
         self.changes.retain(|old| (&old.subject, old.certainty) != (&change.subject, change.certainty));
         if self.changes.len() >= MAX_CHANGES
             && let Some((least, _)) = self.changes.iter().enumerate().min_by_key(|(_, old)| old.certainty)
         {
             self.changes.remove(least);
         }
-        self.changes.push(Change { at_ms, needs_rows_in: None, ..change });
+        self.changes.push(Change { revision: self.last_added, needs_rows_in: None, ..change });
     }
 
     /// Sets or removes a notice. An unchanged one keeps its time, so that it stays dismissed.
@@ -158,7 +166,7 @@ impl Histories {
     /// Forgets the oldest tables that no longer exist, if there are too many. Returns the names whose offsets can be deleted.
     pub fn prune(&mut self) -> Vec<String> {
         let mut gone: Vec<_> = self.tables.iter().filter(|(_, history)| history.is_gone).collect();
-        gone.sort_by_key(|(_, history)| std::cmp::Reverse(history.last_ms()));
+        gone.sort_by_key(|(_, history)| std::cmp::Reverse(history.revision()));
         let names: Vec<_> = gone.into_iter().skip(MAX_GONE).map(|(name, _)| name.clone()).collect();
         for name in &names {
             self.tables.remove(name);
@@ -271,8 +279,8 @@ impl Histories {
                 Some((new, _)) => format!("it was renamed to {new}, and copies keep its old rows under the old name"),
                 None => "it was dropped, renamed or unpublished, and copies keep its old rows".to_owned(),
             };
-            let mut history = History { topic: known.topic.clone(), is_gone: true, ..History::default() };
-            history.set_notice(GONE, is_selected.then_some(text), now_ms.max(known.last_ms().saturating_add(1)));
+            let mut history = known.ended();
+            history.set_notice(GONE, is_selected.then_some(text), now_ms);
             updated.push((name.clone(), history));
         }
         self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));

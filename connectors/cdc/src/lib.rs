@@ -2,13 +2,14 @@
 //!
 //! A migration can change a table's rows without a row event. A source reads the identity of each [`Table`] from its catalog,
 //! and passes this [`Scan`] to [`Histories`], which records what has changed. The source stores each history as an offset, where
-//! the worker finds the changes and reports them (ADR 17).
+//! the worker's [`reconciler`] finds the changes (ADR 17).
 
 mod change;
 mod diff;
 mod history;
 mod identity;
 pub mod mirror;
+pub mod reconciler;
 #[cfg(test)]
 mod tests;
 

@@ -11,8 +11,8 @@ use crate::{
     task::IcebergTask,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PlannedWrite, PreviewLimits,
-    Result, SinkConnector, SinkRecord, SinkTask, config::Rule,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PlannedWrite,
+    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, config::Rule,
 };
 use levada_iceberg::{
     Table,
@@ -54,6 +54,17 @@ impl SinkConnector for IcebergSink {
 
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone(); max_tasks.max(1)])
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        let mut declared = Declaration::default();
+        // These also describe the Java original, whose other keys may be invalid here.
+        let is = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
+        declared.rows.upserts_records = is("iceberg.tables.upsert-mode-enabled", "true")
+            || config.get("iceberg.tables.cdc-field").is_some_and(|field| !field.trim().is_empty());
+        declared.rows.upserts_events = !is("iceberg.tables.debezium-enabled", "false");
+        declared.rows.applies_truncations = true;
+        declared
     }
 
     fn task(&self) -> Box<dyn SinkTask> {

@@ -12,6 +12,8 @@ pub struct Effects {
     pub keeps_tombstones: bool,
     /// Whether change events may not leave the link as change events.
     pub consumes_events: bool,
+    /// Whether it is known to replace a change event with its row.
+    pub flattens_events: bool,
     /// Whether it turns a delete event into a tombstone.
     pub deletes_become_tombstones: bool,
     /// If it replaces a null in a row's field with the default, the connector's key that must be `false` to prevent this.
@@ -41,6 +43,7 @@ fn of_link(config: &Config, alias: &str) -> Option<Effects> {
     Some(Effects {
         keeps_tombstones: skips_tombstones || matches!(tombstone, Ok(Some(record)) if record.value.is_null()),
         consumes_events: unwraps,
+        flattens_events: unwraps || class.name.ends_with(".DebeziumTransform"),
         deletes_become_tombstones: unwraps && debezium::deletes_become_tombstones(&own),
         replaces_nulls: (replaces_nulls && !is(REPLACE_NULL, "false")).then(|| format!("{prefix}{REPLACE_NULL}")),
         may_route: class.name.contains("Route")

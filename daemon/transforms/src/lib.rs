@@ -20,7 +20,6 @@ mod effects;
 mod expression;
 mod field_path;
 mod iceberg;
-pub mod mirror;
 pub mod predicate;
 mod record;
 mod schemas;

@@ -8,7 +8,7 @@ use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord,
     verify::{Effect, Layout, SourceTable, TargetCheck},
 };
-use levada_transforms::mirror;
+use levada_connector_cdc::mirror::{Reload, is_announcement};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeSet, HashMap},
@@ -80,7 +80,7 @@ impl Sink<'_> {
         for (index, wire) in wires.enumerate() {
             let received = wire.and_then(|wire| {
                 let Some((from, raw)) = wire else { return Ok(None) };
-                if mirror::is_announcement(&raw.headers) || (is_mirror && mirror::is_of_reload(&raw.headers)) {
+                if is_announcement(&raw.headers) || (is_mirror && Reload::of_raw(&raw.headers).is_some()) {
                     return Ok(None);
                 }
                 if subscribed.as_ref() != Some(&from.topic) {

@@ -11,8 +11,8 @@ use levada_connector_api::{
     Bytes, ConnectorError, ErrorKind, Result, Schema, SchemaType, SinkRecord, SourceRecord, Struct, Value,
     verify::{Effect, Layout, Row, SourceTable},
 };
+use levada_connector_cdc::mirror::Description;
 use levada_env::time::Duration;
-use levada_transforms::mirror;
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
@@ -110,10 +110,8 @@ pub(crate) fn probe(
 /// The fields that are not named like their columns, by column. A mirroring sink restores the columns' names.
 fn adjusted_fields(record: &SourceRecord) -> Option<HashMap<String, String>> {
     let (_, row) = record.value_schema.as_ref()?.field("after")?;
-    let description: serde_json::Value = serde_json::from_str(row.schema.parameters.get(mirror::DESCRIPTION)?).ok()?;
-    let names =
-        |column: &serde_json::Value| Some((column["name"].as_str()?.to_owned(), column["field"].as_str()?.to_owned()));
-    Some(description["columns"].as_array()?.iter().filter_map(names).collect())
+    let columns = Description::of(&row.schema)?.ok()?.columns;
+    Some(columns.into_iter().filter_map(|column| Some((column.name, column.field?))).collect())
 }
 
 fn writes<'a>(effects: impl Iterator<Item = &'a Effect>) -> Vec<(&'a Layout, &'a Row)> {

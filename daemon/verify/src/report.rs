@@ -1,6 +1,7 @@
 //! What a verification is asked to do, and what it has found. These types are the bodies of the REST API.
 
 use levada_connector_cdc::mirror::{DeleteLimit, TooManyDeletes};
+pub use levada_connector_cdc::reconciler::Verdict;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -30,33 +31,6 @@ pub struct Request {
     pub rows_per_second: Option<u64>,
     /// The time limit of the run.
     pub timeout_ms: Option<u64>,
-}
-
-/// The result for a table or a run. A run has the greatest verdict of its tables.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Verdict {
-    /// The target has exactly the source's rows.
-    Equal,
-    /// The pipeline does not allow a comparison.
-    NotVerifiable,
-    /// This run could not decide, and another one may.
-    #[default]
-    Inconclusive,
-    /// Rows differ.
-    Different,
-}
-
-impl Verdict {
-    /// The name in messages.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Equal => "equal",
-            Self::NotVerifiable => "not verifiable",
-            Self::Inconclusive => "inconclusive",
-            Self::Different => "different",
-        }
-    }
 }
 
 /// Whether a run has ended.

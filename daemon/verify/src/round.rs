@@ -28,7 +28,7 @@ use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord, Value,
     verify::{Cell, Effect, Row, Symptom},
 };
-use levada_transforms::mirror;
+use levada_connector_cdc::mirror::Reload;
 use std::sync::{Arc, mpsc};
 
 /// The limits of a batch between the two threads of a scan.
@@ -328,7 +328,12 @@ impl Round {
         log.control.set_phase("reading the topics".to_owned());
         let has_values = self.has_values;
         log.read(range.0, range.1, |fetched| {
-            if run.sink.host.is_mirror() && fetched.records.iter().any(|raw| mirror::ends_reload(&raw.headers)) {
+            if run.sink.host.is_mirror()
+                && fetched
+                    .records
+                    .iter()
+                    .any(|raw| Reload::of_raw(&raw.headers).and_then(Reload::delete_limit).is_some())
+            {
                 let is_fed = |feed: &usize| run.feeds[*feed].topics.contains(&fetched.partition.topic);
                 for table in run.tables.all.iter_mut().filter(|table| table.feeds.iter().any(is_fed)) {
                     table.fail(ErrorKind::Retriable, "it was reloaded during the run");

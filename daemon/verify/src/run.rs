@@ -17,8 +17,8 @@ use levada_connector_api::{
     ConnectorError, Result, SinkRecord,
     verify::{Effect, Symptom},
 };
+use levada_connector_cdc::mirror;
 use levada_env::{Rng, SystemRng, time::Duration};
-use levada_transforms::mirror;
 use parking_lot::Mutex;
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -2,7 +2,7 @@
 
 use super::{header_text, text_header};
 use crate::identity::is_default;
-use levada_connector_api::{Header, Headers, Schema, SchemaType};
+use levada_connector_api::{Header, Headers, RawHeader, Schema, SchemaType};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,6 +19,11 @@ pub fn announcement(row: &Schema) -> Header {
 pub fn announced_schema(headers: &Headers) -> Option<Result<Arc<Schema>, serde_json::Error>> {
     let text = header_text(headers, HEADER)?;
     Some(serde_json::from_str(text.strip_prefix(PREFIX).unwrap_or(text)).map(Stored::into_schema))
+}
+
+/// Whether a record of the log only announces a schema, and so is not a row.
+pub fn is_announcement(headers: &[RawHeader]) -> bool {
+    headers.iter().any(|header| header.key.as_str() == HEADER)
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]

@@ -9,7 +9,7 @@ use crate::{
         Certainty::{Certain, Notice, Possible},
         Change, Unlogged,
     },
-    history::{GONE, History},
+    history::GONE,
 };
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -423,7 +423,7 @@ fn hold(copy: &mut TableCopy, subject: &str, text: &str, now_ms: i64) {
 
 /// A copy that no table feeds any more. It keeps its topic, and the version that the next description has to exceed.
 fn ended(copy: &TableCopy, phase: Phase) -> TableCopy {
-    let history = History { topic: copy.history.topic.clone(), is_gone: true, ..History::default() };
+    let history = copy.history.ended();
     TableCopy { phase, history, layout: Layout::default(), read: None, progress: None, ..copy.clone() }
 }
 

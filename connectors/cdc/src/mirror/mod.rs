@@ -15,7 +15,7 @@ mod remedy;
 pub mod survey;
 mod table_copy;
 
-pub use announcement::{announced_schema, announcement};
+pub use announcement::{announced_schema, announcement, is_announcement};
 pub use copies::{Copies, Observation, Resync};
 pub use description::{ColumnDescription, Description};
 pub use guard::{Confirmation, DeleteLimit, DiscardedReload, TooManyDeletes, identifying_columns};

@@ -1,7 +1,8 @@
 //! The header that marks the records of a reload.
 
 use super::{DeleteLimit, header_text, text_header};
-use levada_connector_api::{Header, Headers};
+use levada_connector_api::{Header, Headers, RawHeader};
+use serde_json::Value;
 
 const HEADER: &str = "__levada.reload";
 /// The start of a mark that has a number of rows. Earlier releases do not know it, and so keep the old rows.
@@ -48,7 +49,21 @@ impl Reload {
 
     /// The mark in a record's headers.
     pub fn of(headers: &Headers) -> Option<Self> {
-        Some(match header_text(headers, HEADER)? {
+        Self::parse(header_text(headers, HEADER)?)
+    }
+
+    /// The mark of a record in the log. Its header converter has written it as text, or as JSON with or without a schema.
+    pub fn of_raw(headers: &[RawHeader]) -> Option<Self> {
+        let header = headers.iter().rfind(|header| header.key.as_str() == HEADER)?;
+        let text = str::from_utf8(header.value.as_ref()?).ok()?;
+        Self::parse(text).or_else(|| {
+            let json: Value = serde_json::from_str(text).ok()?;
+            Self::parse(json.get("payload").unwrap_or(&json).as_str()?)
+        })
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        Some(match text {
             "skip" => Self::Skip,
             "begin" => Self::Begin,
             "row" => Self::Row,
@@ -69,5 +84,19 @@ impl Reload {
             Self::EndWithin(rows) => &format!("{END_WITHIN}{rows}"),
         };
         text_header(HEADER, name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_the_mark_that_each_header_converter_writes() {
+        let of = |text: &'static str| Reload::of_raw(&[RawHeader { key: HEADER.into(), value: Some(text.into()) }]);
+        for text in ["end-within:5", r#""end-within:5""#, r#"{"schema":{"type":"string"},"payload":"end-within:5"}"#] {
+            assert_eq!(of(text), Some(Reload::EndWithin(5)));
+        }
+        assert_eq!(of("append"), None);
     }
 }

@@ -3,14 +3,15 @@
 //! They are in the status topic, so they survive restarts, rebalances and changes of the offsets. They stay until a verification
 //! finds their tables equal, or a user dismisses them (invariant 17). Pure.
 
-use super::sink_copies::keeps_by_key;
 use crate::{
     health::{CauseKind, Health, HealthState},
-    store::{StatusKey, StatusState, TableRecord},
+    store::{StatusKey, StatusState},
 };
 use levada_bus::{GroupPosition, LostRecords};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy, Severity, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, Severity, TopicPartition};
+use levada_connector_cdc::reconciler::TableRecord;
 use levada_verify::{TableReport, Verdict};
+use std::collections::BTreeMap;
 
 /// The maximum number of ranges that are named for one partition.
 const NAMED: usize = 20;
@@ -28,23 +29,35 @@ impl Gaps {
         Self { lost: statuses.lost(sink), reported: statuses.gaps(sink) }
     }
 
-    /// Adds them to the sink's health. `config` returns its effective configuration.
-    pub(super) fn report(self, sink: &str, config: impl FnOnce() -> Option<Config>, health: &mut Health) {
-        let is_repairable =
-            !self.lost.is_empty() && config().is_some_and(|config| keeps_by_key(&Config::new(), &config));
-        let lost = self.lost.chunk_by(|a, b| a.partition == b.partition).filter_map(|of_partition| {
-let LostRecords { partition: TopicPartition { topic, partition }, to, .. } = of_partition.last()?;
-let offsets = offsets(of_partition);
-let text = format!(
-                "skipped offsets {offsets} of topic {topic}, partition {partition}, whose records the log has lost, or which were \
-                 deleted before they were read (retention.ms, retention.bytes); restore or write them again if they are needed"
-);
-let mut gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(&**topic);
-let repair = Remedy::levada("If they came from a CDC source, run", "verify", &[sink], &["--repair"]);
-gap.remedies.extend(is_repairable.then_some(repair));
-Some(CauseKind::LostRecords.of(gap.with_occurrence(format!("{partition}: {offsets}, before {to}"))))
-});
-        for mut cause in lost.chain(self.reported.into_iter().map(|gap| CauseKind::Reported.of(gap))) {
+    /// For each partition, the last records that were skipped and the report of all.
+    fn skipped(&self) -> impl Iterator<Item = (&LostRecords, Diagnostic)> {
+        self.lost.chunk_by(|a, b| a.partition == b.partition).filter_map(|of_partition| {
+            let last @ LostRecords { partition: TopicPartition { topic, partition }, to, .. } = of_partition.last()?;
+            let offsets = offsets(of_partition);
+            let text = format!(
+                "skipped offsets {offsets} of topic {topic}, partition {partition}, whose records the log has lost, \
+                 or which were deleted before they were read (retention.ms, retention.bytes); restore or write them \
+                 again if they are needed"
+            );
+            let gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).with_topic(&**topic);
+            Some((last, gap.with_occurrence(format!("{partition}: {offsets}, before {to}"))))
+        })
+    }
+
+    /// The end offset of the skipped records in each topic, unless a user has dismissed them.
+    pub(super) fn end_offsets(&self, dismissals: &[String]) -> BTreeMap<String, i64> {
+        let open = self.skipped().filter(|(_, gap)| !dismissals.contains(&gap.id()));
+        open.map(|(last, _)| (last.partition.topic.to_string(), last.to)).collect()
+    }
+
+    /// Adds them to the sink's health. Only a sink that `is_keyed` can be repaired.
+    pub(super) fn report(&self, sink: &str, is_keyed: bool, health: &mut Health) {
+        let lost = self.skipped().map(|(_, mut gap)| {
+            let repair = Remedy::levada("If they came from a CDC source, run", "verify", &[sink], &["--repair"]);
+            gap.remedies.extend(is_keyed.then_some(repair));
+            CauseKind::LostRecords.of(gap)
+        });
+        for mut cause in lost.chain(self.reported.iter().cloned().map(|gap| CauseKind::Reported.of(gap))) {
             let dismissal =
                 Remedy::levada("To end this report, run", "connectors dismiss", &[sink, &cause.diagnostic.id()], &[]);
             cause.diagnostic.remedies.push(dismissal);
@@ -152,7 +165,11 @@ mod tests {
 
     #[test]
     fn a_verification_closes_only_the_earlier_gaps_of_its_equal_tables() {
-        let record = |name: &str| TableRecord { table: name.into(), topic: name.into(), ..TableRecord::default() };
+        let record = |name: &str| {
+            let mut record = TableRecord::default();
+            (record.table, record.topic) = (name.into(), name.into());
+            record
+        };
         let table = |name: &str, verdict| TableReport {
             table: format!("copy_{name}"),
             source_tables: vec![name.into()],
@@ -170,6 +187,13 @@ mod tests {
         );
         assert_eq!([true, false].map(|is_complete| closed(5, Verdict::Equal, is_complete).len()), [4, 3]);
         assert_eq!(closed(4, Verdict::Equal, true), []);
+    }
+
+    #[test]
+    fn a_dismissed_gap_is_not_repaired_until_it_grows() {
+        let dismissals: Vec<_> = gaps(5).skipped().skip(1).map(|(_, gap)| gap.id()).collect();
+        assert_eq!(gaps(5).end_offsets(&dismissals), [("a".to_owned(), 5)].into());
+        assert_eq!(gaps(6).end_offsets(&dismissals).len(), 3);
     }
 
     #[test]
@@ -194,7 +218,7 @@ mod tests {
             [(HealthState::Healthy, HealthState::Degraded), (HealthState::Failed, HealthState::Failed)]
         {
             let mut health = Health { state, causes: Vec::new(), findings: Vec::new() };
-            Gaps { lost: lost.to_vec(), ..Gaps::default() }.report("s", || None, &mut health);
+            Gaps { lost: lost.to_vec(), ..Gaps::default() }.report("s", false, &mut health);
             assert_eq!((health.state, health.causes.len()), (expected, 2));
             assert!(health.causes[0].message().starts_with("skipped offsets 10 to 24, 40 of topic t, partition 0,"));
         }

@@ -5,6 +5,7 @@
 //! and never wait for the actor. Changes go through its queue.
 
 mod actor;
+mod baseline;
 mod command;
 mod config_log;
 mod convergence;
@@ -16,7 +17,6 @@ mod handle;
 mod health_monitor;
 mod inspection;
 mod launcher;
-mod mirror_reports;
 mod model;
 mod offsets;
 mod operation;
@@ -33,10 +33,8 @@ mod restarts;
 mod resync_model;
 mod retention;
 mod runs;
-mod sink_copies;
 mod slot;
 mod table_changes;
-mod table_reports;
 #[cfg(test)]
 mod tests;
 mod verdicts;
@@ -61,7 +59,6 @@ pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
 pub use resync_model::{Resync, ResyncRequest, ResyncSink, ResyncTable};
 pub use table_changes::ResyncError;
-pub use table_reports::ChangedTable;
 pub use verifications::VerifyError;
 pub use view::View;
 pub(crate) use workload::Assignment;

@@ -8,11 +8,12 @@ use crate::{
     health::{self, HealthState},
     pipeline::{self, End, Profile},
     plugin::{Lifetime, Registry},
-    store::{State, TableRecord},
+    store::State,
     validate::{self, FindingList, RawConfig},
     worker::VALIDATION_LABEL,
 };
 use levada_connector_api::{Config, ConnectorKind, Diagnostic, DiagnosticKind, Severity};
+use levada_connector_cdc::reconciler::TableRecord;
 use levada_env::{
     Instant,
     crash::ThreadLabel,
@@ -96,6 +97,15 @@ impl HerderHandle {
         Some(Arc::new(
             declared.unwrap_or_else(|| Profile::undeclared(&plugin, &*self.converters, &self.options, stored)),
         ))
+    }
+
+    /// Profiles a connector now, unless its current configuration has been profiled.
+    pub(super) async fn current_profile(&self, name: &str) -> Option<Arc<Profile>> {
+        if let Some(known) = self.view.profile(name).filter(|known| self.is_current(known)) {
+            return Some(known);
+        }
+        let stored = self.view.config_of(name).ok()?;
+        self.profile(&stored, self.options.holds.check(name).is_ok()).await.inspect(|profile| self.install(profile))
     }
 
     /// Runs a connector's advice, which may contact its servers.
@@ -195,7 +205,7 @@ impl HerderHandle {
         let notes = &self.view.statuses.notes;
         self.view.profiles.write().remove(name);
         let records = notes.warnings.change(name, None).into_iter().chain(notes.dismissals.change(name, None));
-        self.write_findings(name, records.collect()).await;
+        self.write_findings(name, records.chain(notes.outdated.change(name, None)).collect()).await;
     }
 
     /// Hides a connector's finding or gap, or shows it again (invariant 17).
@@ -241,7 +251,7 @@ impl HerderHandle {
             view.profiles.write().retain(|name, _| view.contains(name));
             retried.retain(|name| view.profiles.read().get(name).is_some_and(|end| !end.profile.is_declared));
             for name in names {
-                let known = view.profiles.read().get(&name).map(|end| Arc::clone(&end.profile));
+                let known = view.profile(&name);
                 // A connector that could not be asked gets one more call once it runs. Each call that hangs costs a thread.
                 let is_retry = known.as_ref().is_some_and(|profile| !profile.is_declared)
                     && view.status(&name).is_some_and(|status| status.connector.state == State::Running)

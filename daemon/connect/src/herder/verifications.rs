@@ -6,7 +6,7 @@ use super::{
     handle::HerderHandle,
     table_changes::record_verification,
     verdicts,
-    verify_host::{Services, deliver},
+    verify_host::{Compared, Services, deliver},
     view::View,
 };
 use crate::store::{StatusKey, TargetState};
@@ -18,7 +18,7 @@ use levada_env::{
     time::{self, Duration},
 };
 use levada_telemetry::secrets;
-use levada_verify::{Control, Report, Request, State, TableReport, Verdict};
+use levada_verify::{Control, Report, Request, State, Verdict};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -148,7 +148,7 @@ impl HerderHandle {
 }
 
 /// Stores the outcome of a run, and then publishes it, so that the health already shows what a client reads.
-fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableReport>, ConnectorError>) {
+fn finish(services: &Services, control: &Control, outcome: Result<Compared, ConnectorError>) {
     let mut report = Report {
         state: State::Finished,
         phase: String::new(),
@@ -157,11 +157,11 @@ fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableRepor
     };
     // Messages of connectors and drivers may quote secrets (invariant 12).
     let mask = |text: &mut Option<String>| *text = text.as_deref().map(|text| secrets::masked(text).into_owned());
-    let is_compared = outcome.is_ok();
+    let (is_compared, mut covered) = (outcome.is_ok(), Vec::new());
     let verdict = match outcome {
-        Ok(tables) => {
+        Ok(Compared { tables, baselines }) => {
             report.reason = tables.is_empty().then(|| "no captured table reaches this sink".to_owned());
-            report.tables = tables;
+            (report.tables, covered) = (tables, baselines);
             report.tables.iter().map(|table| table.verdict).max().unwrap_or(Verdict::NotVerifiable)
         }
         Err(error) => {
@@ -190,7 +190,7 @@ fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableRepor
             tracing::warn!(connector = sink, %error, "the result of a verification could not be stored");
         }
         if request.ignore_columns.is_empty() {
-            block_on(&services.schemas.runtime, record_verification(&services.view, &services.offsets, &report));
+            block_on(&services.schemas.runtime, record_verification(&services.view, &covered, &report));
         }
         tracing::info!(connector = sink, verdict = verdict.name(), "a verification has ended");
         services.view.events.add(sink, "verification", None, verdict.name());

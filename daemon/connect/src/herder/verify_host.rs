@@ -1,6 +1,7 @@
 //! Gives a verification the connectors, their stages and the log. Everything here blocks.
 
 use super::{
+    baseline::Baseline,
     gaps::{Gaps, Verified},
     view::View,
 };
@@ -10,7 +11,7 @@ use crate::{
     preset,
     sink_task::SinkTaskOptions,
     stages::{PluginStages, with_password_keys},
-    store::{OffsetStore, TableRecord, TaskRequest},
+    store::{OffsetStore, TaskRequest},
     worker::{WorkerOptions, converter_of},
 };
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
@@ -18,6 +19,7 @@ use levada_connector_api::{
     Action, Config, ConnectorError, DiagnosticKind, NodeSettings, Result, SourceOffset, SourcePartition, TaskSignal,
     TopicPartition, verify::TargetCheck,
 };
+use levada_connector_cdc::reconciler::TableRecord;
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
 use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
 use levada_telemetry::secrets;
@@ -35,6 +37,13 @@ pub(super) struct Services {
     pub offsets: Arc<OffsetStore>,
     pub options: Arc<WorkerOptions>,
     pub schemas: BuiltinRegistry,
+}
+
+/// The result of a run.
+pub(super) struct Compared {
+    pub tables: Vec<TableReport>,
+    /// What it covers, for each source.
+    pub baselines: Vec<Baseline>,
 }
 
 /// A connector as it was when the run began.
@@ -61,7 +70,7 @@ impl Connector {
 
 impl Services {
     /// Verifies a sink against the sources that have written its topics.
-    pub(super) fn verify(&self, name: &str, control: &Arc<Control>) -> Result<Vec<TableReport>> {
+    pub(super) fn verify(&self, name: &str, control: &Arc<Control>) -> Result<Compared> {
         let (registry, unregistered) = (self.view.registry(), Unregistered::default());
         let (plugins, sink) = (PluginStages::for_request(&registry), self.connector(name, &registry)?);
         let options =
@@ -80,6 +89,7 @@ impl Services {
         let (mut writers, other_sinks) = (of_kind("source"), of_kind("sink"));
         let names = control.request.source.clone().map_or_else(|| writers.clone(), |one| vec![one]);
         let (mut sources, mut rejection, mut records) = (Vec::new(), None, Vec::new());
+        let mut baselines = Vec::new();
         for name in names {
             let connector = self.connector(&name, &registry)?;
             let Factory::Source(create) = &connector.plugin.factory else {
@@ -98,6 +108,7 @@ impl Services {
                     own.iter().filter(|record| record.is_gone).map(|record| &record.topic).filter(is_retired).cloned(),
                 );
             }
+            baselines.push(Baseline::new(&self.view, &name, &host.sink.name, &own));
             records.extend(own);
             sources.push(Source { topics: self.view.topics(&name), retired_topics, name, check, stages });
             host.sources.push(connector);
@@ -132,7 +143,7 @@ impl Services {
                 statuses.remove(key);
             }
         }
-        Ok(tables)
+        Ok(Compared { tables, baselines })
     }
 
     /// Resolves and checks a connector's configuration, as the start of a task does.

@@ -10,24 +10,24 @@ use super::{
     positions::SinkPositions,
     resync_model::{Resync, ResyncRun},
     runs::Runs,
-    sink_copies::keeps_by_key,
-    table_reports::{self, ChangedTable},
     verdicts,
     workload::Workload,
 };
 use crate::{
-    health::{self, Health},
+    health::{self, CauseKind, Health},
+    pipeline::Profile,
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
     sink_task::SinkTaskOptions,
-    store::{
-        ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, Review, StatusKey, StatusStore, TableRecord,
-        TargetState,
-    },
+    store::{ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState},
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, RowHandling, Severity};
+use levada_connector_cdc::{
+    mirror::unknown_source,
+    reconciler::{ChangedTable, Review, TableRecord},
+};
 use levada_env::{Instant, time::Duration};
 use parking_lot::RwLock;
 use std::{collections::BTreeMap, sync::Arc};
@@ -241,8 +241,9 @@ impl View {
         if status.is_some_and(|status| status.tasks.len() < configured) {
             health.report_missing_task();
         }
-        self.statuses.read(|all| Gaps::of(all, name)).report(name, || self.effective_config(name), &mut health);
-        table_reports::name_sources(&mut health, |topic| self.cdc_source_of(topic));
+        let is_keyed = self.profile(name).is_some_and(|sink| sink.keeps_by_key(None));
+        self.statuses.read(|all| Gaps::of(all, name)).report(name, is_keyed, &mut health);
+        self.name_sources(&mut health);
         if let Some(positions) = self.positions(name) {
             health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));
             health.findings.extend(positions.standstills.values().filter_map(|standstill| standstill.warning.clone()));
@@ -251,13 +252,7 @@ impl View {
         if let Some(last) = self.last_verification(name) {
             verdicts::report(name, &last, &mut health);
         }
-        for (source, tables) in self.changed_tables.read().iter() {
-            if source == name {
-                table_reports::report(source, tables, &mut health);
-            } else {
-                table_reports::report_copies(name, source, tables, &mut health);
-            }
-        }
+        self.report_tables(name, &mut health);
         health.findings.extend(self.unfollowed_mirror(name).map(|source| {
             format!(
                 "source {source} has preset=mirror, and does not report the migrations that a sink with the preset follows, such \
@@ -279,20 +274,52 @@ impl View {
 
     /// A source with `preset=mirror` whose tables this sink keeps by key, although it lacks the preset.
     fn unfollowed_mirror(&self, sink: &str) -> Option<String> {
-        let sources: Vec<_> = {
-            let all = self.config.read();
-            let own = all.config(sink).filter(|own| !preset::is_mirror(own) && keeps_by_key(&Config::new(), own))?;
-            let is_source = |config: &Config| {
-                preset::is_mirror(config)
-                    && preset::setting(config, "topic.prefix").is_some()
-                    && keeps_by_key(config, own)
-            };
-            all.names().filter(|name| all.config(name).is_some_and(is_source)).map(str::to_owned).collect()
-        };
-        sources.into_iter().find(|source| {
+        let own = self.profile(sink).filter(|own| !self.is_mirror(sink) && own.keeps_by_key(None))?;
+        let mut sources = self
+            .names()
+            .into_iter()
+            .filter(|name| self.is_mirror(name) && self.setting(name, "topic.prefix").is_some());
+        sources.find(|source| {
             let read = self.topics(sink);
-            self.topics(source).iter().any(|topic| read.contains(topic))
+            own.keeps_by_key(self.profile(source).as_deref())
+                && self.topics(source).iter().any(|topic| read.contains(topic))
         })
+    }
+
+    /// What a connector has last declared.
+    pub(super) fn profile(&self, name: &str) -> Option<Arc<Profile>> {
+        self.profiles.read().get(name).map(|end| Arc::clone(&end.profile))
+    }
+
+    /// What a connector does with the rows of tables.
+    pub(super) fn row_handling(&self, name: &str) -> RowHandling {
+        self.profile(name).map(|profile| profile.declaration.rows).unwrap_or_default()
+    }
+
+    /// Adds a source's changed tables, or a sink's outdated copies, to its health.
+    fn report_tables(&self, name: &str, health: &mut Health) {
+        let mut reports =
+            ChangedTable::diagnostics(name, self.changed_tables.read().get(name).map_or(&[], Vec::as_slice));
+        for (source, by_sink) in self.statuses.notes.outdated.all().iter().filter(|(source, _)| self.contains(source)) {
+            reports.extend(by_sink.get(name).into_iter().flatten().map(|copy| copy.diagnostic(source)));
+        }
+        for report in reports {
+            match report.severity {
+                Severity::Note => health.findings.push(report),
+                _ => health.degrade(CauseKind::TableChanged.of(report)),
+            }
+        }
+    }
+
+    /// Completes the commands in a sink's reports with the source that writes their topic.
+    fn name_sources(&self, health: &mut Health) {
+        for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
+            for argument in report.remedies.iter_mut().filter_map(unknown_source) {
+                if let Some(source) = report.topic.as_deref().and_then(|topic| self.cdc_source_of(topic)) {
+                    *argument = source;
+                }
+            }
+        }
     }
 
     fn cdc_source_of(&self, topic: &str) -> Option<String> {

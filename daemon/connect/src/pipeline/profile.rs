@@ -2,11 +2,11 @@
 
 use super::hiding;
 use crate::{
-    plugin::{Factory, Placement, Plugin},
+    plugin::{Factory, Origin, Placement, Plugin},
     validate::{self, Converters},
     worker::{ConverterDefaults, WorkerOptions, converter_of},
 };
-use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Remedy, Result, Setting};
+use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Remedy, Result, RowHandling, Setting};
 use levada_converters::Encoding;
 use levada_java::regex::JavaRegex;
 use levada_telemetry::secrets::Masks;
@@ -81,6 +81,15 @@ pub struct Profile {
     pub(super) findings: Vec<Diagnostic>,
 }
 
+fn declare(plugin: &Plugin, config: &Config) -> Result<Declaration> {
+    Ok(match &plugin.factory {
+        // Kafka Connect's interface has no such call, so no JVM is started for it.
+        _ if plugin.placement == Placement::Java => Declaration::default(),
+        Factory::Source(create) => create()?.declare(config),
+        Factory::Sink(create) => create()?.declare(config),
+    })
+}
+
 impl Profile {
     /// Asks the connector for its declaration. This runs plugin code and config providers, so it may block.
     pub fn declared(
@@ -92,12 +101,14 @@ impl Profile {
         let resolved = options.providers.resolve(stored).map_or_else(|_| stored.clone(), |resolved| resolved.config);
         let _masks = Masks::of_config(&plugin.info.config_def, &resolved).scoped();
         let config = options.policy.admit(plugin, stored, resolved)?.config;
-        let declaration = match &plugin.factory {
-            // Kafka Connect's interface has no such call, so no JVM is started for it.
-            _ if plugin.placement == Placement::Java => Declaration::default(),
-            Factory::Source(create) => create()?.declare(&config),
-            Factory::Sink(create) => create()?.declare(&config),
-        };
+        let mut declaration = declare(plugin, &config)?;
+        // A jar or an older library treats rows like the built-in connector of its class.
+        if plugin.origin != Origin::Static
+            && declaration.rows == RowHandling::default()
+            && let Some(namesake) = plugin.built_in_namesake()
+        {
+            declaration.rows = declare(namesake, &config)?.rows;
+        }
         Ok(Self::new(plugin.info.kind, declaration, options, stored, &config).with_key_findings(plugin, converters))
     }
 
@@ -150,6 +161,13 @@ impl Profile {
         self.findings = hiding::findings(&self.name, &self.stored, &self.declaration.hiding_keys, unknown);
         self.findings.extend(validate::placement_findings(plugin, &self.stored).into_iter().map(Diagnostic::note));
         self
+    }
+
+    /// Whether this sink replaces rows by their key, after the transforms of `source` and its own.
+    pub(crate) fn keeps_by_key(&self, source: Option<&Self>) -> bool {
+        let (rows, mut links) =
+            (self.declaration.rows, source.into_iter().chain([self]).flat_map(|end| &end.transforms));
+        rows.upserts_records || (rows.upserts_events && !links.any(|link| link.flattens_events))
     }
 
     /// The command that changes this connector's configuration.

@@ -36,6 +36,21 @@ fn sink(keys: &str) -> End {
     end(ConnectorKind::Sink, declared, &format!("name=lake topics=shop.public.orders {keys}"))
 }
 
+#[test]
+fn a_log_of_flattened_events_is_not_kept_by_key() {
+    let keeps = |(of_records, of_events), transform: &str| {
+        let mut declared = Declaration::default();
+        (declared.rows.upserts_records, declared.rows.upserts_events) = (of_records, of_events);
+        let source = source(&format!("transforms=a transforms.a.type={transform}"));
+        end(ConnectorKind::Sink, declared, "").profile.keeps_by_key(Some(&source.profile))
+    };
+    let sinks = [(true, false), (false, true), (false, false)];
+    for flatten in ["io.debezium.transforms.ExtractNewRecordState", "DebeziumTransform"] {
+        assert_eq!(sinks.map(|sink| keeps(sink, flatten)), [true, false, false]);
+    }
+    assert_eq!(sinks.map(|sink| keeps(sink, "com.example.Unknown")), [true, true, false]);
+}
+
 fn kinds(found: &[Diagnostic]) -> Vec<&str> {
     found.iter().filter(|one| one.has_impact()).map(|one| one.kind.name()).collect()
 }

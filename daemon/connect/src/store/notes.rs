@@ -1,8 +1,9 @@
 //! Levada's own records in the status topic: the last verification of each sink, the warnings and dismissed findings of each
-//! connector, and requests to tasks on other workers. Earlier releases skip their keys.
+//! connector, outdated copies, and requests to tasks on other workers. Earlier releases skip their keys.
 
 use levada_bus::WriteRecord;
 use levada_connector_api::Diagnostic;
+use levada_connector_cdc::reconciler::OutdatedCopy;
 use levada_verify::Verdict;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -54,6 +55,10 @@ impl<T: Clone + PartialEq + Serialize + DeserializeOwned> PerConnector<T> {
         self.values.read().get(connector).cloned()
     }
 
+    pub(crate) fn all(&self) -> BTreeMap<String, T> {
+        self.values.read().clone()
+    }
+
     /// Sets or removes a note, and returns the record that stores this.
     pub(crate) fn set(&self, connector: &str, value: Option<T>) -> WriteRecord {
         let stored = record(self.prefix, connector, value.as_ref());
@@ -77,6 +82,8 @@ pub(crate) struct Notes {
     pub warnings: PerConnector<Vec<Diagnostic>>,
     /// The ids of the dismissed findings, oldest first.
     pub dismissals: PerConnector<Vec<String>>,
+    /// The copies of a source's tables that are out of date, by sink.
+    pub outdated: PerConnector<BTreeMap<String, Vec<OutdatedCopy>>>,
     /// The requests that have arrived. A slow receiver loses some.
     pub requests: broadcast::Sender<TaskRequest>,
 }
@@ -87,6 +94,7 @@ impl Default for Notes {
             results: PerConnector::new("levada-verification-"),
             warnings: PerConnector::new("levada-warnings-"),
             dismissals: PerConnector::new("levada-dismissals-"),
+            outdated: PerConnector::new("levada-outdated-"),
             requests: broadcast::Sender::new(64),
         }
     }
@@ -104,6 +112,7 @@ impl Notes {
         self.results.apply(key, value);
         self.warnings.apply(key, value);
         self.dismissals.apply(key, value);
+        self.outdated.apply(key, value);
         if key.starts_with(REQUEST)
             && let Some(request) = value.and_then(|value| serde_json::from_slice(value).ok())
         {

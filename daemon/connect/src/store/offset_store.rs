@@ -4,15 +4,11 @@
 //! other writes to the topic, such as a manual reset, apply from a task's next start. Source partitions are compared as
 //! parsed objects: if one was stored with several field orders, the newest record wins.
 
-use super::{
-    record,
-    table_records::{ChangedTables, TABLE_KEY},
-    topic::InternalTopic,
-    write_lease::WriteMode,
-};
+use super::{record, table_cache::TableCache, topic::InternalTopic, write_lease::WriteMode};
 use bytes::Bytes;
 use levada_bus::{OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
+use levada_connector_cdc::TABLE_KEY;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::{collections::HashMap, sync::Arc};
@@ -26,8 +22,8 @@ pub struct OffsetStore {
     /// Allows one writer or reader per connector at a time. A write from a task's previous run either completes before
     /// the next run reads, or is rejected (invariant 8).
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
-    /// The changes of tables among the offsets that this worker writes.
-    pub(crate) changed_tables: ChangedTables,
+    /// The tables among the offsets that this worker writes.
+    pub(crate) tables: TableCache,
 }
 
 /// The read position in the topic, and the state up to it.
@@ -64,7 +60,7 @@ impl OffsetStore {
             replay: tokio::sync::Mutex::default(),
             write_mode: Mutex::default(),
             turns: Mutex::default(),
-            changed_tables: ChangedTables::default(),
+            tables: TableCache::default(),
         }
     }
 
@@ -154,7 +150,7 @@ impl OffsetStore {
         let known = replay.state.connectors.get(connector);
         let (mut records, mut former) = (Vec::with_capacity(offsets.len()), Vec::new());
         for (partition, offset) in offsets {
-            self.changed_tables.written(connector, partition, offset.as_ref());
+            self.tables.written(connector, partition, offset.as_ref());
             let key = record::offset_key(connector, partition);
             let forms = known.and_then(|known| known.get(&canonical(partition))).into_iter().flatten();
             let others = forms.filter(|form| form.key != key).map(|form| form.key.clone());

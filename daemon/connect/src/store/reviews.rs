@@ -2,66 +2,13 @@
 //! resynchronizations for a source. Earlier releases skip their keys.
 
 use levada_bus::WriteRecord;
+use levada_connector_cdc::reconciler::Review;
 use parking_lot::RwLock;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const PREFIX: &str = "levada-reviews-";
 /// The tables in one record, which must fit a batch (invariant 9). The oldest are dropped.
 const MAX_TABLES: usize = 2000;
-
-/// What is known of one connector's view of one table. Times are in milliseconds since the epoch, and only increase.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Review {
-    /// The changes up to this time are corrected.
-    pub settled_ms: i64,
-    /// The changes up to this time are dismissed.
-    pub dismissed_ms: i64,
-    /// When they were dismissed.
-    pub dismissed_at_ms: i64,
-    /// The start of the last comparison that found differences.
-    pub differed_ms: i64,
-    /// The extra rows that it left in the copy, if they are more than a repair deletes by default.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_deletes: Option<u64>,
-    /// The last comparison that decided nothing.
-    pub undecided: Option<Undecided>,
-    /// The source has sent the rows again since the changes up to this time.
-    pub sent_ms: i64,
-    /// The last repair that left differences. In a source's review: the last time that it could not read the table.
-    pub failed: Option<Undecided>,
-}
-
-/// An attempt without the desired result.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Undecided {
-    pub started_ms: i64,
-    /// Whether another attempt would end in the same way.
-    pub is_final: bool,
-    pub reason: String,
-    /// The attempts immediately before it that ended for the same reason. They are counted only for a mirror.
-    pub repeats: u32,
-}
-
-impl Review {
-    fn merge(&mut self, other: Self) {
-        self.settled_ms = self.settled_ms.max(other.settled_ms);
-        self.dismissed_ms = self.dismissed_ms.max(other.dismissed_ms);
-        self.dismissed_at_ms = self.dismissed_at_ms.max(other.dismissed_at_ms);
-        (self.differed_ms, self.max_deletes) =
-            (self.differed_ms, self.max_deletes).max((other.differed_ms, other.max_deletes));
-        self.undecided = self.undecided.take().max(other.undecided);
-        self.sent_ms = self.sent_ms.max(other.sent_ms);
-        self.failed = self.failed.take().max(other.failed);
-    }
-
-    fn last_ms(&self) -> i64 {
-        let undecided_ms = self.undecided.as_ref().map_or(0, |undecided| undecided.started_ms);
-        self.settled_ms.max(self.dismissed_at_ms).max(self.differed_ms).max(undecided_ms).max(self.sent_ms)
-    }
-}
 
 /// A review with the names of its source connector and its table.
 pub(crate) type NamedReview = ((String, String), Review);
@@ -90,7 +37,7 @@ impl Reviews {
         }
         if known.len() > MAX_TABLES {
             let mut newest: Vec<_> = std::mem::take(known).into_iter().collect();
-            newest.sort_by_key(|(_, review)| std::cmp::Reverse(review.last_ms()));
+            newest.sort_by_key(|(_, review)| std::cmp::Reverse(review.latest()));
             known.extend(newest.into_iter().take(MAX_TABLES));
         }
     }
@@ -109,6 +56,18 @@ impl Reviews {
         WriteRecord { partition: None, key: format!("{PREFIX}{connector}").into(), value: value.map(Into::into) }
     }
 
+    /// Removes all reviews of a source's tables, and returns the records that store this.
+    pub(crate) fn remove_source(&self, source: &str) -> Vec<WriteRecord> {
+        let (all, mut records) = (self.0.read().clone(), Vec::new());
+        for (connector, known) in all.into_iter().filter(|(_, known)| known.keys().any(|names| names.0 == source)) {
+            // Records are merged, so only a tombstone removes anything.
+            records.extend(self.remove(&connector));
+            let others: Vec<_> = known.into_iter().filter(|(names, _)| names.0 != source).collect();
+            records.extend((!others.is_empty()).then(|| self.add(&connector, others)));
+        }
+        records
+    }
+
     /// Removes a connector's reviews. Returns the record that stores this, if it had any.
     pub(crate) fn remove(&self, connector: &str) -> Option<WriteRecord> {
         self.0.write().remove(connector)?;
@@ -120,17 +79,32 @@ impl Reviews {
 mod tests {
     use super::*;
 
+    fn stored(settled: i64, differed: i64) -> Review {
+        serde_json::from_value(serde_json::json!({ "settled_ms": settled, "differed_ms": differed })).unwrap()
+    }
+
+    #[test]
+    fn the_reset_of_a_source_keeps_the_reviews_of_others() {
+        let (own, replay) = (Reviews::default(), Reviews::default());
+        let added = own.add("sink", ["a", "b"].map(|source| ((source.into(), "t".into()), stored(9, 0))).into());
+        for record in [added].into_iter().chain(own.remove_source("a")) {
+            replay.apply(Some(&record.key), record.value.as_deref());
+        }
+        for reviews in [own, replay] {
+            assert_eq!(["a", "b"].map(|source| reviews.get("sink", source, "t")), [Review::default(), stored(9, 0)]);
+        }
+    }
+
     #[test]
     fn records_of_two_workers_merge_in_any_order() {
         let named = |review| vec![(("source".to_owned(), "t".to_owned()), review)];
-        let older =
-            Reviews::default().add("sink", named(Review { settled_ms: 1, differed_ms: 5, ..Review::default() }));
-        let newer = Reviews::default().add("sink", named(Review { settled_ms: 9, ..Review::default() }));
+        let older = Reviews::default().add("sink", named(stored(1, 5)));
+        let newer = Reviews::default().add("sink", named(stored(9, 0)));
         let replay = Reviews::default();
         for record in [newer, older] {
             replay.apply(Some(&record.key), record.value.as_deref());
         }
-        assert_eq!(replay.get("sink", "source", "t"), Review { settled_ms: 9, differed_ms: 5, ..Review::default() });
+        assert_eq!(replay.get("sink", "source", "t"), stored(9, 5));
         assert!(replay.remove("sink").is_some_and(|tombstone| tombstone.value.is_none()));
         assert_eq!(replay.get("sink", "source", "t"), Review::default());
     }

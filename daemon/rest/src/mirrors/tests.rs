@@ -1,16 +1,12 @@
-//! Tests of the pure parts: URLs, checks and table states.
+//! Tests of the pure parts: URLs and checks.
 
 use super::{
     checks::target_errors,
     definition::{Definition, differing_keys},
-    status::{Reports, tables, unknown_health},
+    status::unknown_health,
 };
-use crate::{
-    error::RestError,
-    v1::{MirrorRequest, TableState},
-};
+use crate::{error::RestError, v1::MirrorRequest};
 use axum::http::StatusCode;
-use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
 
@@ -130,36 +126,6 @@ fn adoption_does_not_excuse_colliding_names() {
     let found = target_errors(&source, &target, true);
     assert!(matches!(&found[..], [one] if one.message.contains("a.b and public.A_b")), "{found:?}");
     assert_eq!(target_errors(&source, &target, false).len(), 2);
-}
-
-#[test]
-fn each_table_has_its_own_state() {
-    let history = |table: &str, topic: &str, phase: &str| {
-        let history = json!({ "levada_topic": format!("m.{topic}"), "mirror": { "phase": phase } });
-        (json!({ "levada_table": table }).as_object().cloned().unwrap(), history.as_object().cloned())
-    };
-    let reports = Reports {
-        is_running: true,
-        offsets: vec![
-            history("public.a", "a", "following"),
-            history("public.a_b", "a_b", "following"),
-            history("public.dropped", "dropped", "gone"),
-            history("public.held", "held", "held"),
-            history("public.new", "old", "reloading"),
-            history("public.old", "old", "vacated"),
-        ],
-        source_causes: vec![Diagnostic::degraded("unlike table public.new, it is held").with_table("public.held")],
-        sink_causes: vec![
-            Diagnostic::degraded("a view joins table a").with_kind(DiagnosticKind::TABLE_STOPPED).with_topic("m.a_b"),
-            Diagnostic::degraded("its maintenance has stopped").with_topic("m.a"),
-        ],
-        lags: [("m.a".to_owned(), 3)].into(),
-        ..Reports::default()
-    };
-    let states: Vec<_> = tables(&reports).into_iter().map(|table| (table.state, table.lag)).collect();
-    let expected =
-        [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Stopped, TableState::Waiting];
-    assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None, None]).collect::<Vec<_>>());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{Problem, VerificationSummary};
 use levada_connector_api::Config;
-use levada_verify::Verdict;
+use levada_connector_cdc::reconciler::TableStatus;
 use serde::{Deserialize, Serialize};
 
 /// The request of `POST /v1/mirrors`. It holds passwords, so it has no `Debug` (invariant 12).
@@ -123,60 +123,7 @@ pub struct Mirror {
     /// The last verification.
     pub verification: Option<VerificationSummary>,
     /// The tables that the source has reported.
-    pub tables: Vec<MirrorTable>,
-}
-
-/// One table of a [`Mirror`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct MirrorTable {
-    /// Its qualified name in the source.
-    pub table: String,
-    /// Its topic.
-    pub topic: Option<String>,
-    /// What is happening to it.
-    pub state: TableState,
-    /// Why it is stopped or out of date, and what else its users should know.
-    pub details: Vec<String>,
-    /// The rows that the source has read, while it copies the table.
-    pub rows_read: Option<u64>,
-    /// Its records that the sink has yet to write.
-    pub lag: Option<u64>,
-    /// The result of its last verification.
-    pub verdict: Option<Verdict>,
-}
-
-/// What is happening to a [`MirrorTable`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TableState {
-    /// The source has not begun to read its rows, or the sink has not found its topic.
-    #[default]
-    Waiting,
-    /// The source is reading its rows.
-    Copying,
-    /// Its changes flow to the target.
-    Streaming,
-    /// It has changed without row events, and its copy is not corrected yet.
-    OutOfDate,
-    /// An error has stopped it, the source holds it, or a connector is not running.
-    Stopped,
-    /// The source no longer has it. Its copy stays.
-    Dropped,
-}
-
-impl TableState {
-    /// The name in messages.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Waiting => "waiting",
-            Self::Copying => "copying",
-            Self::Streaming => "streaming",
-            Self::OutOfDate => "out of date",
-            Self::Stopped => "stopped",
-            Self::Dropped => "dropped",
-        }
-    }
+    pub tables: Vec<TableStatus>,
 }
 
 /// `GET /v1/mirrors/{mirror}/source`.

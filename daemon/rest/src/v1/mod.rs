@@ -20,13 +20,13 @@ pub(crate) use dead_letters::ConnectorDeadLetters;
 pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
 pub use levada_connect::{
     health::CauseKind,
-    herder::{ChangedTable, Resync, ResyncRequest, ResyncTable},
+    herder::{Resync, ResyncRequest, ResyncTable},
     validate::FindingList,
 };
+pub use levada_connector_cdc::reconciler::{ChangedTable, TableState, TableStatus};
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
 pub use mirrors::{
-    Mirror, MirrorConnector, MirrorFinding, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSource, MirrorTable,
-    PlannedTable, TableState,
+    Mirror, MirrorConnector, MirrorFinding, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSource, PlannedTable,
 };
 pub(crate) use worker::{CallerRole, RouteEntry};
 pub(crate) use worker::{LoadedPlugin, PluginChange, RejectedLibrary, RestUser, SupersededPlugin};

@@ -10,7 +10,7 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_rest::v1::{Mirror, MirrorPlan, MirrorTable, TableState};
+use levada_rest::v1::{Mirror, MirrorPlan, TableState, TableStatus};
 use levada_verify::{Report, Request, State, Verdict};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
@@ -111,7 +111,7 @@ impl Watcher<'_> {
         Err(CliError::runtime([vec![format!("mirror {name} is {health}")], causes, vec![fix]].concat().join("\n")))
     }
 
-    fn show(&mut self, table: &MirrorTable) {
+    fn show(&mut self, table: &TableStatus) {
         let estimate = self.plan.tables.iter().find(|planned| planned.table == table.table);
         let read = table.rows_read.map(|read| {
             format!(", {read} of about {} rows read", estimate.map_or(0, |planned| planned.estimated_rows).max(read))
@@ -132,7 +132,7 @@ impl Watcher<'_> {
 /// Whether the source has read all tables, and the sink has found their topics.
 fn is_read(plan: &MirrorPlan, mirror: &Mirror) -> bool {
     let is_pending =
-        |table: &MirrorTable| matches!(table.state, TableState::Waiting | TableState::Copying | TableState::Stopped);
+        |table: &TableStatus| matches!(table.state, TableState::Waiting | TableState::Copying | TableState::Stopped);
     mirror.phase == "streaming"
         && !mirror.tables.is_empty()
         && !mirror.tables.iter().any(is_pending)

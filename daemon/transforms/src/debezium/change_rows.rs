@@ -2,7 +2,7 @@
 
 use super::envelope::{ENVELOPE, nested, struct_mut};
 use crate::{
-    ConnectRecord, Part, Plugin, mirror,
+    ConnectRecord, Part, Plugin,
     schemas::{SchemaCache, add_field, basics, logical},
     values::get,
 };
@@ -10,6 +10,7 @@ use levada_connector_api::{
     ConnectorConfig, ConnectorError, Projection, Result, Schema, SchemaType, Struct, Value, config::KeyError,
     logical::TIMESTAMP,
 };
+use levada_connector_cdc::mirror::Description;
 use std::{mem, sync::Arc};
 
 /// The added columns, without their prefix.
@@ -112,7 +113,7 @@ fn take_row(event: &mut Struct, schema: &Arc<Schema>, offset: i64) -> Option<Val
 /// which a writer or a later transform would put in place of a null.
 fn row_schema(envelope: &Schema, config: &Config) -> Result<Schema> {
     let table = &envelope.field("after").ok_or_else(not_an_event)?.1.schema;
-    if table.parameters.contains_key(mirror::DESCRIPTION) {
+    if Description::of(table).is_some() {
         return Err(ConnectorError::config(
             "the topic belongs to a source with preset=mirror, which reloads tables in a way that a change log cannot \
              show; create a source with preset=changes and another topic.prefix",
@@ -207,7 +208,7 @@ mod tests {
         assert_eq!(row(&Json::Null, 0).unwrap(), None);
         let truncation = event(&json!([]), json!({"op": "t"}));
         let mut of_mirror = truncation.clone();
-        of_mirror["schema"]["fields"][1]["parameters"] = json!({mirror::DESCRIPTION: "{}"});
+        of_mirror["schema"]["fields"][1]["parameters"] = json!({"__levada.table": "{}"});
         for (value, partition, reason) in [
             (named("t.Value"), 0, "not a change event"),
             (event(&json!([]), json!({"op": "d"})), 0, "not a change event"),

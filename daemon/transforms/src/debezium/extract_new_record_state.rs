@@ -14,6 +14,7 @@ use levada_connector_api::{
     ConfigEnum, ConnectorConfig, ConnectorError, Header, Projection, Result, Schema, SchemaType, Str, Struct, Value,
     config::KeyError,
 };
+use levada_connector_cdc::mirror::announced_schema;
 use std::sync::Arc;
 
 const DELETED: &str = "__deleted";
@@ -217,7 +218,7 @@ impl Plugin for ExtractNewRecordState {
 impl ExtractNewRecordState {
     fn tombstone<R: ConnectRecord>(&self, mut record: R) -> Option<R> {
         // A mirroring sink needs announcements to follow a table that gets no rows.
-        if record.headers().iter().any(|header| header.key.as_str() == crate::mirror::ANNOUNCEMENT) {
+        if announced_schema(record.headers()).is_some() {
             return Some(record);
         }
         if !self.keep_tombstones {
@@ -452,7 +453,7 @@ mod tests {
 
         let mut tombstone = levada_connector_api::SourceRecord::new("a", Value::Null);
         assert!(flatten.apply(tombstone.clone()).unwrap().is_none());
-        let header = Header { key: crate::mirror::ANNOUNCEMENT.into(), schema: None, value: Value::string("v1:{}") };
+        let header = Header { key: "__levada.schema".into(), schema: None, value: Value::string("v1:{}") };
         tombstone.headers_mut().push(header);
         assert!(flatten.apply(tombstone).unwrap().is_some());
     }

@@ -113,6 +113,11 @@ impl SinkConnector for JdbcSink {
         let lists: &[&str] =
             if is_debezium { &["field.include.list", "field.exclude.list"] } else { &["fields.whitelist"] };
         declared.hiding_keys = lists.iter().map(|key| (*key).to_owned()).collect();
+        // These also describe the Java original, whose other keys may be invalid here.
+        let is = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
+        declared.rows.upserts_records = is("insert.mode", "upsert") || is("insert.mode", "update");
+        declared.rows.skips_deletes = !is("delete.enabled", "true");
+        declared.rows.applies_truncations = is("truncate.enabled", "true");
         let Ok(settings) = Settings::read(self.dialect, config) else { return declared };
         declared.replaces_nulls = settings.replace_null.then(|| vec![setting("replace.null.with.default", "false")]);
         declared.fails_on_tombstones = (!is_debezium && !settings.delete)

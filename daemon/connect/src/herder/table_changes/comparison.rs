@@ -1,11 +1,11 @@
 //! Compares some tables of a sink, and records for each source table whether its copy is equal.
 
 use crate::{
-    herder::{handle::HerderHandle, sink_copies::Tolerance, verify_host::Services, view::View},
-    store::{NamedReview, OffsetStore, Review, TableRecord, Undecided},
+    herder::{baseline::Baseline, handle::HerderHandle, verify_host::Services, view::View},
+    store::{NamedReview, StatusKey},
 };
-use levada_connector_api::{ConnectorError, ErrorKind};
-use levada_connector_cdc::mirror::DiscardedReload;
+use levada_connector_api::{ConnectorError, ErrorKind, RowHandling};
+use levada_connector_cdc::{mirror::DiscardedReload, reconciler::Outcome};
 use levada_converters::BuiltinRegistry;
 use levada_env::{
     Clock, RealClock,
@@ -21,69 +21,39 @@ const MAX_REASON: usize = 250;
 /// The interval at which a comparison checks whether the worker can run another verification.
 const PERMIT_POLL: Duration = Duration::from_millis(200);
 
-/// What a comparison has found out about one source table.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Outcome {
-    pub verdict: Verdict,
-    /// The differences, or why there is no result.
-    pub reason: String,
-    /// The extra rows, if they are more than a repair deletes by default.
-    max_deletes: Option<u64>,
+fn outcome(verdict: Verdict, reason: &str) -> Outcome {
+    // Messages of connectors and drivers may quote secrets (invariant 12).
+    Outcome { verdict, reason: secrets::masked(reason).chars().take(MAX_REASON).collect(), max_deletes: None }
 }
 
-impl Outcome {
-    fn new(verdict: Verdict, reason: &str) -> Self {
-        // Messages of connectors and drivers may quote secrets (invariant 12).
-        Self { verdict, reason: secrets::masked(reason).chars().take(MAX_REASON).collect(), max_deletes: None }
+/// Rows that the pipeline skips or keeps on purpose, and values that it alters, are no sign of a changed table.
+fn outcome_of(table: &TableReport, source: RowHandling, sink: RowHandling) -> Outcome {
+    let counts = |kind: &Difference| match kind {
+        Difference::Missing => !source.skips_rows,
+        Difference::Extra => !(source.skips_deletes || sink.skips_deletes),
+        kind => *kind != Difference::Altered,
+    };
+    let differences = table.differences.iter().filter(|(kind, _)| counts(kind));
+    let differences: Vec<_> = differences.map(|(kind, rows)| format!("{rows} {}", kind.name())).collect();
+    if !differences.is_empty() {
+        let obstacle = table.repair.as_ref().and_then(|repair| repair.reason.as_ref());
+        let obstacle = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
+        let reason = format!("rows differ: {}{obstacle}", differences.join(", "));
+        let max_deletes = table.check_deletes(None).err().map(|excess| excess.deletes);
+        return Outcome { max_deletes, ..outcome(Verdict::Different, &reason) };
     }
-
-    /// Values that the pipeline alters are no sign of a changed table.
-    fn of(table: &TableReport, tolerance: Tolerance) -> Self {
-        let counts = |kind: &Difference| match kind {
-            Difference::Missing => !tolerance.missing_rows,
-            Difference::Extra => !tolerance.extra_rows,
-            kind => *kind != Difference::Altered,
-        };
-        let differences = table.differences.iter().filter(|(kind, _)| counts(kind));
-        let differences: Vec<_> = differences.map(|(kind, rows)| format!("{rows} {}", kind.name())).collect();
-        if !differences.is_empty() {
-            let obstacle = table.repair.as_ref().and_then(|repair| repair.reason.as_ref());
-            let obstacle = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
-            let reason = format!("rows differ: {}{obstacle}", differences.join(", "));
-            let max_deletes = table.check_deletes(None).err().map(|excess| excess.deletes);
-            return Self { max_deletes, ..Self::new(Verdict::Different, &reason) };
-        }
-        match (&table.reason, table.verdict) {
-            (None, Verdict::Equal | Verdict::Different) => Self::new(Verdict::Equal, ""),
-            (reason, Verdict::NotVerifiable) => {
-                Self::new(Verdict::NotVerifiable, reason.as_deref().unwrap_or_default())
-            }
-            (reason, _) => Self::new(Verdict::Inconclusive, reason.as_deref().unwrap_or_default()),
-        }
-    }
-
-    fn review(&self, started_ms: i64, is_repair: bool) -> Review {
-        let is_final = self.verdict == Verdict::NotVerifiable;
-        let attempt = Some(Undecided { started_ms, is_final, reason: self.reason.clone(), repeats: 0 });
-        match self.verdict {
-            Verdict::Equal => Review { settled_ms: started_ms, ..Review::default() },
-            Verdict::Different => Review {
-                differed_ms: started_ms,
-                max_deletes: self.max_deletes,
-                failed: attempt.filter(|_| is_repair),
-                ..Review::default()
-            },
-            _ => Review { undecided: attempt, ..Review::default() },
-        }
+    match (&table.reason, table.verdict) {
+        (None, Verdict::Equal | Verdict::Different) => outcome(Verdict::Equal, ""),
+        (reason, Verdict::NotVerifiable) => outcome(Verdict::NotVerifiable, reason.as_deref().unwrap_or_default()),
+        (reason, _) => outcome(Verdict::Inconclusive, reason.as_deref().unwrap_or_default()),
     }
 }
 
 /// The worst outcome of each source table, among the target tables that it feeds.
 fn outcomes(view: &View, source: &str, sink: &str, tables: &[TableReport]) -> BTreeMap<String, Outcome> {
-    let config = |name| view.effective_config(name).unwrap_or_default();
-    let (tolerance, mut outcomes) = (Tolerance::of(&config(source), &config(sink)), BTreeMap::new());
+    let (source, sink, mut outcomes) = (view.row_handling(source), view.row_handling(sink), BTreeMap::new());
     for table in tables {
-        let outcome = Outcome::of(table, tolerance);
+        let outcome = outcome_of(table, source, sink);
         // A table that could not be mapped to a target is listed under its own name.
         for name in table.source_tables.iter().chain(table.source_tables.is_empty().then_some(&table.table)) {
             if outcomes.get(name).is_none_or(|known| *known < outcome) {
@@ -92,39 +62,6 @@ fn outcomes(view: &View, source: &str, sink: &str, tables: &[TableReport]) -> BT
         }
     }
     outcomes
-}
-
-/// A sink's reviews of a source's tables, by the [names](TableRecord::review_name) under which they are stored.
-async fn reviews(
-    (view, offsets): (&View, &OffsetStore),
-    (source, sink): (&str, &str),
-    outcomes: &BTreeMap<String, Outcome>,
-    review: impl Fn(&Outcome) -> Review,
-) -> Vec<NamedReview> {
-    if !view.is_mirror(source) {
-        return outcomes.iter().map(|(table, outcome)| ((source.to_owned(), table.clone()), review(outcome))).collect();
-    }
-    // Without the offsets nothing is stored, and the tables are compared again.
-    let stored = offsets.all(source).await.unwrap_or_default();
-    let named = |record: TableRecord| {
-        let (name, review) = (record.review_name(true), review(outcomes.get(&record.table)?));
-        let before = view.statuses.reviews.get(sink, source, &name);
-        Some(((source.to_owned(), name), count_repeats(review, &before, record.last_ms())))
-    };
-    // The former name of a renamed table has the same topic, and so the same reviews.
-    TableRecord::all(&stored).filter(|record| !record.is_gone).filter_map(named).collect()
-}
-
-/// Counts the attempts since a change that have had the same result. A migration during a run, such as a rename, can make a
-/// table look not verifiable, so the first such result is not final.
-fn count_repeats(mut review: Review, before: &Review, changed_ms: i64) -> Review {
-    if let Some(attempt) = &mut review.undecided {
-        let last = before.undecided.as_ref().filter(|last| last.started_ms >= changed_ms);
-        attempt.repeats =
-            last.filter(|last| last.reason == attempt.reason).map_or(0, |last| last.repeats.saturating_add(1));
-        attempt.is_final &= attempt.repeats > 0;
-    }
-    review
 }
 
 /// Stores reviews. If that fails, they hold until this worker restarts.
@@ -137,18 +74,17 @@ pub(super) async fn store(view: &View, connector: &str, reviews: Vec<NamedReview
 }
 
 /// Records a verification that a user or a schedule has started, because an equal table closes its reports.
-pub(in crate::herder) async fn record_verification(view: &View, offsets: &OffsetStore, report: &Report) {
+pub(in crate::herder) async fn record_verification(view: &View, baselines: &[Baseline], report: &Report) {
     let mut all = Vec::new();
-    for source in &report.sources {
-        let mut outcomes = outcomes(view, source, &report.connector, &report.tables);
+    for baseline in baselines {
+        let mut outcomes = outcomes(view, &baseline.source, &report.connector, &report.tables);
         outcomes.retain(|_, outcome| matches!(outcome.verdict, Verdict::Equal | Verdict::Different));
-        let review = |outcome: &Outcome| outcome.review(report.started_ms, false);
-        all.extend(reviews((view, offsets), (source, &report.connector), &outcomes, review).await);
+        all.extend(baseline.reviews(view, &outcomes, false));
     }
     store(view, &report.connector, all).await;
 }
 
-/// A verification of some tables. It never makes the sink itself DEGRADED, because it ignores what [`Tolerance`] allows.
+/// A verification of some tables. It runs on the source's owner, and does not replace the sink's last verification.
 #[derive(Clone)]
 pub(super) struct Comparison {
     source: String,
@@ -173,6 +109,10 @@ impl Comparison {
                 Err(_) => time::sleep(PERMIT_POLL).await,
             }
         };
+        // A run that fails early is an attempt too, so this does not wait for the run's own baseline.
+        let records =
+            herder.offset_store.tables.select(&source, |record| control.request.tables.contains(&record.table));
+        let baseline = Baseline::new(&herder.view, &source, &sink, &records);
         let (view, bus, offsets) =
             (Arc::clone(&herder.view), Arc::clone(&herder.bus), Arc::clone(&herder.offset_store));
         let services = Services { view, bus, offsets, options: Arc::clone(&herder.options), schemas };
@@ -185,19 +125,19 @@ impl Comparison {
         let result = receiver.await.unwrap_or_else(|_| Err(ConnectorError::fatal("its thread has ended unexpectedly")));
         let (view, requested) = (&*herder.view, &control.request.tables);
         let (tables, otherwise) = match result {
-            Ok(tables) => (tables, Outcome::new(Verdict::NotVerifiable, "its rows reach no table of the sink")),
+            Ok(compared) => (compared.tables, outcome(Verdict::NotVerifiable, "its rows reach no table of the sink")),
             // One table that the sink lacks rejects the whole request, which says nothing about the others.
             Err(error) if error.kind == ErrorKind::Config && requested.len() == 1 => {
-                (Vec::new(), Outcome::new(Verdict::NotVerifiable, &error.message))
+                (Vec::new(), outcome(Verdict::NotVerifiable, &error.message))
             }
-            Err(error) => (Vec::new(), Outcome::new(Verdict::Inconclusive, &error.message)),
+            Err(error) => (Vec::new(), outcome(Verdict::Inconclusive, &error.message)),
         };
         let mut found = outcomes(view, &source, &sink, &tables);
         let is_repair = control.request.repair;
         if is_repair && view.is_mirror(&source) && view.is_mirror(&sink) {
             // A reload has replaced these rows, unless the sink reports that it has discarded it.
-            for outcome in found.values_mut().filter(|outcome| outcome.reason == KEYLESS_AND_CHANGING) {
-                *outcome = Outcome::new(Verdict::Equal, "");
+            for keyless in found.values_mut().filter(|outcome| outcome.reason == KEYLESS_AND_CHANGING) {
+                *keyless = outcome(Verdict::Equal, "");
             }
             let (_, health) = view.health(&sink, view.status(&sink).as_ref(), &view.running_tasks());
             for report in health.diagnostics().filter(|report| report.kind == DiscardedReload::KIND) {
@@ -211,10 +151,8 @@ impl Comparison {
         }
         let outcome = |table: &String| (table.clone(), found.remove(table).unwrap_or_else(|| otherwise.clone()));
         let outcomes = requested.iter().map(outcome).collect();
-        if !control.is_cancelled() {
-            let started_ms = control.report().started_ms;
-            let review = |outcome: &Outcome| outcome.review(started_ms, is_repair);
-            store(view, &sink, reviews((view, &herder.offset_store), (&source, &sink), &outcomes, review).await).await;
+        if !control.is_cancelled() && view.workload().owns(&StatusKey::Connector(source)) {
+            store(view, &sink, baseline.reviews(view, &outcomes, is_repair)).await;
             clear_differences(view, &sink, &tables).await;
         }
         outcomes
@@ -240,12 +178,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mirror_gives_up_only_after_the_same_result_twice() {
-        let attempt = |reason, started_ms| Outcome::new(Verdict::NotVerifiable, reason).review(started_ms, true);
-        let is_final = |before| count_repeats(attempt("no table a", 20), &before, 10).undecided.unwrap().is_final;
-        assert!(is_final(attempt("no table a", 11)));
-        assert!(!is_final(Review::default()));
-        assert!(!is_final(attempt("no table b", 11)));
-        assert!(!is_final(attempt("no table a", 9)), "that attempt was about an earlier change");
+    fn rows_that_a_pipeline_keeps_or_skips_on_purpose_are_tolerated() {
+        let differences = [(Difference::Missing, 1), (Difference::Extra, 2)].into();
+        let table = TableReport { verdict: Verdict::Different, differences, ..TableReport::default() };
+        let [strict, mut no_rows, mut no_deletes] = [RowHandling::default(); 3];
+        (no_rows.skips_rows, no_deletes.skips_deletes) = (true, true);
+        assert_eq!(outcome_of(&table, strict, strict).reason, "rows differ: 1 missing, 2 extra");
+        assert_eq!(outcome_of(&table, no_deletes, strict).reason, "rows differ: 1 missing");
+        assert_eq!(outcome_of(&table, no_rows, no_deletes).verdict, Verdict::Equal);
     }
 }

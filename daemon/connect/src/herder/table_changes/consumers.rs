@@ -1,26 +1,32 @@
 //! The sinks that read a source's tables.
 
 use crate::{
-    herder::{
-        health_monitor::of_consumer,
-        sink_copies::{allows_comparisons, is_set, keeps_by_key},
-        table_reports::KeyedSink,
-        view::View,
-    },
+    herder::{gaps::Gaps, handle::HerderHandle, health_monitor::of_consumer, view::View},
+    preset,
     sink_task::SinkTaskOptions,
-    store::TableRecord,
     task::TaskTimes,
-    worker::WorkerOptions,
 };
 use levada_bus::ConsumerOptions;
+use levada_connector_cdc::reconciler::{KeyedSink, TableFacts, TableRecord};
+use std::collections::BTreeMap;
+
+/// The sink's key that allows automatic comparisons.
+const COMPARE_KEY: &str = "verify.table.changes";
 
 struct Sink {
     name: String,
     subscription: ConsumerOptions,
-    is_keyed: bool,
+    /// `None` if the connector could not be asked.
+    is_keyed: Option<bool>,
     compares: bool,
     /// Whether the source has written any of its topics.
     is_fed: bool,
+    gaps: BTreeMap<String, i64>,
+}
+
+/// The end offset of the open gap in each of a sink's topics.
+pub(super) fn open_gaps(view: &View, sink: &str) -> BTreeMap<String, i64> {
+    view.statuses.read(|all| Gaps::of(all, sink)).end_offsets(&view.dismissals(sink))
 }
 
 fn subscribes(subscription: &ConsumerOptions, topic: &str) -> bool {
@@ -39,24 +45,28 @@ pub(super) struct Consumers<'a> {
 }
 
 impl<'a> Consumers<'a> {
-    pub(super) async fn of(view: &'a View, options: &WorkerOptions, source: &'a str) -> Self {
+    pub(super) async fn of(herder: &'a HerderHandle, source: &'a str) -> Self {
+        let (view, options, profile) = (&*herder.view, &herder.options, herder.current_profile(source).await);
         let (own, written, mut sinks) =
             (view.effective_config(source).unwrap_or_default(), view.topics(source), Vec::new());
         for name in view.names() {
             let Some(config) = view.effective_config(&name).filter(|config| view.kind(config) == "sink") else {
                 continue;
             };
-            let (is_keyed, compares) = (keeps_by_key(&own, &config), allows_comparisons(&config));
+            let declared = herder.current_profile(&name).await.filter(|sink| sink.is_declared);
+            let is_keyed = declared.map(|sink| sink.keeps_by_key(profile.as_deref()));
+            let (compares, gaps) = (!preset::is(&config, COMPARE_KEY, "false"), open_gaps(view, &name));
             let Some(config) = of_consumer(config, &options.providers).await else { continue };
             let Ok(parsed) = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new()) else {
                 continue;
             };
             let is_fed = written.iter().any(|topic| subscribes(&parsed.consumer, topic));
-            sinks.push(Sink { name, subscription: parsed.consumer, is_keyed, compares, is_fed });
+            sinks.push(Sink { name, subscription: parsed.consumer, is_keyed, compares, is_fed, gaps });
         }
         let prefix = own.get("topic.prefix").filter(|prefix| !options.providers.has_placeholder(prefix));
         let prefix = prefix.map(|prefix| prefix.trim().to_owned());
-        Self { view, source, prefix, has_transforms: is_set(&own, "transforms"), written, sinks }
+        let has_transforms = !levada_transforms::aliases(&own, "transforms").is_empty();
+        Self { view, source, prefix, has_transforms, written, sinks }
     }
 
     /// Whether a record belongs to the source's current `topic.prefix`.
@@ -81,24 +91,28 @@ impl<'a> Consumers<'a> {
             .filter(move |sink| (is_routed && sink.is_fed) || subscribes(&sink.subscription, &record.topic))
     }
 
-    /// The sinks that keep the table by key.
-    pub(super) fn keyed(&self, record: &TableRecord) -> Vec<KeyedSink> {
-        let keyed = |Sink { name, compares, .. }: &Sink| KeyedSink {
+    /// A table with its reviews, and the sinks that keep it by key.
+    pub(super) fn facts(&self, record: &TableRecord) -> TableFacts {
+        let (view, is_mirror) = (self.view, self.view.is_mirror(self.source));
+        let keyed = |Sink { name, compares, gaps, .. }: &Sink| KeyedSink {
             name: name.clone(),
             is_direct: !self.is_routed(record),
             compares: *compares,
-            review: self.view.statuses.reviews.get(
-                name,
-                self.source,
-                &record.review_name(self.view.is_mirror(self.source)),
-            ),
+            review: view.statuses.reviews.get(name, self.source, &record.review_name(is_mirror)),
+            gap_end_offset: gaps.get(&record.topic).copied(),
         };
-        self.reading(record).filter(|sink| sink.is_keyed).map(keyed).collect()
+        let sinks = self.reading(record).filter(|sink| sink.is_keyed == Some(true)).map(keyed).collect();
+        TableFacts { record: record.clone(), is_mirror, own: view.own_review(self.source, record), sinks }
+    }
+
+    /// Whether every sink that reads the table has declared what it does. Otherwise its changes have to stay open.
+    pub(super) fn are_known(&self, record: &TableRecord) -> bool {
+        self.reading(record).all(|sink| sink.is_keyed.is_some())
     }
 
     /// The other sinks that read the table's rows.
     pub(super) fn others(&self, record: &TableRecord) -> Vec<String> {
-        self.reading(record).filter(|sink| !sink.is_keyed).map(|sink| sink.name.clone()).collect()
+        self.reading(record).filter(|sink| sink.is_keyed != Some(true)).map(|sink| sink.name.clone()).collect()
     }
 
     /// The source that a verification of `sink` has to name. It names none if possible, so that all sources of the sink

@@ -1,7 +1,9 @@
 //! Follows the tables that CDC sources report as changed without row events (ADR 17). All of it runs on the source's owner.
 //!
+//! `levada_connector_cdc::reconciler` makes the decisions, and these modules do its I/O:
+//!
 //! - [`consumers`] finds the sinks of a table, and [`comparison`] runs a verification and records its result.
-//! - [`reports`] finds the next steps for each table, and [`watch`] starts them.
+//! - [`reports`] has each table assessed and stores the results, and [`watch`] starts the steps that are due.
 //! - [`resync`] has the source send a table's rows again, and on a user's request also repairs its copies.
 
 mod comparison;

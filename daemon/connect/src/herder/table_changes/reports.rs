@@ -1,42 +1,17 @@
 //! Updates and dismisses the reports of a source's changed tables.
 
-use super::{comparison::store, consumers::Consumers};
-use crate::{
-    herder::{
-        error::HerderError,
-        handle::HerderHandle,
-        mirror_reports,
-        table_reports::{self, Step, notices, open_changes},
-    },
-    store::{Review, TableRecord},
+use super::{
+    comparison::store,
+    consumers::{Consumers, open_gaps},
 };
+use crate::herder::{error::HerderError, handle::HerderHandle};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
-use levada_connector_cdc::mirror::resync_remedy;
+use levada_connector_cdc::{
+    mirror::resync_remedy,
+    reconciler::{Assessment, ChangedTable, OutdatedCopy, Review, Step, TableRecord},
+};
 use levada_env::{Clock, RealClock};
 use std::collections::BTreeSet;
-
-/// The comparison or repair of a copy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Check {
-    pub sink: String,
-    /// The source, if the verification has to name it.
-    pub named_source: Option<String>,
-    pub repairs: bool,
-    /// Whether the catalog shows that any number of rows may be gone.
-    pub has_lost_rows: bool,
-}
-
-/// The next step for one table.
-pub(super) struct Due {
-    pub record: TableRecord,
-    /// `None` if the source has to send the rows again.
-    pub check: Option<Check>,
-    /// Whether it must not share a run: a table that the sink may lack, or that had no result before, must not keep others
-    /// from theirs.
-    pub is_alone: bool,
-    /// When it last had no result.
-    pub attempted_ms: i64,
-}
 
 impl HerderHandle {
     /// Dismisses the current changes of tables, or of all reported ones if `tables` is empty. Returns the tables' names.
@@ -56,11 +31,9 @@ impl HerderHandle {
                 held.table
             )));
         }
-        let records = self.offset_store.changed_tables.of(source).into_iter();
-        let reviews = records.filter(|record| names.contains(&record.table)).map(|record| {
-            let review =
-                Review { dismissed_ms: record.last_ms(), dismissed_at_ms: RealClock.wall_ms(), ..Review::default() };
-            ((source.to_owned(), record.review_name(self.view.is_mirror(source))), review)
+        let records = self.offset_store.tables.select(source, |record| names.contains(&record.table));
+        let reviews = records.iter().map(|record| {
+            ((source.to_owned(), record.review_name(self.view.is_mirror(source))), Review::dismissed(record.revision))
         });
         let stored = self.view.statuses.reviews.add(source, reviews.collect());
         self.view.statuses.write_notes(vec![stored]).await?;
@@ -73,14 +46,14 @@ impl HerderHandle {
     /// row. So both become gaps of the sinks that have copied its tables (invariant 17).
     pub(in crate::herder) async fn remember_source_reset(&self, source: &str) -> Result<(), HerderError> {
         let (view, stored) = (&*self.view, self.offset_store.all(source).await?);
-        let (consumers, reports) = (Consumers::of(view, &self.options, source).await, view.changed_tables(source));
+        let (consumers, reports) = (Consumers::of(self, source).await, view.changed_tables(source));
         let gap =
             |report: Diagnostic| report.with_kind(DiagnosticKind::GAP).with_occurrence(RealClock.wall_ms().to_string());
         let mut sinks = BTreeSet::new();
         for record in TableRecord::all(&stored).filter(|record| !record.is_gone && consumers.is_current(record)) {
             let table = &record.table;
             let open = reports.iter().find(|report| report.table == *table && !report.causes.is_empty());
-            for sink in consumers.keyed(&record).into_iter().filter(|sink| !view.topics(&sink.name).is_empty()) {
+            for sink in consumers.facts(&record).sinks.into_iter().filter(|sink| !view.topics(&sink.name).is_empty()) {
                 if let Some(causes) = open.filter(|_| sink.is_direct).map(|report| report.causes.join("; ")) {
                     let text = format!(
                         "its copy of {table} was not corrected before the offsets of {source} were reset: {causes}"
@@ -99,6 +72,11 @@ impl HerderHandle {
             let repair = Remedy::levada("after its snapshot, run", "verify", &[&sink], &["--repair"]);
             view.statuses.put_gap(&sink, &gap(Diagnostic::note(text)).with_remedy(repair));
         }
+        // The revisions of its tables begin again.
+        let removals = view.statuses.reviews.remove_source(source);
+        if !removals.is_empty() {
+            view.statuses.write_notes(removals).await?;
+        }
         Ok(())
     }
 
@@ -111,56 +89,42 @@ impl HerderHandle {
         }
     }
 
-    /// Updates a source's reports. Returns the steps that they need, the most urgent first.
-    pub(super) async fn assess_tables(&self, source: &str) -> Vec<Due> {
+    /// Updates a source's reports, and returns the steps that its tables need.
+    pub(super) async fn assess_tables(&self, source: &str) -> Vec<Step> {
         let (view, is_mirror) = (&*self.view, self.view.is_mirror(source));
-        let is_open = |record: &TableRecord| {
-            let own = view.own_review(source, record);
-            !(notices(record, &own).notices.is_empty()
-                && open_changes(record, &own).is_empty()
-                && mirror_reports::holds(record, &own).is_empty())
-        };
-        let records: Vec<_> = self.offset_store.changed_tables.of(source).into_iter().filter(is_open).collect();
-        if records.is_empty() {
-            view.changed_tables.write().remove(source);
-            return Vec::new();
-        }
-        let consumers = Consumers::of(view, &self.options, source).await;
-        let assess = if is_mirror { mirror_reports::assess } else { table_reports::assess };
+        let gaps: BTreeSet<_> =
+            view.names().iter().filter(|_| is_mirror).flat_map(|sink| open_gaps(view, sink).into_keys()).collect();
+        let has_gap = |record: &TableRecord| gaps.contains(&record.topic);
+        let mut records = self.offset_store.tables.select(source, |record| record.has_changes() || has_gap(record));
+        records.retain(|record| has_gap(record) || record.is_open(&view.own_review(source, record)));
         let (mut reports, mut settled, mut due) = (Vec::new(), Vec::new(), Vec::new());
-        for record in records.iter().filter(|record| consumers.is_current(record)) {
-            let (own, sinks) = (view.own_review(source, record), consumers.keyed(record));
-            let assessment = assess(record, &own, &sinks);
-            reports.extend(assessment.report);
-            let names = || (source.to_owned(), record.review_name(is_mirror));
-            settled
-                .extend(assessment.settled_ms.map(|settled_ms| (names(), Review { settled_ms, ..Review::default() })));
-            for step in assessment.steps {
-                let (Step::Compare(index) | Step::Repair(index)) = step else {
-                    due.push(Due { record: record.clone(), check: None, is_alone: false, attempted_ms: 0 });
-                    continue;
-                };
-                let Some(sink) = sinks.get(index) else { continue };
-                let (repairs, review) = (step == Step::Repair(index), &sink.review);
-                let has_lost_rows = repairs
-                    && sink.is_direct
-                    && open_changes(record, &own)
-                        .iter()
-                        .any(|change| change.removes_rows && change.at_ms > review.settled_ms);
-                let named_source = consumers.source_to_name(&sink.name);
-                let undecided = review.undecided.as_ref().filter(|last| last.started_ms >= review.settled_ms);
-                due.push(Due {
-                    record: record.clone(),
-                    check: Some(Check { sink: sink.name.clone(), named_source, repairs, has_lost_rows }),
-                    is_alone: !sink.is_direct || undecided.is_some(),
-                    attempted_ms: undecided.map_or(0, |last| last.started_ms),
-                });
+        if !records.is_empty() {
+            let consumers = Consumers::of(self, source).await;
+            for record in records.iter().filter(|record| consumers.is_current(record)) {
+                let Assessment { report, steps, settlement } = consumers.facts(record).assess();
+                let names = (source.to_owned(), record.review_name(is_mirror));
+                settled.extend(settlement.filter(|_| consumers.are_known(record)).map(|review| (names, review)));
+                reports.extend((!report.is_empty()).then_some(report));
+                due.extend(steps);
             }
         }
-        view.changed_tables.write().insert(source.to_owned(), reports);
+        self.publish(source, reports).await;
         store(view, source, settled).await;
-        due.sort_by_key(|due| (due.is_alone, due.attempted_ms));
         due
+    }
+
+    /// Shows the reports on this worker, and the outdated copies on all workers (invariant 11).
+    async fn publish(&self, source: &str, reports: Vec<ChangedTable>) {
+        let (statuses, outdated) = (&self.view.statuses, OutdatedCopy::by_sink(&reports));
+        self.view.changed_tables.write().insert(source.to_owned(), reports);
+        let (before, outdated) = (statuses.notes.outdated.get(source), (!outdated.is_empty()).then_some(outdated));
+        if self.offset_store.tables.is_loaded(source)
+            && outdated != before
+            && let Err(error) = statuses.write_notes(vec![statuses.notes.outdated.set(source, outdated)]).await
+        {
+            tracing::debug!(connector = source, %error, "the outdated copies could not be stored, will retry");
+            statuses.notes.outdated.set(source, before);
+        }
     }
 }
 

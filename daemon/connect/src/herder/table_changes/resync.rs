@@ -12,17 +12,18 @@ use crate::{
         error::HerderError,
         handle::HerderHandle,
         resync_model::{Resync, ResyncRequest, ResyncRun, ResyncSink, ResyncTable},
-        sink_copies::is_emptied_by_resync,
-        table_reports::open_changes,
         verify_host::deliver,
     },
-    store::{Review, StatusKey, TableRecord, TaskRequest, Undecided},
+    store::{StatusKey, TaskRequest},
 };
-use levada_connector_api::{Action, SourcePartition};
-use levada_connector_cdc::mirror::{Confirmation, DeleteLimit};
+use levada_connector_api::{Action, Diagnostic, DiagnosticKind, SourcePartition};
+use levada_connector_cdc::{
+    mirror::{Confirmation, DeleteLimit, DiscardedReload, resync_remedy},
+    reconciler::{Batch, Outcome, Review, TableRecord},
+};
 use levada_converters::BuiltinRegistry;
 use levada_env::{
-    Clock, Instant, RealClock, Rng, SystemRng,
+    Instant, Rng, SystemRng,
     time::{self, Duration},
 };
 use levada_verify::{Request, State, Verdict};
@@ -33,8 +34,6 @@ use std::{
     sync::Arc,
 };
 
-/// The tables of one request. Every offset of the source lists those that wait.
-pub(super) const MAX_TABLES: usize = 1000;
 /// The resynchronizations of one worker at a time (invariant 9).
 const MAX_RUNS: usize = 4;
 /// The time after which the signal is sent again, because its task may have restarted.
@@ -110,16 +109,15 @@ impl HerderHandle {
             return Err(HerderError::BadRequest(format!("Connector {source} is not a source")).into());
         }
         self.check_running(source)?;
-        let consumers = Consumers::of(view, &self.options, source).await;
+        let consumers = Consumers::of(self, source).await;
         let records = self.select_tables(source, &request.tables, &consumers).await?;
         let mut report = new_report(source);
         let (mut repairs, mut topics) = (Vec::<Repair>::new(), BTreeSet::new());
         let mut confirmation = Confirmation::default();
         for record in &records {
-            let (own, sinks) = (view.own_review(source, record), consumers.keyed(record));
-            // One limit holds for the plan, the reload and the repairs (invariant 15). A routed table may share its copy with others.
-            let has_lost_rows = open_changes(record, &own).iter().any(|change| change.removes_rows)
-                && sinks.iter().all(|sink| sink.is_direct);
+            let facts = consumers.facts(record);
+            let (has_lost_rows, sinks) = (facts.has_lost_rows(), facts.sinks);
+            // One limit holds for the plan, the reload and the repairs (invariant 15).
             let limit = DeleteLimit::new(request.max_deletes, has_lost_rows);
             confirmation.0.insert(record.table.clone(), limit);
             for sink in &sinks {
@@ -210,8 +208,9 @@ impl HerderHandle {
 
     /// No sink can limit what a truncation deletes (invariant 15).
     fn check_enforceable(&self, source: &str, sink: &str, limit: DeleteLimit) -> Result<(), HerderError> {
-        let config = |name| self.view.effective_config(name).unwrap_or_default();
-        if limit == DeleteLimit::UNLIMITED || !is_emptied_by_resync(&config(source), &config(sink)) {
+        let empties_copy = self.view.row_handling(source).truncates_before_snapshot
+            && self.view.row_handling(sink).applies_truncations;
+        if limit == DeleteLimit::UNLIMITED || !empties_copy {
             return Ok(());
         }
         Err(HerderError::BadRequest(format!(
@@ -246,14 +245,15 @@ impl HerderHandle {
         consumers: &Consumers<'_>,
     ) -> Result<Vec<TableRecord>, HerderError> {
         let stored = self.offset_store.all(source).await?;
+        self.offset_store.tables.load(source, &stored);
         let records = TableRecord::all(&stored).filter(|record| !record.is_gone && consumers.is_current(record));
         let mut captured: BTreeMap<_, _> = records.map(|record| (record.table.clone(), record)).collect();
         let invalid = |text: String| HerderError::BadRequest(format!("Connector {source} {text}"));
         if captured.is_empty() {
             return Err(invalid("has stored no tables. Only the built-in CDC sources do, once they stream".to_owned()));
         }
-        if wanted.len() > MAX_TABLES {
-            return Err(invalid(format!("can resynchronize at most {MAX_TABLES} tables at a time")));
+        if wanted.len() > Batch::MAX_TABLES {
+            return Err(invalid(format!("can resynchronize at most {} tables at a time", Batch::MAX_TABLES)));
         }
         let mut names = BTreeSet::new();
         for table in wanted {
@@ -266,7 +266,7 @@ impl HerderHandle {
         if wanted.is_empty() {
             self.assess_tables(source).await;
             let reported = self.view.changed_tables(source).into_iter().filter(|report| !report.causes.is_empty());
-            names.extend(reported.take(MAX_TABLES).map(|report| report.table));
+            names.extend(reported.take(Batch::MAX_TABLES).map(|report| report.table));
         }
         let selected: Vec<_> = names.iter().filter_map(|name| captured.remove(name)).collect();
         if selected.is_empty() {
@@ -304,18 +304,17 @@ impl Job {
 
     async fn resynchronize(&self) -> Result<(), ResyncError> {
         let (view, source) = (&*self.herder.view, &self.source);
-        let (confirmed_ms, unread) = self.snapshot().await?;
+        let (confirmed, unread) = self.snapshot().await?;
         let mut unfinished = BTreeSet::from_iter(unread);
         for table in self.run.report.lock().tables.iter_mut().filter(|table| unfinished.contains(&table.table)) {
             table.reason = Some(UNREAD.to_owned());
         }
-        let failed = Undecided { started_ms: confirmed_ms, reason: UNREAD.to_owned(), ..Undecided::default() };
-        self.review(|record| {
-            let failed = unfinished.contains(&record.table).then(|| failed.clone());
-            Some(Review { sent_ms: if failed.is_some() { 0 } else { record.last_ms() }, failed, ..Review::default() })
+        self.review(&self.records, |record| {
+            let is_unread = unfinished.contains(&record.table);
+            Some(if is_unread { Review::unread(record.revision, UNREAD) } else { Review::sent(record.revision) })
         })
         .await;
-        let consumers = Consumers::of(view, &self.herder.options, source).await;
+        let consumers = Consumers::of(&self.herder, source).await;
         for Repair { sink, is_direct, request } in &self.repairs {
             let comparison = Comparison::new(
                 view,
@@ -328,6 +327,7 @@ impl Job {
             self.run.report.lock().phase = format!("repairing the copies in sink {sink}");
             let outcomes = comparison.run(self.herder.clone(), self.schemas.clone()).await;
             self.check()?;
+            self.remember_differences(sink, &outcomes).await;
             for table in &mut self.run.report.lock().tables {
                 let own = table.sinks.iter_mut().find(|own| own.sink == *sink);
                 let Some((own, outcome)) = own.zip(outcomes.get(&table.table)) else { continue };
@@ -343,17 +343,45 @@ impl Job {
             table.is_done = !unfinished.contains(&table.table);
         }
         let is_settled = |record: &TableRecord| !self.run.is_automatic && !unfinished.contains(&record.table);
-        self.review(|record| is_settled(record).then(|| Review { settled_ms: confirmed_ms, ..Review::default() }))
-            .await;
+        self.review(&confirmed, |record| is_settled(record).then(|| Review::settled(record.revision))).await;
         Ok(())
     }
 
+    /// A difference that a repair has left, and that no open report explains, becomes a gap of the sink (invariant 17).
+    async fn remember_differences(&self, sink: &str, outcomes: &BTreeMap<String, Outcome>) {
+        let (view, source) = (&*self.herder.view, &self.source);
+        self.herder.assess_tables(source).await;
+        let (reports, (_, health)) =
+            (view.changed_tables(source), view.health(sink, view.status(sink).as_ref(), &view.running_tasks()));
+        let discarded = health.diagnostics().filter(|report| report.kind == DiscardedReload::KIND);
+        let mut reported: BTreeSet<_> = discarded.filter_map(|report| report.table.as_ref()).collect();
+        reported.extend(reports.iter().filter(|report| !report.causes.is_empty()).map(|report| &report.table));
+        for TableRecord { table, topic, .. } in self.records.iter().filter(|record| !reported.contains(&record.table)) {
+            let Some(Outcome { verdict: Verdict::Different, reason, max_deletes }) = outcomes.get(table) else {
+                continue;
+            };
+            let mut gap =
+                Diagnostic::degraded(format!("a resynchronization has not corrected its copy of {table}: {reason}"))
+                    .with_kind(DiagnosticKind::GAP)
+                    .with_occurrence(self.run.report.lock().id.clone())
+                    .with_remedy(resync_remedy(
+                        "If the source's rows are right, run",
+                        Some(source),
+                        table,
+                        *max_deletes,
+                    ));
+            // Only a verification of all tables closes the gap of a routed table.
+            gap.topic = view.topics(source).into_iter().find(|written| written == topic);
+            view.statuses.put_gap(sink, &gap);
+        }
+    }
+
     /// Stores the source's review of each table that has one.
-    async fn review(&self, of: impl Fn(&TableRecord) -> Option<Review>) {
+    async fn review(&self, records: &[TableRecord], of: impl Fn(&TableRecord) -> Option<Review>) {
         let (view, source) = (&*self.herder.view, &self.source);
         let named =
             |record: &TableRecord| Some(((source.clone(), record.review_name(view.is_mirror(source))), of(record)?));
-        store(view, source, self.records.iter().filter_map(named).collect()).await;
+        store(view, source, records.iter().filter_map(named).collect()).await;
     }
 
     fn check(&self) -> Result<(), ResyncError> {
@@ -363,8 +391,8 @@ impl Job {
         self.herder.check_running(&self.source)
     }
 
-    /// Has the source read the tables. Returns when it confirmed the request, and the tables that it skipped.
-    async fn snapshot(&self) -> Result<(i64, Vec<String>), ResyncError> {
+    /// Has the source read the tables. Returns them as they were when it confirmed the request, and those that it skipped.
+    async fn snapshot(&self) -> Result<(Vec<TableRecord>, Vec<String>), ResyncError> {
         let Resync { id, tables, .. } = self.run.report.lock().clone();
         let patterns: Vec<_> = tables.iter().map(|table| pattern(&table.table)).collect();
         let mut data = json!({ "data-collections": patterns });
@@ -375,7 +403,7 @@ impl Job {
         let server = |record: &TableRecord| ("server".to_owned(), record.server.clone().into());
         let partition: SourcePartition = self.records.iter().take(1).map(server).collect();
         let send = |signal| deliver(&self.herder.view, &TaskRequest { connector: self.source.clone(), signal });
-        let (started, mut sent_at, mut confirmed_ms) = (Instant::now(), None::<Instant>, None);
+        let (started, mut sent_at, mut confirmed) = (Instant::now(), None::<Instant>, None);
         loop {
             self.check()?;
             let stored = self.herder.offset_store.get(&self.source, std::slice::from_ref(&partition)).await;
@@ -386,9 +414,12 @@ impl Job {
             };
             let receipt = position.and_then(|position| Receipt::deserialize(position.get("levada_resync")?).ok());
             if let Some(Receipt { done, unread, .. }) = receipt.filter(|receipt| receipt.id == id) {
-                let confirmed_ms = *confirmed_ms.get_or_insert_with(|| RealClock.wall_ms());
+                let is_own =
+                    |now: &TableRecord| self.records.iter().any(|own| own.table == now.table && own.topic == now.topic);
+                let records =
+                    confirmed.get_or_insert_with(|| self.herder.offset_store.tables.select(&self.source, is_own));
                 if done {
-                    return Ok((confirmed_ms, unread));
+                    return Ok((std::mem::take(records), unread));
                 }
             } else if sent_at.is_none_or(|at| at.elapsed() >= RESEND) {
                 sent_at = Some(Instant::now());

@@ -1,18 +1,17 @@
-//! Starts the steps that the reports of changed tables need: comparisons, and under `preset=mirror` snapshots and repairs.
+//! Runs the [`Reconciler`] and its batches: comparisons, and under `preset=mirror` snapshots and repairs.
 
-use super::{
-    comparison::{Comparison, Outcome},
-    reports::{Check, Due},
-    resync::MAX_TABLES,
-};
+use super::{comparison::Comparison, consumers::Consumers};
 use crate::{health::HealthState, herder::handle::HerderHandle, store::StatusKey};
-use levada_connector_cdc::mirror::DeleteLimit;
+use levada_connector_cdc::{
+    mirror::DeleteLimit,
+    reconciler::{Batch, Check, Outcome, Reconciler},
+};
 use levada_converters::BuiltinRegistry;
 use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_verify::{Request, Verdict};
+use levada_verify::Request;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::JoinHandle;
 
@@ -20,45 +19,10 @@ const TICK: Duration = Duration::from_secs(1);
 /// The timeout for the first read of a source's offsets, and the pause before the next attempt.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const LOAD_PAUSE: Duration = Duration::from_secs(20);
-/// The pause after a comparison or a failed repair is at least this many times its duration, which bounds the load on the
-/// databases.
-const PAUSE_FACTOR: u32 = 4;
-/// The pause before a step is repeated doubles from the first of these to the second.
-const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3600));
-/// The repairs of one change that may leave differences. A later one can succeed after a foreign key has rejected rows.
-const MAX_FAILED_REPAIRS: u32 = 3;
-
-/// A step: the source, the table, the time of its last change, and for a check the sink and whether it repairs.
-type StepId = (String, String, i64, Option<(String, bool)>);
-
-fn step_id(source: &str, due: &Due) -> StepId {
-    let check = due.check.as_ref().map(|check| (check.sink.clone(), check.repairs));
-    (source.to_owned(), due.record.table.clone(), due.record.last_ms(), check)
-}
-
-/// The attempts of a step that is still due.
-struct Attempts {
-    count: u32,
-    failed_repairs: u32,
-    not_before: Instant,
-}
-
-impl Attempts {
-    fn postpone(&mut self, at_least: Duration) {
-        self.not_before = Instant::now() + (RETRY.0 * (1 << self.count.min(12))).min(RETRY.1).max(at_least);
-    }
-
-    fn allow_another(&self) -> bool {
-        self.not_before <= Instant::now() && self.failed_repairs < MAX_FAILED_REPAIRS
-    }
-}
 
 struct Running {
-    source: String,
-    check: Check,
-    steps: Vec<StepId>,
+    batch: Batch,
     comparison: Comparison,
-    since: Instant,
     outcomes: JoinHandle<BTreeMap<String, Outcome>>,
 }
 
@@ -66,19 +30,20 @@ struct Running {
 struct Watch {
     herder: HerderHandle,
     schemas: BuiltinRegistry,
-    /// The sources of this worker, each with the time of the next attempt if its stored offsets are not read yet.
-    sources: BTreeMap<String, Option<Instant>>,
-    attempts: BTreeMap<StepId, Attempts>,
-    /// When each sink may be compared next.
-    pauses: BTreeMap<String, Instant>,
+    /// The sources of this worker, each with the earliest time at which its stored offsets are read.
+    sources: BTreeMap<String, Instant>,
+    reconciler: Reconciler,
+    /// The origin of the reconciler's time.
+    started: Instant,
     running: Option<Running>,
 }
 
 impl HerderHandle {
     /// Starts to follow the changed tables of this worker's CDC sources.
     pub fn watch_table_changes(&self, schemas: BuiltinRegistry) {
-        let (sources, attempts, pauses) = Default::default();
-        let mut watch = Watch { herder: self.clone(), schemas, sources, attempts, pauses, running: None };
+        let (sources, reconciler) = Default::default();
+        let mut watch =
+            Watch { herder: self.clone(), schemas, sources, reconciler, started: Instant::now(), running: None };
         tokio::spawn(async move {
             watch.herder.view.wait_ready().await;
             while !watch.herder.has_stopped() {
@@ -93,37 +58,38 @@ impl HerderHandle {
 impl Watch {
     async fn tick(&mut self) {
         let herder = self.herder.clone();
-        let (view, changed) = (&*herder.view, &herder.offset_store.changed_tables);
+        let (view, tables) = (&*herder.view, &herder.offset_store.tables);
         let workload = view.workload();
         let is_own = |name: &String| {
             view.setting(name, "topic.prefix").is_some() && workload.owns(&StatusKey::Connector(name.clone()))
         };
         let own: BTreeSet<_> = view.names().into_iter().filter(is_own).collect();
         for (lost, _) in self.sources.extract_if(.., |name, _| !own.contains(name)) {
-            changed.forget(&lost);
+            tables.forget(&lost);
+            self.reconciler.observe(&lost, Vec::new());
             view.changed_tables.write().remove(&lost);
         }
-        self.pauses.retain(|_, until| *until > Instant::now());
         self.follow_running(&own).await;
-        let mut open = BTreeSet::new();
         for source in own {
-            let load_at = self.sources.entry(source.clone()).or_insert_with(|| Some(Instant::now()));
-            if load_at.is_some_and(|at| at <= Instant::now()) {
-                let stored =
-                    time::timeout(LOAD_TIMEOUT, herder.offset_store.all(&source)).await.ok().and_then(Result::ok);
-                *load_at = stored.is_none().then(|| Instant::now() + LOAD_PAUSE);
-                changed.load(&source, &stored.unwrap_or_default());
+            let load_at = self.sources.entry(source.clone()).or_insert_with(Instant::now);
+            if !tables.is_loaded(&source) && *load_at <= Instant::now() {
+                match time::timeout(LOAD_TIMEOUT, herder.offset_store.all(&source)).await {
+                    Ok(Ok(stored)) => tables.load(&source, &stored),
+                    _ => *load_at = Instant::now() + LOAD_PAUSE,
+                }
             }
             // A run that ends during the assessment must not be repeated, so this is checked before it.
             let is_idle = view.resyncs.lock().get(&source, None).is_none_or(|run| !run.is_running());
-            let mut due = herder.assess_tables(&source).await;
-            open.extend(due.iter().map(|due| step_id(&source, due)));
-            due.retain(|due| self.attempts.get(&step_id(&source, due)).is_none_or(Attempts::allow_another));
-            if is_idle && !due.is_empty() && self.is_streaming(&source) {
-                self.start(&source, due);
+            self.reconciler.observe(&source, herder.assess_tables(&source).await);
+            let can_check = |sink: &str| self.running.is_none() && self.is_working(sink);
+            let next = self.reconciler.next(&source, can_check, self.started.elapsed());
+            let Some(batch) = next.filter(|_| is_idle && self.is_streaming(&source)) else { continue };
+            let consumers = Consumers::of(&herder, &source).await;
+            match batch.check.clone() {
+                Some(check) => self.start_check(batch, &check, &consumers),
+                None => self.send_rows(&batch, &consumers),
             }
         }
-        self.attempts.retain(|step, _| open.contains(step));
     }
 
     fn is_working(&self, name: &str) -> bool {
@@ -139,30 +105,20 @@ impl Watch {
         !progress.any(|(_, progress)| progress.phase.contains("snapshot")) && self.is_working(source)
     }
 
-    /// Starts one run for as many of the steps as can share it. A check would wait for a snapshot, so snapshots come first.
-    fn start(&mut self, source: &str, due: Vec<Due>) {
-        let (unsent, checks): (Vec<_>, Vec<_>) = due.into_iter().partition(|due| due.check.is_none());
-        if !unsent.is_empty() {
-            let unsent = &unsent[..unsent.len().min(MAX_TABLES)];
-            let records = unsent.iter().map(|due| due.record.clone()).collect();
-            if self.herder.send_again(source, records, self.schemas.clone()).is_ok() {
-                for due in unsent {
-                    self.count_attempt(step_id(source, due));
-                }
-            }
-            return;
+    fn send_rows(&mut self, batch: &Batch, consumers: &Consumers<'_>) {
+        let (source, names) = (&batch.source, batch.tables());
+        let records = self
+            .herder
+            .offset_store
+            .tables
+            .select(source, |record| names.contains(&record.table) && consumers.is_current(record));
+        if !records.is_empty() && self.herder.send_again(source, records, self.schemas.clone()).is_ok() {
+            self.reconciler.requested_rows(batch);
         }
-        let may_run =
-            |check: &Check| (check.repairs || !self.pauses.contains_key(&check.sink)) && self.is_working(&check.sink);
-        let first = checks.iter().find(|due| self.running.is_none() && due.check.as_ref().is_some_and(may_run));
-        let Some((first, check)) = first.and_then(|first| Some((first, first.check.clone()?))) else { return };
-        let is_alike = |due: &&Due| !due.is_alone && due.check == first.check;
-        let batch = if first.is_alone { vec![first] } else { checks.iter().filter(is_alike).collect() };
-        self.start_check(source, check, batch.into_iter().map(|due| step_id(source, due)).collect());
     }
 
-    fn start_check(&mut self, source: &str, check: Check, steps: Vec<StepId>) {
-        let (sink, tables) = (&check.sink, steps.iter().map(|step| step.1.clone()).collect::<Vec<_>>());
+    fn start_check(&mut self, batch: Batch, check: &Check, consumers: &Consumers<'_>) {
+        let (source, sink, tables) = (&batch.source, &check.sink, Vec::from_iter(batch.tables()));
         let action = if check.repairs {
             "repairing the copies of changed tables"
         } else {
@@ -173,7 +129,7 @@ impl Watch {
         self.herder.view.events.add(source, "verification", None, text);
         let request = Request {
             tables,
-            source: check.named_source.clone(),
+            source: consumers.source_to_name(sink),
             repair: check.repairs,
             max_deletes: DeleteLimit::new(None, check.has_lost_rows).max_deletes(),
             keeps_foreign_rows: true,
@@ -181,54 +137,30 @@ impl Watch {
         };
         let comparison = Comparison::new(&self.herder.view, source, sink, request);
         let outcomes = tokio::spawn(comparison.clone().run(self.herder.clone(), self.schemas.clone()));
-        self.running =
-            Some(Running { source: source.to_owned(), check, steps, comparison, since: Instant::now(), outcomes });
-    }
-
-    fn count_attempt(&mut self, step: StepId) -> &mut Attempts {
-        let attempts =
-            self.attempts.entry(step).or_insert(Attempts { count: 0, failed_repairs: 0, not_before: Instant::now() });
-        attempts.postpone(Duration::ZERO);
-        attempts.count += 1;
-        attempts
+        self.running = Some(Running { batch, comparison, outcomes });
     }
 
     /// Whether a repair must yield, because a user resynchronizes the source or has to confirm one of its tables.
-    fn must_yield(&self, running: &Running) -> bool {
-        let view = &self.herder.view;
-        let is_own = |table: &String| running.steps.iter().any(|step| step.1 == *table);
+    fn must_yield(&self, batch: &Batch) -> bool {
+        let (view, source, tables) = (&self.herder.view, &batch.source, batch.tables());
         let is_requested =
-            view.resyncs.lock().get(&running.source, None).is_some_and(|run| run.is_running() && !run.is_automatic);
-        running.check.repairs
-            && (is_requested
-                || view
-                    .changed_tables(&running.source)
-                    .iter()
-                    .any(|report| report.needs_confirmation && is_own(&report.table)))
+            view.resyncs.lock().get(source, None).is_some_and(|run| run.is_running() && !run.is_automatic);
+        let is_held = view
+            .changed_tables(source)
+            .iter()
+            .any(|report| report.needs_confirmation && tables.contains(&report.table));
+        batch.check.as_ref().is_some_and(|check| check.repairs) && (is_requested || is_held)
     }
 
-    /// Cancels a check that must not continue, and schedules the next attempts after its end.
+    /// Cancels a check that must not continue, and reports the end of one.
     async fn follow_running(&mut self, own: &BTreeSet<String>) {
-        if let Some(running) =
-            self.running.as_ref().filter(|running| !own.contains(&running.source) || self.must_yield(running))
+        if let Some(Running { batch, comparison, .. }) = &self.running
+            && (!own.contains(&batch.source) || self.must_yield(batch))
         {
-            running.comparison.control.cancel();
+            comparison.control.cancel();
         }
-        let Some(Running { check, steps, since, outcomes, .. }) =
-            self.running.take_if(|running| running.outcomes.is_finished())
-        else {
-            return;
-        };
-        let (outcomes, pause) = (outcomes.await.unwrap_or_default(), since.elapsed() * PAUSE_FACTOR);
-        for step in steps {
-            let differs = outcomes.get(&step.1).is_some_and(|outcome| outcome.verdict == Verdict::Different);
-            let attempts = self.count_attempt(step);
-            // An inconclusive repair has mostly waited for a connector, which is no load.
-            attempts.postpone(if differs { pause } else { Duration::ZERO });
-            attempts.failed_repairs += u32::from(differs && check.repairs);
-        }
-        if !check.repairs {
-            self.pauses.insert(check.sink, Instant::now() + pause);
+        if let Some(Running { batch, outcomes, .. }) = self.running.take_if(|running| running.outcomes.is_finished()) {
+            self.reconciler.checked(&batch, &outcomes.await.unwrap_or_default(), self.started.elapsed());
         }
     }
 }

@@ -1,0 +1,229 @@
+//! Decides what the changes of one table mean for its copies.
+//!
+//! Without `preset=mirror`, the worker only compares the copies, and a user corrects them. With it, the source first sends the
+//! rows again, and then each copy is repaired.
+
+use super::{
+    record::TableRecord,
+    report::ChangedTable,
+    review::{FailedAttempt, Review},
+    schedule::{Cause, Check, Step},
+};
+use crate::change::{
+    Certainty::{Certain, Likely, Possible},
+    Change, Revision,
+};
+
+/// A repair counts as failed after this many inconclusive retries, whose pauses add up to an hour. It is retried nevertheless.
+pub(super) const MAX_INCONCLUSIVE: u32 = 10;
+/// So does one that has been inconclusive for the same reason in this many retries, as after a revoked privilege.
+const MAX_REPEATS: u32 = 2;
+
+/// A sink that keeps a table by key.
+#[derive(Clone, Debug, Default)]
+pub struct KeyedSink {
+    /// The connector.
+    pub name: String,
+    /// Whether it reads the table's own topic. Otherwise the source's transforms may route the rows to it.
+    pub is_direct: bool,
+    /// Whether it allows automatic comparisons.
+    pub compares: bool,
+    /// Its review of the table.
+    pub review: Review,
+    /// The end of the last records that it has skipped in the table's topic, while that gap is open.
+    pub gap_end_offset: Option<i64>,
+}
+
+/// All that is known of one table.
+#[derive(Clone, Debug, Default)]
+pub struct TableFacts {
+    /// Its changes.
+    pub record: TableRecord,
+    /// Whether its source has `preset=mirror`.
+    pub is_mirror: bool,
+    /// The source's review.
+    pub own: Review,
+    /// The sinks that keep it by key.
+    pub sinks: Vec<KeyedSink>,
+}
+
+/// The result for one table.
+#[derive(Debug, Default)]
+pub struct Assessment {
+    /// What users have to know. It may be [empty](ChangedTable::is_empty).
+    pub report: ChangedTable,
+    /// What the worker has to do.
+    pub steps: Vec<Step>,
+    /// What to merge into the source's review, if every copy has been found equal since the last open change.
+    pub settlement: Option<Review>,
+}
+
+fn texts<'a>(changes: impl Iterator<Item = &'a Change>) -> Vec<String> {
+    changes.map(|change| change.text.clone()).collect()
+}
+
+fn last_revision<'a>(changes: impl Iterator<Item = &'a Change>) -> Option<Revision> {
+    changes.map(|change| change.revision).max()
+}
+
+impl TableFacts {
+    /// The table's report and its next steps.
+    pub fn assess(&self) -> Assessment {
+        let (table, notices) = (self.record.table.clone(), texts(self.record.notices(&self.own)));
+        let report = ChangedTable { table, notices, ..ChangedTable::default() };
+        let (mut result, holds) = (Assessment { report, ..Assessment::default() }, texts(self.record.holds(&self.own)));
+        if !self.is_mirror {
+            result.report.max_deletes = self.needed_deletes();
+            self.compare_copies(&mut result);
+        } else if !holds.is_empty() {
+            (result.report.causes, result.report.needs_confirmation) = (holds, true);
+        } else if !self.record.is_gone {
+            result.report.max_deletes = self.needed_deletes();
+            if !self.send_rows(&mut result) {
+                self.repair_copies(&mut result);
+                self.repair_gaps(&mut result);
+            }
+        }
+        result
+    }
+
+    /// Whether a user's resynchronization may delete any number of rows (invariant 15). A routed table may share its copy.
+    pub fn has_lost_rows(&self) -> bool {
+        self.open().any(|change| change.removes_rows) && self.sinks.iter().all(|sink| sink.is_direct)
+    }
+
+    fn open(&self) -> impl Iterator<Item = &Change> {
+        self.record.open_changes(&self.own)
+    }
+
+    /// The open changes since a sink's copy was last found equal.
+    fn pending(&self, sink: &KeyedSink) -> impl Iterator<Item = &Change> {
+        self.open().filter(|change| change.revision > sink.review.settled)
+    }
+
+    /// Whether a sink's last comparison has found differences that are neither corrected nor dismissed.
+    fn differs(&self, sink: &KeyedSink) -> bool {
+        sink.review.differed > sink.review.settled.max(self.own.settled).max(self.own.accepted)
+    }
+
+    /// The limit of deletes that a resynchronization needs for all copies, unless its default is enough.
+    fn needed_deletes(&self) -> Option<u64> {
+        let differing = self.sinks.iter().filter(|sink| self.differs(sink));
+        differing.filter_map(|sink| sink.review.max_deletes).max().filter(|_| !self.has_lost_rows())
+    }
+
+    fn send(&self) -> Step {
+        Step {
+            table: self.record.table.clone(),
+            cause: Cause::Change(self.record.revision),
+            check: None,
+            is_alone: false,
+        }
+    }
+
+    fn check(&self, sink: &KeyedSink, repairs: bool) -> Step {
+        let has_lost_rows = repairs && sink.is_direct && self.pending(sink).any(|change| change.removes_rows);
+        let check = Some(Check { sink: sink.name.clone(), repairs, has_lost_rows });
+        Step { check, is_alone: !sink.is_direct, ..self.send() }
+    }
+
+    /// Without the preset: reports the copies that are out of date, and compares those that may be.
+    fn compare_copies(&self, Assessment { report, steps, settlement }: &mut Assessment) {
+        // The changes after this revision are open for some consumer.
+        let mut since = if self.sinks.is_empty() { Revision::MIN } else { Revision::MAX };
+        let mut names_possible = false;
+        for sink @ KeyedSink { name, is_direct, compares, review, .. } in &self.sinks {
+            let worst = self.pending(sink).map(|change| change.certainty).max();
+            let Some((worst, last)) = worst.zip(last_revision(self.pending(sink))) else { continue };
+            since = since.min(review.settled);
+            let undecided = FailedAttempt::since(review.undecided.as_ref(), last);
+            let can_compare = *compares && !undecided.is_some_and(|attempt| attempt.is_final);
+            if self.differs(sink) || (*is_direct && (worst == Certain || (worst == Likely && !can_compare))) {
+                report.outdated_sinks.push(name.clone());
+                names_possible |= worst == Possible;
+                continue;
+            }
+            steps.extend(can_compare.then(|| self.check(sink, false)));
+            if let Some(attempt) = undecided.filter(|_| *is_direct) {
+                report.remarks.push(format!("the copy in sink {name} could not be compared: {}", attempt.reason));
+                names_possible |= worst == Possible;
+            } else if can_compare {
+                report.remarks.push(format!("the copy in sink {name} is being compared"));
+            }
+        }
+        let is_named = |change: &&Change| change.revision > since && (names_possible || change.certainty != Possible);
+        report.causes = texts(self.open().filter(is_named));
+        if report.causes.is_empty() {
+            report.remarks.clear();
+        }
+        *settlement = last_revision(self.open()).filter(|_| since == Revision::MAX).map(Review::settled);
+    }
+
+    /// Has the source send the rows again if a change needs that, and returns whether one does.
+    fn send_rows(&self, Assessment { report, steps, .. }: &mut Assessment) -> bool {
+        let has_differed =
+            |change: &Change| self.sinks.iter().any(|sink| change.revision > sink.review.settled && self.differs(sink));
+        let is_unsent =
+            |change: &&Change| !self.is_repairable(change) && (change.certainty != Possible || has_differed(change));
+        report.causes = texts(self.open().filter(is_unsent));
+        let Some(last) = last_revision(self.open()).filter(|_| !report.causes.is_empty()) else { return false };
+        steps.push(self.send());
+        let failed = FailedAttempt::since(self.own.failed.as_ref(), last);
+        report.remarks.push(failed.map_or("its rows are being sent again", |failed| &failed.reason).to_owned());
+        report.is_automatic = failed.is_none();
+        report.outdated_sinks.extend(self.sinks.iter().filter(|_| failed.is_some()).map(|sink| sink.name.clone()));
+        true
+    }
+
+    fn is_repairable(&self, change: &Change) -> bool {
+        change.is_sparse || change.revision <= self.own.sent
+    }
+
+    /// Adds what the copies need after the rows were sent.
+    fn repair_copies(&self, Assessment { report, steps, settlement }: &mut Assessment) {
+        // Without a sink the changes stay open, so that one that is added later loses the deleted rows too.
+        let (mut is_settled, mut named_since) = (!self.sinks.is_empty(), Revision::MAX);
+        for sink @ KeyedSink { name, is_direct, compares, review, .. } in &self.sinks {
+            let Some(last) = last_revision(self.pending(sink)) else { continue };
+            let undecided = FailedAttempt::since(review.undecided.as_ref(), last);
+            let can_compare = *compares && !undecided.is_some_and(|attempt| attempt.is_final);
+            let needs_repair = self.pending(sink).any(|change| self.is_repairable(change));
+            if !(can_compare || (needs_repair && (*is_direct || self.differs(sink)))) {
+                continue;
+            }
+            is_settled = false;
+            steps.extend(can_compare.then(|| self.check(sink, needs_repair)));
+            if !needs_repair {
+                continue;
+            }
+            named_since = named_since.min(review.settled);
+            let is_overdue = |attempt: &&FailedAttempt| {
+                attempt.is_final || attempt.repeats >= MAX_REPEATS || attempt.number >= MAX_INCONCLUSIVE
+            };
+            let failure = FailedAttempt::since(review.failed.as_ref(), last).or(undecided.filter(is_overdue));
+            let failure = failure.map(|failure| failure.reason.as_str());
+            if let Some(reason) = failure.or((!compares).then_some("it has verify.table.changes=false")) {
+                report.outdated_sinks.push(name.clone());
+                report.remarks.push(format!("sink {name} could not be repaired automatically: {reason}"));
+            } else {
+                let attempt = undecided.map(|last| format!(" (the last attempt was inconclusive: {})", last.reason));
+                report
+                    .remarks
+                    .push(format!("the copy in sink {name} is being repaired{}", attempt.unwrap_or_default()));
+            }
+        }
+        report.causes = texts(self.open().filter(|change| change.revision > named_since && self.is_repairable(change)));
+        report.is_automatic = !report.causes.is_empty() && report.outdated_sinks.is_empty();
+        *settlement = last_revision(self.open()).filter(|_| is_settled).map(Review::settled);
+    }
+
+    /// Repairs the copies whose sinks have skipped records. A gap is no evidence of deletes, so the default limit applies
+    /// (invariant 15). The sink reports the gap until its copy is equal (invariant 17).
+    fn repair_gaps(&self, Assessment { steps, .. }: &mut Assessment) {
+        for sink in
+            self.sinks.iter().filter(|sink| sink.is_direct && sink.compares && self.pending(sink).next().is_none())
+        {
+            steps.extend(sink.gap_end_offset.map(|end| Step { cause: Cause::Gap(end), ..self.check(sink, true) }));
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The status of each table of a mirror, from what its two connectors report.
+
+use super::{report::ChangedTable, review::Verdict};
+use crate::{
+    history::TABLE_KEY,
+    mirror::{Phase, TableCopy},
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Progress, SourceOffset, SourcePartition};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// One table of a mirror.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableStatus {
+    /// Its qualified name in the source.
+    pub table: String,
+    /// Its topic.
+    pub topic: Option<String>,
+    /// What is happening to it.
+    pub state: TableState,
+    /// Why it is stopped or out of date, and what else its users should know.
+    pub details: Vec<String>,
+    /// The rows that the source has read, while it copies the table.
+    pub rows_read: Option<u64>,
+    /// Its records that the sink has yet to write.
+    pub lag: Option<u64>,
+    /// The result of its last verification.
+    pub verdict: Option<Verdict>,
+}
+
+/// What is happening to a mirror's table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TableState {
+    /// The source has not begun to read its rows, or the sink has not found its topic.
+    #[default]
+    Waiting,
+    /// The source is reading its rows.
+    Copying,
+    /// Its changes flow to the target.
+    Streaming,
+    /// It has changed without row events, or its copy is known to differ, and that is not corrected yet.
+    OutOfDate,
+    /// An error has stopped it, the source holds it, or a connector is not running.
+    Stopped,
+    /// The source no longer has it. Its copy stays.
+    Dropped,
+}
+
+impl TableState {
+    /// The name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Copying => "copying",
+            Self::Streaming => "streaming",
+            Self::OutOfDate => "out of date",
+            Self::Stopped => "stopped",
+            Self::Dropped => "dropped",
+        }
+    }
+}
+
+/// What the connectors of a mirror report.
+#[derive(Debug, Default)]
+pub struct MirrorFacts {
+    /// Whether both can move records.
+    pub is_running: bool,
+    /// Whether the first part of a table's name is the source's only database.
+    pub is_one_database: bool,
+    /// The source's offsets.
+    pub offsets: Vec<(SourcePartition, Option<SourceOffset>)>,
+    /// The source's progress.
+    pub progress: Progress,
+    /// The source's changed tables.
+    pub changes: Vec<ChangedTable>,
+    /// Why the source is not healthy.
+    pub source_causes: Vec<Diagnostic>,
+    /// Why the sink is not healthy.
+    pub sink_causes: Vec<Diagnostic>,
+    /// The sink's lag by topic.
+    pub lags: BTreeMap<String, u64>,
+    /// The last verdicts by target table.
+    pub verdicts: BTreeMap<String, Verdict>,
+}
+
+/// The names that a target can give the copy of a table.
+fn target_names(table: &str, is_one_database: bool) -> [String; 2] {
+    let bare = table.split_once('.').filter(|(schema, _)| *schema == "public" || is_one_database);
+    [table.to_owned(), bare.map_or_else(|| table.replacen('.', "_", 1), |(_, name)| name.to_owned())]
+}
+
+impl MirrorFacts {
+    /// The status of each table, sorted by name.
+    pub fn tables(&self) -> Vec<TableStatus> {
+        let histories = self.offsets.iter().filter_map(|(partition, history)| {
+            Some((partition.get(TABLE_KEY)?.as_str()?, TableCopy::from_offset(history.clone()?)))
+        });
+        let mut copies: BTreeMap<_, _> = histories.filter(|(_, copy)| copy.phase != Phase::Vacated).collect();
+        let reading = || self.progress.items.iter().filter(|item| !item.finished);
+        for item in reading() {
+            copies.entry(&item.name).or_default();
+        }
+        let describe = |(table, copy): (&&str, &TableCopy)| {
+            let topic = Some(copy.topic()).filter(|topic| !topic.is_empty());
+            let (names, change) =
+                (target_names(table, self.is_one_database), self.changes.iter().find(|change| change.table == *table));
+            let is_about = |cause: &&Diagnostic| match &cause.topic {
+                Some(own) => topic == Some(own),
+                None => cause.table.as_ref().is_some_and(|own| names.contains(own)),
+            };
+            let of_sink: Vec<_> = self.sink_causes.iter().filter(is_about).collect();
+            // The source names a table that it does not follow if it holds the table, or cannot read it.
+            let is_unread =
+                |cause: &&Diagnostic| copy.phase != Phase::Following && cause.table.as_deref() == Some(*table);
+            let of_source = self.source_causes.iter().rfind(is_unread);
+            let is_stopped =
+                of_source.is_some() || of_sink.iter().any(|cause| cause.kind == DiagnosticKind::TABLE_STOPPED);
+            let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
+            let lag = topic.and_then(|topic| self.lags.get(topic)).copied();
+            let verdict = names.iter().find_map(|name| self.verdicts.get(name)).copied();
+            let state = match () {
+                () if matches!(copy.phase, Phase::Gone | Phase::Superseded) => TableState::Dropped,
+                () if is_stopped || !self.is_running => TableState::Stopped,
+                () if rows_read.is_some() => TableState::Copying,
+                () if change.is_some_and(|change| !change.causes.is_empty()) => TableState::OutOfDate,
+                () if of_sink.iter().any(|cause| cause.has_impact()) => TableState::OutOfDate,
+                () if verdict == Some(Verdict::Different) => TableState::OutOfDate,
+                () if lag.is_none() || copy.phase != Phase::Following => TableState::Waiting,
+                () => TableState::Streaming,
+            };
+            let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices));
+            TableStatus {
+                table: (*table).to_owned(),
+                topic: topic.map(str::to_owned),
+                state,
+                details: of_source
+                    .into_iter()
+                    .chain(of_sink)
+                    .map(ToString::to_string)
+                    .chain(remarks.cloned())
+                    .collect(),
+                rows_read,
+                lag,
+                verdict,
+            }
+        };
+        copies.iter().map(describe).collect()
+    }
+}

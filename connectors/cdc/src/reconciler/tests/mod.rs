@@ -1,0 +1,6 @@
+//! Tests of the reconciler.
+
+mod mirror;
+mod plain;
+mod simulation;
+mod status;
