@@ -4,6 +4,8 @@ import { get, path, post, remove } from "./api.js";
 import { badge } from "./health.js";
 
 const KINDS = { streaming: "good", out_of_date: "warn", dropped: "warn", stopped: "bad", equal: "good", different: "bad" };
+const URGENCY = { stopped: 2, out_of_date: 1 };
+const urgentFirst = (a, b) => (URGENCY[b.state] ?? 0) - (URGENCY[a.state] ?? 0);
 const label = name => state(name.charAt(0).toUpperCase() + name.slice(1).replaceAll("_", " "), KINDS[name]);
 const connectorLink = name => h("a", { href: `#/connector/${encodeURIComponent(name)}` }, name);
 const figure = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
@@ -55,7 +57,7 @@ export function show({ main, life, parts: [name] }) {
       figure("Last verification", verification ? [verification.verdict.replace("_", " "), h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"));
     const details = mirror.tables.flatMap(one => one.details), isOfTable = cause => details.some(text => cause.endsWith(text));
     fill(causes, mirror.causes.filter(cause => !isOfTable(cause)).map(cause => h("p.finding.error", {}, cause)));
-    rows(body, mirror.tables, one => one.table, row(key => estimates.get(key)));
+    rows(body, [...mirror.tables].sort(urgentFirst), one => one.table, row(key => estimates.get(key)));
   }
   life.watch(async signal => { mirror = await get(at, signal); draw(); }, 2000);
   // This request connects to the database, which the role `read` may not cause. The health reports an outage.
