@@ -2065,19 +2065,20 @@ components:
               task: {type: [integer, "null"]}
               occurrence: {type: [string, "null"], description: Distinguishes problems with the same kind and subject}
               message: {type: string}
-              remedies:
-                type: array
-                items:
-                  type: object
-                  required: [instruction, action]
-                  properties:
-                    instruction: {type: string}
-                    action:
-                      type: object
-                      description: Has one of its members
-                      properties:
-                        sql: {type: string}
-                        command: {type: array, items: {type: string}, description: The program and its arguments}
+              remedies: {$ref: "#/components/schemas/Remedies"}
+    Remedies:
+      type: array
+      items:
+        type: object
+        required: [instruction, action]
+        properties:
+          instruction: {type: string}
+          action:
+            type: object
+            description: Has one of its members
+            properties:
+              sql: {type: string}
+              command: {type: array, items: {type: string}, description: The program and its arguments}
     CauseKinds:
       type: array
       description: The kind of each element of causes, in the same order. Later releases may add kinds
@@ -2143,6 +2144,7 @@ components:
               side: {enum: [source, target]}
               is_error: {type: boolean}
               message: {type: string}
+              remedies: {$ref: "#/components/schemas/Remedies"}
     PlannedTable:
       type: object
       required: [table, estimated_rows]

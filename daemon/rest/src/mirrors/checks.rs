@@ -10,7 +10,7 @@ use crate::{
     error::RestError,
     v1::{MirrorFinding, MirrorPlan, PlannedTable},
 };
-use levada_connector_api::{Config, DiagnosticKind};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,13 @@ const PASSWORD_KEYS: [&str; 2] = ["database.password", "connection.password"];
 const NAMED_TABLES: usize = 20;
 
 fn error(side: &str, message: impl Into<String>) -> MirrorFinding {
-    MirrorFinding { side: side.to_owned(), is_error: true, message: message.into() }
+    MirrorFinding { side: side.to_owned(), is_error: true, message: message.into(), remedies: Vec::new() }
+}
+
+fn error_with_remedy(side: &str, message: String, remedy: Remedy) -> MirrorFinding {
+    let report = Diagnostic::stalled(message).with_remedy(remedy);
+    let finding = error(side, report.to_string());
+    MirrorFinding { remedies: report.remedies, ..finding }
 }
 
 pub(super) fn planned(table: &SourceTable) -> PlannedTable {
@@ -52,9 +58,8 @@ pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result
     }
     if view.contains(&source_name) && !(is_stopped && has_no_position) {
         plan.exists = view.contains(&sink_name);
-        let text =
-            format!("connector {source_name} exists without its sink; first run `levada mirror --remove {name}`");
-        plan.findings.extend((!plan.exists).then(|| error(SOURCE, text)));
+        let text = format!("connector {source_name} exists without its sink");
+        plan.findings.extend((!plan.exists).then(|| error_with_remedy(SOURCE, text, name.removal("first run"))));
         return Ok(plan);
     }
     // The source's own message about an empty selection names keys that the user has not written.
@@ -104,16 +109,17 @@ async fn doctor(
         explained.is_none() || one.key.as_deref() != explained || one.kind == DiagnosticKind::UNMATCHED_PATTERN
     });
     let lacks_password = |key: &str| PASSWORD_KEYS.contains(&key) && !config.contains_key(key);
-    let found = found.into_iter().map(|finding| MirrorFinding {
-        side: side.to_owned(),
-        is_error: finding.severity == "error",
-        message: match finding.key {
-Some(key) if lacks_password(&key) => format!(
-                "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
-side.to_ascii_uppercase()),
-Some(key) => format!("{key}: {}", finding.message),
-None => finding.message,
-},
+    let found = found.into_iter().map(|finding| {
+        let message = match finding.key {
+            Some(key) if lacks_password(&key) => format!(
+                "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with \
+                 --{side}-password-file",
+                side.to_ascii_uppercase()
+            ),
+            Some(key) => format!("{key}: {}", finding.message),
+            None => finding.message,
+        };
+        MirrorFinding { is_error: finding.severity == "error", ..error(side, message) }
     });
     Ok(found.collect())
 }
@@ -131,10 +137,9 @@ fn conflicts(rest: &RestState, definition: &Definition) -> Vec<MirrorFinding> {
         } else if !keys.is_empty() {
             let keys = keys.join(", ");
             let text = format!(
-                "mirror {name} exists with another {keys}; choose another name, change connector {connector}, or first run \
-                 `levada mirror --remove {name}`"
+                "mirror {name} exists with another {keys}; choose another name, or change connector {connector}"
             );
-            found.push(error(side, text));
+            found.push(error_with_remedy(side, text, name.removal("To replace the mirror, first run")));
         }
     }
     for other in view.names().into_iter().filter(|other| *other != name.source()) {
@@ -169,11 +174,10 @@ async fn topic_errors(rest: &RestState, name: &MirrorName) -> Result<Vec<MirrorF
 fn source_errors(definition: &Definition, source: &SourceSurvey) -> Vec<MirrorFinding> {
     let (slot, mut found) = (definition.name.slot(), Vec::new());
     if source.slot_bytes.is_some() {
-        let text = format!(
-            "replication slot {slot} exists, so another mirror may be using it; choose another name. If nothing will read it \
-             again, run: SELECT pg_drop_replication_slot('{slot}');"
-        );
-        found.push(error(SOURCE, text));
+        let text = format!("replication slot {slot} exists, so another mirror may be using it; choose another name");
+        let drop =
+            Remedy::sql("If nothing will read it again, run", format!("SELECT pg_drop_replication_slot('{slot}');"));
+        found.push(error_with_remedy(SOURCE, text, drop));
     }
     if source.tables.is_empty() {
         let text = if definition.source.contains_key(TABLES_KEY) {

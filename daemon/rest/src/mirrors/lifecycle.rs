@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{RestState, error::RestError, v1::MirrorRemoval};
 use axum::http::{Method, StatusCode};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Remedy};
 use serde_json::json;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -21,7 +21,7 @@ pub(super) async fn create(rest: &RestState, api: &Api, definition: &Definition)
     let name = &definition.name;
     let outcome = match delete(api, name).await {
         Ok(()) => "nothing was created".to_owned(),
-        Err(cause) => format!("{}; run `levada mirror --remove {name}`", cause.message()),
+        Err(cause) => format!("{}; {}", cause.message(), name.removal("run")),
     };
     Err(RestError::new(error.status(), format!("{}; {outcome}", error.message().trim_end_matches(';'))))
 }
@@ -127,8 +127,8 @@ async fn release(rest: &RestState, name: &MirrorName, config: &Config) -> Result
     let mut leftovers = rest.herder.inspect(config, move |config| release(config, is_own)).await.map_err(|cause| {
         let text = format!(
             "the replication slot was not dropped: {cause}. The connectors are stopped; run the command again. If the database \
-             is gone for good, first run `levada connectors delete {}`",
-            name.source()
+             is gone for good, {}",
+            Remedy::levada("first run", "connectors delete", &[&name.source()], &[])
         );
         RestError::new(StatusCode::CONFLICT, text)
     })?;

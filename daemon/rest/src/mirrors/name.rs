@@ -1,6 +1,7 @@
 //! A mirror's name, and the names that follow from it.
 
 use super::url::InvalidMirror;
+use levada_connector_api::Remedy;
 use std::fmt;
 
 /// With its prefix, a slot's name has at most 63 bytes.
@@ -51,6 +52,11 @@ impl MirrorName {
 
     pub(super) fn owns_topic(&self, topic: &str) -> bool {
         topic.strip_prefix(&self.topic_prefix()).is_some_and(|rest| rest.starts_with('.'))
+    }
+
+    /// The command that removes the mirror.
+    pub(super) fn removal(&self, instruction: &str) -> Remedy {
+        Remedy::levada(instruction, "mirror", &[], &["--remove", &self.0])
     }
 }
 

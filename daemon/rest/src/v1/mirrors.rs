@@ -1,7 +1,7 @@
 //! Bodies of `/v1/mirrors`.
 
 use super::{Problem, VerificationSummary};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Remedy};
 use levada_connector_cdc::reconciler::TableStatus;
 use serde::{Deserialize, Serialize};
 
@@ -90,6 +90,8 @@ pub struct MirrorFinding {
     pub is_error: bool,
     /// The problem and its fix.
     pub message: String,
+    /// What to run, if the check has it as data. `message` includes it.
+    pub remedies: Vec<Remedy>,
 }
 
 impl std::fmt::Display for MirrorFinding {

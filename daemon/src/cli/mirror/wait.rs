@@ -6,6 +6,7 @@ use crate::cli::{
     remote::{Rest, RestFailure, block_on, decode},
     verify,
 };
+use levada_connector_api::Action;
 use levada_env::{
     Instant,
     time::{self, Duration},
@@ -107,7 +108,8 @@ impl Watcher<'_> {
             return Ok(mirror);
         }
         let Mirror { name, health, causes, .. } = mirror;
-        let fix = format!("`levada why` shows the fix; the mirror stays until `levada mirror --remove {name}`");
+        let removal = Action::levada("mirror", &[], &["--remove", &name]);
+        let fix = format!("`levada why` shows the fix; the mirror stays until `{removal}`");
         Err(CliError::runtime([vec![format!("mirror {name} is {health}")], causes, vec![fix]].concat().join("\n")))
     }
 
