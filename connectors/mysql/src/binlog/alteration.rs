@@ -31,7 +31,6 @@ const HARMLESS: &[&str] = &[
     "PARTITION",
     "REBUILD",
     "REMOVE",
-    "REORGANIZE",
     "ROW_FORMAT",
     "STATS_AUTO_RECALC",
     "STATS_PERSISTENT",
@@ -204,6 +203,7 @@ mod tests {
                 "! ! ! !",
             ),
             ("WAIT 5 /* DROP b, */ DROP a", "-a"),
+            ("REORGANIZE PARTITION a INTO (PARTITION a VALUES IN (1, 2))", "!"),
         ] {
             assert_eq!(effects(&format!("ALTER TABLE d.`t` {clauses}")), expected, "{clauses}");
         }
