@@ -29,6 +29,9 @@ pub(crate) const GONE: &str = "gone";
 const OMITTED: &str = "omitted";
 const DEFERRABLE: &str = "deferrable";
 
+/// The subject of the change that a gap in the stream causes.
+pub(crate) const GAP: &str = "gap";
+
 const REPEATED_READ: &str = "it has no key, and some of its rows may have been sent twice, as after an interrupted snapshot. If \
                              a copy has duplicates, stop the writes to the table, empty the copy, and take a blocking snapshot \
                              of the table";
@@ -324,7 +327,7 @@ impl Histories {
                 }
             }
             Continuity::Gap => {
-                changes.push(Change::new(Likely, "gap", "some of its changes are missing from the stream"));
+                changes.push(Change::new(Likely, GAP, "some of its changes are missing from the stream"));
             }
         }
         changes

@@ -7,7 +7,7 @@ use crate::{
         Change,
     },
     diff::diff,
-    history::History,
+    history::{GAP, History},
     identity::{Column, Table, is_default},
 };
 use serde::{Deserialize, Serialize};
@@ -312,7 +312,7 @@ impl TableCopy {
         self.confirmed_limit.take_if(|limit| *limit == DeleteLimit::UNLIMITED);
         if self.phase != Phase::Unread {
             self.history.changes.iter_mut().for_each(|change| change.removes_rows = false);
-            self.history.add(Change::new(Likely, "gap", "some of its changes are missing from the stream"), now_ms);
+            self.history.add(Change::new(Likely, GAP, "some of its changes are missing from the stream"), now_ms);
         }
         if self.layout.key.is_empty() {
             self.doubt();

@@ -9,9 +9,12 @@ use super::{
     review::{FailedAttempt, Review},
     schedule::{Cause, Check, Step},
 };
-use crate::change::{
-    Certainty::{Certain, Likely, Possible},
-    Change, Revision,
+use crate::{
+    change::{
+        Certainty::{Certain, Likely, Possible},
+        Change, Revision,
+    },
+    history::GAP,
 };
 
 /// A repair counts as failed after this many inconclusive retries, whose pauses add up to an hour. It is retried nevertheless.
@@ -87,9 +90,15 @@ impl TableFacts {
         result
     }
 
-    /// Whether a user's resynchronization may delete any number of rows (invariant 15). A routed table may share its copy.
+    /// Whether a user's resynchronization may delete any number of rows (invariant 15).
     pub fn has_lost_rows(&self) -> bool {
-        self.open().any(|change| change.removes_rows) && self.sinks.iter().all(|sink| sink.is_direct)
+        self.open().any(|change| change.removes_rows) && self.sinks.iter().all(|sink| self.accepts_evidence(sink))
+    }
+
+    /// Whether a change that removes rows explains all extra rows of a copy. It does not explain those of an open gap, and a
+    /// routed table may share its copy with others.
+    fn accepts_evidence(&self, sink: &KeyedSink) -> bool {
+        sink.is_direct && sink.gap_end_offset.is_none() && self.pending(sink).all(|change| change.subject != GAP)
     }
 
     fn open(&self) -> impl Iterator<Item = &Change> {
@@ -122,7 +131,8 @@ impl TableFacts {
     }
 
     fn check(&self, sink: &KeyedSink, repairs: bool) -> Step {
-        let has_lost_rows = repairs && sink.is_direct && self.pending(sink).any(|change| change.removes_rows);
+        let has_lost_rows =
+            repairs && self.accepts_evidence(sink) && self.pending(sink).any(|change| change.removes_rows);
         let check = Some(Check { sink: sink.name.clone(), repairs, has_lost_rows });
         Step { check, is_alone: !sink.is_direct, ..self.send() }
     }

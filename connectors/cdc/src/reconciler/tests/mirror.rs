@@ -154,3 +154,16 @@ fn a_gap_gets_three_limited_repairs_and_one_snapshot() {
     }
     assert_eq!(actions, [(0, "Repair"), (2, "Send"), (6, "Repair"), (14, "Repair")]);
 }
+
+#[test]
+fn a_later_migration_does_not_lift_the_limit_of_an_open_gap() {
+    let mut record = record(Likely, false);
+    record.changes[0].removes_rows = true;
+    record.changes.push(Change { revision: 5, ..Change::new(Likely, crate::history::GAP, "changes are missing") });
+    for (settled, gap_end_offset, is_lifted) in [(4, None, false), (5, Some(1), false), (5, None, true)] {
+        let sinks = sink(Review::settled(settled)).map(|sink| KeyedSink { gap_end_offset, ..sink }).into();
+        let facts = TableFacts { record: record.clone(), is_mirror: true, own: Review::sent(10), sinks };
+        let repair = facts.assess().steps.remove(0).check.unwrap();
+        assert_eq!([repair.has_lost_rows, facts.has_lost_rows()], [is_lifted; 2]);
+    }
+}
