@@ -11,7 +11,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
 use levada_connector_cdc::mirror::Reload;
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 /// Rows that one query reads.
 const QUERY_ROWS: usize = 256;
@@ -66,11 +66,13 @@ pub(crate) struct IncompleteRows {
     in_flight: Vec<IncompleteRow>,
     /// The OID of a mirrored table whose values could not be read.
     pub failed: Option<u32>,
+    /// The OIDs of the mirrored tables whose copies have skipped the insert of a key change, and so may lack a row.
+    with_skipped_inserts: HashSet<u32>,
 }
 
 impl IncompleteRows {
     pub(crate) fn new(config: Option<Reselect>) -> Self {
-        Self { config, rows: Vec::new(), in_flight: Vec::new(), failed: None }
+        Self { config, rows: Vec::new(), in_flight: Vec::new(), failed: None, with_skipped_inserts: HashSet::new() }
     }
 
     /// Finds the values that a row lacks. Call this before its event is built. An unchanged large key is only in the `old` row.
@@ -132,12 +134,17 @@ impl IncompleteRows {
         match response.and_then(|read| Ok((fill_in(&in_flight, &read.lines, &mut output.batch)?, read.unread))) {
             Ok((filled, unread)) => {
                 let mirrored = in_flight.first().and_then(|row| row.table.mirrored.as_ref());
-                if mirrored.is_some_and(|table| may_lack_rows(table.oid)) {
+                if let Some(oid) = mirrored.map(|table| table.oid) {
                     // A sink cannot insert an incomplete row. These rows no longer exist, so their deletes follow.
                     let is_gone = |place: &usize| !filled.contains(place) && !unread.contains(place);
                     for (_, row) in in_flight.iter().enumerate().filter(|(place, _)| is_gone(place)) {
-                        if let Some(record) = output.batch.records.get_mut(row.record) {
-                            record.to_mut().headers.to_mut().push(Reload::Skip.header());
+                        let Some(record) = output.batch.records.get_mut(row.record) else { continue };
+                        let headers = &mut record.to_mut().headers;
+                        if headers.iter().any(|header| header.key == *"__debezium.oldkey") {
+                            self.with_skipped_inserts.insert(oid);
+                        }
+                        if may_lack_rows(oid) || self.with_skipped_inserts.contains(&oid) {
+                            headers.to_mut().push(Reload::Skip.header());
                         }
                     }
                 }
