@@ -2,6 +2,7 @@
 
 use crate::assignment::Slot;
 use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_connector_kit::debezium::mirror::follower::TableError;
 use levada_iceberg::{Error, catalog::CatalogError};
 use std::{fmt::Display, io};
 
@@ -23,6 +24,8 @@ pub(crate) enum Failure {
     Record(Rejection),
     /// The table has lost rows that were committed. These partitions must be read again from these offsets.
     Rewind(Vec<(Slot, i64)>),
+    /// A mirrored table cannot take a record.
+    Table(TableError),
     /// An error for the runtime.
     Task(ConnectorError),
 }
@@ -35,6 +38,10 @@ impl Failure {
             Self::Rewind(_) => restart(format!(
                 "table {table} was rolled back or replaced, and has lost records that this connector had committed"
             )),
+            Self::Table(mut error) => {
+                error.message = format!("table {table}: {}", error.message);
+                error.into()
+            }
             Self::Task(error) => ConnectorError { message: format!("table {table}: {}", error.message), ..error },
         }
     }
@@ -49,6 +56,12 @@ pub(crate) fn restart(message: String) -> ConnectorError {
 impl From<Rejection> for Failure {
     fn from(reason: Rejection) -> Self {
         Self::Record(reason)
+    }
+}
+
+impl From<TableError> for Failure {
+    fn from(error: TableError) -> Self {
+        Self::Table(error)
     }
 }
 

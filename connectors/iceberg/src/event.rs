@@ -136,11 +136,6 @@ impl<'a> Event<'a> {
         find(Self::plain(self.record).row).or_else(|| find(self.row))
     }
 
-    /// Whether it is a row that a snapshot has read.
-    pub(crate) fn is_snapshot(&self) -> bool {
-        self.is_envelope && !self.may_be_incomplete
-    }
-
     pub(crate) fn has_row(&self) -> bool {
         matches!(self.action, Action::Append | Action::Insert | Action::Upsert)
     }

@@ -13,6 +13,7 @@ use crate::{
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{ConnectorError, ErrorKind, SinkRecord};
+use levada_connector_kit::debezium::mirror::follower::{Stop, TableError, TableErrorKind};
 use std::{
     borrow::Cow,
     collections::BTreeMap,
@@ -36,9 +37,10 @@ pub(crate) struct Outage {
     retry_at: Instant,
 }
 
-/// Whether an error concerns one table, as opposed to a record or the task. An error with a cause asks for a restart.
+/// Whether an error concerns one table, as opposed to a record or the task. An error with another cause asks for a restart.
 pub(crate) fn is_confined(error: &ConnectorError) -> bool {
-    matches!(error.kind, ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Fatal) && error.source.is_none()
+    matches!(error.kind, ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Fatal)
+        && (error.source.is_none() || TableError::within(error).is_some())
 }
 
 /// A table and its position in the task's records.
@@ -51,13 +53,23 @@ pub(crate) struct Lane {
     missed: BTreeMap<Slot, i64>,
     /// The record that the table could not take. It is offered again at each retry.
     blocked: Option<(Slot, SinkRecord)>,
+    /// Set while a mirrored table has a blocked record.
+    pub stop: Option<Stop>,
     /// The records that are read again for this table.
     replays: BTreeMap<Slot, Range<i64>>,
 }
 
 impl Lane {
     pub(crate) fn new(table: TableSink) -> Self {
-        Self { table, mirror: None, outage: None, missed: BTreeMap::new(), blocked: None, replays: BTreeMap::new() }
+        Self {
+            table,
+            mirror: None,
+            outage: None,
+            missed: BTreeMap::new(),
+            blocked: None,
+            stop: None,
+            replays: BTreeMap::new(),
+        }
     }
 
     /// The lane of a partition's topic.
@@ -86,7 +98,8 @@ impl Lane {
     }
 
     /// Whether the table takes a record now. If it skips the record, that is noted.
-    pub(crate) fn admits(&mut self, slot: Slot, offset: i64, is_replay: bool) -> bool {
+    pub(crate) fn admits(&mut self, slot: Slot, record: &SinkRecord, is_replay: bool) -> bool {
+        let offset = record.offset;
         if is_replay {
             match self.replays.get_mut(&slot).filter(|range| range.contains(&offset)) {
                 Some(range) => range.start = offset,
@@ -95,8 +108,32 @@ impl Lane {
         }
         if !self.missed.is_empty() {
             self.miss(slot, offset);
+            self.search(slot, record);
         }
         self.missed.is_empty()
+    }
+
+    /// Gives a skipped record to the search for a reload.
+    fn search(&mut self, slot: Slot, record: &SinkRecord) {
+        let is_blocked = self.blocked.as_ref().is_some_and(|(own, _)| *own == slot);
+        let Some(stop) = self.stop.as_mut().filter(|_| is_blocked) else { return };
+        stop.search(record);
+        self.skip_superseded();
+    }
+
+    /// If a reload supersedes the blocked record, the table resumes at its beginning.
+    fn skip_superseded(&mut self) {
+        if let Some(stop) = self.stop.take_if(|stop| stop.is_superseded())
+            && let Some((slot, _)) = self.blocked.take()
+        {
+            self.missed.insert(slot, stop.resume_offset());
+            self.outage = None;
+        }
+    }
+
+    /// Whether the records that are still to come may end the outage.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.stop.as_ref().is_some_and(|stop| stop.search_offset().is_some() && !stop.is_final())
     }
 
     fn miss(&mut self, slot: Slot, offset: i64) {
@@ -112,11 +149,18 @@ impl Lane {
     /// Records a failure of an attempt that began at `started`.
     pub(crate) fn fail(&mut self, error: ConnectorError, started: Instant, keys: &Keys) {
         let failures = self.outage.as_ref().map_or(0, |outage| outage.failures);
+        self.stop = self.mirror.as_ref().and(self.blocked.as_ref()).map(|(_, record)| {
+            let kind =
+                if error.kind == ErrorKind::Retriable { TableErrorKind::Transient } else { TableErrorKind::Table };
+            let cause = TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, &error.message));
+            Stop::after(self.stop.take(), record, cause)
+        });
+        let message = self.stop.as_ref().map_or(error.message, |stop| stop.cause().to_string());
         let took = started.elapsed();
         let pause = if took >= SLOW_FAILURE { (took * 3).min(MAX_PAUSE) } else { Duration::ZERO };
         let retry_at = Instant::now() + BACKOFF.delay(failures).min(keys.commit_interval).max(pause);
-        self.outage =
-            Some(Outage { kind: error.kind, message: error.message, failures: failures.saturating_add(1), retry_at });
+        self.outage = Some(Outage { kind: error.kind, message, failures: failures.saturating_add(1), retry_at });
+        self.skip_superseded();
     }
 
     /// Whether [`Self::commit`] has work that does not depend on new records.
@@ -139,7 +183,7 @@ impl Lane {
         if self.outage.as_ref().is_some_and(|outage| outage.failures >= FAILURES_BEFORE_SHEDDING) {
             for (slot, offset) in self.table.shed() {
                 // The blocked record no longer follows the buffered ones.
-                self.blocked = None;
+                (self.blocked, self.stop) = (None, None);
                 self.miss(slot, offset);
             }
         }
@@ -158,7 +202,7 @@ impl Lane {
                 Err(failure) => return Err(failure),
             }
         }
-        (self.outage, self.blocked) = (None, None);
+        (self.outage, self.blocked, self.stop) = (None, None, None);
         Ok(has_committed)
     }
 
@@ -187,6 +231,7 @@ impl Lane {
         self.missed.remove(&slot);
         self.replays.remove(&slot);
         self.blocked.take_if(|(own, _)| *own == slot);
+        self.stop.take_if(|_| self.blocked.is_none());
         if self.uncommitted().next().is_none() {
             self.outage = None;
         }

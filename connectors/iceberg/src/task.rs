@@ -13,7 +13,7 @@ use crate::{
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress, Progress,
-    Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
 };
 use levada_connector_kit::problems::Problems;
 use levada_iceberg::{catalog::Catalog, storage::Observer};
@@ -392,7 +392,7 @@ impl Running {
                 }
             }
             let Some(lane) = self.tables.get_mut(name) else { continue };
-            if !lane.admits(slot, event.record.offset, is_replay) {
+            if !lane.admits(slot, event.record, is_replay) {
                 continue;
             }
             let Err(failure) = lane.accept(event, slot, services, &self.assignment) else { continue };
@@ -405,7 +405,7 @@ impl Running {
                     services.context.request_commit();
                     return Ok(None);
                 }
-                Failure::Task(_) => {
+                Failure::Table(_) | Failure::Task(_) => {
                     let (error, failing) =
                         (failure.of_table(table), self.tables.values().filter(|it| it.is_skipping()).count());
                     let is_confined = has_several && lane::is_confined(&error) && failing < MAX_MISSING_TABLES;
@@ -430,7 +430,9 @@ impl Running {
         let stopped =
             self.tables.values().map(|lane| lane.outage.as_ref().filter(|it| it.kind != ErrorKind::Retriable));
         match stopped.collect::<Option<Vec<_>>>().as_deref() {
-            Some([first, ..]) => Err(ConnectorError::new(first.kind, first.message.clone())),
+            Some([first, ..]) if !self.tables.values().all(Lane::is_searching) => {
+                Err(ConnectorError::new(first.kind, first.message.clone()))
+            }
             _ => Ok(()),
         }
     }
@@ -536,6 +538,13 @@ impl Running {
         let is_total = self.tables.values().all(|lane| lane.outage.is_some());
         let problem = |(key, lane): (&Arc<str>, &Lane)| {
             let message = &lane.outage.as_ref()?.message;
+            if let Some(stop) = &lane.stop {
+                return Some(stop.diagnostic(key).with_severity(if is_total {
+                    Severity::Stalled
+                } else {
+                    Severity::Degraded
+                }));
+            }
             let report = if is_total {
                 Diagnostic::stalled(format!("a commit is retried: {message}"))
             } else {

@@ -2,12 +2,13 @@
 //!
 //! A topic has one partition and feeds one target table. Each row schema has a [`Description`] of the table. An
 //! [`announcement`] brings a new schema when no row does, and [`Reload`] marks the records that replace all rows.
-//! A source decides what to send with its [`Copies`].
+//! A source decides what to send with its [`Copies`], and a sink what to do with its [`follower`].
 
 mod announcement;
 mod copies;
 mod description;
 pub mod follow;
+pub mod follower;
 mod guard;
 mod layout;
 mod reload;

@@ -3,7 +3,10 @@
 use super::Layout;
 use crate::error::Failure;
 use levada_connector_api::ConnectorError;
-use levada_connector_kit::debezium::mirror::DiscardedReload;
+use levada_connector_kit::debezium::mirror::{
+    Description,
+    follower::{Standing, TargetCopy},
+};
 use levada_iceberg::TableMetadata;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -66,11 +69,26 @@ pub(crate) struct State {
     pub changed_at: i64,
     /// Records below this offset have no effect on today's rows, and may not fit today's columns.
     pub superseded_below: i64,
-    /// Why the table may differ from its source until it is resynchronized.
-    pub warning: Option<String>,
-    /// The last reload, if it would have deleted too many rows.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub discarded: Option<DiscardedReload>,
+    #[serde(flatten)]
+    pub standing: Standing,
+}
+
+impl TargetCopy for State {
+    fn standing(&self) -> &Standing {
+        &self.standing
+    }
+
+    fn description(&self) -> Option<&Description> {
+        self.layout.as_ref().map(|layout| &layout.description)
+    }
+
+    fn reload_offset(&self) -> Option<i64> {
+        self.reload.as_ref().map(|reload| reload.offset)
+    }
+
+    fn superseded_below(&self) -> i64 {
+        self.superseded_below
+    }
 }
 
 impl State {
@@ -90,11 +108,6 @@ impl State {
     /// The table property that stores it.
     pub(crate) fn property(&self) -> (String, String) {
         (PROPERTY.to_owned(), serde_json::to_string(self).unwrap_or_default())
-    }
-
-    /// Whether only a reload may change the table.
-    pub(crate) fn is_held(&self) -> bool {
-        self.discarded.as_ref().is_some_and(|reload| reload.holds_copy)
     }
 
     /// The layout that records are written in.

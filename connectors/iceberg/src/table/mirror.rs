@@ -1,10 +1,7 @@
 //! Takes the events of one topic with `preset=mirror`: finds or creates its table, and lets it follow the source before
 //! each event is buffered.
 
-use super::{
-    Services, TableSink, rename,
-    transition::{Current, clears_warning},
-};
+use super::{Services, TableSink, rename, transition::Current};
 use crate::{
     assignment::{Assignment, Owned, Slot},
     error::Failure,
@@ -14,8 +11,8 @@ use crate::{
     row::schema,
     survey::has_rows,
 };
-use levada_connector_api::{ConnectorError, Diagnostic, DiagnosticKind, Impact};
-use levada_connector_kit::debezium::mirror::{Reload, resync_remedy};
+use levada_connector_api::{ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_kit::debezium::mirror::follower::{Adoption, Follower, Step, TableError, Warning, is_ignored};
 use levada_iceberg::{
     Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
@@ -33,7 +30,6 @@ const MAX_STEPS: usize = 12;
 const RENAME_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
 
 const NAME_TAKEN: DiagnosticKind = DiagnosticKind::new("name_taken", Impact::None);
-const COPY_IN_DOUBT: DiagnosticKind = DiagnosticKind::new("copy_in_doubt", Impact::WrongData);
 
 /// The link between a topic and its table.
 pub(crate) struct Mirror {
@@ -103,7 +99,7 @@ impl Mirror {
     ) -> Result<(), Failure> {
         match self.take(table, event, slot, services, assignment) {
             Err(Failure::Record(reason)) if !services.settings.tolerates_errors => {
-                Err(Failure::Task(ConnectorError::fatal(format!(
+                Err(Failure::from(TableError::record(format!(
                     "the record at offset {} of topic {} does not fit: {reason}. To skip it, set errors.tolerance=all",
                     event.record.offset, self.owner.topic
                 ))))
@@ -120,9 +116,9 @@ impl Mirror {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        let (record, keys, mark) = (event.record, &services.settings.keys, Reload::of(&event.record.headers));
+        let (record, keys) = (event.record, &services.settings.keys);
         // A tombstone only repeats its delete event.
-        if mark == Some(Reload::Skip) || event.action == Action::Tombstone {
+        if is_ignored(record) || event.action == Action::Tombstone {
             return Ok(());
         }
         if record.partition != 0 {
@@ -156,23 +152,22 @@ impl Mirror {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<bool, Failure> {
-        let (record, keys, mark) = (event.record, &services.settings.keys, Reload::of(&event.record.headers));
+        let (record, keys) = (event.record, &services.settings.keys);
         for _ in 0..MAX_STEPS {
             self.settle(table, services, assignment)?;
             let Some(tracked) = tracked(table) else { return Ok(false) };
-            let (state, generation) = (&tracked.state, tracked.generation);
-            let needs_reload = mark == Some(Reload::Row) || (mark.is_none() && state.is_held());
-            let is_ignored = record.offset < state.superseded_below || (needs_reload && state.reload.is_none());
-            if is_ignored || table.has_record(record, slot, assignment)? {
+            let (step, generation) =
+                (Follower::of(&tracked.state).step(std::slice::from_ref(record)), tracked.generation);
+            if matches!(step, Step::Skip) || table.has_record(record, slot, assignment)? {
                 return Ok(false);
             }
             let is_bound =
                 self.bound.as_ref().is_some_and(|bound| Arc::ptr_eq(&bound.0, shape) && bound.1 == generation);
-            if is_bound && mark == state.reload.as_ref().map(|_| Reload::Row) && !clears_warning(state, event) {
+            if is_bound && matches!(step, Step::Alter | Step::Write(_)) {
                 return Ok(true);
             }
             // The end of a reload reads its rows.
-            if mark.and_then(Reload::delete_limit).is_some() && table.buffered_records() > 0 {
+            if matches!(step, Step::End(_)) && table.buffered_records() > 0 {
                 table.commit(services, assignment)?;
                 continue;
             }
@@ -182,7 +177,7 @@ impl Mirror {
             let Some(tracked) = target.mirror.as_ref().filter(|it| it.generation == generation && !has_moved) else {
                 continue;
             };
-            match Current::new(target, &metadata, keys)?.next(event, slot, shape, services)? {
+            match Current::new(target, &metadata, keys)?.next(step, (slot, record.offset), shape, services)? {
                 Some(_) if !target.buffer.operations.is_empty() => drop(table.commit(services, assignment)?),
                 Some(transition) => {
                     transition.commit(target, &metadata, Some((slot, record.offset)), services, assignment)?;
@@ -210,7 +205,7 @@ impl Mirror {
         if self.named == Some(tracked.generation) {
             return Ok(());
         }
-        let State { source, warning, discarded, .. } = tracked.state.clone();
+        let State { source, standing, .. } = tracked.state.clone();
         let wanted = source
             .as_ref()
             .map(|(schema, name)| table_name(&services.settings.routing, &self.owner.topic, schema, name));
@@ -239,15 +234,11 @@ impl Mirror {
         }
         self.due_at = obstacle.as_ref().map(|_| Instant::now() + RENAME_INTERVAL);
         self.named = self::tracked(table).map(|tracked| tracked.generation);
-        let name = source.map_or_else(|| "TABLE".to_owned(), |(schema, name)| format!("{schema}.{name}"));
-        let topic = &self.owner.topic;
-        let report = |kind, text| Diagnostic::degraded(text).with_kind(kind).with_table(&name).with_topic(topic);
-        let warning = warning.map(|text| report(COPY_IN_DOUBT, format!("table {}: {text}", table.ident)));
-        for (subject, finding) in [
-            ("name", obstacle.map(|text| report(NAME_TAKEN, text))),
-            ("warning", warning.map(|warning| warning.with_remedy(resync_remedy("Run", None, &name, None)))),
-            ("reload", discarded.map(|reload| reload.diagnostic(topic))),
-        ] {
+        let (name, topic) = (source.map(|(schema, name)| format!("{schema}.{name}")), &self.owner.topic);
+        let obstacle = obstacle
+            .zip(name.as_ref())
+            .map(|(text, name)| Diagnostic::degraded(text).with_kind(NAME_TAKEN).with_table(name).with_topic(topic));
+        for (subject, finding) in [("name", obstacle), ("standing", standing.diagnostic(topic, name.as_deref()))] {
             table.findings.remove(subject);
             table.findings.extend(finding.map(|finding| (subject, finding)));
         }
@@ -313,22 +304,24 @@ impl Mirror {
         }
         let replaced = other(&loaded)?;
         let is_foreign = |it: &Owner| !it.has_names_of(&self.owner) || it.mirror_id != self.owner.mirror_id;
+        let (connector, key) = (&self.owner.connector, "iceberg.tables.takeover-enabled");
         if let Some(other) = replaced.as_ref().filter(|it| is_foreign(it) && !settings.keys.takes_over) {
-            return Err(Failure::Task(ConnectorError::config(format!(
-                "connector {} mirrors topic {} into it; choose other names with iceberg.tables.name-template, or set \
-                 iceberg.tables.takeover-enabled=true if that connector was removed",
+            let error = TableError::table(format!(
+                "connector {} mirrors topic {} into it; choose other names with iceberg.tables.name-template",
                 other.connector, other.topic
-            ))));
+            ));
+            return Err(error
+                .with_remedy(Remedy::set("If that connector was removed, run", connector, &[(key, "true")]))
+                .into());
         }
-        // A reload or a repair would delete rows that this source never wrote.
         let (branch, properties) = (&table.settings.branch, &loaded.metadata.properties);
         let is_known = State::read(&loaded.metadata)?.is_some()
             || properties.contains_key(&offsets::key(&self.owner.connector, branch));
-        if !is_known && !settings.keys.takes_over && has_rows(&loaded, branch, settings)? {
-            return Err(Failure::Task(ConnectorError::config(
-                "it has rows that this connector did not write, which the source's would replace; rename or drop it, or \
-                 set iceberg.tables.takeover-enabled=true to accept that",
-            )));
+        let adoption = Adoption { connector, key, is_allowed: settings.keys.takes_over };
+        if let Some(objection) = adoption.objection("it").filter(|_| !is_known)
+            && has_rows(&loaded, branch, settings)?
+        {
+            return Err(objection.into());
         }
         self.open(table, loaded, replaced, services, assignment)
     }
@@ -345,16 +338,16 @@ impl Mirror {
         }
         let rules = Rules { keys, is_created: true, is_empty: true, last_field_id: 0 };
         let followed = Layout::follow(None, &Schema::default(), shape, rules);
-        let schema = followed.map_err(|reason| ConnectorError::fatal(reason.to_string()))?.schema;
+        let schema = followed.map_err(|reason| TableError::record(reason.to_string()))?.schema;
         let spec = schema::partition_spec(&schema, keys, &table.settings)?;
         let mut properties = services.settings.create_properties.clone();
         default_properties(&mut properties);
         // The catalog may assign other field ids, so the layout is stored with the first commit.
-        let warning = self
-            .has_begun
-            .then(|| "it was created after the connector had begun to read, so it may lack rows".to_owned());
-        properties
-            .extend([State { owner: self.owner.clone(), is_created: true, warning, ..State::default() }.property()]);
+        let mut state = State { owner: self.owner.clone(), is_created: true, ..State::default() };
+        if self.has_begun {
+            state.standing.warn(Warning::CreatedLate);
+        }
+        properties.extend([state.property()]);
         table.create_in_catalog(&NewTable { schema, spec, properties }, services)
     }
 }

@@ -12,12 +12,13 @@ use crate::{
     assignment::{Assignment, Slot},
     config::Keys,
     error::Failure,
-    event::{Action, Event},
     index::count_missing,
     mirror::{Followed, Layout, RELOAD_BRANCH, Reloading, Rules, Shape, State, Tracked},
 };
 use levada_connector_api::ConnectorError;
-use levada_connector_kit::debezium::mirror::{DeleteLimit, DiscardedReload, Reload};
+use levada_connector_kit::debezium::mirror::follower::{
+    Count, Outcome, ReloadEnd, Standing, Step, TableError, Warning, is_replay,
+};
 use levada_iceberg::{Change, Error, MAIN_BRANCH, Schema, Table, TableMetadata, catalog::CatalogError};
 use std::sync::Arc;
 
@@ -67,36 +68,25 @@ impl<'a> Current<'a> {
         Ok(Transition { state, schema, rows: Rows::Keep, consumes: false })
     }
 
-    /// The next commit that an event needs before it can be written, if there is one.
+    /// The next commit that the step of a record needs, if there is one.
     pub(super) fn next(
         &self,
-        event: &Event<'_>,
-        slot: Slot,
+        step: Step,
+        (slot, offset): (Slot, i64),
         shape: &Shape,
         services: &Services,
     ) -> Result<Option<Transition>, Failure> {
-        let (state, mark) = (&self.tracked.state, Reload::of(&event.record.headers));
-        let limit = mark.and_then(Reload::delete_limit);
-        if mark == Some(Reload::Begin) {
-            return self.begin(shape, event.record.offset).map(Some);
+        if matches!(step, Step::Alter | Step::Write(_) | Step::End(_))
+            && let Some(alteration) = self.follow(shape, offset)?
+        {
+            return Ok(Some(alteration));
         }
-        let Some(reload) = &state.reload else {
-            if limit.is_some() {
-                let warning = "the end of a reload arrived without its beginning, so the rows were not replaced";
-                return Ok(Some(Transition {
-                    consumes: true,
-                    ..self.store(|it| it.warning = Some(warning.to_owned()))?
-                }));
-            }
-            return self.follow(shape, event.record.offset)?.map_or_else(|| self.warn(event, slot), |it| Ok(Some(it)));
-        };
-        if mark.is_none() && event.action != Action::Announce {
-            let warning = "the source abandoned a reload, so the rows were not replaced";
-            return self.discard(|state| state.warning = Some(warning.to_owned())).map(Some);
-        }
-        match (self.follow(shape, event.record.offset)?, limit) {
-            (None, Some(limit)) => Ok(Some(Transition { consumes: true, ..self.end(reload, limit, services)? })),
-            (other, _) => Ok(other),
+        match step {
+            Step::Skip => Ok(None),
+            Step::Alter | Step::Write(_) => self.warn_of_duplicates(slot),
+            Step::Begin => self.begin(shape, offset).map(Some),
+            Step::End(end) => Ok(Some(Transition { consumes: true, ..self.end(end, services)? })),
+            Step::Reset { standing, consumes } => Ok(Some(Transition { consumes, ..self.discard(standing)? })),
         }
     }
 
@@ -110,7 +100,7 @@ impl<'a> Current<'a> {
         let (is_created, last_field_id) = (self.tracked.state.is_created, self.metadata.last_column_id);
         let rules = Rules { keys: self.keys, is_created, is_empty, last_field_id };
         let mut followed =
-            Layout::follow(stored, schema, shape, rules).map_err(|it| ConnectorError::fatal(it.to_string()))?;
+            Layout::follow(stored, schema, shape, rules).map_err(|it| TableError::record(it.to_string()))?;
         if !self.keys.evolve {
             let has_same_columns = |new: &Schema| {
                 let column = |field: &levada_iceberg::Field| (field.id, field.name.clone(), field.kind.clone());
@@ -133,16 +123,20 @@ impl<'a> Current<'a> {
             if offset < state.changed_at || stored.succeeds(description) {
                 return Ok(None);
             }
-            return Err(rebuild(
-                "the source describes it with an earlier version and other columns, as after a reset of its offsets",
-            ));
+            if is_replay(&stored.description, description) {
+                return Err(TableError::record(
+                    "the source describes it with an earlier version and other columns, as after a reset of its offsets",
+                ).into());
+            }
         }
         let is_new = stored.is_none() && self.is_empty()?;
         let (mut followed, mut superseded_below) =
             (self.derive(stored, schema, shape, is_new)?, state.superseded_below);
         if followed.has_other_key {
             if !self.is_empty()? {
-                return Err(rebuild("the source table has another key, and no reload has brought its rows"));
+                return Err(
+                    TableError::record("the source table has another key, and no reload has brought its rows").into()
+                );
             }
             followed = self.derive(stored, schema, shape, true)?;
             superseded_below = if state.reload.is_some() { superseded_below } else { offset };
@@ -159,20 +153,15 @@ impl<'a> Current<'a> {
         }
         let has_no_offsets = self.target.cursors.values().all(|cursor| cursor.committed.is_none());
         if has_no_offsets && self.may_get_duplicates(&state)? {
-            state.warning = Some(DUPLICATES.to_owned());
+            state.standing.warn(Warning::Duplicates);
         }
         Ok(Some(Transition { state, schema: new, rows: Rows::Keep, consumes: false }))
     }
 
-    /// Sets or clears the warning. A table with a key is resynchronized by snapshot events, and not by a reload.
-    fn warn(&self, event: &Event<'_>, slot: Slot) -> Result<Option<Transition>, Failure> {
-        let state = &self.tracked.state;
+    fn warn_of_duplicates(&self, slot: Slot) -> Result<Option<Transition>, Failure> {
         let has_no_offsets = self.target.cursors.get(&slot).is_none_or(|cursor| cursor.committed.is_none());
-        if has_no_offsets && self.may_get_duplicates(state)? {
-            return self.store(|state| state.warning = Some(DUPLICATES.to_owned())).map(Some);
-        }
-        clears_warning(state, event)
-            .then(|| self.store(|state| (state.warning, state.discarded) = (None, None)))
+        (has_no_offsets && self.may_get_duplicates(&self.tracked.state)?)
+            .then(|| self.store(|state| state.standing.warn(Warning::Duplicates)))
             .transpose()
     }
 
@@ -206,18 +195,8 @@ impl<'a> Current<'a> {
         Ok(Transition { state, schema, rows: Rows::Begin, consumes: true })
     }
 
-    /// Returns why a reload's rows must not replace the readers', if too many would disappear (invariant 15).
-    fn check_deletes(
-        &self,
-        reload: &Reloading,
-        limit: DeleteLimit,
-        services: &Services,
-    ) -> Result<Option<DiscardedReload>, Failure> {
-        let rows = if limit == DeleteLimit::UNLIMITED { 0 } else { self.count(&self.tracked.branch)? };
-        if limit.check(rows, rows).is_ok() {
-            return Ok(None);
-        }
-        let (stored, new) = (self.tracked.state.layout.as_ref().unwrap_or(&reload.layout), &reload.layout);
+    /// How many of the `rows` that readers see are not among those of the reload.
+    fn count_missing(&self, stored: &Layout, new: &Layout, rows: u64, services: &Services) -> Result<u64, Failure> {
         let (old_schema, new_schema) = (self.metadata.schema()?, self.table.metadata().schema()?);
         let field = |schema: &Schema, id| schema.fields.iter().find(|field| field.id == id).cloned();
         let (old_fields, new_fields): (Vec<_>, Vec<_>) = stored
@@ -236,17 +215,27 @@ impl<'a> Current<'a> {
                 if services.context.cancelled() { Err(ConnectorError::cancelled()) } else { Ok(()) }
             })?;
         }
-        let (stored, new) = (&stored.description, &new.description);
-        Ok(limit.check(rows, deletes).err().map(|cause| DiscardedReload::new(new.qualified(), cause, stored, new)))
+        Ok(deletes)
     }
 
-    fn end(&self, reload: &Reloading, limit: DeleteLimit, services: &Services) -> Result<Transition, Failure> {
-        if let Some(discarded) = self.check_deletes(reload, limit, services)? {
-            return self.discard(|state| state.discarded = Some(discarded));
+    fn end(&self, mut end: ReloadEnd, services: &Services) -> Result<Transition, Failure> {
+        let state = &self.tracked.state;
+        let reload = state.reload.as_ref().ok_or_else(|| ConnectorError::fatal("it is not being reloaded"))?;
+        let (stored, new) = (state.layout.as_ref().unwrap_or(&reload.layout), &reload.layout);
+        while let Some(count) = end.next_count() {
+            let result = match count {
+                Count::Rows => self.count(&self.tracked.branch)?,
+                Count::Missing { rows } => self.count_missing(stored, new, rows, services)?,
+            };
+            end.counted(count, result);
+        }
+        let (mut standing, table) = (state.standing.clone(), new.description.qualified());
+        if end.conclude(&mut standing, &table, &stored.description, &new.description) == Outcome::Discard {
+            return self.discard(standing);
         }
         let mut transition = self.store(|state| {
             (state.layout, state.superseded_below) = (Some(reload.layout.clone()), reload.offset);
-            (state.reload, state.warning, state.discarded) = (None, None, None);
+            (state.reload, state.standing) = (None, standing);
         })?;
         // Keep the columns that another engine has added meanwhile.
         let fields = &mut transition.schema.fields;
@@ -258,9 +247,8 @@ impl<'a> Current<'a> {
         Ok(Transition { rows: Rows::Publish, ..transition })
     }
 
-    fn discard(&self, note: impl FnOnce(&mut State)) -> Result<Transition, Failure> {
-        let mut transition = self.store(note)?;
-        transition.state.reload = None;
+    fn discard(&self, standing: Standing) -> Result<Transition, Failure> {
+        let transition = self.store(|state| (state.reload, state.standing) = (None, standing))?;
         Ok(Transition { schema: self.metadata.schema()?.clone(), rows: Rows::Discard, ..transition })
     }
 
@@ -270,24 +258,8 @@ impl<'a> Current<'a> {
     }
 }
 
-const DUPLICATES: &str = "it has no key, and had rows when the connector began to write, so rows may be duplicated";
-
-/// Whether an event shows that a table with a warning is being resynchronized.
-pub(super) fn clears_warning(state: &State, event: &Event<'_>) -> bool {
-    (state.warning.is_some() || state.discarded.is_some())
-        && state.reload.is_none()
-        && event.is_snapshot()
-        && state.layout.as_ref().is_some_and(|layout| !layout.is_keyless())
-}
-
 fn source(shape: &Shape) -> (String, String) {
     (shape.description.schema.clone(), shape.description.name.clone())
-}
-
-/// The error for a table that cannot take any later record.
-fn rebuild(cause: &str) -> Failure {
-    let remedy = "drop the Iceberg table, restart the connector and run `levada resync`";
-    ConnectorError::fatal(format!("{cause}; {remedy}")).into()
 }
 
 impl Transition {

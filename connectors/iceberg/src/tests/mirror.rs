@@ -1,6 +1,7 @@
 //! With `preset=mirror`, a table follows its source through migrations, reloads, restarts and replays.
 
 use super::{
+    conformance::{Subject, conforms},
     faults::Fault,
     fixture::{UNCHANGED, Warehouse, ident},
 };
@@ -206,6 +207,24 @@ impl Pipeline {
         let problems = self.run.context.problems().into_iter().filter(|it| it.severity == Severity::Degraded);
         problems.map(|problem| problem.text).collect()
     }
+}
+
+impl Subject for Pipeline {
+    fn start_mirror(&self, partitions: &[TopicPartition], group: &GroupOffsets) -> SinkRun {
+        let keys: Vec<_> = self.config.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        let mut run = self.warehouse.task(&keys);
+        run.open(partitions, partitions, group).unwrap();
+        run
+    }
+
+    fn read_copy(&self, table: &str) -> Vec<String> {
+        self.warehouse.rows(&format!("public.{table}"))
+    }
+}
+
+#[test]
+fn the_sink_conforms() {
+    conforms(&Pipeline::new(&[]));
 }
 
 #[test]

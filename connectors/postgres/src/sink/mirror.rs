@@ -9,14 +9,15 @@ use super::{
     transaction::BEGIN,
 };
 use crate::net::{identifier, literal};
-use levada_connector_api::ErrorKind;
+use levada_connector_api::Remedy;
 use levada_connector_kit::jdbc::{
     Backend,
     sink::{
-        columns::Mismatch,
+        database::SinkError,
         ledger::OffsetStore,
-        mirror::{Actual, ActualColumn, Alteration, Blame, Definition, Mirroring},
+        mirror::{Actual, ActualColumn, Alteration, Definition, Mirroring, TableError, TableErrorKind, blocking_views},
         naming::TableName,
+        retry::ErrorClass,
     },
 };
 
@@ -138,12 +139,13 @@ impl Mirroring for Postgres {
         Ok(())
     }
 
-    fn blame(failure: &Failure) -> Option<Blame> {
+    fn table_error_kind(failure: &Failure) -> Option<TableErrorKind> {
         match failure {
-            Failure::Server(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => Some(Blame::Locked),
-            Failure::Server(error) => (!classify(error).is_transient()).then_some(Blame::Broken),
-            Failure::Record(_) => Some(Blame::Broken),
-            Failure::Runtime(error) => (error.kind == ErrorKind::Data).then_some(Blame::Broken),
+            Failure::Server(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => Some(TableErrorKind::Transient),
+            Failure::Server(error) if classify(error) == ErrorClass::Row => Some(TableErrorKind::Record),
+            Failure::Server(error) => (!classify(error).is_transient()).then_some(TableErrorKind::Table),
+            Failure::Record(_) => Some(TableErrorKind::Table),
+            Failure::Runtime(error) => TableErrorKind::of(error),
         }
     }
 }
@@ -238,12 +240,14 @@ async fn check_references(session: &Session, table: &Table) -> Result<bool> {
     let rows = session.rows("foreign keys can't be read", &sql).await?;
     let Some(row) = rows.first().filter(|row| row.get(2) == Some("t")) else { return Ok(!rows.is_empty()) };
     let [child, role] = [0, 1].map(|at| row.get(at).unwrap_or_default());
-    Err(Mismatch(format!(
-        "a foreign key of table {child} has an ON DELETE action, so writes to table {} could lose its rows; as a superuser, run \
-         `ALTER ROLE {role} SET session_replication_role = replica;` in the target, and restart the task",
+    let error = TableError::table(format!(
+        "a foreign key of table {child} has an ON DELETE action, so writes to table {} could lose its rows",
         table.name
+    ));
+    let sql = format!("ALTER ROLE {role} SET session_replication_role = replica;");
+    Err(Failure::stop(
+        error.with_remedy(Remedy::sql("Run this in the target as a superuser, and restart the task", sql)),
     ))
-    .into())
 }
 
 /// Fails with the SQL to run if views depend on a column.
@@ -265,11 +269,5 @@ async fn check_views(session: &Session, table: &Table, column: &str, change: &st
     if drops.is_empty() {
         return Ok(());
     }
-    Err(Mismatch(format!(
-        "a view uses column {column} of table {}, which the source has {change}; save its definition, run `{}` in the target, \
-         and create it again when the table has resumed",
-        table.name,
-        drops.join(" ")
-    ))
-    .into())
+    Err(Failure::stop(blocking_views(&table.name, column, change, drops.join(" "))))
 }

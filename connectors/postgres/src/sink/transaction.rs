@@ -26,6 +26,8 @@ const MAX_RECORDS: usize = 50_000;
 /// Under a stricter isolation level, [`Versions`] would not see an `ALTER TABLE` that committed while a write waited
 /// for its lock.
 pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
+/// While a mirrored table waits for a lock, such as that of an index build, the task's other tables wait too.
+const MIRROR_LOCK_TIMEOUT: &str = "; SET LOCAL lock_timeout = '2s'";
 
 impl WritePath for Postgres {
     async fn write(
@@ -92,10 +94,14 @@ struct Transaction<'t, 'w, 'r> {
 }
 
 impl Transaction<'_, '_, '_> {
+    fn begin_sql(&self) -> String {
+        [BEGIN, self.database.settings.mirror.map_or("", |_| MIRROR_LOCK_TIMEOUT)].concat()
+    }
+
     /// Writes all records without savepoints, which is the common case.
     async fn write(&mut self, steps: &[Step]) -> Result<(), Failure> {
         let (settings, session) = (&self.database.settings, &*Arc::clone(&self.connection.session));
-        let begin = if settings.defer { format!("{BEGIN}; SET CONSTRAINTS ALL DEFERRED") } else { BEGIN.to_owned() };
+        let begin = self.begin_sql() + if settings.defer { "; SET CONSTRAINTS ALL DEFERRED" } else { "" };
         let begin = session.run("a transaction can't begin", &begin);
         let body = async {
             self.batch.advance(self.connection, self.offsets).await?;
@@ -127,7 +133,7 @@ impl Transaction<'_, '_, '_> {
     async fn bisect(&mut self) -> Result<(), Failure> {
         // Constraints are not left to the commit, because a violation there could not be attributed to a record.
         let mode = if self.database.settings.defer { "DEFERRED" } else { "IMMEDIATE" };
-        let begin = format!("{BEGIN}; SET CONSTRAINTS ALL {mode}");
+        let begin = format!("{}; SET CONSTRAINTS ALL {mode}", self.begin_sql());
         self.connection.session.run("a transaction can't begin", &begin).await?;
         self.batch.advance(self.connection, self.offsets).await?;
         let mut held = Deferred::all(self.planned.len());

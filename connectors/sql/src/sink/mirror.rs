@@ -3,7 +3,7 @@
 use super::{
     ddl::{self, NewColumn},
     rebuild,
-    target::Target,
+    target::{LOCK_TIMEOUT_S, Target},
 };
 use crate::{
     catalog::{self, Table},
@@ -11,17 +11,14 @@ use crate::{
     error::{Class, Error, Result},
     literal,
 };
-use levada_connector_api::ErrorKind;
 use levada_connector_kit::jdbc::{
     Backend,
     sink::{
-        mirror::{Actual, ActualColumn, Alteration, Blame, Definition, Mirroring},
+        mirror::{Actual, ActualColumn, Alteration, Definition, Mirroring, TableErrorKind},
         naming::TableName,
     },
 };
 
-/// DDL that waits for its lock blocks the table's readers, and the task's other tables.
-const LOCK_TIMEOUT_S: u32 = 5;
 /// MySQL's error for a lock that was not granted in time.
 const LOCK_WAIT_TIMEOUT: u32 = 1205;
 
@@ -73,9 +70,7 @@ impl Mirroring for Target {
             return connection.begin().await;
         }
         let (action, lock) = ("the table cannot be locked for a change", literal::string(connection.backend, name));
-        let sql = format!(
-            "SET @levada_wait = @@lock_wait_timeout, lock_wait_timeout = {LOCK_TIMEOUT_S}; SELECT GET_LOCK({lock}, {LOCK_TIMEOUT_S})"
-        );
+        let sql = format!("SELECT GET_LOCK({lock}, {LOCK_TIMEOUT_S})");
         if connection.rows(action, sql).await?.first().and_then(|row| row.number(0)) == Some(1) {
             return Ok(());
         }
@@ -90,7 +85,7 @@ impl Mirroring for Target {
             return connection.commit().await;
         }
         let lock = literal::string(connection.backend, name);
-        run(connection, format!("DO RELEASE_LOCK({lock}); SET lock_wait_timeout = @levada_wait")).await
+        run(connection, format!("DO RELEASE_LOCK({lock})")).await
     }
 
     async fn create(
@@ -135,11 +130,12 @@ impl Mirroring for Target {
         run(connection, format!("ALTER TABLE {} {}", table.sql, clauses.join(", "))).await
     }
 
-    fn blame(error: &Error) -> Option<Blame> {
+    fn table_error_kind(error: &Error) -> Option<TableErrorKind> {
         match error {
-            Error::Database { code: LOCK_WAIT_TIMEOUT, .. } => Some(Blame::Locked),
-            Error::Runtime(error) => (error.kind == ErrorKind::Data).then_some(Blame::Broken),
-            _ => (error.class() != Class::Transient).then_some(Blame::Broken),
+            Error::Database { code: LOCK_WAIT_TIMEOUT, .. } => Some(TableErrorKind::Transient),
+            Error::Database { class: Class::Row, .. } => Some(TableErrorKind::Record),
+            Error::Runtime(error) => TableErrorKind::of(error),
+            _ => (error.class() != Class::Transient).then_some(TableErrorKind::Table),
         }
     }
 }

@@ -8,7 +8,10 @@ use crate::{
     error::{Error, Result},
     literal,
 };
-use levada_connector_kit::jdbc::{Backend, sink::mirror::Alteration};
+use levada_connector_kit::jdbc::{
+    Backend,
+    sink::mirror::{Alteration, blocking_views},
+};
 
 /// The name that a table has only within the transaction.
 const PASSING: &str = "levada_rebuilding";
@@ -70,12 +73,7 @@ async fn drop_column(connection: &mut Connection, table: &Table, name: &str, spa
     let views = strings(connection, users("view")).await?;
     if !views.is_empty() {
         let drops: Vec<_> = views.iter().map(|view| format!("DROP VIEW {};", Backend::Postgres.quote(view))).collect();
-        return Err(Error::Record(format!(
-            "a view uses column {name} of table {}, which the source has dropped; save its definition, run `{}` in the target, \
-             and create it again when the table has resumed",
-            table.name,
-            drops.join(" ")
-        )));
+        return Err(Error::Runtime(blocking_views(&table.name, name, "dropped", drops.join(" ")).into()));
     }
     for index in strings(connection, users("index")).await? {
         run(connection, format!("DROP INDEX {}", quote(&index))).await?;

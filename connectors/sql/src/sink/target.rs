@@ -21,6 +21,8 @@ use std::{fmt::Display, sync::Arc};
 
 /// MySQL's error for the victim of a deadlock.
 const DEADLOCK: u32 = 1213;
+/// While a mirrored table waits for a lock, the task's other tables wait too. Waiting DDL also blocks the table's readers.
+pub(super) const LOCK_TIMEOUT_S: u32 = 5;
 
 pub(crate) fn entry_points() -> EntryPoints {
     EntryPoints::of::<Target>()
@@ -70,6 +72,11 @@ impl Database for Target {
         if self.settings.mirror.is_some() {
             let sql = if connection.is_sqlite() { "PRAGMA foreign_keys = OFF" } else { "SET foreign_key_checks = 0" };
             connection.run("foreign keys cannot be turned off", sql).await?;
+            if !connection.is_sqlite() {
+                let sql =
+                    format!("SET lock_wait_timeout = {LOCK_TIMEOUT_S}, innodb_lock_wait_timeout = {LOCK_TIMEOUT_S}");
+                connection.run("the lock timeouts cannot be set", sql).await?;
+            }
         }
         Ok(connection)
     }

@@ -1,7 +1,7 @@
 //! The base trait of a sink driver: its configuration, connections and errors.
 
 use super::{Dialect, KeyNames, Settings, columns::Mismatch, naming::TableName, retry::ErrorClass};
-use crate::problems::Problems;
+use crate::{debezium::mirror::follower::TableError, problems::Problems};
 use levada_connector_api::{Config, ConnectorError, SinkTaskContext};
 use std::{fmt::Display, sync::Arc};
 
@@ -15,6 +15,11 @@ pub trait SinkError: Display + From<Mismatch> + From<ConnectorError> {
 
     /// A table is missing immediately after it was created or altered.
     fn table_vanished(table: &TableName) -> Self;
+
+    /// An error that stops one mirrored table.
+    fn stop(error: TableError) -> Self {
+        ConnectorError::from(error).into()
+    }
 
     /// What the error means for the batch.
     fn classify(&self) -> ErrorClass;

@@ -1,7 +1,7 @@
 //! Classifies a record as a row, a deletion, a truncation, or nothing to write.
 
 use super::{Dialect, Settings};
-use crate::debezium::{is_about_capture, is_envelope, mirror::announced_schema};
+use crate::debezium::{is_about_capture, is_envelope, mirror::follower::is_announcement};
 use levada_connector_api::{Schema, SinkRecord, Struct, Value};
 use std::sync::Arc;
 
@@ -39,11 +39,6 @@ pub fn row_schema(schema: &Arc<Schema>) -> &Arc<Schema> {
         return &after.schema;
     }
     schema
-}
-
-/// Whether a record only announces a mirrored table's schema.
-pub(super) fn is_announcement(record: &SinkRecord) -> bool {
-    record.value.is_null() && record.key.is_null() && announced_schema(&record.headers).is_some()
 }
 
 /// The row that a change event removes from a mirrored table without a key: `before` of an update or a deletion.

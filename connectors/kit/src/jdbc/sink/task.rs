@@ -5,7 +5,7 @@ use super::{
     batch::Writer,
     database::{Database, DriverResult, RetryEvent, SinkError},
     ledger::Ledger,
-    mirror::{Blame, Follower, Mirroring, Stops},
+    mirror::{Mirroring, Stops, TableError, Tables},
     retry::{Action, ErrorClass, Retries},
     typing::Typings,
 };
@@ -41,15 +41,16 @@ pub(super) fn start<D: Mirroring>(
     let problems = Arc::new(Problems::new(move |all| reporter.set_diagnostics(all)));
     Ok(Box::new(Task {
         connection: None,
+        has_connected: false,
         dialer: database.dialer(Arc::clone(&problems)).map_err(convert)?,
         runtime: runtime()?,
         writer: Writer::new(database.settings(), Arc::clone(&context))?,
         typings: Typings::new(&database.settings().typing)?,
         retries: Retries::default(),
-        follower: database
+        tables: database
             .settings()
             .mirror
-            .map(|_| Follower::new(database.settings(), Arc::clone(&context)))
+            .map(|_| Tables::new(database.settings(), Arc::clone(&context)))
             .transpose()?,
         stops: Stops::default(),
         database,
@@ -60,6 +61,8 @@ pub(super) fn start<D: Mirroring>(
 
 struct Task<D: Mirroring> {
     connection: Option<D::Connection>,
+    /// Whether the last attempt had a connection. If not, no table has caused its error.
+    has_connected: bool,
     dialer: D::Dialer,
     runtime: Runtime,
     database: D,
@@ -67,7 +70,7 @@ struct Task<D: Mirroring> {
     typings: Option<Typings>,
     retries: Retries,
     /// Set under `preset=mirror`.
-    follower: Option<Follower>,
+    tables: Option<Tables>,
     stops: Stops,
     context: Arc<dyn SinkTaskContext>,
     problems: Arc<Problems>,
@@ -94,12 +97,12 @@ impl<D: Mirroring> SinkTask for Task<D> {
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
         self.stops.owned = owned.iter().cloned().collect();
         // A partition stays paused through a rebalance, but `close` has forgotten why its table stopped.
-        if self.follower.is_some() {
+        if self.tables.is_some() {
             self.context.resume(&added.iter().map(|added| added.partition.clone()).collect::<Vec<_>>())?;
         }
         match &mut self.writer.ledger {
             Some(ledger) => ledger.claims.opened(added),
-            None if self.follower.is_none() => return Ok(()),
+            None if self.tables.is_none() => return Ok(()),
             None => {}
         }
         // Claimed now, so that reading begins at the stored offsets. The runtime does not retry this call.
@@ -118,7 +121,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        if self.follower.is_some() {
+        if self.tables.is_some() {
             return self.put_tables(records);
         }
         if records.is_empty() {
@@ -136,7 +139,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
             consumed.iter().filter(|(partition, _)| !self.stops.contains(partition)).cloned().collect();
         let metadata = self.writer.ledger.as_ref().map(Ledger::commit_metadata);
         // A mirroring task is also called while it is idle, and then needs no connection.
-        let is_idle = self.follower.is_some()
+        let is_idle = self.tables.is_some()
             && self.writer.ledger.as_ref().is_some_and(|ledger| ledger.claims.behind(&consumed).is_empty());
         if metadata.is_some() && !is_idle {
             self.run(Work::Store(&consumed))?;
@@ -149,10 +152,10 @@ impl<D: Mirroring> SinkTask for Task<D> {
         if let Some(ledger) = &mut self.writer.ledger {
             ledger.claims.closed(partitions);
         }
-        if let Some(follower) = &mut self.follower {
-            follower.end_batch();
+        if let Some(tables) = &mut self.tables {
+            tables.end_batch();
             for partition in partitions {
-                follower.forget(&partition.topic);
+                tables.forget(&partition.topic);
                 self.stops.clear(partition);
                 self.stops.owned.remove(partition);
             }
@@ -167,7 +170,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
     }
 
     fn idle_put_interval(&self) -> Option<Duration> {
-        self.follower.as_ref().map(|_| RESUME_INTERVAL)
+        self.tables.as_ref().map(|_| RESUME_INTERVAL)
     }
 
     fn stop(&mut self) {
@@ -178,52 +181,73 @@ impl<D: Mirroring> SinkTask for Task<D> {
 }
 
 impl<D: Mirroring> Task<D> {
-    /// Writes each table on its own. One that fails is paused at its first unwritten record, and is resumed after a back-off.
+    /// Writes each table on its own. One that fails is tried again after a back-off, and until then is paused or only searched.
     fn put_tables(&mut self, records: &[SinkRecord]) -> Result<()> {
         let is_same =
             |a: &SinkRecord, b: &SinkRecord| (a.original_topic(), a.partition) == (b.original_topic(), b.partition);
         for records in records.chunk_by(is_same) {
-            let remaining =
-                |task: &Self| task.follower.as_ref().map_or(records, |follower| follower.remaining(records)).first();
-            let Some(first) = remaining(self) else { continue };
+            let Some(first) = self.remaining(records).first() else { continue };
             let partition = TopicPartition { topic: Arc::clone(first.original_topic()), partition: first.partition };
-            if self.stops.is_waiting(&partition) {
-                continue;
+            if self.stops.waiting(&partition).is_none() {
+                match self.run(Work::Table(records))? {
+                    None => self.stops.clear(&partition),
+                    Some(error) => self.stop_table(&partition, first, records, error)?,
+                }
             }
-            let Some(cause) = self.run(Work::Table(records))? else {
-                self.stops.clear(&partition);
-                continue;
-            };
-            let offset =
-                self.writer.abandon(first).max(remaining(self).map(|record| record.offset)).unwrap_or(first.offset);
-            if !self.stops.contains(&partition) {
-                self.context.warn(&format!("the table of topic {} has stopped: {}", partition.topic, cause.1));
+            if let Some(stop) = self.stops.waiting(&partition) {
+                for record in records {
+                    stop.search(record);
+                }
             }
-            self.context.pause(std::slice::from_ref(&partition))?;
-            self.context.seek(&partition, offset)?;
-            self.follower.iter_mut().for_each(|follower| follower.forget(&partition.topic));
-            self.stops.failed(partition, offset, cause, Instant::now());
         }
-        self.follower.iter_mut().for_each(Follower::end_batch);
+        self.tables.iter_mut().for_each(Tables::end_batch);
         self.report_tables();
         if let Some(text) = self.stops.failure() {
             return Err(ConnectorError::fatal(text));
         }
-        let due = self.stops.take_due(Instant::now());
-        if due.is_empty() { Ok(()) } else { self.context.resume(&due) }
+        for (partition, offset) in self.stops.take_due(Instant::now()) {
+            self.context.seek(&partition, offset)?;
+            self.context.resume(&[partition])?;
+        }
+        Ok(())
+    }
+
+    fn remaining<'r>(&self, records: &'r [SinkRecord]) -> &'r [SinkRecord] {
+        self.tables.as_ref().map_or(records, |tables| tables.remaining(records))
+    }
+
+    /// Stops a table at its first unwritten record. The failed attempt at `records` began with `first`.
+    fn stop_table(
+        &mut self,
+        partition: &TopicPartition,
+        first: &SinkRecord,
+        records: &[SinkRecord],
+        error: TableError,
+    ) -> Result<()> {
+        let offset = self.writer.abandon(first);
+        let unwritten = self.remaining(records).iter().find(|record| Some(record.offset) >= offset).unwrap_or(first);
+        if !self.stops.contains(partition) {
+            self.context.warn(&format!("the table of topic {} has stopped: {error}", partition.topic));
+        }
+        self.tables.iter_mut().for_each(|tables| tables.forget(&partition.topic));
+        let search_offset = self.stops.failed(partition.clone(), unwritten, error, Instant::now()).search_offset();
+        if search_offset.is_none() {
+            self.context.pause(std::slice::from_ref(partition))?;
+        }
+        self.context.seek(partition, search_offset.unwrap_or(unwritten.offset))
     }
 
     fn report_tables(&self) {
-        let warnings = self.follower.iter().flat_map(Follower::warnings);
+        let warnings = self.tables.iter().flat_map(Tables::warnings);
         let owned = warnings.filter(|(topic, _)| self.stops.owned.iter().any(|owned| *owned.topic == ***topic));
-        let notes = self.follower.iter().flat_map(|follower| follower.notices.values()).cloned();
+        let notes = self.tables.iter().flat_map(|tables| tables.notices.values()).cloned();
         let degraded = owned.map(|(_, warning)| warning.clone());
         self.problems.set("tables", self.stops.problems().chain(degraded).chain(notes).collect());
     }
 
     /// Does the work, with immediate retries where they can help. After a retriable error the runtime calls again.
     /// Returns the cause if an error stops only the table of a [`Work::Table`].
-    fn run(&mut self, work: Work<'_>) -> Result<Option<(Blame, String)>> {
+    fn run(&mut self, work: Work<'_>) -> Result<Option<TableError>> {
         self.retries.start_call();
         loop {
             let was_connected = self.connection.is_some();
@@ -240,11 +264,15 @@ impl<D: Mirroring> Task<D> {
                 self.writer.plans.clear();
             }
             let action = self.retries.failed(class, was_connected, max);
-            if let Some(blame) = D::blame(&error).filter(|_| matches!(work, Work::Table(_)))
+            let is_own = self.has_connected && matches!(work, Work::Table(_));
+            if let Some(kind) = D::table_error_kind(&error).filter(|_| is_own)
                 && !matches!(action, Action::Retry | Action::Reload)
             {
                 self.retries = Retries::default();
-                return Ok(Some((blame, error.into_connector_error(settings.keys).message)));
+                let error = error.into_connector_error(settings.keys);
+                return Ok(Some(
+                    TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, error.message)),
+                ));
             }
             match action {
                 Action::Retry if class == ErrorClass::Altered => {}
@@ -266,6 +294,14 @@ impl<D: Mirroring> Task<D> {
                     let text = format!("a batch failed {failures} times in a row ({key}={max}): {error}");
                     return Err(ConnectorError::retries_used_up(text, ConnectorError::retriable(error.to_string())));
                 }
+                // The credentials may have been rotated, and only a new task gets them from their config provider.
+                Action::Fail if self.tables.is_some() && !self.has_connected && !self.context.cancelled() => {
+                    let restart = ConnectorError::retriable("a restart of the task reads its credentials again");
+                    return Err(ConnectorError::retries_used_up(
+                        error.into_connector_error(settings.keys).message,
+                        restart,
+                    ));
+                }
                 Action::Fail => return Err(error.into_connector_error(settings.keys)),
             }
         }
@@ -273,8 +309,9 @@ impl<D: Mirroring> Task<D> {
 
     /// Makes one attempt. An interrupted attempt drops its connection, which rolls back the open transaction.
     fn attempt(&mut self, work: Work<'_>) -> DriverResult<(), D> {
-        let Self { connection: kept, dialer, runtime, database, writer, follower, context, .. } = self;
+        let Self { connection: kept, has_connected, dialer, runtime, database, writer, tables, context, .. } = self;
         let (database, dialer, context) = (&*database, &*dialer, &**context);
+        *has_connected = false;
         let body = Box::pin(async {
             let mut connection = if let Some(open) = kept.take().filter(|connection| !D::is_closed(connection)) {
                 open
@@ -282,13 +319,12 @@ impl<D: Mirroring> Task<D> {
                 writer.connection_lost();
                 connect(database, dialer, context).await?
             };
-            let result = match (work, follower) {
-                (Work::Table(records), Some(follower)) => {
-                    follower.write(database, &mut connection, writer, records).await
-                }
+            *has_connected = true;
+            let result = match (work, tables) {
+                (Work::Table(records), Some(tables)) => tables.write(database, &mut connection, writer, records).await,
                 (Work::Table(records), None) => writer.write(database, &mut connection, records, &HashMap::new()).await,
-                (Work::Open, follower) => match (writer.store(&mut connection, &[]).await, follower) {
-                    (Ok(()), Some(follower)) => follower.open(database, &mut connection).await,
+                (Work::Open, tables) => match (writer.store(&mut connection, &[]).await, tables) {
+                    (Ok(()), Some(tables)) => tables.open(database, &mut connection).await,
                     (claimed, _) => claimed,
                 },
                 (Work::Put(records, untyped), _) => writer.write(database, &mut connection, records, untyped).await,

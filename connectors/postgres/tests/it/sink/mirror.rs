@@ -1,19 +1,24 @@
 //! `preset=mirror`. The scenarios are those of the other databases.
 
+#[path = "../../../../sql/tests/it/mirror/conformance.rs"]
+mod conformance;
 #[path = "../../../../sql/tests/it/mirror/feed.rs"]
 mod feed;
 #[path = "../../../../sql/tests/it/mirror/scenarios.rs"]
 mod scenarios;
+#[path = "../../../../sql/tests/it/mirror/topic.rs"]
+mod topic;
 
 use super::{
     first_load::{copies, logging_server},
     world::{Class, connector},
 };
 use crate::server::Server;
-use feed::{Target, Topic};
-use levada_connector_api::{Config, SinkConnector};
+use feed::Target;
+use levada_connector_api::{Config, ConnectorError, ErrorKind, SinkConnector};
 use levada_connector_kit::debezium::mirror::{Reload, survey::SourceTable};
 use scenarios::*;
+use topic::Topic;
 
 impl Target for Server {
     fn connector(&self) -> Box<dyn SinkConnector> {
@@ -32,6 +37,7 @@ impl Target for Server {
 #[test]
 fn tables_follow_their_source() {
     let server = Server::start();
+    conformance::conforms(&server);
     follows_columns_by_identity(&server);
     changes_one_equal_row_without_a_key(&server);
     a_table_may_have_the_name_of_an_upserts_new_row(&server);
@@ -57,6 +63,7 @@ fn problems_stop_single_tables() {
     let server = Server::start();
     a_problem_stops_only_its_table(&server);
     a_blocking_view_is_named(&server);
+    a_new_topic_of_the_same_table_can_inherit_its_copy(&server);
     colliding_names_fail_a_task_without_other_tables(&server);
 }
 
@@ -117,7 +124,8 @@ fn an_enforced_foreign_key_loses_no_rows_in_a_reload() {
     let (mut plain, mut cascading) = (Topic::new("p", columns), Topic::new("q", columns));
     let mut sink = server.mirror(&[&plain, &cascading], &keys);
     plain.reload(columns, &["1", "2"]).end(Reload::End).write(&mut sink);
-    server.sql(remedy(&cascading.reload(columns, &["1", "2"]).end(Reload::End).problem(&mut sink)));
+    cascading.reload(columns, &["1", "2"]).end(Reload::End).problem(&mut sink);
+    server.sql(&remedy(&sink));
     sink.stop();
     cascading.write(&mut server.mirror(&[&cascading], &keys));
     assert_eq!(server.sql("SELECT (SELECT count(*) FROM p, q), * FROM c"), "4|1|1");
@@ -172,4 +180,34 @@ fn statements_on_a_parent_spare_its_children() {
         topic.reload(columns, &["3|y"]).end(Reload::EndWithinLimit).write(&mut sink);
         assert_eq!(server.rows(&format!("SELECT id, a FROM {name} ORDER BY 1, 2")), ["1|x", "2|x", "3|x", "3|y"]);
     }
+}
+
+#[test]
+fn a_locked_table_delays_only_itself() {
+    let server = Server::with(&["max_prepared_transactions=1"]);
+    let (mut locked, mut other) = (Topic::new("a", COLUMNS), Topic::new("b", COLUMNS));
+    let mut sink = server.mirror(&[&locked, &other], &[]);
+    locked.insert(&["1|a|b"]).write(&mut sink);
+    server.sql("BEGIN; CREATE INDEX ON a (b); PREPARE TRANSACTION 'build'");
+    let problem = locked.insert(&["2|a|b"]).problem(&mut sink);
+    assert!(problem.contains("topic a has stopped") && problem.contains("lock timeout"), "{problem}");
+    other.insert(&["1|a|b"]).write(&mut sink);
+    server.sql("COMMIT PREPARED 'build'");
+    locked.write(&mut sink);
+    assert_eq!((server.sql("SELECT count(*) FROM a, b"), sink.context.problems()), ("2".to_owned(), vec![]));
+}
+
+#[test]
+fn rejected_credentials_restart_the_task_and_stop_no_table() {
+    let (server, mut topic) = (Server::start(), Topic::new("t", COLUMNS));
+    server.sql("CREATE ROLE writer LOGIN; GRANT ALL ON SCHEMA public TO writer");
+    let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=writer", server.port());
+    let mut sink = server.mirror(&[&topic], &[("connection.url", &url)]);
+    topic.write(&mut sink);
+    server.sql("ALTER ROLE writer NOLOGIN");
+    server.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'writer'");
+    let error = topic.insert(&["1|a|b"]).deliver(&mut sink).unwrap_err();
+    let cause = error.source.as_ref().and_then(|cause| cause.downcast_ref::<ConnectorError>());
+    assert_eq!((error.kind, cause.map(|cause| cause.kind)), (ErrorKind::Fatal, Some(ErrorKind::Retriable)), "{error}");
+    assert_eq!(sink.context.problems(), []);
 }

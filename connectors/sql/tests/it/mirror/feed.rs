@@ -1,14 +1,11 @@
-//! The records of a mirroring source, and a sink that reads them. The PostgreSQL sink's tests use this file too.
+//! A JDBC sink that reads the records of a mirroring source. The PostgreSQL sink's tests use this file too.
 
+use super::{conformance::Subject, topic::Topic};
 use levada_connector_api::{
-    Config, Headers, Result, Schema, SchemaType, SinkConnector, SinkRecord, TopicPartition, Value,
-    testkit::{self, GroupOffsets, SinkRun},
+    Config, Result, SinkConnector, TopicPartition,
+    testkit::{GroupOffsets, SinkRun},
 };
-use levada_connector_kit::debezium::mirror::{ColumnDescription, Description, Reload, announcement};
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 /// A target database.
 pub(super) trait Target {
@@ -34,111 +31,17 @@ pub(super) trait Target {
     }
 }
 
-/// The topic of one source table.
-pub(super) struct Topic {
-    name: &'static str,
-    pub description: Description,
-    row: Arc<Schema>,
-    pub records: Vec<SinkRecord>,
-    /// The mark of the next records.
-    pub mark: Option<Reload>,
+impl<T: Target> Subject for T {
+    fn start_mirror(&self, partitions: &[TopicPartition], group: &GroupOffsets) -> SinkRun {
+        SinkRun::start(&mut *self.connector(), self.mirror_config(&[]), partitions, group).unwrap()
+    }
+
+    fn read_copy(&self, table: &str) -> Vec<String> {
+        self.rows(&format!("SELECT * FROM {table}"))
+    }
 }
 
 impl Topic {
-    pub(super) fn new(name: &'static str, columns: &str) -> Self {
-        let description = Description { id: 1, schema: "public".into(), name: name.into(), ..Description::default() };
-        let row = Arc::new(Schema::new(SchemaType::Struct));
-        let mut topic = Self { name, description, row, records: Vec::new(), mark: None };
-        topic.alter(columns);
-        topic
-    }
-
-    pub(super) fn partition(&self) -> TopicPartition {
-        TopicPartition { topic: self.name.into(), partition: 0 }
-    }
-
-    /// Announces these columns, each as `NUMBER NAME TYPE`, with `key` or `required` after it. The others are dropped.
-    pub(super) fn alter(&mut self, columns: &str) -> &mut Self {
-        let description = &mut self.description;
-        description.dropped.extend(description.columns.drain(..).map(|column| column.number));
-        description.key.clear();
-        description.version += 1;
-        let mut fields = Vec::new();
-        for column in columns.split(", ") {
-            let words: Vec<_> = column.split(' ').collect();
-            let (number, name, sql_type) = (words[0].parse().unwrap(), words[1].to_owned(), words[2].to_owned());
-            let kind = if sql_type == "integer" { SchemaType::Int32 } else { SchemaType::String };
-            fields.push((name.clone(), Arc::new(Schema { optional: words.len() == 3, ..Schema::new(kind) })));
-            description.key.extend(words.contains(&"key").then_some(number));
-            description.dropped.retain(|dropped| *dropped != number);
-            description.columns.push(ColumnDescription { number, name, field: None, sql_type });
-        }
-        let mut row = Schema::structure(fields).optional();
-        description.attach(&mut row);
-        self.row = Arc::new(row);
-        self.announce(self.mark)
-    }
-
-    pub(super) fn announce(&mut self, mark: Option<Reload>) -> &mut Self {
-        let headers = [announcement(&self.row)].into_iter().chain(mark.map(Reload::header)).collect();
-        self.records.push(SinkRecord { headers, ..self.record(Value::Null) });
-        self
-    }
-
-    /// Adds a change event. A row is its values joined by `|`, with nothing for null.
-    pub(super) fn event(&mut self, operation: &str, before: &str, after: &str) -> &mut Self {
-        let values = |row: &str| -> Vec<Value> {
-            let value = |(text, kind): (&str, SchemaType)| match kind {
-                _ if text.is_empty() => Value::Null,
-                SchemaType::Int32 => Value::Int32(text.parse().unwrap()),
-                _ => Value::string(text),
-            };
-            row.split('|').zip(self.row.fields.iter().map(|field| field.schema.kind)).map(value).collect()
-        };
-        let image =
-            |row: &str| if row.is_empty() { Value::Null } else { Value::structure(self.row.clone(), values(row)) };
-        let parts =
-            [("before", self.row.clone()), ("after", self.row.clone()), ("op", Schema::new(SchemaType::String).into())];
-        let envelope = Arc::new(Schema::structure(parts).named("t.Envelope"));
-        let value = Value::structure(envelope.clone(), vec![image(before), image(after), Value::string(operation)]);
-        let mut record = SinkRecord { value_schema: Some(envelope), ..self.record(value) };
-        if !self.description.key.is_empty() && operation != "t" {
-            let columns = self.description.columns.iter().zip(&self.row.fields);
-            let (fields, key): (Vec<_>, Vec<_>) = (columns.zip(values(if after.is_empty() { before } else { after })))
-                .filter(|((column, _), _)| self.description.key.contains(&column.number))
-                .map(|((_, field), value)| ((field.name.clone(), field.schema.clone()), value))
-                .unzip();
-            let schema = Arc::new(Schema::structure(fields));
-            (record.key_schema, record.key) = (Some(schema.clone()), Value::structure(schema, key));
-        }
-        self.records.push(record.clone());
-        if operation == "d" {
-            self.records.push(SinkRecord {
-                offset: record.offset + 1,
-                value_schema: None,
-                value: Value::Null,
-                ..record
-            });
-        }
-        self
-    }
-
-    pub(super) fn insert(&mut self, rows: &[&str]) -> &mut Self {
-        rows.iter().fold(self, |topic, row| topic.event("c", "", row))
-    }
-
-    /// Begins a reload with these columns and rows.
-    pub(super) fn reload(&mut self, columns: &str, rows: &[&str]) -> &mut Self {
-        self.mark = Some(Reload::Skip);
-        self.alter(columns).insert(&rows[..1]).announce(Some(Reload::Begin)).mark = Some(Reload::Row);
-        self.insert(rows)
-    }
-
-    pub(super) fn end(&mut self, mark: Reload) -> &mut Self {
-        self.mark = None;
-        self.announce(Some(mark))
-    }
-
     /// Delivers the records that the sink has not consumed, and follows its seeks as the runtime does.
     pub(super) fn deliver(&self, sink: &mut SinkRun) -> Result<()> {
         let (next, seeks) = (sink.consumed.get(&self.partition()).copied().unwrap_or(0), sink.context.seeks().len());
@@ -169,10 +72,5 @@ impl Topic {
     pub(super) fn problem(&self, sink: &mut SinkRun) -> String {
         self.deliver(sink).unwrap();
         sink.context.problems().pop().expect("a problem").text
-    }
-
-    fn record(&self, value: Value) -> SinkRecord {
-        let headers: Headers = self.mark.map(Reload::header).into_iter().collect();
-        SinkRecord { headers, ..testkit::record(self.name, 0, self.records.len() as i64, value) }
     }
 }

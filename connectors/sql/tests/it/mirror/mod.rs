@@ -1,13 +1,17 @@
 //! `preset=mirror`.
 
+mod conformance;
 mod feed;
 mod scenarios;
+mod topic;
 
 use crate::{database::Database, records::debezium};
-use feed::{Target, Topic};
+use conformance::conforms;
+use feed::Target;
 use levada_connector_api::{Config, SinkConnector};
 use levada_connector_kit::debezium::mirror::Reload;
 use scenarios::*;
+use topic::Topic;
 
 impl Target for Database {
     fn connector(&self) -> Box<dyn SinkConnector> {
@@ -24,6 +28,7 @@ impl Target for Database {
 }
 
 scenarios!(
+    conforms,
     follows_columns_by_identity,
     changes_one_equal_row_without_a_key,
     a_table_may_have_the_name_of_an_upserts_new_row,
@@ -33,6 +38,7 @@ scenarios!(
     an_adopted_table_loses_no_column,
     a_key_keeps_dropped_columns,
     a_problem_stops_only_its_table,
+    a_new_topic_of_the_same_table_can_inherit_its_copy,
     colliding_names_fail_a_task_without_other_tables,
     an_ordinary_sink_skips_announcements,
     a_change_survives_an_interruption_at_each_step,

@@ -1,8 +1,8 @@
 //! What `preset=mirror` does in every database. The PostgreSQL sink's tests use this file too.
 
-use super::feed::{Target, Topic};
+use super::{feed::Target, topic::Topic};
 use levada_connector_api::{
-    OffsetMap, Problem,
+    Action, OffsetMap, Problem,
     testkit::{GroupOffsets, SinkRun},
     verify::Effect,
 };
@@ -10,10 +10,11 @@ use levada_connector_kit::debezium::mirror::Reload;
 
 pub(super) const COLUMNS: &str = "1 id integer key, 2 a text, 3 b text";
 
-/// The SQL that a message says to run.
-pub(super) fn remedy(problem: &str) -> &str {
-    let start = problem.find("run `").expect(problem) + 5;
-    &problem[start..=start + problem[start..].rfind(";`").expect(problem)]
+/// The SQL that the sink's last problem says to run.
+pub(super) fn remedy(sink: &SinkRun) -> String {
+    let problem = sink.context.diagnostics().pop().unwrap();
+    let Some(Action::Sql(sql)) = problem.remedies.first().map(|remedy| &remedy.action) else { panic!("{problem}") };
+    sql.clone()
 }
 
 pub(super) fn follows_columns_by_identity(target: &impl Target) {
@@ -195,9 +196,9 @@ pub(super) fn a_problem_stops_only_its_table(target: &impl Target) {
     assert_eq!((target.rows("SELECT count(*) FROM taken"), sink.context.problems()), (vec!["3".to_owned()], vec![]));
 
     target.rows("DROP TABLE second_table");
-    let problem = second.insert(&["2|a|b"]).problem(&mut sink);
+    second.insert(&["2|a|b"]).problem(&mut sink);
 
-    target.rows(remedy(&problem));
+    target.rows(&remedy(&sink));
     second.write(&mut sink);
     assert_eq!(target.rows("SELECT id FROM second_table"), ["2"]);
 
@@ -218,15 +219,27 @@ pub(super) fn colliding_names_fail_a_task_without_other_tables(target: &impl Tar
     other.write(&mut target.mirror(&[&other], &[]));
 }
 
+/// After a reset of the source's offsets, a renamed table gets the topic of its new name.
+pub(super) fn a_new_topic_of_the_same_table_can_inherit_its_copy(target: &impl Target) {
+    let (mut former, mut heir) = (Topic::new("former", COLUMNS), Topic::new("heir", COLUMNS));
+    let mut sink = target.mirror(&[&former, &heir], &[]);
+    former.description.name = "heir".into();
+    former.alter(COLUMNS).insert(&["1|a|b"]).write(&mut sink);
+    assert!(heir.insert(&["2|a|b"]).problem(&mut sink).contains("already the copy of topic former"));
+    target.rows(&remedy(&sink));
+    heir.write(&mut sink);
+    assert_eq!(target.rows("SELECT id FROM heir ORDER BY id"), ["1", "2"]);
+}
+
 /// MySQL's views block nothing.
 pub(super) fn a_blocking_view_is_named(target: &impl Target) {
     let mut topic = Topic::new("v", COLUMNS);
     let mut sink = target.mirror(&[&topic], &[]);
     topic.insert(&["1|a|b"]).write(&mut sink);
     target.rows("CREATE VIEW blocker AS SELECT a FROM v; CREATE INDEX v_a ON v (a)");
-    let problem = topic.alter("1 id integer key, 3 b text").problem(&mut sink);
+    topic.alter("1 id integer key, 3 b text").problem(&mut sink);
     assert_eq!(target.rows("SELECT * FROM blocker"), ["a"]);
-    target.rows(remedy(&problem));
+    target.rows(&remedy(&sink));
     topic.write(&mut sink);
     assert_eq!(target.rows("SELECT * FROM v"), ["1|b"]);
 }

@@ -18,7 +18,7 @@ use crate::{
 };
 use levada_connector_api::{Action, Diagnostic, DiagnosticKind, SourcePartition};
 use levada_connector_cdc::{
-    mirror::{Confirmation, DeleteLimit, DiscardedReload, resync_remedy},
+    mirror::{Confirmation, DeleteLimit, DiscardedReload, follower::awaits_reload, resync_remedy},
     reconciler::{Batch, Outcome, Review, TableRecord},
 };
 use levada_converters::BuiltinRegistry;
@@ -384,6 +384,17 @@ impl Job {
         store(view, source, records.iter().filter_map(named).collect()).await;
     }
 
+    /// Whether only a reload reaches one of a mirror's copies, because other records queue behind one that it has rejected.
+    /// A task fails when its last table stops.
+    fn needs_reload(&self, sink: &str) -> bool {
+        let view = &self.herder.view;
+        let (_, health) = view.health(sink, view.status(sink).as_ref(), &view.running_tasks());
+        let is_requested = |topic: &String| self.records.iter().any(|record| record.topic == *topic);
+        let is_awaited =
+            health.diagnostics().any(|report| awaits_reload(report) && report.topic.iter().any(is_requested));
+        view.is_mirror(&self.source) && view.is_mirror(sink) && (is_awaited || health.state == HealthState::Failed)
+    }
+
     fn check(&self) -> Result<(), ResyncError> {
         if self.run.control.lock().0 {
             return Err(ResyncError::Cancelled);
@@ -398,6 +409,9 @@ impl Job {
         let mut data = json!({ "data-collections": patterns });
         if let Some(confirmation) = &self.confirmation {
             confirmation.attach(&mut data);
+        }
+        if self.repairs.iter().any(|repair| self.needs_reload(&repair.sink)) {
+            data["type"] = "blocking".into();
         }
         let text = json!({ "type": "execute-snapshot", "data": data }).to_string();
         let server = |record: &TableRecord| ("server".to_owned(), record.server.clone().into());

@@ -1,13 +1,16 @@
-//! Runs the planner's steps on a topic's tables, and keeps their stored state true. The caller holds the transaction or lock.
+//! Runs the follower's steps on a topic's tables, and keeps their stored state true. The caller holds the transaction or lock.
 
 use super::{
     ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
     driver::Mirroring,
     refill::{Refill, count_deletes_sql},
-    state::{Pending, Side, State, Store, quoted},
+    state::{Pending, State, Store, quoted},
 };
 use crate::debezium::mirror::{
-    DeleteLimit, Description, DiscardedReload, follow::counterpart, identifying_columns, resync_remedy,
+    Description,
+    follow::counterpart,
+    follower::{self, Adoption, Count, Follower, Outcome, ReloadEnd, Side, Standing, TableError, TargetCopy},
+    identifying_columns, resync_remedy,
 };
 use crate::jdbc::{
     Backend,
@@ -21,24 +24,11 @@ use crate::jdbc::{
         route::{Route, Translation, table_of},
     },
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, SinkRecord};
 
 const COLUMNS_KEPT: DiagnosticKind = DiagnosticKind::new("columns_kept", Impact::None);
 /// PostgreSQL's own type for points.
 const PLAIN_POINT: &str = "point";
-
-/// What a topic's next records ask for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
-    /// Only a new schema.
-    Announce,
-    /// Rows for a table.
-    Write(Side),
-    /// An empty staging table.
-    Begin,
-    /// The staging table's rows in the table.
-    End(DeleteLimit),
-}
 
 /// One change of a topic's tables.
 pub(super) struct Change<'a, D: Mirroring> {
@@ -70,74 +60,81 @@ impl<D: Mirroring> Change<'_, D> {
         }
         if self.state.topic_id.as_ref().zip(topic_id.as_ref()).is_some_and(|(stored, current)| stored != current) {
             self.state.target.iter_mut().for_each(|tracked| tracked.description.version = 0);
-            self.state.forget_discarded_reload();
+            self.state.standing = Standing::default();
         }
         self.state.topic_id = topic_id.or(self.state.topic_id.take());
+        if !self.source_table.is_empty() {
+            self.state.source_table = Some(self.source_table.clone());
+        }
         Ok(())
     }
 
+    /// Carries out the follower's resets, and returns the step that the run then needs.
+    pub(super) async fn next_step(&mut self, run: &[SinkRecord]) -> DriverResult<follower::Step, D> {
+        loop {
+            let step = Follower::of(&self.state).step(run);
+            let follower::Step::Reset { standing, consumes } = step else { return Ok(step) };
+            self.state.standing = standing;
+            self.drop_staging().await?;
+            if consumes {
+                return Ok(follower::Step::Skip);
+            }
+        }
+    }
+
     /// Returns the route of the records, or `None` if they are not written.
-    pub(super) async fn run(&mut self, request: Request, translation: Translation) -> DriverResult<Option<Route>, D> {
+    pub(super) async fn run(
+        &mut self,
+        step: &follower::Step,
+        translation: Translation,
+    ) -> DriverResult<Option<Route>, D> {
         let mut wanted = self.wanted(&translation).await?;
         if self.state.is_released {
             self.reclaim(&wanted).await?;
         }
-        let side = match request {
-            // The staging table belongs to a later reload than these replayed records.
-            Request::Write(Side::Staging) | Request::End(_) if self.offset < self.state.reload_offset => {
-                return Ok(None);
-            }
-            Request::Announce => Side::Target,
-            Request::Write(side) => side,
-            Request::Begin => {
+        let side = match *step {
+            follower::Step::Skip | follower::Step::Reset { .. } => return Ok(None),
+            follower::Step::Alter => Side::Target,
+            follower::Step::Write(side) => side,
+            follower::Step::Begin => {
                 self.state.reload_offset = self.offset;
                 self.drop_staging().await?;
                 Side::Staging
             }
-            Request::End(limit) => return self.end(&wanted, limit).await.map(|()| None),
+            follower::Step::End(end) => return self.end(&wanted, end).await.map(|()| None),
         };
         if side == Side::Staging {
-            // The rest of a reload that has ended is replayed.
-            if request != Request::Begin && self.state.staging.is_none() {
-                return Ok(None);
-            }
             wanted = self.staged(&wanted);
         }
         let plan = match self.follow(side, &wanted, false).await? {
             Ok(plan) => plan,
-            Err(OtherKey::Unannounced(key)) if request != Request::Announce => {
+            Err(OtherKey::Unannounced) if *step != follower::Step::Alter => {
                 let table = table_of(&wanted.description);
-                let fix = if key.is_empty() {
-                    "drop its primary key".to_owned()
-                } else {
-                    format!("make ({}) its primary key", key.join(", "))
-                };
-                let text = format!(
-                    "the source's key has changed, but its rows were not reloaded into table {table}; {fix}, {}",
-                    self.resync("and then run")
-                );
-                return Err(Mismatch(text).into());
+                let text = format!("the source's key has changed, but its rows were not reloaded into table {table}");
+                return Err(D::Error::stop(TableError::record(text)));
             }
             Err(_) => return Ok(None),
         };
         let table = table_of(&plan.result.description);
-        if request == Request::Write(Side::Target) && self.state.may_have_rows {
+        if *step == follower::Step::Write(Side::Target) && self.state.may_have_rows {
             let sql = self.own_rows(&table).await?;
             if self.count(&table, &format!("SELECT count(*) FROM {sql}")).await? > 0 {
-                let text = format!(
-                    "table {table} has rows and the source has no key, so the snapshot would duplicate them; run \
-                     `DELETE FROM {sql};` in the target"
-                );
-                return Err(Mismatch(text).into());
+                let text =
+                    format!("table {table} has rows and the source has no key, so the snapshot would duplicate them");
+                let empty = Remedy::sql("Run in the target", format!("DELETE FROM {sql};"));
+                return Err(D::Error::stop(TableError::table(text).with_remedy(empty)));
             }
             self.state.may_have_rows = false;
             self.save().await?;
+        }
+        if !matches!(step, follower::Step::Write(_)) {
+            return Ok(None);
         }
         let column = |own: &str| plan.mapping.iter().find(|(name, _)| name == own).map(|(_, target)| target.clone());
         Ok(Some(translation.route(table, column)))
     }
 
-    pub(super) async fn save(&mut self) -> DriverResult<(), D> {
+    async fn save(&mut self) -> DriverResult<(), D> {
         let target = self
             .state
             .target
@@ -198,7 +195,7 @@ impl<D: Mirroring> Change<'_, D> {
                     "the source's columns {} and {} would be one column in the target; rename or exclude one",
                     other.name, column.name
                 );
-                return Err(Mismatch(text).into());
+                return Err(D::Error::stop(TableError::record(text)));
             }
             if let Some(described) = description.columns.iter_mut().find(|described| described.name == column.name) {
                 described.sql_type.clone_from(&column.sql_type);
@@ -229,51 +226,47 @@ impl<D: Mirroring> Change<'_, D> {
         Wanted { description, columns: wanted.columns.clone() }
     }
 
-    async fn end(&mut self, wanted: &Wanted, limit: DeleteLimit) -> DriverResult<(), D> {
-        if self.state.staging.is_none() {
-            return self.drop_staging().await;
-        }
+    async fn end(&mut self, wanted: &Wanted, mut end: ReloadEnd) -> DriverResult<(), D> {
         if self.follow(Side::Staging, &self.staged(wanted), false).await?.is_err() {
-            return Err(Mismatch("the source's key has changed within a reload".to_owned()).into());
+            return Err(D::Error::stop(TableError::record("the source's key has changed within a reload")));
         }
-        (self.state.discarded, self.state.warning) = (self.check_deletes(&wanted.description, limit).await?, None);
-        if self.state.discarded.is_none() && self.follow(Side::Target, wanted, true).await?.is_ok() {
+        let new = &wanted.description;
+        let stored = self.state.description().unwrap_or(new).clone();
+        while let Some(count) = end.next_count() {
+            end.counted(count, self.count_for_reload(count, &stored, new).await?);
+        }
+        let outcome = end.conclude(&mut self.state.standing, &self.source_table, &stored, new);
+        if outcome == Outcome::Publish && self.follow(Side::Target, wanted, true).await?.is_ok() {
             self.state.may_have_rows = false;
         }
         self.drop_staging().await
     }
 
-    /// Returns why the staging table's rows must not replace the table's, if too many would disappear (invariant 15).
-    async fn check_deletes(
+    async fn count_for_reload(
         &mut self,
+        count: Count,
+        stored: &Description,
         new: &Description,
-        limit: DeleteLimit,
-    ) -> DriverResult<Option<DiscardedReload>, D> {
-        if limit == DeleteLimit::UNLIMITED {
-            return Ok(None);
-        }
-        let stored = self.state.target.as_ref().map_or(new, |tracked| &tracked.description).clone();
+    ) -> DriverResult<u64, D> {
         // The table may have its new name already.
-        for table in [table_of(&stored), table_of(new)] {
+        for table in [table_of(stored), table_of(new)] {
             let (names, backend) = (self.column_names(&table).await?, self.backend());
             if names.is_empty() {
                 continue;
             }
-            let (old_columns, new_columns): (Vec<_>, Vec<_>) = (identifying_columns(&stored, new).into_iter())
+            let (old_columns, new_columns): (Vec<_>, Vec<_>) = (identifying_columns(stored, new).into_iter())
                 .map(|(old, new)| (old.name.as_str(), new.name.as_str()))
                 .filter(|(old, _)| names.iter().any(|name| ddl::is_same_column(backend, name, old)))
                 .unzip();
             let (own, staging) = (self.own_rows(&table).await?, quoted(backend, &self.store.staging(self.topic)));
-            let rows = self.count(&table, &format!("SELECT count(*) FROM {own}")).await?;
-            let deletes = if old_columns.is_empty() || limit.check(rows, rows).is_ok() {
-                rows
-            } else {
-                self.count(&table, &count_deletes_sql(backend, (&own, &old_columns), (&staging, &new_columns))).await?
+            let sql = match count {
+                Count::Rows => format!("SELECT count(*) FROM {own}"),
+                Count::Missing { rows } if old_columns.is_empty() => return Ok(rows),
+                Count::Missing { .. } => count_deletes_sql(backend, (&own, &old_columns), (&staging, &new_columns)),
             };
-            let cause = limit.check(rows, deletes).err();
-            return Ok(cause.map(|cause| DiscardedReload::new(self.source_table.clone(), cause, &stored, new)));
+            return self.count(&table, &sql).await;
         }
-        Ok(None)
+        Ok(0)
     }
 
     /// The state comes first, so that it never names a table that is gone.
@@ -319,11 +312,10 @@ impl<D: Mirroring> Change<'_, D> {
             // A topic that is read from its start builds the table again.
             None if stored.is_some() && !refills && self.offset > 0 => {
                 let forget = self.store.forget_own_sql::<D>(self.connection, self.topic);
-                let text = format!(
-                    "table {current} is gone; restore it, or run `{forget}` in the target {}",
-                    self.resync("and then")
-                );
-                return Err(Mismatch(text).into());
+                let error = TableError::table(format!("table {current} is gone"))
+                    .with_remedy(Remedy::sql("Restore it, or run in the target", forget))
+                    .with_remedy(self.resync("and then run"));
+                return Err(D::Error::stop(error));
             }
             None if side == Side::Target && !settings.create => {
                 return Err(D::Error::setup(settings.keys.create, no_table(settings, &name)));
@@ -367,22 +359,16 @@ impl<D: Mirroring> Change<'_, D> {
                 Mismatch(format!("the sink uses table {name} itself; exclude it in the source, or set {key}")).into()
             );
         }
-        self.store.check_free::<D>(self.connection, self.topic, name, key).await
+        let source_table = self.state.target.is_none().then_some(self.source_table.as_str());
+        self.store.check_free::<D>(self.connection, self.topic, source_table, name, key).await
     }
 
-    /// The rows of a table that the sink does not know may have no other copy.
     async fn check_adoptable(&mut self, name: &TableName) -> DriverResult<(), D> {
+        let is_allowed = self.database.settings().mirror.is_some_and(|mirror| mirror.adopts_tables);
+        let adoption = Adoption { connector: &self.store.connector, key: "mirror.adopt.tables", is_allowed };
+        let Some(objection) = adoption.objection(&format!("table {name}")) else { return Ok(()) };
         let sql = format!("SELECT 1 FROM {} LIMIT 1", self.own_rows(name).await?);
-        if self.database.settings().mirror.is_some_and(|mirror| mirror.adopts_tables)
-            || self.execute(name, &sql).await?.is_empty()
-        {
-            return Ok(());
-        }
-        let text = format!(
-            "table {name} has rows that this connector did not write; rename or empty it, or set mirror.adopt.tables=true to \
-             let the source's rows replace them"
-        );
-        Err(Mismatch(text).into())
+        if self.execute(name, &sql).await?.is_empty() { Ok(()) } else { Err(D::Error::stop(objection)) }
     }
 
     /// Runs one step on the table `name`.

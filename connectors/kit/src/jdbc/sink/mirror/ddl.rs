@@ -7,6 +7,7 @@ use crate::{
     debezium::mirror::{
         ColumnDescription, Description,
         follow::{Changes, counterpart, order_renames},
+        follower::is_replay,
     },
     jdbc::{
         Backend,
@@ -168,8 +169,8 @@ pub(super) struct Plan {
 pub(super) enum OtherKey {
     /// They are replayed, and a later reload replaces them.
     Superseded,
-    /// The key changed without a reload, to these columns.
-    Unannounced(Vec<String>),
+    /// The key changed without a reload.
+    Unannounced,
 }
 
 impl Plan {
@@ -208,7 +209,7 @@ pub(super) fn follow(
 ) -> Result<Plan, OtherKey> {
     let adopted = Tracked { description: wanted.description.clone(), created: false };
     let planner = Planner { stored: stored.unwrap_or(&adopted), actual, wanted, rules };
-    if planner.is_replay() { planner.replay() } else { planner.advance() }
+    if is_replay(&planner.stored.description, &wanted.description) { planner.replay() } else { planner.advance() }
 }
 
 fn key_names(description: &Description) -> Vec<String> {
@@ -241,15 +242,6 @@ impl Planner<'_> {
 
     fn is_required(&self, name: &str) -> bool {
         self.wanted.columns.iter().any(|column| column.name == name && column.not_null)
-    }
-
-    /// A lower version with a higher column number than ever before comes from a source that has started again.
-    fn is_replay(&self) -> bool {
-        let (old, new) = (&self.stored.description, &self.wanted.description);
-        let highest = |description: &Description| {
-            description.columns.iter().map(|column| column.number).chain(description.dropped.iter().copied()).max()
-        };
-        new.version < old.version && (new.id != old.id || highest(new) <= highest(old))
     }
 
     /// Maps older records to today's columns. A column with another type now may not take their values, and is left out.
@@ -285,7 +277,7 @@ impl Planner<'_> {
         let (old, new, refills) = (&self.stored.description, &self.wanted.description, self.rules.refills);
         let (changes, new_key) = (Changes::between(old, new), key_names(new));
         if changes.key_changed && !refills && !self.has_key(&new_key) {
-            return Err(OtherKey::Unannounced(new_key));
+            return Err(OtherKey::Unannounced);
         }
         let is_key_retyped = changes.retyped().any(|(_, column)| new.key.contains(&column.number));
         let is_transactional = is_transactional(self.rules.backend);

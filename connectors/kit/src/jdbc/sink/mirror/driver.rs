@@ -1,18 +1,20 @@
 //! What a driver provides for `preset=mirror`.
 
 use super::ddl::{Actual, Alteration, Definition};
+use crate::debezium::mirror::follower::{TableError, TableErrorKind};
 use crate::jdbc::{
     Backend,
     sink::{batch::WritePath, database::DriverResult, naming::TableName},
 };
+use levada_connector_api::Remedy;
 
-/// Why an error stops only one table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blame {
-    /// Another session holds a lock on the table.
-    Locked,
-    /// The table or one of its records needs a fix.
-    Broken,
+/// The error for views that use a column which the source has changed. `drops` is the SQL that drops them.
+pub fn blocking_views(table: &TableName, column: &str, change: &str, drops: String) -> TableError {
+    TableError::table(format!(
+        "a view uses column {column} of table {table}, which the source has {change}; save its definition, and create it \
+         again when the table has resumed"
+    ))
+    .with_remedy(Remedy::sql("Run in the target", drops))
 }
 
 /// How a driver alters tables to follow their source.
@@ -65,5 +67,5 @@ pub trait Mirroring: WritePath {
     ) -> DriverResult<(), Self>;
 
     /// Returns `None` if an error concerns the whole task, such as a lost connection or a conflict in the offset table.
-    fn blame(error: &Self::Error) -> Option<Blame>;
+    fn table_error_kind(error: &Self::Error) -> Option<TableErrorKind>;
 }

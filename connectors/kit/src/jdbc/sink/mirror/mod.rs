@@ -1,22 +1,23 @@
 //! `preset=mirror`: each topic feeds one table, which follows the descriptions in its records (ADR 17).
 //!
-//! `follower` splits a topic's records into runs with one row schema. Before each run, `change` brings the table to that
-//! schema by the steps that the pure planner `ddl` decides, and stores the result in `state`. `refill` has the SQL that
-//! ends a reload, and `stops` tracks the tables that have a problem.
+//! `tables` asks the shared follower for the step of each run of records. `change` carries it out, with the DDL that the pure
+//! planner `ddl` decides, and stores the result in `state`. `refill` has the SQL that ends a reload, and `stops` schedules the
+//! attempts of stopped tables.
 //!
 //! Invariants: the stored description is true of the table whenever rows are written, also after a crash between two DDL
-//! statements; a stopped table's offset never passes its first unwritten record.
+//! statements; a stopped table's offset passes its first unwritten record only if a complete reload supersedes that.
 
 mod change;
 mod ddl;
 mod driver;
-mod follower;
 mod refill;
 mod state;
 mod stops;
+mod tables;
 
+pub use crate::debezium::mirror::follower::{TableError, TableErrorKind};
 pub use ddl::{Actual, ActualColumn, Alteration, Definition};
-pub use driver::{Blame, Mirroring};
-pub(super) use follower::Follower;
+pub use driver::{Mirroring, blocking_views};
 pub(super) use state::alter_offsets;
 pub(super) use stops::Stops;
+pub(super) use tables::Tables;

@@ -5,27 +5,23 @@ use crate::jdbc::{
     Backend, TableId,
     sink::{
         Dialect, Settings,
-        columns::Mismatch,
         database::{DriverResult, SinkError},
         ledger,
         naming::TableName,
     },
 };
-use crate::{debezium::mirror::DiscardedReload, problems::Problems};
+use crate::{
+    debezium::mirror::{
+        Description,
+        follower::{Side, Standing, TableError, TargetCopy},
+    },
+    problems::Problems,
+};
 use levada_connector_api::{Config, ConnectorError, Diagnostic, OffsetChange, Remedy, Result};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 const TABLE: &str = "levada_tables";
-
-/// One of the two tables of a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Side {
-    /// The table that readers use.
-    Target,
-    /// The table that collects the rows of a reload.
-    Staging,
-}
 
 /// A DDL statement that may or may not have run, in a database that cannot roll it back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,26 +50,29 @@ pub(super) struct State {
     pub is_released: bool,
     /// The `mirror.id` of the sink that wrote this.
     pub mirror_id: Option<String>,
-    /// The last reload, if it was discarded.
-    pub discarded: Option<DiscardedReload>,
-    /// The same as a message, which earlier releases stored instead.
-    pub warning: Option<String>,
+    /// The qualified name of the source's table.
+    pub source_table: Option<String>,
+    #[serde(flatten)]
+    pub standing: Standing,
+}
+
+impl TargetCopy for State {
+    fn standing(&self) -> &Standing {
+        &self.standing
+    }
+
+    fn description(&self) -> Option<&Description> {
+        self.target.as_ref().map(|tracked| &tracked.description)
+    }
+
+    fn reload_offset(&self) -> Option<i64> {
+        self.staging.as_ref().map(|_| self.reload_offset)
+    }
 }
 
 impl State {
-    /// The report of a discarded reload.
     pub(super) fn diagnostic(&self, topic: &str) -> Option<Diagnostic> {
-        let of_text = |text| Diagnostic::degraded(text).with_kind(DiscardedReload::KIND).with_topic(topic);
-        self.discarded.as_ref().map(|reload| reload.diagnostic(topic)).or(self.warning.as_ref().map(of_text))
-    }
-
-    /// Whether only a reload may change the table.
-    pub(super) fn is_held(&self) -> bool {
-        self.discarded.as_ref().is_some_and(|reload| reload.holds_copy)
-    }
-
-    pub(super) fn forget_discarded_reload(&mut self) {
-        (self.discarded, self.warning) = (None, None);
+        self.standing.diagnostic(topic, self.source_table.as_deref())
     }
 
     pub(super) fn side(&mut self, side: Side) -> &mut Option<Tracked> {
@@ -116,7 +115,7 @@ pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
 pub(super) struct Store {
     name: TableName,
     offsets: Option<TableName>,
-    connector: String,
+    pub connector: String,
     mirror_id: Option<String>,
 }
 
@@ -179,9 +178,8 @@ impl Store {
             let Ok([topic, state]) = <[String; 2]>::try_from(row) else { continue };
             let state = serde_json::from_str(&state).map_err(|error| {
                 let forget = self.forget_sql::<D>(connection, &self.connector, &topic);
-                Mismatch(format!(
-                    "the state of topic {topic} is invalid ({error}); to adopt its table again, run `{forget}`"
-                ))
+                let error = TableError::table(format!("the state of topic {topic} is invalid ({error})"));
+                D::Error::stop(error.with_remedy(Remedy::sql("To adopt its table again, run in the target", forget)))
             })?;
             states.push((topic, state));
         }
@@ -254,11 +252,12 @@ impl Store {
         Ok(())
     }
 
-    /// Fails if `target` is the copy of another topic.
+    /// Fails if `target` is the copy of another topic. `source_table` is given if this topic has no table yet.
     pub(super) async fn check_free<D: Mirroring>(
         &self,
         connection: &mut D::Connection,
         topic: &str,
+        source_table: Option<&str>,
         target: &TableName,
         naming_key: &str,
     ) -> DriverResult<(), D> {
@@ -272,12 +271,21 @@ impl Store {
             if let [connector, other] = &row[..]
                 && (connector, other.as_str()) != (&self.connector, topic)
             {
-                let forget = self.forget_sql::<D>(connection, connector, other);
-                return Err(Mismatch(format!(
+                let mut sql = self.forget_sql::<D>(connection, connector, other);
+                // After a reset of the source's offsets, a renamed table has a new topic, which can inherit its copy.
+                if *connector == self.connector
+                    && let Some((_, state)) = self.read::<D>(connection, Some(other)).await?.pop()
+                    && source_table.is_some_and(|table| state.source_table.as_deref() == Some(table))
+                {
+                    sql = self.hand_over_sql::<D>(connection, other, topic);
+                }
+                let error = TableError::table(format!(
                     "table {target} is already the copy of topic {other} of connector {connector}; set {naming_key} so that \
-                     the names differ, or, if that copy has ended, run `{forget}` in the target"
-                ))
-                .into());
+                     the names differ"
+                ));
+                return Err(D::Error::stop(
+                    error.with_remedy(Remedy::sql("If that copy has ended, run in the target", sql)),
+                ));
             }
         }
         Ok(())
@@ -286,6 +294,12 @@ impl Store {
     /// The statement that makes this connector forget a topic's table.
     pub(super) fn forget_own_sql<D: Mirroring>(&self, connection: &D::Connection, topic: &str) -> String {
         self.forget_sql::<D>(connection, &self.connector, topic)
+    }
+
+    fn hand_over_sql<D: Mirroring>(&self, connection: &D::Connection, from: &str, to: &str) -> String {
+        let (forget, table) = (self.forget_own_sql::<D>(connection, to), quoted(D::backend(connection), &self.name));
+        let [connector, from, to] = [self.connector.as_str(), from, to].map(|text| D::literal(connection, text));
+        format!("{forget} UPDATE {table} SET topic = {to} WHERE connector = {connector} AND topic = {from};")
     }
 
     fn forget_sql<D: Mirroring>(&self, connection: &D::Connection, connector: &str, topic: &str) -> String {

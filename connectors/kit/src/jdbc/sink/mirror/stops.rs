@@ -1,7 +1,7 @@
-//! The tables that a problem has stopped, and when each is tried again. Pure state.
+//! Schedules the attempts of a task's stopped tables. Pure state.
 
-use super::driver::Blame;
-use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
+use crate::debezium::mirror::follower::{Stop, TableError};
+use levada_connector_api::{Diagnostic, SinkRecord, TopicPartition};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
@@ -9,15 +9,10 @@ use std::{
 
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(16);
-/// The failures of each table after which a task without a running table fails. Until then, a table whose topic is not
-/// assigned yet may clear the problem, for example with a referenced row.
-const FINAL_FAILURES: u32 = 3;
 
-struct Stop {
-    reason: String,
-    blame: Blame,
-    offset: i64,
-    failures: u32,
+struct Scheduled {
+    stop: Stop,
+    backoff: Duration,
     /// `None` while it is being tried again.
     retry_at: Option<Instant>,
 }
@@ -26,21 +21,22 @@ struct Stop {
 #[derive(Default)]
 pub(in crate::jdbc::sink) struct Stops {
     pub owned: BTreeSet<TopicPartition>,
-    stopped: BTreeMap<TopicPartition, Stop>,
+    stopped: BTreeMap<TopicPartition, Scheduled>,
 }
 
 impl Stops {
-    /// Records that the record at `offset` could not be written.
+    /// Records a failed attempt, whose first unwritten record is `record`.
     pub(in crate::jdbc::sink) fn failed(
         &mut self,
         partition: TopicPartition,
-        offset: i64,
-        (blame, reason): (Blame, String),
+        record: &SinkRecord,
+        error: TableError,
         now: Instant,
-    ) {
-        let before = self.stopped.get(&partition).filter(|stop| stop.offset == offset).map_or(0, |stop| stop.failures);
-        let retry_at = Some(now + FIRST_BACKOFF.saturating_mul(2u32.saturating_pow(before)).min(MAX_BACKOFF));
-        self.stopped.insert(partition, Stop { reason, blame, offset, failures: before.saturating_add(1), retry_at });
+    ) -> &Stop {
+        let before = self.stopped.remove(&partition).filter(|before| before.stop.resume_offset() == record.offset);
+        let backoff = before.as_ref().map_or(FIRST_BACKOFF, |before| MAX_BACKOFF.min(before.backoff * 2));
+        let stop = Stop::after(before.map(|before| before.stop), record, error);
+        &self.stopped.entry(partition).or_insert(Scheduled { stop, backoff, retry_at: Some(now + backoff) }).stop
     }
 
     /// Records that a table runs, or is no longer this task's.
@@ -53,35 +49,27 @@ impl Stops {
         self.stopped.contains_key(partition)
     }
 
-    /// Whether a table waits for its next attempt.
-    pub(in crate::jdbc::sink) fn is_waiting(&self, partition: &TopicPartition) -> bool {
-        self.stopped.get(partition).is_some_and(|stop| stop.retry_at.is_some())
+    /// The stop of a table that waits for its next attempt.
+    pub(in crate::jdbc::sink) fn waiting(&mut self, partition: &TopicPartition) -> Option<&mut Stop> {
+        self.stopped.get_mut(partition).filter(|table| table.retry_at.is_some()).map(|table| &mut table.stop)
     }
 
-    /// The partitions to resume.
-    pub(in crate::jdbc::sink) fn take_due(&mut self, now: Instant) -> Vec<TopicPartition> {
-        let due = |(partition, stop): (&TopicPartition, &mut Stop)| {
-            stop.retry_at.take_if(|at| *at <= now).map(|_| partition.clone())
+    /// The partitions to try again, each with its offset.
+    pub(in crate::jdbc::sink) fn take_due(&mut self, now: Instant) -> Vec<(TopicPartition, i64)> {
+        let due = |(partition, Scheduled { stop, retry_at, .. }): (&TopicPartition, &mut Scheduled)| {
+            retry_at.take_if(|at| *at <= now || stop.is_superseded()).map(|_| (partition.clone(), stop.resume_offset()))
         };
         self.stopped.iter_mut().filter_map(due).collect()
     }
 
     pub(in crate::jdbc::sink) fn problems(&self) -> impl Iterator<Item = Diagnostic> {
-        self.stopped.iter().map(|(partition, Stop { reason, offset, .. })| {
-            Diagnostic::degraded(format!(
-                "the table of topic {} has stopped: {reason}. It resumes by itself from offset {offset}",
-                partition.topic
-            ))
-            .with_kind(DiagnosticKind::TABLE_STOPPED)
-            .with_topic(&*partition.topic)
-        })
+        self.stopped.iter().map(|(partition, table)| table.stop.diagnostic(&partition.topic))
     }
 
     /// The task's error if all its tables have stopped for a cause that waiting does not fix.
     pub(in crate::jdbc::sink) fn failure(&self) -> Option<String> {
-        let is_final = |stop: &Stop| stop.blame == Blame::Broken && stop.failures >= FINAL_FAILURES;
-        let (partition, stop) = self.stopped.first_key_value()?;
-        (self.owned.iter().all(|owned| self.stopped.get(owned).is_some_and(is_final)))
-            .then(|| format!("all tables of the task have stopped. That of topic {}: {}", partition.topic, stop.reason))
+        let (TopicPartition { topic, .. }, first) = self.stopped.first_key_value()?;
+        (self.owned.iter().all(|owned| self.stopped.get(owned).is_some_and(|table| table.stop.is_final())))
+            .then(|| format!("all tables of the task have stopped. That of topic {topic}: {}", first.stop.cause()))
     }
 }

@@ -1,14 +1,17 @@
 //! Splits a topic's records into runs with one row schema and one table, and prepares the table before each run is written.
 
 use super::{
-    change::{Change, Request},
+    change::Change,
     driver::Mirroring,
-    state::{Side, State, Store},
+    state::{State, Store},
 };
 use crate::{
     debezium::{
         is_about_capture,
-        mirror::{Reload, announced_schema},
+        mirror::{
+            announced_schema,
+            follower::{Follower, Side, Step, is_announcement, is_ignored, run_length},
+        },
     },
     jdbc::sink::{
         Settings,
@@ -19,9 +22,7 @@ use crate::{
         route::{Route, Translation},
     },
 };
-use levada_connector_api::{
-    Diagnostic, Result, Schema, SinkRecord, SinkTaskContext, TopicPartition, verify::REPAIR_HEADER,
-};
+use levada_connector_api::{Diagnostic, Result, Schema, SinkRecord, SinkTaskContext, TopicPartition};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -29,7 +30,7 @@ use std::{
 
 /// How the records of a run are written.
 #[derive(Clone)]
-enum Way {
+enum WriteMode {
     Routed(Arc<Route>),
     /// They have no description, so they are written as without the preset.
     Plain,
@@ -38,14 +39,16 @@ enum Way {
 
 /// The last run of a topic.
 struct Prepared {
-    side: Side,
+    step: Step,
+    /// The state after that step.
+    state: State,
     /// `None` if it had only tombstones.
     schema: Option<Arc<Schema>>,
-    way: Way,
+    mode: WriteMode,
 }
 
 /// A task's tables under the preset.
-pub(in crate::jdbc::sink) struct Follower {
+pub(in crate::jdbc::sink) struct Tables {
     store: Store,
     has_store: bool,
     context: Arc<dyn SinkTaskContext>,
@@ -60,7 +63,7 @@ pub(in crate::jdbc::sink) struct Follower {
     pub(in crate::jdbc::sink) notices: BTreeMap<String, Diagnostic>,
 }
 
-impl Follower {
+impl Tables {
     pub(in crate::jdbc::sink) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
         let (store, (prepared, next, warnings, gaps, notices)) =
             (Store::new(settings, context.connector())?, Default::default());
@@ -121,15 +124,15 @@ impl Follower {
             let topic = first.original_topic();
             let run;
             (run, rest) = rest.split_at(run_length(rest));
-            let way = Box::pin(self.way(database, connection, writer, run)).await?;
-            if !matches!(way, Way::Skipped) {
-                writer.plans.route = if let Way::Routed(route) = way { Some(route) } else { None };
+            let mode = Box::pin(self.prepare(database, connection, writer, run)).await?;
+            if !matches!(mode, WriteMode::Skipped) {
+                writer.plans.route = if let WriteMode::Routed(route) = mode { Some(route) } else { None };
                 let written = writer.write(database, connection, run, &HashMap::new()).await;
                 // A user may have altered or dropped the table, so a retry looks at it again.
                 written.inspect_err(|_| drop(self.prepared.remove(topic)))?;
             }
             // Otherwise a restart would apply the announcements since the last row again.
-            if event::is_announcement(first) {
+            if is_announcement(first) {
                 let partition = TopicPartition { topic: Arc::clone(topic), partition: first.partition };
                 writer.store(connection, &[(partition, first.offset + 1)]).await?;
             }
@@ -141,39 +144,29 @@ impl Follower {
     }
 
     /// Prepares the table of a run.
-    async fn way<D: Mirroring>(
+    async fn prepare<D: Mirroring>(
         &mut self,
         database: &D,
         connection: &mut D::Connection,
         writer: &mut Writer<D>,
         run: &[SinkRecord],
-    ) -> DriverResult<Way, D> {
-        let Some(first) = run.first() else { return Ok(Way::Skipped) };
-        let (topic, mark) = (first.original_topic(), Reload::of(&first.headers));
+    ) -> DriverResult<WriteMode, D> {
+        let Some(first) = run.first().filter(|first| !is_ignored(first)) else { return Ok(WriteMode::Skipped) };
+        let topic = first.original_topic();
         let announced = announced_schema(&first.headers)
             .transpose()
             .map_err(|error| Mismatch(format!("the announcement at offset {} is invalid: {error}", first.offset)))?;
-        let request = match (mark, announced.is_some()) {
-            (Some(Reload::Skip), _) | (Some(Reload::Row), true) => return Ok(Way::Skipped),
-            (Some(Reload::Begin), _) => Request::Begin,
-            (Some(mark), _) => mark.delete_limit().map_or(Request::Write(Side::Staging), Request::End),
-            (None, true) => Request::Announce,
-            (None, false) => Request::Write(Side::Target),
-        };
         let value_schema = run.iter().find_map(|record| record.value_schema.as_ref());
         if value_schema.is_some_and(|schema| is_about_capture(schema)) {
-            return Ok(Way::Skipped);
+            return Ok(WriteMode::Skipped);
         }
         let schema = announced.or_else(|| value_schema.map(|schema| Arc::clone(event::row_schema(schema))));
-        let is_repair = |record: &SinkRecord| record.headers.iter().any(|header| *header.key == *REPAIR_HEADER);
-        let ends_warning = self.warnings.contains_key(&**topic) && run.iter().any(is_repair);
         if let Some(last) = self.prepared.get(topic)
-            && request == Request::Write(last.side)
+            && Follower::of(&last.state).step(run) == last.step
             && (schema.is_none() || schema == last.schema)
-            && (first.partition == 0 || matches!(last.way, Way::Plain))
-            && !ends_warning
+            && (first.partition == 0 || matches!(last.mode, WriteMode::Plain))
         {
-            return Ok(last.way.clone());
+            return Ok(last.mode.clone());
         }
 
         self.prepared.remove(topic);
@@ -206,28 +199,26 @@ impl Follower {
             gap: None,
             notice: None,
         };
-        let mut way = Way::Skipped;
+        let (mut step, mut mode) = (Step::Skip, WriteMode::Skipped);
         D::begin_change(change.connection, &lock).await?;
         let result = Box::pin(async {
             let partition = TopicPartition { topic: Arc::clone(topic), partition: first.partition };
             writer.fence(change.connection, partition).await?;
             change.load(self.context.topic_id(topic)).await?;
-            if change.state.is_held() && matches!(request, Request::Announce | Request::Write(Side::Target)) {
-                return Ok(());
-            }
-            if ends_warning && !change.state.is_held() {
-                change.state.forget_discarded_reload();
-                change.save().await?;
-            }
+            step = change.next_step(run).await?;
             let has_values = run.iter().any(|record| !record.value.is_null());
-            way = match (translation, request) {
-                (Some(translation), _) => {
-                    change.run(request, translation).await?.map_or(Way::Skipped, |route| Way::Routed(Arc::new(route)))
-                }
-                (None, Request::Write(side)) => match change.state.side(side) {
-                    None if side == Side::Target => Way::Plain,
-                    None => Way::Skipped,
-                    Some(tracked) if !has_values => Way::Routed(Arc::new(Route::for_tombstones(&tracked.description))),
+            mode = match (translation, &step) {
+                (_, Step::Skip) => WriteMode::Skipped,
+                (Some(translation), _) => change
+                    .run(&step, translation)
+                    .await?
+                    .map_or(WriteMode::Skipped, |route| WriteMode::Routed(Arc::new(route))),
+                (None, &Step::Write(side)) => match change.state.side(side) {
+                    None if side == Side::Target => WriteMode::Plain,
+                    None => WriteMode::Skipped,
+                    Some(tracked) if !has_values => {
+                        WriteMode::Routed(Arc::new(Route::for_tombstones(&tracked.description)))
+                    }
                     Some(_) => return Err(undescribed(first).into()),
                 },
                 (None, _) => return Err(undescribed(first).into()),
@@ -240,9 +231,10 @@ impl Follower {
 
         let Change { state, source_table, notice, gap, .. } = change;
         self.keep_reports(topic, &source_table, &state, (notice, gap));
-        let Request::Write(side) = request else { return Ok(Way::Skipped) };
-        self.prepared.insert(Arc::clone(topic), Prepared { side, schema, way: way.clone() });
-        Ok(way)
+        if matches!(step, Step::Write(_) | Step::Skip) {
+            self.prepared.insert(Arc::clone(topic), Prepared { step, state, schema, mode: mode.clone() });
+        }
+        Ok(mode)
     }
 
     fn keep_reports(
@@ -266,19 +258,4 @@ fn undescribed(record: &SinkRecord) -> Mismatch {
          schemas",
         record.offset
     ))
-}
-
-/// How many records at the start have the same mark and value schema. Tombstones fit any schema, and an announcement is alone.
-fn run_length(records: &[SinkRecord]) -> usize {
-    let Some(first) = records.first() else { return 0 };
-    if event::is_announcement(first) {
-        return 1;
-    }
-    let (mark, mut schema) = (Reload::of(&first.headers), None);
-    let fits = |record: &&SinkRecord| {
-        let has_schema =
-            record.value_schema.as_ref().is_none_or(|own| *schema.get_or_insert_with(|| Arc::clone(own)) == *own);
-        has_schema && Reload::of(&record.headers) == mark && !event::is_announcement(record)
-    };
-    records.iter().take_while(fits).count()
 }
