@@ -163,6 +163,8 @@ def test_foreign_rows_stop_their_table_and_foreign_columns_stay(mirrors):
         return sorted([row[0]] for row in copy.rows) == expected and copy.columns == ["id", "a", "n"]
 
     pipe.create(SINK, {**pipe.sink_config(), "iceberg.tables.takeover-enabled": "true"})
+    wait_for_health(pipe, "DEGRADED", "public.taken", "--max-deletes")
+    pipe.cli("resync", SOURCE, "public.taken", "--max-deletes", "100")
     levada.wait_for(lambda: has_kept_its_column("taken"), 90, lambda: pipe.describe(pipe.differences()))
     with pipe.stopped(SINK):
         assert pipe.rest.put(f"/connectors/{SINK}/config", {**pipe.sink_config(), "iceberg.tables.drop-columns-enabled": "false"}).status == 200
