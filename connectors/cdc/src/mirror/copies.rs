@@ -597,6 +597,20 @@ mod tests {
     }
 
     #[test]
+    fn a_later_migration_does_not_lift_the_limit_after_a_gap() {
+        let copies = &mut Copies::default();
+        scan(copies, &[("t", 1)]);
+        copies.lose_changes(false, 1);
+        scan(copies, &[("t", 1)]);
+        copies.doubt(1);
+        assert_eq!(scan(copies, &[("t", 1)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
+        copies.request("s.t", Some(&Confirmation([("s.t".to_owned(), DeleteLimit::Rows(5))].into())), false);
+        scan(copies, &[("t", 1)]);
+        copies.doubt(1);
+        assert_eq!(scan(copies, &[("t", 1)]), [read("p.s.t", Some(Reload::End))]);
+    }
+
+    #[test]
     fn another_server_changes_no_copy_and_a_gap_is_no_evidence() {
         let copies = &mut Copies::default();
         scan(copies, &[("t", 1)]);
