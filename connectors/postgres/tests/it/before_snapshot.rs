@@ -48,6 +48,7 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
     let (keys, offsets) = ([("snapshot.mode", "always")], Offsets::default());
     let mut run = server.source(&keys, &offsets);
     run.take(1).unwrap();
+    server.sql("GRANT pg_read_all_stats TO cdc_reader");
     // The first change of a table would wait ten seconds for its commit to be seen.
     server.sql("UPDATE t SET v = 0");
     run.take(1).unwrap();

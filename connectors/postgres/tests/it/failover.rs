@@ -106,7 +106,7 @@ fn a_promoted_standby_resumes_where_the_primary_ended() {
 #[test]
 fn a_first_snapshot_of_a_standby_skips_no_change() {
     let (primary, standby) = pair();
-    primary.sql("CREATE PUBLICATION dbz_publication FOR ALL TABLES");
+    primary.least_role(&[]);
     let mut making = standby.begin("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     until("the standby has a slot of its own", || {
         primary.sql("SELECT pg_log_standby_snapshot()");

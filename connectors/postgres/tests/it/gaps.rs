@@ -4,6 +4,7 @@ use crate::{
     capture::{store_commit, wait_for_slot},
     json::{changes, json as text},
     server::Server,
+    world::SUPERUSER,
 };
 use levada_connector_api::{ErrorKind, testkit::Offsets};
 use serde_json::json;
@@ -130,7 +131,7 @@ fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
     for (server, skips_publication) in [(Server::start(), false), (Server::newer(&[]), true)] {
         server.sql("CREATE TABLE t (id int PRIMARY KEY)");
         let offsets = Offsets::default();
-        let mut run = server.source(&[NO_DATA], &offsets);
+        let mut run = server.source(&[SUPERUSER, NO_DATA], &offsets);
         wait_for_slot(&server, &mut run);
         server.sql("INSERT INTO t VALUES (1)");
         run.take(1).unwrap();
@@ -139,7 +140,7 @@ fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
         server.sql("DROP PUBLICATION dbz_publication");
         server.sql("INSERT INTO t VALUES (2)");
         let reported = || {
-            let mut run = server.source(&[NO_DATA], &offsets);
+            let mut run = server.source(&[SUPERUSER, NO_DATA], &offsets);
             let error = run.take_error();
             run.stop();
             assert_eq!(error.kind, ErrorKind::Fatal);
@@ -153,7 +154,7 @@ fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
         reported();
         reported();
         if skips_publication {
-            let mut run = server.source(&[NO_DATA, ("offset.mismatch.strategy", "trust_slot")], &offsets);
+            let mut run = server.source(&[SUPERUSER, NO_DATA, ("offset.mismatch.strategy", "trust_slot")], &offsets);
             wait_for_slot(&server, &mut run);
             server.sql("INSERT INTO t VALUES (3)");
             assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 3}])]);
@@ -162,7 +163,7 @@ fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
             run.stop();
             // Another publication is a deliberate choice if the previous one still exists.
             server.sql("CREATE PUBLICATION other FOR ALL TABLES");
-            let mut run = server.source(&[NO_DATA, ("publication.name", "other")], &offsets);
+            let mut run = server.source(&[SUPERUSER, NO_DATA, ("publication.name", "other")], &offsets);
             wait_for_slot(&server, &mut run);
             server.sql("INSERT INTO t VALUES (4)");
             assert_eq!(changes(&run.take(1).unwrap()), [json!(["c", {"id": 4}])]);
@@ -171,7 +172,7 @@ fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
             server.sql("DROP PUBLICATION dbz_publication, other; CREATE PUBLICATION dbz_publication FOR ALL TABLES");
         }
         let rows = server.sql("SELECT count(*) FROM t").parse().unwrap();
-        let mut run = server.source(&[("snapshot.mode", "when_needed")], &offsets);
+        let mut run = server.source(&[SUPERUSER, ("snapshot.mode", "when_needed")], &offsets);
         let read = changes(&run.take(rows).unwrap());
         assert!(rows >= 2 && read.iter().all(|change| change[0] == "r"), "{read:?}");
         server.sql("INSERT INTO t VALUES (5)");

@@ -1,6 +1,6 @@
 //! The source on a test's server.
 
-use crate::server::Server;
+use crate::server::{Server, session::Session};
 use levada_connector_api::{
     Config, SourceConnector as _,
     testkit::{Offsets, SourceRun},
@@ -10,6 +10,9 @@ use std::{
     cell::Cell,
     time::{SystemTime, UNIX_EPOCH},
 };
+
+/// For a test in which the source creates a publication of all tables.
+pub(crate) const SUPERUSER: (&str, &str) = ("database.user", "postgres");
 
 thread_local! {
     /// When this test last started a source.
@@ -40,8 +43,29 @@ impl Server {
     /// Starts the source.
     pub(crate) fn source(&self, further: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
         LAST_START.set(SystemTime::now());
+        let further = &[&[("database.user", self.least_role(further))], further].concat();
         // Skip validation, which contacts the server, to test what a task encounters at its start.
         SourceRun::start_task(PostgresSource::default().task(), self.config(further), offsets).unwrap()
+    }
+
+    /// Sets up the role that the manual requires for a plain source with these keys. `cdc_reader` may only read, and an administrator
+    /// creates its publication. `cdc_owner` is a member of the tables' owner, which does not make it a superuser.
+    pub(crate) fn least_role(&self, keys: &[(&str, &str)]) -> &'static str {
+        let has = |start: &str| keys.iter().any(|(key, _)| key.starts_with(start));
+        let publishes_all =
+            keys.iter().all(|(key, value)| *key != "publication.autocreate.mode" || *value == "all_tables");
+        if has("database.user") || has("preset") || (publishes_all && (has("publication.") || has("publish."))) {
+            return "postgres";
+        }
+        // This has an effect only once. It also fails on a standby or a stopped server.
+        let _ = Session::open(self.port(), "d").and_then(|mut session| {
+            session.run(
+                "SET synchronous_commit = local; CREATE ROLE cdc_reader LOGIN REPLICATION IN ROLE pg_read_all_data;
+                 CREATE ROLE cdc_owner LOGIN REPLICATION IN ROLE postgres",
+            )?;
+            session.run(if publishes_all { "CREATE PUBLICATION dbz_publication FOR ALL TABLES" } else { "SELECT" })
+        });
+        if publishes_all && !has("replica.identity.") && !has("heartbeat.action.") { "cdc_reader" } else { "cdc_owner" }
     }
 
     /// Creates the role `app`, which has only the privileges that the manual lists for the presets.
