@@ -118,8 +118,22 @@ fn query(config: &SourceConfig, version: u32) -> String {
             "ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND {condition})"
         )
     };
-    let (list, filter) =
-        if version >= 150_000 { ("r.prattrs::int2[]", "r.prqual::text") } else { ("NULL::int2[]", "NULL") };
+    // With `publish_via_partition_root`, the topmost published ancestor has the list and the filter, in its own column numbers.
+    let own = |numbers: &str| {
+        columns(&format!(
+            "attname IN (SELECT attname FROM pg_attribute WHERE attrelid = r.prrelid AND attnum = ANY ({numbers}))"
+        ))
+    };
+    let (list, filtered, via_root) = if version >= 150_000 {
+        let numbers = "ARRAY(SELECT m[1]::int2 FROM regexp_matches(r.prqual::text, ':varattno ([0-9]+)', 'g') m)";
+        (
+            format!("CASE WHEN r.prattrs IS NOT NULL THEN {} END", own("r.prattrs::int2[]")),
+            format!("CASE WHEN r.prqual IS NULL THEN '{{}}' ELSE {} END", own(numbers)),
+            "p.pubviaroot",
+        )
+    } else {
+        ("NULL::int2[]".to_owned(), "'{}'::int2[]".to_owned(), "false")
+    };
     let is_sent = format!("coalesce(attnum = ANY ({list}), p.pubgencols = 's', {})", config.enrolls_tables());
     let is_unsent = format!("(attgenerated = 'v' OR attgenerated = 's' AND NOT {is_sent})");
     let unsent = columns(if version >= 180_000 { &is_unsent } else { "false" });
@@ -129,9 +143,11 @@ fn query(config: &SourceConfig, version: u32) -> String {
          WITH facts AS MATERIALIZED (SELECT c.oid, c.relnamespace, c.relname, c.relreplident, {primary} AS primary_key, \
          CASE c.relreplident WHEN 'd' THEN {primary} WHEN 'i' THEN {chosen} WHEN 'f' THEN {all} END AS key, \
          {unsent} AS unsent, {list} AS list, \
-         ARRAY(SELECT m[1]::int2 FROM regexp_matches({filter}, ':varattno ([0-9]+)', 'g') m) AS filtered \
+         {filtered} AS filtered \
          FROM pg_class c LEFT JOIN pg_publication p ON p.pubname = {} \
-         LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid \
+         LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = CASE WHEN c.relispartition AND {via_root} THEN \
+         (SELECT prrelid FROM pg_partition_ancestors(c.oid) WITH ORDINALITY up(relid, height) \
+         JOIN pg_publication_rel ON prrelid = relid AND prpubid = p.oid ORDER BY height DESC LIMIT 1) ELSE c.oid END \
          WHERE c.relpersistence = 'p' AND c.oid >= 16384 AND (p.pubupdate OR p.pubdelete) IS NOT FALSE \
          AND (c.relkind = 'r' OR c.relkind = 'p' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid))), \
          causes AS (SELECT *, CASE WHEN key IS NULL THEN 'identity' WHEN key && unsent THEN 'generated' \

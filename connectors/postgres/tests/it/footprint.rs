@@ -72,6 +72,25 @@ fn exactly_the_tables_whose_updates_fail_are_reported() {
 }
 
 #[test]
+fn the_row_filter_and_the_column_list_of_a_root_count_for_its_partitions() {
+    let server = Server::newer(&[]);
+    server.sql("CREATE PUBLICATION dbz_publication WITH (publish_via_partition_root)");
+    let mut session = Session::open(server.port(), "d").unwrap();
+    for (name, part) in [("a", "(id)"), ("b", "WHERE (id > 0)"), ("c", "(v)"), ("e", "WHERE (v > 0)")] {
+        server.sql(&format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, v int) PARTITION BY LIST (id); CREATE TABLE {name}1 (v int, id int NOT NULL);
+             ALTER TABLE {name} ATTACH PARTITION {name}1 DEFAULT; ALTER PUBLICATION dbz_publication ADD TABLE {name} {part}"
+        ));
+        assert_eq!(session.run(&format!("UPDATE {name} SET v = 1")).is_err(), name >= "c");
+    }
+    let mut run = server.source(&[("table.include.list", "public.a")], &Offsets::default());
+    remedy(&mut run, &DiagnosticKind::WRITES_BLOCKED, Some("public.e"));
+    let blocked = run.context.diagnostics().into_iter().filter(|one| one.kind == DiagnosticKind::WRITES_BLOCKED);
+    assert_eq!(blocked.filter_map(|one| one.table).collect::<Vec<_>>(), ["public.c", "public.e"]);
+    run.stop();
+}
+
+#[test]
 fn a_mirror_unpublishes_a_table_that_it_cannot_keep_writable() {
     let server = Server::newer(&[]);
     server.create_app_role();

@@ -3,10 +3,10 @@
 use crate::{
     capture::wait_for_slot,
     json::{changes, json},
-    server::Server,
+    server::{Server, until},
 };
 use levada_connector_api::{
-    TaskSignal,
+    ErrorKind, TaskSignal,
     testkit::{Offsets, SourceRun},
 };
 use serde_json::json;
@@ -82,16 +82,33 @@ fn a_chunk_of_a_locked_table_is_deferred_and_the_stream_continues() {
 }
 
 #[test]
-fn a_snapshot_warns_while_it_waits_for_a_lock() {
+fn a_snapshot_warns_of_a_lock_and_retries_after_its_timeout() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
     // Creating a slot would wait for the transaction that holds the lock.
     server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     let holder = server.transaction("LOCK TABLE t");
-    let mut run = server.source(&[("snapshot.lock.timeout.ms", "500")], &Offsets::default());
-    let early = run.poll_until(|run| reported(run, "table public.t is locked by another session (process ") == 1);
+    let mut run = server.source(&[("snapshot.lock.timeout.ms", "1500")], &Offsets::default());
+    until("the warning", || {
+        assert_eq!(run.take_error().kind, ErrorKind::Retriable);
+        reported(&run, "table public.t is locked by another session (process ") > 0
+    });
+    server.wait_for("SELECT WHERE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted)");
     holder.commit();
-    assert_eq!((early.len(), changes(&run.take(1).unwrap())), (0, vec![json!(["r", {"id": 1}])]));
+    assert_eq!(changes(&run.take(1).unwrap()), [json!(["r", {"id": 1}])]);
+    run.stop();
+}
+
+#[test]
+fn a_snapshot_reports_that_its_slot_waits_for_a_transaction() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int PRIMARY KEY)");
+    let holder = server.transaction("INSERT INTO t VALUES (1)");
+    let mut run = server.source(&[], &Offsets::default());
+    run.poll_until(|run| run.context.problems().iter().any(|it| it.text.contains("no table is read yet")));
+    holder.commit();
+    assert_eq!(changes(&run.take(1).unwrap()), [json!(["r", {"id": 1}])]);
+    assert_eq!(run.context.problems(), []);
     run.stop();
 }
 

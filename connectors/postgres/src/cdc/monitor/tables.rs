@@ -53,7 +53,8 @@ impl Tables {
     /// Checks the captured tables. Fails with a gap if changes are missing.
     pub(super) async fn check(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<()> {
         let config = &settings.config;
-        self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
+        // A snapshot gives up after the whole timeout.
+        self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout / 2).await?;
         let standby = doctor::synchronous_standby(sql, config, settings.context.connector()).await?;
         settings.problems.set("synchronous standby", Vec::from_iter(standby));
         let revision = Revision::load(sql, version).await?;

@@ -47,6 +47,7 @@ impl SnapshotSession {
         // Query this before the snapshot is taken, so that a schema change in between is announced and not missed.
         let sees_upto = if exported.is_some() { start } else { session.log_position().await? };
         session.begin(exported.as_deref()).await?;
+        session.limit_lock_waits(database.config).await?;
         let overlaps_stream = slot != SnapshotSlot::Unused && exported.is_none();
         Ok((session, SnapshotOpening { tx_id, start, sees_upto, overlaps_stream }))
     }
@@ -60,6 +61,7 @@ impl SnapshotSession {
         let session = Self::open(database).await?;
         let tx_id = session.transaction_id().await?;
         session.begin(None).await?;
+        session.limit_lock_waits(database.config).await?;
         if let Some(table) = joined {
             let lock = format!(
                 "SET LOCAL lock_timeout = {MIRROR_LOCK_TIMEOUT_MS}; LOCK TABLE {} IN ACCESS SHARE MODE",
@@ -123,6 +125,12 @@ impl SnapshotSession {
         self.sql.execute("the snapshot can't be opened", &query).await
     }
 
+    /// A snapshot keeps the locks of its earlier tables while it waits, so it gives up and is resumed instead (invariant 14).
+    async fn limit_lock_waits(&self, config: &SourceConfig) -> Result<()> {
+        let timeout_ms = config.snapshot.lock_timeout.as_millis().min(i32::MAX as u128);
+        self.sql.execute("the snapshot can't be opened", &format!("SET LOCAL lock_timeout = {timeout_ms}")).await
+    }
+
     /// The transaction's snapshot as text, and a position after all commits that it sees. `None` on a standby, whose
     /// snapshots do not list running transactions.
     pub(crate) async fn seen_commits(&self, database: &Database<'_>) -> Result<Option<(String, Lsn)>> {
@@ -146,11 +154,7 @@ impl SnapshotSession {
             return Ok(());
         }
         let names: Vec<_> = tables.iter().map(TableId::quoted).collect();
-        let query = format!(
-            "SET LOCAL lock_timeout = {}; LOCK TABLE {} IN ACCESS SHARE MODE",
-            config.snapshot.lock_timeout.as_millis(),
-            names.join(", ")
-        );
+        let query = format!("LOCK TABLE {} IN ACCESS SHARE MODE", names.join(", "));
         self.sql.execute("the tables can't be locked", &query).await
     }
 

@@ -110,7 +110,8 @@ async fn open_stream<'a>(
                 start.tables_planned(tables)
             }
             StartCommand::ReadWhole(slot) => {
-                let (session, opening) = SnapshotSession::begin_first(database, &mut replication, slot).await?;
+                let begun = Box::pin(SnapshotSession::begin_first(database, &mut replication, slot));
+                let (session, opening) = reporting_wait(settings, begun).await?;
                 let machine = start.snapshot_opened(&opening, wall_time());
                 snapshot::read(around, database, session, machine, &mut start.capture).await?;
                 start.snapshot_read()
