@@ -49,9 +49,10 @@ impl HerderHandle {
         let (consumers, reports) = (Consumers::of(self, source).await, view.changed_tables(source));
         let gap =
             |report: Diagnostic| report.with_kind(DiagnosticKind::GAP).with_occurrence(RealClock.wall_ms().to_string());
-        let mut sinks = BTreeSet::new();
+        let (mut sinks, mut logs) = (BTreeSet::new(), BTreeSet::new());
         for record in TableRecord::all(&stored).filter(|record| !record.is_gone && consumers.is_current(record)) {
             let table = &record.table;
+            logs.extend(consumers.others(&record));
             let open = reports.iter().find(|report| report.table == *table && !report.causes.is_empty());
             for sink in consumers.facts(&record).sinks.into_iter().filter(|sink| !view.topics(&sink.name).is_empty()) {
                 if let Some(causes) = open.filter(|_| sink.is_direct).map(|report| report.causes.join("; ")) {
@@ -64,6 +65,12 @@ impl HerderHandle {
                 }
                 sinks.insert(sink.name);
             }
+        }
+        for sink in logs.iter().filter(|sink| !view.topics(sink).is_empty()) {
+            let text = format!(
+                "the offsets of source {source} were reset, so the target may lack the changes that it had not read yet"
+            );
+            view.statuses.put_gap(sink, &gap(Diagnostic::note(text)));
         }
         for sink in sinks {
             let text = format!(
