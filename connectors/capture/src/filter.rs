@@ -37,9 +37,9 @@ impl Filters {
         }
     }
 
-    /// Adds the masks, whose keys only the `raw` configuration has.
+    /// Adds what only the `raw` configuration has: the masks, and the state that the worker passes to a preview or a check.
     pub fn with_masks(self, raw: &Config) -> Self {
-        Self { redaction: self.redaction.with_masks(Masks::new(raw)), ..self }
+        Self { redaction: self.redaction.with_masks(raw), ..self }
     }
 
     /// Whether the table that was last seen with this name is captured. As with Debezium, system tables never are.
@@ -50,6 +50,11 @@ impl Filters {
     /// Like [`Self::table`], but also right for a table that was renamed since the last scan.
     pub fn table_with_id(&self, id: impl Into<u64>, schema: &str, table: &str) -> bool {
         !(self.is_system)(schema, table) && self.redaction.selects(Some(id.into()), (schema, table))
+    }
+
+    /// Like [`Self::table_with_id`], for a name from the stream. Ask again once the catalog has shown the table.
+    pub fn announced_table(&self, id: impl Into<u64>, schema: &str, table: &str) -> bool {
+        !(self.is_system)(schema, table) && self.redaction.selects_announced(id.into(), (schema, table))
     }
 
     /// Whether the column that was last seen with this name is captured. The plan of a table asks the [`Redaction`] instead.

@@ -58,7 +58,7 @@ impl Algorithm {
     }
 }
 
-/// The masks of a configuration, in order of its keys.
+/// The masks of a configuration. Truncations come last, so that none replaces a stricter rule (invariant 16).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Masks(Vec<(Patterns, Mask)>);
 
@@ -69,11 +69,17 @@ impl Masks {
             let mask = mask(key)?.ok()?;
             Some((Patterns::new(&split_list(value)), mask))
         });
-        Self(found.collect())
+        let mut masks: Vec<_> = found.collect();
+        masks.sort_by_key(|(_, mask)| if let Mask::Truncate(max) = mask { Some(*max) } else { None });
+        Self(masks)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(crate) fn matches_by_wildcard(&self, name: &str) -> bool {
+        self.0.iter().any(|(patterns, _)| patterns.matches_by_wildcard(name))
     }
 
     /// The mask of `schema.table.column`.

@@ -21,19 +21,25 @@ fn pattern(text: &str) -> Result<JavaRegex, RegexError> {
     JavaRegex::with_options(text, OPTIONS)
 }
 
-/// A list of patterns.
+/// A list of patterns, and whether each has a wildcard.
 #[derive(Clone, Debug, Default)]
-pub struct Patterns(Vec<JavaRegex>);
+pub struct Patterns(Vec<(JavaRegex, bool)>);
 
 impl Patterns {
     /// Compiles patterns that [`check_patterns`] has accepted. Invalid ones are skipped.
     pub fn new<T: AsRef<str>>(texts: &[T]) -> Self {
-        Self(texts.iter().filter_map(|text| pattern(text.as_ref().trim()).ok()).collect())
+        let compile = |text: &str| Some((pattern(text.trim()).ok()?, text.contains(['*', '+', '{'])));
+        Self(texts.iter().map(AsRef::as_ref).filter_map(compile).collect())
     }
 
     /// Whether one of them matches.
     pub fn matches(&self, name: &str) -> bool {
-        self.0.iter().any(|pattern| is_match(pattern, name))
+        self.0.iter().any(|(pattern, _)| is_match(pattern, name))
+    }
+
+    /// Whether one with a wildcard matches.
+    pub(crate) fn matches_by_wildcard(&self, name: &str) -> bool {
+        self.0.iter().any(|(pattern, has_wildcard)| *has_wildcard && is_match(pattern, name))
     }
 }
 
@@ -59,6 +65,11 @@ impl Choice {
     /// Whether the exclude list matches `name`.
     pub(crate) fn excludes(&self, name: &str) -> bool {
         self.exclude.as_ref().is_some_and(|patterns| patterns.matches(name))
+    }
+
+    /// Whether the exclude list matches `name` with a wildcard.
+    pub(crate) fn excludes_by_wildcard(&self, name: &str) -> bool {
+        self.exclude.as_ref().is_some_and(|patterns| patterns.matches_by_wildcard(name))
     }
 
     /// Whether it has an exclude list.

@@ -123,7 +123,7 @@ async fn examine(config: &SourceConfig, raw: &Config, class: Flavor, found: &mut
         check_retention(&mut session, found).await?;
         check_locks(config, &mut session, &account, found).await?;
     }
-    check_patterns(raw, &mut session, found).await?;
+    check_patterns(raw, &planner.scope, &mut session, found).await?;
     Box::pin(check_tables(config, raw, &planner, &mut session, &account, found)).await?;
     session.close().await;
     Ok(())
@@ -186,18 +186,24 @@ async fn check_locks(config: &SourceConfig, session: &mut Session, account: &str
     let is_granted =
         |privilege: &str| grants.iter().filter_map(|row| row.text(0)).any(|grant| grant.contains(privilege));
     if !global.chain(["ALL PRIVILEGES", "LOCK TABLES"]).any(is_granted) {
-        let text = "the user may take no lock, so a busy server gives no exact snapshot of a table without a key";
+        let text = if config.preset.is_mirror() && ["RELOAD", "FLUSH_TABLES"].into_iter().any(is_granted) {
+            "the user may not lock tables, so reading a table without a key whose writes never pause takes the global read lock"
+        } else {
+            "the user may take no lock, so a busy server gives no exact snapshot of a table without a key"
+        };
         found.warn(USER, missing_grant(text, "LOCK TABLES ON *.*", account).with_kind(INEXACT_SNAPSHOT));
     }
     Ok(())
 }
 
-async fn check_patterns(raw: &Config, session: &mut Session, found: &mut Findings) -> Result<()> {
+async fn check_patterns(raw: &Config, scope: &Scope, session: &mut Session, found: &mut Findings) -> Result<()> {
     let rows = session
         .query("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES")
         .await
         .during("listing the tables")?;
     let mut tables: Vec<_> = rows.iter().filter_map(|row| row.text(0).zip(row.text(1))).collect();
+    let former = scope.filters.redaction.matched_tables();
+    tables.extend(former.iter().map(|(database, table)| (database.as_str(), table.as_str())));
     // A fix names the first match, which should not be a table of the server, such as `mysql.user`.
     tables.sort_by_key(|(database, table)| is_system(database, table));
     found.warnings.extend(unmatched_patterns(raw, "database", &tables));
@@ -275,7 +281,8 @@ async fn check_tables(
         }
     }
     if plans.len() == tables.len() {
-        let columns: Vec<_> = plans.iter().flat_map(|table| checked_columns(table, config)).collect();
+        let mut columns = planner.scope.filters.redaction.matched_columns();
+        columns.extend(plans.iter().flat_map(|table| checked_columns(table, config)));
         for (key, finding) in ineffective_rules(raw, "database", &columns) {
             found.warn(key, finding);
         }

@@ -261,6 +261,11 @@ impl Shell {
                     &settings.watched("the list of tables", server::list_tables(control, &scope)).await?,
                 )?;
             }
+            Command::ListNames => {
+                let scope = machine.scope().clone();
+                machine
+                    .names_listed(settings.watched("the list of tables", server::list_names(control, &scope)).await?);
+            }
             Command::Scan(request) => {
                 let scope = machine.scope().clone();
                 let scan = settings.watched("the catalog", server::scan(control, &scope, &request)).await;

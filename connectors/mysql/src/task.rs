@@ -13,7 +13,7 @@ use levada_connector_api::{
     Checkpoint, Config, ConnectorConfig, ConnectorError, ErrorKind, Result, SourceBatch, SourceOffset, SourcePartition,
     SourceTask, SourceTaskContext, packed::PackedBatch,
 };
-use levada_connector_capture::{offset, progress::ProgressTracker, signal::accept_signals};
+use levada_connector_capture::{offset, progress::ProgressTracker, redaction::is_redaction, signal::accept_signals};
 use levada_connector_kit::problems::Problems;
 use std::{
     pin::Pin,
@@ -68,7 +68,8 @@ impl SourceTask for MySqlSourceTask {
         let stored = context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
         accept_signals(&*context, &config.snapshot, prefix, stored.as_ref().map(offset::signals).as_ref())?;
         let mut restart = Restart { offset: stored, ..Restart::default() };
-        let states = if config.streams() { context.stored_offsets()? } else { Vec::new() };
+        let mut states = context.stored_offsets()?;
+        states.retain(|(partition, _)| config.streams() || is_redaction(partition));
         for (own, state) in
             states.into_iter().filter(|(own, _)| *own != partition && own.get("server") == partition.get("server"))
         {

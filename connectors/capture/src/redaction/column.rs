@@ -2,6 +2,7 @@
 
 use super::rules::{Level, Rules, Treatment};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// A column as the database describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,9 +30,9 @@ pub(super) struct Column {
     /// The qualified name under which a rule has matched it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matched: Option<String>,
-    /// Such a name of a column that disappeared when this one appeared, so that they may be the same.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub suspected: Option<String>,
+    /// Such names of the columns that disappeared when this one appeared, so that it may be any of them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub suspects: BTreeSet<String>,
     /// Whether it had a string type while a rule matched it.
     pub was_text: bool,
     pub is_dropped: bool,
@@ -48,34 +49,35 @@ impl Column {
     }
 
     pub(super) fn is_protected(&self) -> bool {
-        self.matched.is_some() || self.suspected.is_some()
+        self.matched.is_some() || !self.suspects.is_empty()
     }
 
     /// Applies the rules to qualified names that it has had. A remembered name is forgotten once no rule matches it.
     pub(super) fn bind(&mut self, names: impl IntoIterator<Item = String>, rules: &Rules) {
         self.matched = rules.strictest(self.matched.take().into_iter().chain(names));
-        self.suspected = rules.strictest(self.suspected.take());
+        self.suspects.retain(|name| rules.level(name) > Level::Clear);
         self.was_text = self.matched.is_some() && (self.was_text || self.seen.is_text);
     }
 
     /// Takes the rule of a column that it continues.
     pub(super) fn inherit(&mut self, other: &Self, rules: &Rules) {
         self.was_text |= other.was_text;
-        self.suspected = rules.strictest(self.suspected.iter().chain(&other.suspected).cloned());
+        self.suspects.extend(other.suspects.iter().cloned());
         self.bind(other.matched.clone(), rules);
     }
 
     /// Notes that it may be the `other` column.
     pub(super) fn suspect(&mut self, other: &Self, rules: &Rules) {
-        self.suspected =
-            rules.strictest([&self.suspected, &other.suspected, &other.matched].into_iter().flatten().cloned());
+        self.suspects.extend(
+            other.suspects.iter().chain(&other.matched).filter(|name| rules.level(name) > Level::Clear).cloned(),
+        );
     }
 
     /// Its treatment under the qualified `name`.
     pub(super) fn treatment(&self, name: &str, rules: &Rules) -> Treatment {
         let matched = rules.strictest(self.matched.iter().cloned().chain([name.to_owned()]));
-        let [level, suspected] =
-            [&matched, &self.suspected].map(|name| name.as_ref().map_or(Level::Clear, |name| rules.level(name)));
+        let [level, suspected] = [&matched, &rules.strictest(self.suspects.iter().cloned())]
+            .map(|name| name.as_ref().map_or(Level::Clear, |name| rules.level(name)));
         let is_selected = level != Level::Excluded && rules.columns.chooses(name);
         let is_withheld = is_selected && suspected.min(Level::Masked) > level;
         let mask = matched.and_then(|matched| rules.masks.of(&matched).cloned());

@@ -22,6 +22,15 @@ pub(super) fn of_table(table: &Table, rules: &Rules) -> Vec<Diagnostic> {
         return Vec::new();
     }
     if let Some(former) = table.excluded_as.as_ref().filter(|former| rules.excludes(former.parts())) {
+        if table.is_withheld {
+            let text = format!(
+                "table {name} is not captured, because it may have the rows of the excluded table {former}; put its present name in \
+                 the exclude list, or make that list no longer match the old name and resynchronize the table"
+            );
+            return vec![
+                Diagnostic::degraded(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(name.to_string()),
+            ];
+        }
         let text = format!(
             "table {name} is not captured, because it was excluded as {former}; put its new name in the exclude list, or remove \
              the old name to capture it"
@@ -31,14 +40,23 @@ pub(super) fn of_table(table: &Table, rules: &Rules) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for column in live(&table.columns).filter(|column| column.is_protected()) {
         let own = qualify(name.parts(), &column.seen.name);
-        let diagnostic = match (&column.suspected, &column.matched) {
-(Some(former), _) if column.treatment(&own, rules).is_withheld => Diagnostic::degraded(format!(
-"column {own} is left out, because it may be the masked or excluded column {former} under a new name; change the \
-                 rule so that it matches that column's present name instead")).with_kind(COLUMN_WITHHELD),
-(_, Some(former)) if rules.level(former) > rules.level(&own) && !table.is_partition => Diagnostic::note(format!(
-"column {own} keeps the mask or exclusion of {former}; add its present name to that rule")).with_kind(RULE_FOLLOWS_RENAME),
-_ => continue,
-};
+        let former =
+            column.matched.as_ref().filter(|former| rules.level(former) > rules.level(&own) && !table.is_partition);
+        let diagnostic = if column.treatment(&own, rules).is_withheld {
+            let suspects: Vec<_> = column.suspects.iter().take(MAX_NAMES).map(String::as_str).collect();
+            let text = format!(
+                "column {own} is left out, because it may be the masked or excluded column {} under a new name; in the \
+                 rules, replace each old name with the present one, or remove it if that column is gone",
+                suspects.join(" or ")
+            );
+            Diagnostic::degraded(text).with_kind(COLUMN_WITHHELD)
+        } else if let Some(former) = former {
+            let text =
+                format!("column {own} keeps the mask or exclusion of {former}; add its present name to that rule");
+            Diagnostic::note(text).with_kind(RULE_FOLLOWS_RENAME)
+        } else {
+            continue;
+        };
         found.push(diagnostic.with_table(name.to_string()).with_occurrence(own));
     }
     found

@@ -3,13 +3,14 @@
 use super::{
     announcement,
     column::{Column, SeenColumn},
-    findings,
+    findings::{self, CheckedColumn},
     rules::{Level, QualifiedName, Rules, Treatment, qualify},
+    succession::Fate,
     table::{ColumnChanges, Name, SeenTable, Table, live},
     tables::Tables,
 };
 use crate::{mask::Masks, offset::partition};
-use levada_connector_api::{Diagnostic, SourceOffset, SourcePartition, verify::StoredOffsets};
+use levada_connector_api::{Config, Diagnostic, SourceOffset, SourcePartition, verify::StoredOffsets};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -19,6 +20,8 @@ use std::{
 const ID: &str = "levada_redaction";
 /// The member of an offset that the worker keeps when it resets a connector's offsets.
 const RETAINED: &str = "levada_retained";
+/// The key under which the worker passes these offsets, as JSON, to the calls that have no task: previews and checks.
+const STATE: &str = "levada.redaction.offsets";
 /// The maximum number of diagnostics.
 const MAX_DIAGNOSTICS: usize = 20;
 
@@ -45,8 +48,12 @@ impl Redaction {
         Self { rules: Arc::new(rules), tables: Arc::default() }
     }
 
-    pub(crate) fn with_masks(self, masks: Masks) -> Self {
-        Self::new(Rules { masks, ..Arc::unwrap_or_clone(self.rules) })
+    pub(crate) fn with_masks(self, raw: &Config) -> Self {
+        let redaction = Self::new(Rules { masks: Masks::new(raw), ..Arc::unwrap_or_clone(self.rules) });
+        if let Some((prefix, state)) = raw.get("topic.prefix").zip(raw.get(STATE)) {
+            redaction.load(prefix.trim(), &serde_json::from_str::<Vec<_>>(state).unwrap_or_default());
+        }
+        redaction
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
@@ -78,7 +85,7 @@ impl Redaction {
             if let Some(id) = id
                 && let Ok(table) = serde_json::from_value(offset.clone().into())
             {
-                tables.restore(id, table);
+                tables.restore(id, table, &self.rules);
             }
         }
         if !self.has_rules() {
@@ -110,8 +117,8 @@ impl Redaction {
             return None;
         };
         let mut offset = stored.ok()?.as_object()?.clone();
-        // After a reset, the configuration alone would reveal these values.
-        if !findings::of_table(table, &self.rules).is_empty() {
+        // After a reset, the configuration alone would reveal what was renamed, also while the source was stopped.
+        if !table.is_gone && table.has_rule(&self.rules) {
             offset.insert(RETAINED.to_owned(), true.into());
         }
         Some(offset)
@@ -124,6 +131,37 @@ impl Redaction {
         found.sort_by_key(|one| std::cmp::Reverse(one.severity));
         found.truncate(MAX_DIAGNOSTICS);
         found
+    }
+
+    /// The names under which rules have matched the columns of captured tables. A pattern for one of them has an effect.
+    pub fn matched_columns(&self) -> Vec<CheckedColumn> {
+        let tables = self.tables();
+        let captured = tables.by_id.values().filter(|table| !table.is_gone && self.rules.selects(table.name.parts()));
+        let names =
+            captured.flat_map(|table| live(&table.columns)).flat_map(|it| it.matched.iter().chain(&it.suspects));
+        names.map(|name| CheckedColumn { name: name.clone(), is_unmaskable: false, is_in_key: false }).collect()
+    }
+
+    /// The namespaces and names under which tables are excluded.
+    pub fn matched_tables(&self) -> Vec<(String, String)> {
+        let tables = self.tables();
+        let names =
+            tables.by_id.values().filter(|table| !table.is_gone).filter_map(|table| table.exclusion(&self.rules));
+        names.map(Name::parts).map(|(namespace, name)| (namespace.to_owned(), name.to_owned())).collect()
+    }
+
+    /// A table that has an excluded name may have had a captured one before any scan saw it, as in a rotation. The state of that name
+    /// then decides.
+    pub(crate) fn selects_announced(&self, id: u64, table: QualifiedName<'_>) -> bool {
+        let (tables, name) = (self.tables(), Name::new(table));
+        let own = tables.by_id.get(&id);
+        if let Some((_, former)) = own.and_then(|own| own.tenure(&name)) {
+            return self.rules.selects(table)
+                && !former.as_ref().is_some_and(|former| self.rules.excludes(former.parts()));
+        }
+        let is_unseen = tables.holder(&name).is_some() && own.is_some_and(|own| own.excluded_as.is_none());
+        drop(tables);
+        self.selects((!is_unseen).then_some(id), table)
     }
 
     pub(crate) fn selects(&self, id: Option<u64>, table: QualifiedName<'_>) -> bool {
@@ -139,23 +177,50 @@ impl Redaction {
 
     /// The treatment of each column of a table that is known by its name. Changes no state, so the columns may be newer than it.
     pub fn treatments(&self, table: QualifiedName<'_>, columns: &[SeenColumn]) -> Vec<Treatment> {
-        let mut known = self.tables().holder(&Name::new(table)).cloned().unwrap_or_default();
-        known.name = Name::new(table);
-        known.describe(columns, &[], &self.rules);
+        self.treatments_beside(table, columns, &[])
+    }
+
+    fn treatments_beside(
+        &self,
+        table: QualifiedName<'_>,
+        columns: &[SeenColumn],
+        related: &[Column],
+    ) -> Vec<Treatment> {
+        let (tables, name) = (self.tables(), Name::new(table));
+        let mut known = tables.holder(&name).cloned().unwrap_or_default();
+        if let Some(original) = name.original() {
+            known.expected.extend(tables.holder(&original).into_iter().flat_map(|it| live(&it.columns)).cloned());
+            known.former.push(original);
+        }
+        known.name = name;
+        known.describe(columns, related, &self.rules);
         live(&known.columns).map(|column| column.treatment(&qualify(table, &column.seen.name), &self.rules)).collect()
     }
 }
 
 /// For a database whose tables and columns have lasting ids.
 impl Redaction {
-    /// Takes tables from the catalog, each partition after its root. Others were dropped, unless `only` one id was looked up.
+    /// Whether it suffices to look up this table. Only a scan of all tables shows where a new one may come from.
+    pub fn knows(&self, id: u64) -> bool {
+        self.tables().by_id.contains_key(&id)
+    }
+
+    /// The tables with hidden columns that are no partitions so far. Once one is attached, its root needs its rules.
+    pub fn attachable(&self) -> Vec<u64> {
+        let tables = self.tables();
+        let found = tables.by_id.iter().filter(|(_, it)| !it.is_partition && !it.is_gone && it.has_protected_columns());
+        found.map(|(id, _)| *id).collect()
+    }
+
+    /// Takes tables from the catalog, each after its ancestors. Others were dropped, unless `only` one id was looked up.
     pub fn observe(&self, seen: &[SeenTable], only: Option<u64>) {
         self.change(|tables, rules| {
             if only.is_none() {
-                tables.pass_on_orphaned_rules(seen, rules);
-            }
-            for table in seen {
-                tables.observe(table, rules);
+                tables.observe_all(seen, rules);
+            } else {
+                for table in seen {
+                    tables.observe(table, rules);
+                }
             }
             if only.is_none() || seen.is_empty() {
                 let ids: BTreeSet<_> = seen.iter().map(|table| table.id).collect();
@@ -185,7 +250,19 @@ impl Redaction {
     pub fn announced(&self, id: u64, table: QualifiedName<'_>, names: &[&str]) -> Vec<Treatment> {
         let known = self.tables().by_id.get(&id).map(|table| (table.columns.clone(), table.is_gone));
         let Some((mut known, is_gone)) = known else {
-            return self.treatments(table, &names.iter().map(|name| Column::new(name).seen).collect::<Vec<_>>());
+            // It was dropped before any scan saw it, and may have been a step in the replacement of another table.
+            let is_replaced = |table: &&Table| table.is_gone || !table.ceded.is_empty();
+            let related: Vec<_> = self
+                .tables()
+                .by_id
+                .values()
+                .filter(is_replaced)
+                .flat_map(|it| &it.columns)
+                .filter(|it| it.is_protected())
+                .cloned()
+                .collect();
+            let columns: Vec<_> = names.iter().map(|name| Column::new(name).seen).collect();
+            return self.treatments_beside(table, &columns, &related);
         };
         // No catalog shows what has happened to a dropped table since its last scan.
         for column in &mut known {
@@ -203,13 +280,51 @@ impl Redaction {
 
 /// For a database whose log has its statements. The calls follow the order of that log.
 impl Redaction {
-    /// Takes a table's columns. It may be one of the `vanished` tables, if a statement is missing from the log.
-    pub fn described(&self, table: QualifiedName<'_>, columns: &[SeenColumn], vanished: &[QualifiedName<'_>]) {
+    /// Takes a table's columns.
+    pub fn described(&self, table: QualifiedName<'_>, columns: &[SeenColumn]) {
         self.change(|tables, rules| {
-            let related: Vec<_> = vanished.iter().filter_map(|name| tables.current(&Name::new(*name))).collect();
             let id = tables.ensure(&Name::new(table), rules);
-            tables.describe(id, columns, &related, rules);
+            tables.describe(id, columns, &[], rules);
         });
+    }
+
+    /// Notes that a table exists. If it has a rule, its absence from the catalog will need an explanation.
+    pub fn listed(&self, table: QualifiedName<'_>) {
+        if self.hides(table) {
+            let mut tables = self.tables();
+            let id = tables.ensure(&Name::new(table), &self.rules);
+            tables.update(id, |table| table.is_listed = true);
+        }
+    }
+
+    /// Takes described tables that no statement explains. Each may be a table that `is_missing` from the catalog, renamed without a
+    /// statement in the log. If the source `is_fresh`, all tables are unexplained, so only columns with the same names count.
+    pub fn appeared(&self, new: &[QualifiedName<'_>], is_fresh: bool, is_missing: impl Fn(QualifiedName<'_>) -> bool) {
+        self.change(|tables, rules| {
+            let heirs: Vec<_> = new.iter().filter_map(|name| tables.current(&Name::new(*name))).collect();
+            let lost = tables.by_id.iter().filter(|(_, it)| it.is_listed && !it.is_gone && is_missing(it.name.parts()));
+            for id in lost.map(|(id, _)| *id).filter(|id| !heirs.contains(id)).collect::<Vec<_>>() {
+                tables.pass_on(id, if is_fresh { Fate::Renamed } else { Fate::Vanished }, &heirs, rules);
+            }
+        });
+    }
+
+    /// A listed table that is missing from the catalog, and that a rule names without a wildcard.
+    pub fn missing_table(&self, is_missing: impl Fn(QualifiedName<'_>) -> bool) -> Option<String> {
+        let (tables, rules) = (self.tables(), &*self.rules);
+        let is_named = |table: &&Table| {
+            table.exclusion(rules).is_some_and(|name| !rules.excludes_by_wildcard(name.parts()))
+                || live(&table.columns)
+                    .filter_map(|it| it.matched.as_ref())
+                    .any(|name| rules.level(name) > Level::Clear && !rules.hides_by_wildcard(name))
+        };
+        let mut missing = tables.by_id.values().filter(|it| it.is_listed && !it.is_gone && is_missing(it.name.parts()));
+        missing.find(is_named).map(|table| table.name.to_string())
+    }
+
+    /// Ends the search for the listed tables that are missing from the catalog.
+    pub fn unlisted(&self, is_missing: impl Fn(QualifiedName<'_>) -> bool) {
+        self.change(|tables, _| tables.drop_tables(|_, table| table.is_listed && is_missing(table.name.parts())));
     }
 
     /// Follows a statement that changes columns.
@@ -226,6 +341,32 @@ impl Redaction {
             let id = tables.ensure(&Name::new(from), rules);
             tables.rename(id, &Name::new(to), rules);
         });
+    }
+
+    /// Follows a statement that moves a partition between a `partitioned` table and an `other` one.
+    pub fn exchanged(&self, partitioned: QualifiedName<'_>, other: QualifiedName<'_>) {
+        self.change(|tables, rules| {
+            let [root, part] = [partitioned, other].map(|name| tables.ensure(&Name::new(name), rules));
+            for (from, to) in [(root, part), (part, root)] {
+                let from = tables.by_id.get(&from).cloned().unwrap_or_default();
+                tables.update(to, |table| {
+                    let is_new = |column: &&Column| from.has_protected_columns() && !table.expected.contains(column);
+                    let columns: Vec<_> = live(&from.columns).chain(&from.expected).filter(is_new).cloned().collect();
+                    table.expected.extend(columns);
+                    // An excluded staging table is the usual way to load a partition.
+                    if let Some(name) = from.exclusion(rules).filter(|_| to == part) {
+                        table.exclude_as(name);
+                    }
+                });
+            }
+        });
+    }
+
+    /// Whether a table is excluded, or has a masked or excluded column.
+    pub fn hides(&self, table: QualifiedName<'_>) -> bool {
+        self.has_rules()
+            && (self.rules.excludes(table)
+                || self.tables().holder(&Name::new(table)).is_some_and(|it| it.has_rule(&self.rules)))
     }
 
     /// Follows a statement that drops tables.

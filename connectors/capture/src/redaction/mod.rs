@@ -11,6 +11,7 @@ mod column;
 mod findings;
 mod handle;
 mod rules;
+mod succession;
 mod table;
 mod tables;
 #[cfg(test)]

@@ -50,6 +50,15 @@ impl Rules {
         self.namespaces.excludes(namespace) || self.tables.excludes(&format!("{namespace}.{table}"))
     }
 
+    /// Whether a table is excluded as one of many, such as the tables of a scratch schema. Those come and go.
+    pub(super) fn excludes_by_wildcard(&self, (namespace, table): QualifiedName<'_>) -> bool {
+        self.namespaces.excludes(namespace) || self.tables.excludes_by_wildcard(&format!("{namespace}.{table}"))
+    }
+
+    pub(super) fn hides_by_wildcard(&self, column: &str) -> bool {
+        self.columns.excludes_by_wildcard(column) || self.masks.matches_by_wildcard(column)
+    }
+
     pub(super) fn level(&self, column: &str) -> Level {
         match self.masks.of(column) {
             _ if self.columns.excludes(column) => Level::Excluded,

@@ -18,8 +18,10 @@ pub struct SeenTable {
     pub namespace: String,
     /// Its name.
     pub name: String,
-    /// The id of the table that it is a partition of. It keeps that table's rules when it is detached.
-    pub root: Option<u64>,
+    /// The ids of the tables that it is a partition or a child of. It keeps their rules when it is detached.
+    pub ancestors: Vec<u64>,
+    /// Whether it is a partition, whose rows may be sent under an ancestor's name.
+    pub is_partition: bool,
     /// Its columns, in order.
     pub columns: Vec<SeenColumn>,
 }
@@ -47,6 +49,22 @@ impl Name {
     pub(super) fn parts(&self) -> QualifiedName<'_> {
         (&self.0, &self.1)
     }
+
+    /// Whether it is the name of a work table in an online migration of `other`, such as `_orders_gho` or `orders_new`.
+    /// If the table `had_name` before, the migration may also be undone.
+    pub(super) fn is_work_table_of(&self, other: &Self, had_name: bool) -> bool {
+        match self.1.replacen(&other.1, "", 1).trim_matches('_') {
+            "new" | "gho" | "tmp" => true,
+            "old" | "del" => had_name,
+            _ => false,
+        }
+    }
+
+    /// The table that gh-ost or pt-online-schema-change copies into a table with this name.
+    pub(super) fn original(&self) -> Option<Self> {
+        let (table, suffix) = self.1.strip_prefix('_')?.rsplit_once('_')?;
+        ["new", "gho"].contains(&suffix).then(|| Self::new((&self.0, table)))
+    }
 }
 
 impl std::fmt::Display for Name {
@@ -64,6 +82,14 @@ pub(super) struct Table {
     pub excluded_as: Option<Name>,
     /// The names that no other table has had after it, each with its `excluded_as` at that time.
     pub held: Vec<(Name, Option<Name>)>,
+    /// The exclusion of the table that it is a partition of. It applies once this one is detached.
+    pub root_excluded_as: Option<Name>,
+    /// The excluded tables that it may be. It is captured only once none of them is excluded.
+    pub suspects: Vec<Name>,
+    /// The former names that another table has taken over.
+    pub ceded: Vec<(Name, Option<Name>)>,
+    /// Whether users may expect its rows despite `excluded_as`: it has a captured table's name, or its identity is uncertain.
+    pub is_withheld: bool,
     /// The names that it has had since its last description.
     pub former: Vec<Name>,
     pub columns: Vec<Column>,
@@ -73,6 +99,12 @@ pub(super) struct Table {
     pub is_gone: bool,
     /// Whether a scan of all tables has missed it, and has looked for its successor.
     pub is_closed: bool,
+    /// Whether it was renamed since the last scan of all tables.
+    pub is_moved: bool,
+    /// The highest id at that scan. Tables without a rule are not stored, so only this shows which are new after a restart.
+    pub newest: u64,
+    /// Whether a catalog without ids is expected to list it.
+    pub is_listed: bool,
 }
 
 pub(super) fn live(columns: &[Column]) -> impl Iterator<Item = &Column> + Clone {
@@ -82,6 +114,28 @@ pub(super) fn live(columns: &[Column]) -> impl Iterator<Item = &Column> + Clone 
 impl Table {
     pub(super) fn has_protected_columns(&self) -> bool {
         self.columns.iter().chain(&self.expected).any(Column::is_protected)
+    }
+
+    /// The name under which the present rules exclude it.
+    pub(super) fn exclusion(&self, rules: &Rules) -> Option<&Name> {
+        self.excluded_as.iter().chain([&self.name]).find(|name| rules.excludes(name.parts()))
+    }
+
+    /// Gives it the exclusion of a table whose rows it may have.
+    pub(super) fn exclude_as(&mut self, former: &Name) {
+        self.excluded_as = Some(former.clone());
+        for (_, excluded_as) in self.held.iter_mut().filter(|(name, _)| *name == self.name) {
+            *excluded_as = Some(former.clone());
+        }
+    }
+
+    pub(super) fn has_rule(&self, rules: &Rules) -> bool {
+        self.has_protected_columns() || self.exclusion(rules).is_some()
+    }
+
+    /// The entry of a name that it has or had.
+    pub(super) fn tenure(&self, name: &Name) -> Option<&(Name, Option<Name>)> {
+        self.held.iter().chain(&self.ceded).find(|(own, _)| own == name)
     }
 
     /// Takes its present columns. Each also gets the rule of any earlier or `related` column with its name.

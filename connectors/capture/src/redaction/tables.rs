@@ -3,6 +3,7 @@
 use super::{
     column::{Column, SeenColumn},
     rules::Rules,
+    succession::{self, Fate},
     table::{Name, SeenTable, Table, live},
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -22,10 +23,16 @@ pub(super) struct Tables {
     /// The tables that have changed since they were stored, and those that have an offset.
     pub changed: BTreeSet<u64>,
     pub stored: BTreeSet<u64>,
+    /// Whether all tables were scanned since the state was loaded.
+    pub is_complete: bool,
 }
 
 impl Tables {
-    pub(super) fn restore(&mut self, id: u64, table: Table) {
+    pub(super) fn restore(&mut self, id: u64, mut table: Table, rules: &Rules) {
+        table.suspects.retain(|name| rules.excludes(name.parts()));
+        if let Some(name) = table.suspects.last().cloned() {
+            table.exclude_as(&name);
+        }
         self.holders.extend(table.held.iter().map(|(name, _)| (name.clone(), id)));
         self.by_id.insert(id, table);
         self.stored.insert(id);
@@ -57,24 +64,28 @@ impl Tables {
         self.changed.extend((*table != before).then_some(id));
     }
 
-    /// The excluded name that keeps a table out of the capture under `name`. A name that has had a table keeps its own state: an
-    /// excluded work table that replaces a captured one is captured.
+    /// The excluded name that keeps a table out of the capture under `name`. An exclusion stays with its table, and passes to the
+    /// next table with its name. Only a work table that replaces its original loses it.
     pub(super) fn excluded_as(&self, id: Option<u64>, name: &Name, rules: &Rules) -> Option<Name> {
-        let is_excluded = |name: &&Name| rules.excludes(name.parts());
-        if let Some(holder) = self.holder(name) {
-            return holder.held.iter().find(|(held, _)| held == name)?.1.as_ref().filter(is_excluded).cloned();
-        }
-        let table = self.by_id.get(&id?)?;
-        table.excluded_as.iter().chain([&table.name]).find(is_excluded).cloned()
+        let (table, holder) = (id.and_then(|id| self.by_id.get(&id)), self.holder(name));
+        let of_tenure = |(_, former): &(Name, Option<Name>)| former.clone().filter(|it| rules.excludes(it.parts()));
+        let tenure = table.and_then(|table| table.tenure(name));
+        let own = table.and_then(|table| table.exclusion(rules)).filter(|own| *own != name);
+        let own = own.filter(|own| holder.is_none() || !own.is_work_table_of(name, tenure.is_some()));
+        tenure.or_else(|| holder?.tenure(name)).and_then(of_tenure).or(own.cloned())
     }
 
     /// Gives a table a name, and the rules of that name's last table.
     pub(super) fn rename(&mut self, id: u64, name: &Name, rules: &Rules) {
         let (excluded_as, is_known) = (self.excluded_as(Some(id), name, rules), self.by_id.contains_key(&id));
+        let was_expected = self.holder(name).is_some_and(|holder| {
+            holder.is_withheld || (rules.selects(name.parts()) && self.excluded_as(None, name, rules).is_none())
+        });
         let (mut expected, mut former, mut forgotten) = (Vec::new(), Vec::new(), None);
         if let Some(holder) = self.holders.insert(name.clone(), id) {
             self.update(holder, |table| {
-                table.held.retain(|(held, _)| held != name);
+                table.ceded.splice(..0, table.held.extract_if(.., |(held, _)| held == name));
+                table.ceded.truncate(MAX_NAMES);
                 if holder != id {
                     expected = live(&table.columns).chain(&table.expected).cloned().collect();
                     former = table.former.iter().filter(|former| *former != name).cloned().collect();
@@ -83,13 +94,16 @@ impl Tables {
         }
         self.update(id, |table| {
             let before = std::mem::replace(&mut table.name, name.clone());
+            table.is_moved |= is_known && before != *name;
+            table.is_withheld = excluded_as.is_some() && (table.is_withheld || was_expected);
+            table.ceded.retain(|(ceded, _)| ceded != name);
             table.former.extend(former.into_iter().chain(is_known.then_some(before)).filter(|_| rules.hides_columns()));
             table.former.truncate(MAX_NAMES);
             expected.retain(|column| !table.expected.contains(column));
             table.expected.append(&mut expected);
             table.held.push((name.clone(), excluded_as.clone()));
             forgotten = (table.held.len() > MAX_NAMES).then(|| table.held.remove(0).0);
-            (table.excluded_as, table.is_gone) = (excluded_as, false);
+            (table.excluded_as, table.is_gone, table.is_closed) = (excluded_as, false, false);
         });
         if let Some(name) = forgotten {
             self.holders.remove(&name);
@@ -97,33 +111,47 @@ impl Tables {
         self.checked.remove(&id);
     }
 
-    /// A table that is renamed and swapped between two scans leaves neither its id nor its name. So its rules pass to each unknown,
-    /// younger table that has its other columns, and either a protected one or as many columns. `seen` has all tables.
-    pub(super) fn pass_on_orphaned_rules(&mut self, seen: &[SeenTable], rules: &Rules) {
-        let unknown: Vec<_> = seen.iter().filter(|new| !self.by_id.contains_key(&new.id)).collect();
+    /// Takes all tables of a catalog with ids. A table that is renamed and swapped between two scans leaves its successor neither
+    /// its id nor its name, so any new table may be that successor.
+    pub(super) fn observe_all(&mut self, seen: &[SeenTable], rules: &Rules) {
+        let is_new = |new: &&SeenTable| {
+            new.ancestors.is_empty()
+                && !self.by_id.contains_key(&new.id)
+                && self.holder(&Name::new((&new.namespace, &new.name))).is_none()
+        };
+        let new: Vec<_> = seen.iter().filter(is_new).map(|new| new.id).collect();
+        let known: Vec<_> = self.by_id.keys().copied().collect();
         let ids: BTreeSet<_> = seen.iter().map(|table| table.id).collect();
-        let is_lost =
-            |(id, table): &(&u64, &Table)| !ids.contains(id) && !table.is_closed && table.has_protected_columns();
-        let lost: Vec<_> = self.by_id.iter().filter(is_lost).map(|(id, table)| (*id, table.clone())).collect();
-        for (id, old) in lost {
-            self.update(id, |table| table.is_closed = true);
-            let name_of = |new: &SeenTable| Name::new((&new.namespace, &new.name));
-            if old.is_partition || seen.iter().any(|new| name_of(new) == old.name) {
-                continue;
+        for table in seen {
+            self.observe(table, rules);
+        }
+        for id in known {
+            let Some(old) = self.by_id.get(&id).filter(|old| !old.is_closed && !old.is_partition) else { continue };
+            let is_lost = !ids.contains(&id) && self.holders.get(&old.name) == Some(&id);
+            if is_lost || old.is_moved {
+                let fate = if is_lost && old.ceded.is_empty() { Fate::Dropped } else { Fate::Renamed };
+                let heirs: Vec<_> =
+                    new.iter().copied().filter(|new| self.is_complete || *new > old.newest.max(id)).collect();
+                self.pass_on(id, fate, &heirs, rules);
             }
-            let (protected, others): (Vec<_>, Vec<_>) = live(&old.columns).partition(|column| column.is_protected());
-            let has = |new: &SeenTable, column: &Column| new.columns.iter().any(|own| column.is_named(&own.name));
-            let alike =
-                unknown.iter().copied().filter(|new| new.id > id && others.iter().all(|column| has(new, column)));
-            let (mut heirs, rest): (Vec<_>, Vec<_>) =
-                alike.partition(|new| protected.iter().any(|column| has(new, column)));
-            if heirs.is_empty() {
-                heirs.extend(rest.into_iter().filter(|new| new.columns.len() == protected.len() + others.len()));
+        }
+        for (id, table) in self.by_id.iter_mut().filter(|(_, table)| !table.is_closed && !table.is_partition) {
+            let newest = ids.last().copied().filter(|_| table.has_rule(rules)).unwrap_or(0);
+            let state = (!ids.contains(id), false, newest);
+            if (table.is_closed, table.is_moved, table.newest) != state {
+                (table.is_closed, table.is_moved, table.newest) = state;
+                self.changed.insert(*id);
             }
-            for heir in heirs {
-                self.rename(heir.id, &name_of(heir), rules);
-                self.update(heir.id, |table| table.expected.extend(live(&old.columns).cloned()));
-            }
+        }
+        self.is_complete = true;
+    }
+
+    /// Applies the rules of a table to the new tables that may have its rows.
+    pub(super) fn pass_on(&mut self, id: u64, fate: Fate, heirs: &[u64], rules: &Rules) {
+        let Some(old) = self.by_id.get(&id).filter(|old| old.has_rule(rules)).cloned() else { return };
+        let has_copy = heirs.iter().filter_map(|id| self.by_id.get(id)).any(|heir| succession::is_copy(heir, &old));
+        for heir in heirs {
+            self.update(*heir, |heir| succession::inherit(heir, &old, fate, has_copy, rules));
         }
     }
 
@@ -133,12 +161,44 @@ impl Tables {
             self.rename(seen.id, &name, rules);
         }
         let is_same = |table: &Table| {
-            table.is_partition == seen.root.is_some()
+            table.is_partition != seen.ancestors.is_empty()
                 && live(&table.columns).map(|column| &column.seen).eq(&seen.columns)
         };
         if self.checked.insert(seen.id) || !self.by_id.get(&seen.id).is_some_and(is_same) {
-            self.describe(seen.id, &seen.columns, seen.root.as_slice(), rules);
-            self.update(seen.id, |table| table.is_partition = seen.root.is_some());
+            self.describe(seen.id, &seen.columns, &seen.ancestors, rules);
+            self.update(seen.id, |table| table.is_partition = !seen.ancestors.is_empty());
+            if seen.is_partition {
+                self.protect_ancestors(seen, rules);
+            }
+        }
+        let roots = seen.ancestors.iter().filter(|_| seen.is_partition);
+        let of_root = roots.filter_map(|id| self.by_id.get(id)).find_map(|root| root.exclusion(rules)).cloned();
+        if self.by_id.get(&seen.id).is_some_and(|table| table.root_excluded_as != of_root) {
+            self.update(seen.id, |table| {
+                if let Some(former) =
+                    std::mem::replace(&mut table.root_excluded_as, of_root).filter(|_| !seen.is_partition)
+                {
+                    table.exclude_as(&former);
+                }
+            });
+        }
+    }
+
+    /// Gives the ancestors of a partition the rules that they lack for its rows.
+    fn protect_ancestors(&mut self, seen: &SeenTable, rules: &Rules) {
+        let level = |column: &Column| column.matched.as_ref().map(|name| rules.level(name));
+        let own = self.by_id.get(&seen.id).map(|table| table.columns.clone()).unwrap_or_default();
+        for hidden in live(&own).filter(|column| column.is_protected()) {
+            let lacks_rule = |it: &&mut Column| {
+                it.is_named(&hidden.seen.name)
+                    && (level(it) < level(hidden) || !hidden.suspects.is_subset(&it.suspects))
+            };
+            for id in &seen.ancestors {
+                if let Some(column) = self.by_id.get_mut(id).and_then(|it| it.columns.iter_mut().find(lacks_rule)) {
+                    column.inherit(hidden, rules);
+                    self.changed.insert(*id);
+                }
+            }
         }
     }
 

@@ -21,7 +21,7 @@ fn table(id: u64, name: &str, columns: &str) -> SeenTable {
     let column =
         |(name, number): (&str, _)| SeenColumn { number, name: name.to_owned(), is_text: true, is_optional: false };
     let columns = columns.split(' ').zip(1..).filter(|(name, _)| *name != "-").map(column).collect();
-    SeenTable { id, namespace: "s".to_owned(), name: name.to_owned(), root: None, columns }
+    SeenTable { id, namespace: "s".to_owned(), name: name.to_owned(), columns, ..SeenTable::default() }
 }
 
 fn unnumbered(columns: &str) -> Vec<SeenColumn> {
@@ -99,7 +99,8 @@ fn a_rule_stays_until_it_is_changed_and_a_weaker_one_does_not_replace_it() {
 #[test]
 fn swapped_tables_and_detached_partitions_keep_the_rules() {
     let redaction = redaction(&[MASK]);
-    redaction.observe(&[table(1, "t", "id email"), SeenTable { root: Some(1), ..table(9, "part", "email id") }], None);
+    redaction
+        .observe(&[table(1, "t", "id email"), SeenTable { ancestors: vec![1], ..table(9, "part", "email id") }], None);
     redaction.observe(&[table(1, "t", "id mail"), table(9, "part", "email id")], None);
     assert_eq!(announced(&redaction, 9, "part", "email id"), "*.");
     redaction.observe(&[table(2, "t", "mail id n"), table(1, "old", "id mail")], None);
@@ -115,7 +116,7 @@ fn statements_are_followed_for_a_table_that_was_never_described() {
     let redaction = redaction(&[MASK, ("column.exclude.list", "s.t.tax")]);
     redaction.renamed(T, ("s", "u"));
     redaction.altered(("s", "u"), &ColumnChanges { renamed: vec![("EMAIL", "mail")], ..ColumnChanges::default() });
-    redaction.described(("s", "u"), &unnumbered("id mail tax"), &[]);
+    redaction.described(("s", "u"), &unnumbered("id mail tax"));
     let treated = |columns| shown(&redaction.treatments(("s", "u"), &unnumbered(columns)));
     assert_eq!([treated("id mail tax n"), treated("id mail n")], [".*x.", ".*?"]);
     redaction
@@ -124,7 +125,7 @@ fn statements_are_followed_for_a_table_that_was_never_described() {
 }
 
 #[test]
-fn an_excluded_table_stays_excluded_unless_it_replaces_a_captured_one() {
+fn an_excluded_table_stays_excluded_unless_it_is_a_work_table() {
     let redaction = redaction(&[("table.exclude.list", "s.secret,s._.*")]);
     redaction.observe(&[table(1, "secret", "id"), table(2, "t", "id"), table(3, "_new", "id")], None);
     assert!(!redaction.selects(Some(1), ("s", "vault")) && redaction.selects(Some(3), T));
@@ -136,7 +137,9 @@ fn an_excluded_table_stays_excluded_unless_it_replaces_a_captured_one() {
 
 #[test]
 fn a_table_that_is_renamed_and_swapped_between_two_scans_passes_its_rules_on() {
-    for (columns, expected) in [("id n email more", "..*."), ("id n mail", "..?"), ("id email", "..")] {
+    for (columns, expected) in
+        [("id n email more", "..*."), ("id n mail", "..?"), ("id email", ".?"), ("key mail", "??")]
+    {
         let redaction = redaction(&[MASK]);
         redaction.observe(&[table(1, "t", "id n email")], None);
         redaction.observe(&[], Some(1));
@@ -145,4 +148,105 @@ fn a_table_that_is_renamed_and_swapped_between_two_scans_passes_its_rules_on() {
         redaction.observe(&[table(2, "u", columns), table(3, "later", "id n email")], None);
         assert_eq!(announced(&redaction, 3, "later", "id n email"), "...");
     }
+}
+
+#[test]
+fn a_truncation_does_not_replace_a_mask_whatever_the_order_of_the_keys() {
+    let redaction = redaction(&[("column.truncate.to.9.chars", ".*"), ("column.truncate.to.2.chars", ".*"), MASK]);
+    let mask = |column| redaction.named(T, column).mask(None, &mut Schema::new(SchemaType::String)).unwrap();
+    assert_eq!(["email", "other"].map(mask), [Mask::Fixed("***".to_owned()), Mask::Truncate(2)]);
+}
+
+#[test]
+fn an_excluded_table_is_withheld_under_a_captured_name_until_the_rule_changes() {
+    let first = redaction(&[("table.exclude.list", "s.secret,s.old.*")]);
+    first.observe(&[table(1, "secret", "id"), table(2, "t", "id")], None);
+    assert!(!first.selects(Some(1), T));
+    first.observe(&[table(2, "old1", "id"), table(3, "old2", "id"), table(1, "secret", "id")], None);
+    assert!(first.selects_announced(3, T), "a rotation that no scan saw");
+    first.observe(&[table(1, "t", "id"), table(2, "old1", "id")], None);
+    assert!(!first.selects(None, T) && !first.selects_announced(1, T) && first.selects_announced(2, T));
+    assert_eq!(first.diagnostics().iter().map(|one| one.severity).collect::<Vec<_>>(), [Severity::Degraded]);
+    let next = redaction(&[("table.exclude.list", "s.old.*")]);
+    next.load("p", &first.take_unstored("p"));
+    assert!(next.selects(Some(1), T) && next.diagnostics().is_empty());
+}
+
+#[test]
+fn a_drop_casts_doubt_only_on_new_tables_and_not_under_a_wildcard() {
+    for (rule, expected) in
+        [(MASK, 2), ((MASK.0, ".*email"), 0), (("table.exclude.list", "s.t"), 1), (("table.exclude.list", "s.t.*"), 0)]
+    {
+        let redaction = redaction(&[rule]);
+        redaction.observe(&[table(1, "t", "id email"), table(2, "other", "id n")], None);
+        redaction.load("p", &redaction.take_unstored("p"));
+        redaction.observe(&[table(2, "other", "id n"), table(3, "new", "id a b")], None);
+        let tables: Vec<_> = redaction.diagnostics().into_iter().filter_map(|one| one.table).collect();
+        assert_eq!(tables, vec!["s.new"; expected], "{rule:?}");
+    }
+}
+
+#[test]
+fn a_swap_under_an_unseen_name_keeps_the_rules_if_the_old_table_stays() {
+    let redaction = redaction(&[MASK]);
+    redaction.observe(&[table(1, "t", "id email")], None);
+    redaction.observe(&[table(1, "u_old", "id mail")], Some(1));
+    redaction.observe(&[table(1, "u_old", "id mail"), table(2, "u", "id mail"), table(3, "other", "id n")], None);
+    assert_eq!([announced(&redaction, 2, "u", "id mail"), announced(&redaction, 3, "other", "id n")], [".*", ".."]);
+}
+
+#[test]
+fn the_middle_table_of_two_swaps_in_a_backlog_is_masked() {
+    let redaction = redaction(&[MASK]);
+    redaction.observe(&[table(1, "t", "id email")], None);
+    redaction.observe(&[table(3, "t", "id email")], None);
+    assert_eq!(announced(&redaction, 2, "next", "id email"), ".*");
+}
+
+#[test]
+fn a_column_is_withheld_until_all_its_candidates_are_resolved() {
+    let first = redaction(&[MASK, ("column.exclude.list", "s.t.tax")]);
+    first.described(T, &unnumbered("id email tax"));
+    first.described(T, &unnumbered("id em tx"));
+    assert!(first.diagnostics()[0].message.contains("s.t.email or s.t.tax"));
+    let next = redaction(&[MASK, ("column.exclude.list", "s.t.tx")]);
+    next.load("p", &first.take_unstored("p"));
+    assert_eq!(shown(&next.treatments(T, &unnumbered("id em tx"))), ".?x");
+}
+
+#[test]
+fn no_rotation_of_an_excluded_table_reveals_it() {
+    let redaction = redaction(&[("table.exclude.list", "s.secret")]);
+    for _ in 0..3 {
+        for (from, to) in [("secret", "x"), ("t", "secret"), ("x", "t")] {
+            redaction.renamed(("s", from), ("s", to));
+        }
+        assert!(!redaction.selects(None, T));
+    }
+}
+
+#[test]
+fn a_reset_keeps_the_rules_for_renames_that_the_source_has_not_seen() {
+    let redaction = redaction(&[MASK, ("table.exclude.list", "s.secret")]);
+    redaction.observe(&[table(1, "t", "id email"), table(2, "secret", "id"), table(3, "other", "id email")], None);
+    let mut offsets = redaction.take_unstored("p");
+    offsets.retain(|(_, offset)| offset.contains_key("levada_retained"));
+    redaction.load("p", &offsets);
+    redaction.observe(&[table(1, "u", "id mail"), table(2, "vault", "id"), table(3, "other", "id email")], None);
+    assert_eq!([announced(&redaction, 1, "u", "id mail"), announced(&redaction, 3, "other", "id email")], [".*", ".."]);
+    assert!(!redaction.selects(None, ("s", "vault")));
+}
+
+#[test]
+fn a_table_is_withheld_until_all_its_candidates_are_resolved() {
+    let first = redaction(&[("table.exclude.list", "s.a,s.b")]);
+    first.observe(&[table(1, "a", "id"), table(2, "b", "id")], None);
+    first.observe(&[table(3, "t", "id")], None);
+    let offsets = first.take_unstored("p");
+    let selects = |list| {
+        let next = redaction(&[("table.exclude.list", list)]);
+        next.load("p", &offsets);
+        next.selects(Some(3), T)
+    };
+    assert_eq!(["s.a", "s.b", "s.c"].map(selects), [false, false, true]);
 }

@@ -173,6 +173,12 @@ impl Capture {
         is_known
     }
 
+    /// Whether neither a statement nor a scan has shown a table, so that it may be a hidden one under a new name (invariant 16).
+    pub(super) fn is_unexplained(&self, name: &TableName) -> bool {
+        let scope = &self.planner.scope;
+        scope.filters.redaction.has_rules() && self.history.tracker.id_of(name).is_none() && scope.has_history(name)
+    }
+
     /// Defers the read of a table that is newer than the stream's position. Masks and exclusions follow the statements in the
     /// stream, so they may not know its present names yet (invariant 16).
     pub(super) fn await_statements(&mut self, table: &Table) -> Result<()> {

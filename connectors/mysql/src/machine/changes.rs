@@ -2,6 +2,7 @@
 
 use super::{
     capture::{Capture, StreamPlan},
+    command::Command,
     ddl, mirror,
     reads::Reads,
     signals::Signals,
@@ -161,10 +162,12 @@ impl Changes {
             }
             Err(error) => return Err(error),
         };
+        // Planning may have shown that it is an excluded table under another name.
+        if !capture.planner.scope.needs_rows(&map.database, &map.table) {
+            return Ok(true);
+        }
         // A statement has the values of hidden columns, also if it reaches this table through a trigger (invariant 16).
-        let is_protected = |map: &TableMap| {
-            capture.planner.scope.filters.redaction.protected_layout((&map.database, &map.table)).is_some()
-        };
+        let is_protected = |map: &TableMap| capture.planner.scope.filters.redaction.hides((&map.database, &map.table));
         self.moment.query.take_if(|_| {
             table.visible_columns().any(|(index, _)| !table.is_intact(index)) || self.maps.iter().any(is_protected)
         });
@@ -245,6 +248,11 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
     if !capture.has_definition(&name) {
         return Ok(None);
     }
+    let names = capture.history.names.take();
+    if names.is_none() && capture.is_unexplained(&name) {
+        capture.commands.push_back(Command::ListNames);
+        return Ok(None);
+    }
     let definition = capture.definitions.remove(&name).flatten();
     if definition.is_none() {
         capture.warn(format!(
@@ -253,7 +261,10 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
         ));
     }
     let unknown = capture.history.tracker.restore_types(&name, &mut columns.columns);
-    capture.planner.scope.filters.redaction.described(name.parts(), &seen_columns(&columns.columns), &[]);
+    capture.planner.scope.filters.redaction.described(name.parts(), &seen_columns(&columns.columns));
+    if let Some(names) = names {
+        capture.planner.scope.appeared(std::slice::from_ref(&name), capture.history.is_fresh, &names);
+    }
     let mut table = capture.planner.of_table_map(&name, columns, definition.as_ref())?;
     let is_guessed = |index: &usize| table.columns[*index].declared.is_none() && !table.codecs[*index].is_skipped();
     if let Some(index) = unknown.into_iter().find(is_guessed).filter(|_| map.flavor == Flavor::MariaDb) {

@@ -38,6 +38,8 @@ pub(crate) enum Command {
     Describe(TableName),
     /// List the captured tables: `tables_listed`.
     ListTables,
+    /// List the names of all tables: `names_listed`.
+    ListNames,
     /// Scan the catalog: `scanned`.
     Scan(ScanRequest),
     /// Find the last transaction before this position that prepared this XA transaction: `prepared_found`.
@@ -109,6 +111,8 @@ pub(crate) struct ScanRequest {
 /// The catalog at some moments between two positions.
 #[derive(Debug, Default)]
 pub(crate) struct CatalogScan {
+    /// The result of [`Command::ListNames`].
+    pub names: BTreeSet<TableName>,
     pub from: LogPosition,
     pub until: LogPosition,
     /// The captured tables, with their estimated rows.

@@ -37,6 +37,10 @@ pub(super) struct History {
     pub held: Option<Box<CatalogScan>>,
     /// The position of the last statement that has changed a table.
     pub changed_at: LogPosition,
+    /// The position of the last statement that has created, renamed or dropped any table, captured or not.
+    pub named_at: LogPosition,
+    /// The names in the catalog, for the event that is being handled.
+    pub names: Option<BTreeSet<TableName>>,
     /// The tables that the last scan has shown otherwise than the statements had left them.
     pub doubtful: BTreeSet<TableName>,
     /// The tables that cannot be captured, each with the reason.
@@ -61,6 +65,8 @@ impl History {
             statements_at: Duration::ZERO,
             held: None,
             changed_at: LogPosition::default(),
+            named_at: LogPosition::default(),
+            names: None,
             doubtful: BTreeSet::new(),
             unusable: BTreeMap::new(),
             has_observed: false,
@@ -74,7 +80,7 @@ impl History {
 
     /// Called when the stream begins again at the present.
     pub(super) fn start_over(&mut self, gap: Option<bool>) {
-        (self.held, self.changed_at) = (None, LogPosition::default());
+        (self.held, self.changed_at, self.named_at) = Default::default();
         self.needed = self.is_enabled.then_some((Duration::ZERO, Duration::ZERO));
         self.continuity = if gap.is_some() { Continuity::Gap } else { Continuity::Snapshot };
         self.gap = self.gap.max(gap);

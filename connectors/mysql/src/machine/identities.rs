@@ -19,6 +19,9 @@ pub(super) fn statement(query: &Query, changes: &[TableChange], log: &LogPositio
                 let now_ms = capture.now_ms();
                 capture.history.tracker.unlogged(Some(table), Unlogged::MovedRows, now_ms);
             }
+            if let Some(TableChange::Altered { table: other, .. }) = changes.get(1) {
+                capture.planner.scope.exchanged(table, other);
+            }
             let alterations = alterations(query.tokens());
             if !alterations.is_empty() {
                 mirror::check_read(table, log, capture);
@@ -44,7 +47,13 @@ pub(super) fn table_changed(change: &TableChange, log: &LogPosition, capture: &m
         TableChange::Dropped(_) | TableChange::DatabaseDropped(_) => {
             capture.planner.scope.filters.redaction.dropped(|(database, table)| change.concerns(database, table));
         }
+        TableChange::Created(table) if capture.planner.scope.has_database(&table.database) => {
+            capture.planner.scope.filters.redaction.listed(table.parts());
+        }
         _ => {}
+    }
+    if !matches!(change, TableChange::Altered { .. } | TableChange::Truncated(_) | TableChange::Unlogged(_)) {
+        capture.history.named_at = log.clone();
     }
     let now_ms = capture.now_ms();
     let Capture { history, planner, emitter, .. } = capture;

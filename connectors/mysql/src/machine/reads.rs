@@ -221,6 +221,9 @@ impl Reads {
                 let table = table.filter(|table| capture.planner.scope.has_table(&table.name));
                 let opened = table.ok_or_else(|| Error::Setup("it does not exist, or is not captured".to_owned()));
                 let opened = opened.and_then(|table| {
+                    if capture.is_unexplained(&table.name) {
+                        capture.await_statements(&capture.planner.of_definition(&table)?)?;
+                    }
                     self.estimate = table.rows;
                     let mut chunk = Chunk::new(request.clone(), keys.clone(), &table, capture)?;
                     let select = chunk.select(capture)?;

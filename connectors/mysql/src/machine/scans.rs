@@ -125,15 +125,20 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         history.needed = Some((now.elapsed, now.elapsed + CONFIRM));
         return Ok(());
     }
-    let vanished: Vec<_> =
-        doubtful.iter().filter(|name| !scan.listed.contains_key(*name)).map(TableName::parts).collect();
+    let (scope, mut unexplained) = (&mut capture.planner.scope, Vec::new());
+    if history.is_fresh {
+        scope.check_hidden_tables(&scan.names)?;
+    }
     for (table, _) in &tables {
         let name = table.table_name();
-        let related = if history.tracker.id_of(&name).is_none() { vanished.as_slice() } else { &[] };
-        capture.planner.scope.filters.redaction.described(name.parts(), &seen_columns(&table.columns), related);
-        if !related.is_empty() {
-            capture.plans.remove(&(table.database.clone(), table.short_name.clone()));
-        }
+        scope.filters.redaction.described(name.parts(), &seen_columns(&table.columns));
+        unexplained.extend(history.tracker.id_of(&name).is_none().then_some(name));
+    }
+    if !unexplained.is_empty() && scope.filters.redaction.has_rules() {
+        scope.appeared(&unexplained, history.is_fresh, &scan.names);
+        capture.plans.retain(|_, plan| !unexplained.contains(&plan.table.table_name()));
+        scan.listed.retain(|name, _| scope.has_history(name));
+        tables.retain(|(table, _)| scan.listed.contains_key(&table.table_name()));
     }
     history.tracker.retain(|name| scan.listed.contains_key(name) && !history.unusable.contains_key(name));
     for (mut table, is_empty) in tables {
@@ -144,6 +149,9 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
     let Capture { history, planner, notices, commands, .. } = capture;
     let described: BTreeSet<_> = history.tracker.described().chain(history.unusable.keys()).collect();
     if scan.listed.keys().all(|name| described.contains(name)) {
+        if is_baseline || history.named_at < scan.from {
+            planner.scope.listed(&scan.names);
+        }
         let is_selected = |name: &str| {
             name.split_once('.').is_some_and(|(database, table)| planner.scope.filters.table(database, table))
         };

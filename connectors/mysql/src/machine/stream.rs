@@ -114,7 +114,10 @@ impl Machine {
             is_done: false,
         };
         let Capture { history, planner, notices, .. } = &mut machine.capture;
-        planner.scope.filters.redaction.load(&config.capture.topic_prefix, &redactions);
+        // A preview has no offsets, and its configuration has the state.
+        if !redactions.is_empty() {
+            planner.scope.filters.redaction.load(&config.capture.topic_prefix, &redactions);
+        }
         notices.push(Notice::Problems("redaction", planner.scope.filters.redaction.diagnostics()));
         planner.scope.databases_at_start.clone_from(&facts.databases);
         history.cascades.watch(&history.tracker, &BTreeMap::new(), &mut planner.scope);
@@ -376,6 +379,10 @@ impl Machine {
 
     pub(crate) fn described(&mut self, name: TableName, definition: Option<Definition>) {
         self.capture.definitions.insert(name, definition);
+    }
+
+    pub(crate) fn names_listed(&mut self, names: BTreeSet<TableName>) {
+        self.capture.history.names = Some(names);
     }
 
     pub(crate) fn tables_listed(&mut self, tables: &[Listed]) -> Result<()> {

@@ -233,7 +233,8 @@ impl Transactions {
                 let is_needed = open.has_rows && scope.needs_rows(&map.database, &map.table);
                 open.tables.retain(|(id, _)| *id != map.table_id);
                 open.tables.push((map.table_id, is_needed));
-                is_needed
+                // A statement is omitted if it also changes an excluded table (invariant 16).
+                is_needed || (open.has_rows && self.includes_query)
             }
             Body::Rows(rows) => {
                 let known = open.tables.iter().find(|(id, _)| *id == rows.table_id).map(|(_, is_needed)| *is_needed);

@@ -8,6 +8,7 @@ use crate::{
     net::{Row, Session, quote_text},
     table::{Definition, Scope, quote_table},
 };
+use std::collections::BTreeSet;
 
 /// Views have no rows of their own, and MariaDB's sequences are no tables to Debezium.
 const IS_TABLE: &str = "TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')";
@@ -31,6 +32,19 @@ pub(crate) async fn list_tables(session: &mut Session, scope: &Scope) -> Result<
         tables.extend(session.query(&sql).await.during(ACTION)?.iter().filter_map(listed));
     }
     Ok(tables)
+}
+
+/// The names of all tables in the captured databases, if any rule needs them (invariant 16).
+pub(crate) async fn list_names(session: &mut Session, scope: &Scope) -> Result<BTreeSet<TableName>> {
+    if !scope.filters.redaction.has_rules() {
+        return Ok(BTreeSet::new());
+    }
+    let rows = session
+        .query("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES")
+        .await
+        .during("listing the tables")?;
+    let name = |row: &Row| Some(TableName { database: row.text(0)?.to_owned(), table: row.text(1)?.to_owned() });
+    Ok(rows.iter().filter_map(name).filter(|name| scope.has_database(&name.database)).collect())
 }
 
 /// The definition of a table, unless it does not exist.

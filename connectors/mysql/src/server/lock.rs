@@ -38,6 +38,11 @@ impl LockPolicy {
         Self { may_lock_server, is_momentary: config.initial.locking != LockingMode::Extended, wait }
     }
 
+    /// Allows the global read lock, with the same timeouts.
+    pub(super) fn escalated(self) -> Self {
+        Self { may_lock_server: true, ..self }
+    }
+
     /// Blocks writes to `tables`, or else to all captured ones. `None` if the user may take no such lock.
     pub(super) async fn acquire(
         self,

@@ -1,10 +1,10 @@
 //! The state of the server's binlog.
 
 use crate::{
-    binlog::GtidSet,
+    binlog::{GtidSet, TableName},
     error::{During, Error, Result},
     flavor::Flavor,
-    net::{Row, Session},
+    net::{Row, Session, quote_text},
     position::LogPosition,
 };
 
@@ -31,6 +31,31 @@ pub(crate) async fn log_end(session: &mut Session) -> Result<LogPosition> {
 /// The end of each file, oldest first.
 pub(crate) async fn log_files(session: &mut Session) -> Result<Vec<LogPosition>> {
     Ok(session.query("SHOW BINARY LOGS").await.during(READING)?.iter().filter_map(position_of).collect())
+}
+
+/// Whether MySQL's binlog certainly has no change of `tables` between two positions that are close to each other.
+pub(super) async fn is_unchanged(
+    session: &mut Session,
+    tables: &[TableName],
+    from: &LogPosition,
+    to: &LogPosition,
+) -> Result<bool> {
+    const MAX_EVENTS: usize = 2000;
+    if from == to || from.file != to.file {
+        return Ok(from == to);
+    }
+    let sql = format!("SHOW BINLOG EVENTS IN {} FROM {} LIMIT {MAX_EVENTS}", quote_text(&from.file), from.offset);
+    let events = match session.query(&sql).await {
+        Err(error) if error.code().is_some() => return Ok(false),
+        events => events.during("listing the binlog's events")?,
+    };
+    let endings: Vec<_> = tables.iter().map(|table| format!("({table})").to_lowercase()).collect();
+    let is_harmless = |event: &&Row| match (event.text(2).unwrap_or_default(), event.text(5)) {
+        ("Table_map", Some(info)) => !endings.iter().any(|ending| info.to_lowercase().ends_with(ending)),
+        ("Query", info) => info == Some("BEGIN"),
+        (kind, _) => ["Gtid", "Anonymous_Gtid", "Xid", "Rows_query"].contains(&kind) || kind.contains("_rows"),
+    };
+    Ok(events.iter().take_while(is_harmless).any(|event| event.number(4) == Some(to.offset)))
 }
 
 /// The GTIDs of the committed transactions. `None` unless all new transactions get one.

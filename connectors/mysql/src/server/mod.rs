@@ -8,7 +8,7 @@ mod prepared;
 mod scan;
 mod view;
 
-pub(crate) use catalog::{describe, list_tables};
+pub(crate) use catalog::{describe, list_names, list_tables};
 pub(crate) use facts::{Server, facts};
 pub(crate) use log::{log_end, log_files};
 pub(crate) use prepared::find_prepared;

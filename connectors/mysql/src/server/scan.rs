@@ -1,7 +1,7 @@
 //! Scans the catalog for the tables' identities, and for the foreign keys whose actions the binlog omits.
 
 use super::{
-    catalog::{describe, list_tables},
+    catalog::{describe, list_names, list_tables},
     facts::LOCK_TIMEOUT,
     log::log_end,
 };
@@ -24,6 +24,7 @@ pub(crate) async fn scan(session: &mut Session, scope: &Scope, request: &ScanReq
     let mut scan = CatalogScan { from: log_end(session).await?, ..CatalogScan::default() };
     scan.listed = list_tables(session, scope).await?.into_iter().map(|table| (table.name, table.rows)).collect();
     scan.listed.retain(|name, _| scope.has_history(name));
+    scan.names = list_names(session, scope).await?;
     let unknown: Vec<_> = scan.listed.keys().filter(|name| !request.known.contains(*name)).cloned().collect();
     for name in unknown.iter().take(MAX_DESCRIBED) {
         match describe(session, name, false).await {

@@ -1,13 +1,13 @@
 //! Views: read-only transactions with a consistent snapshot, and their positions in the binlog.
 //!
 //! MariaDB reports the position of a snapshot. MySQL does not, so a view is exact only if nothing was logged while it began.
-//! Otherwise writes are blocked for that moment.
+//! Otherwise writes are blocked for that moment. A mirror that may not lock tables searches for a pause in their writes.
 
 use super::{
-    catalog::{UNKNOWN_CODES, describe, list_tables},
+    catalog::{UNKNOWN_CODES, describe, list_names, list_tables},
     facts::Server,
     lock::{LockPolicy, WriteLock},
-    log::{executed_gtids, log_end, query_gtids},
+    log::{executed_gtids, is_unchanged, log_end, query_gtids},
 };
 use crate::{
     binlog::TableName,
@@ -27,6 +27,9 @@ const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 /// How long a chunk waits for a lock or for running commits. The servers accept no shorter lock timeout.
 const CHUNK_WAIT: Duration = Duration::from_secs(1);
 const COMMIT_POLL: Duration = Duration::from_millis(2);
+/// The length of one search for a pause, and the number of failed searches after which a mirror uses `RELOAD`, if it has that.
+const PAUSE_SEARCH: Duration = Duration::from_secs(1);
+const MAX_SEARCHES: u32 = 5;
 /// MariaDB would write a committed savepoint to its binlog, under a GTID that stops a strict replica (invariant 14).
 const END: &str = "ROLLBACK AND NO CHAIN NO RELEASE";
 
@@ -41,6 +44,7 @@ pub(crate) struct Viewer {
     locking: LockingMode,
     lock_timeout: Duration,
     streams: bool,
+    failed_searches: u32,
 }
 
 impl Viewer {
@@ -53,6 +57,7 @@ impl Viewer {
             locking: config.initial.locking,
             lock_timeout: config.snapshot.lock_timeout.max(CHUNK_WAIT),
             streams: config.streams(),
+            failed_searches: 0,
         }
     }
 
@@ -145,11 +150,19 @@ impl Viewer {
             let is_needed = purpose != Purpose::Chunk && self.streams;
             let gtids = if is_needed { query_gtids(control, &sql).await? } else { None };
             (Position { log, gtids, ..Position::default() }, None)
-        } else if needs_exact && matches!(self.locking, LockingMode::Minimal | LockingMode::Tables) {
+        } else if needs_exact
+            && self.lock.is_none()
+            && matches!(self.locking, LockingMode::Minimal | LockingMode::Tables | LockingMode::Extended)
+        {
             match self.begin_on_mysql(&mut session, control, Duration::ZERO).await {
                 Ok((_, Some(_))) | Err(Error::Busy(_)) => {
                     self.lock = self.policy.acquire(server, scope, tables).await?;
-                    self.begin_on_mysql(&mut session, control, wait).await?
+                    match tables.filter(|_| self.lock.is_none()) {
+                        Some(tables) => {
+                            Box::pin(self.begin_in_pause(tables, server, &mut session, control, scope)).await?
+                        }
+                        None => self.begin_on_mysql(&mut session, control, wait).await?,
+                    }
                 }
                 begun => begun?,
             }
@@ -161,9 +174,46 @@ impl Viewer {
             self.unlock().await?;
         }
         let tables = if purpose == Purpose::Chunk { Vec::new() } else { list_tables(control, scope).await? };
+        if !self.streams {
+            scope.check_hidden_tables(&list_names(control, scope).await?)?;
+        }
         session.execute("SAVEPOINT tables_unlocked").await.during(OPENING)?;
         self.session = Some(session);
         Ok(View { position, overlaps_until, tables })
+    }
+
+    /// Like [`Self::begin_on_mysql`], for a mirror without `LOCK TABLES`. A view is exact for the `tables` that do not change while it
+    /// begins. If they never pause, only the global read lock remains, which is an exception to invariant 14.
+    async fn begin_in_pause(
+        &mut self,
+        tables: &[TableName],
+        server: &Server,
+        session: &mut Session,
+        control: &mut Session,
+        scope: &Scope,
+    ) -> Result<(Position, Option<LogPosition>)> {
+        let deadline = Instant::now() + PAUSE_SEARCH;
+        while Instant::now() < deadline {
+            let (position, end) = match self.begin_on_mysql(session, control, self.lock_timeout).await {
+                // Without GTIDs, a server that is never idle gives no view without a lock.
+                Err(Error::Busy(_)) => {
+                    self.failed_searches = MAX_SEARCHES;
+                    break;
+                }
+                begun => begun?,
+            };
+            if is_unchanged(control, tables, &position.log, end.as_ref().unwrap_or(&position.log)).await? {
+                self.failed_searches = 0;
+                return Ok((position, None));
+            }
+            sleep(COMMIT_POLL).await;
+        }
+        self.failed_searches += 1;
+        if self.failed_searches >= MAX_SEARCHES && self.locking != LockingMode::Tables {
+            self.failed_searches = 0;
+            self.lock = self.policy.escalated().acquire(server, scope, Some(tables)).await?;
+        }
+        self.begin_on_mysql(session, control, self.lock_timeout).await
     }
 
     /// Returns a position before which the view sees everything, and [`View::overlaps_until`].

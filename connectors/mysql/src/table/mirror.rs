@@ -62,7 +62,9 @@ impl Planner {
             let codec = Codec::exact(column, &self.options, copy.is_textual(number, type_id(column)));
             table.codecs[index] = codec.map_err(|error| Error::Setup(format!("table {name}: {error}")))?;
             let Some(treatment) = table.field_of(index).and_then(|field| table.treatments.get(field)) else { continue };
-            let (schema, mask) = self.field_schema(&name, column, treatment, table.codecs[index].schema().clone());
+            let (mut schema, mask) = self.field_schema(&name, column, treatment, table.codecs[index].schema().clone());
+            // A sink would parse the result of a mask as a UUID or as JSON.
+            schema.name.take_if(|_| mask.is_some() && schema.kind == SchemaType::String);
             let mut field = self.naming.field(&column.name);
             // Two names may be adjusted to the same one.
             while !used.insert(field.clone()) {

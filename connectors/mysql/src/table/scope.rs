@@ -1,10 +1,14 @@
 //! Which databases and tables are captured.
 
-use crate::{binlog::TableName, config::SourceConfig};
+use crate::{
+    binlog::TableName,
+    config::SourceConfig,
+    error::{Error, Result},
+};
 use levada_connector_api::{Config, Str};
 use levada_connector_capture::{filter::Filters, pattern::Choice};
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
 /// The maximum number of remembered decisions (invariant 9).
@@ -95,6 +99,43 @@ impl Scope {
     pub(crate) fn renamed(&mut self, from: &TableName, to: &TableName) {
         self.filters.redaction.renamed(from.parts(), to.parts());
         self.needed.clear();
+    }
+
+    /// Follows the move of a partition, whose rows keep their masks and exclusions.
+    pub(crate) fn exchanged(&mut self, partitioned: &TableName, other: &TableName) {
+        self.filters.redaction.exchanged(partitioned.parts(), other.parts());
+        self.needed.clear();
+    }
+
+    /// Gives the `new` tables, which no statement explains, the rules of those that the catalog's `names` lack (invariant 16).
+    pub(crate) fn appeared(&mut self, new: &[TableName], is_fresh: bool, names: &BTreeSet<TableName>) {
+        let new: Vec<_> = new.iter().map(TableName::parts).collect();
+        self.filters.redaction.appeared(&new, is_fresh, |name| self.is_missing(name, names));
+        self.needed.clear();
+    }
+
+    /// Takes the `names` of all tables at the stream's position, once each captured one is described.
+    pub(crate) fn listed(&self, names: &BTreeSet<TableName>) {
+        self.filters.redaction.unlisted(|name| self.is_missing(name, names));
+        for name in names {
+            self.filters.redaction.listed(name.parts());
+        }
+    }
+
+    /// A preview, or a source whose offsets were reset, cannot find out where a table with hidden values has gone (invariant 16).
+    pub(crate) fn check_hidden_tables(&self, names: &BTreeSet<TableName>) -> Result<()> {
+        let Some(table) = self.filters.redaction.missing_table(|name| self.is_missing(name, names)) else {
+            return Ok(());
+        };
+        Err(Error::Setup(format!(
+            "table {table} has masked or excluded values, and was renamed or dropped after the connector last saw it; replace \
+             or remove the old name in the masks and exclude lists"
+        )))
+    }
+
+    fn is_missing(&self, (database, table): (&str, &str), names: &BTreeSet<TableName>) -> bool {
+        self.has_database(database)
+            && !names.contains(&TableName { database: database.to_owned(), table: table.to_owned() })
     }
 
     /// Makes the stream pass on the rows of a table. That is never undone, because such rows may already wait.

@@ -6,6 +6,12 @@ use crate::{
     server::{Server, wait_for},
 };
 use serde_json::json;
+use std::{
+    io::{Read, Write},
+    net::{Shutdown, TcpListener, TcpStream},
+    thread,
+    time::Duration,
+};
 
 #[test]
 fn reads_write_nothing_to_a_strict_read_only_replica() {
@@ -53,4 +59,63 @@ fn the_presets_lock_only_tables_and_release_them() {
         },
     );
     assert_eq!(count("flush"), flushes);
+}
+
+#[test]
+#[ignore = "MySQL starts slowly"]
+fn a_mirror_with_reload_instead_of_lock_tables_reads_busy_tables_exactly() {
+    let server = Server::mysql(&["--sync-binlog=1", "--binlog-group-commit-sync-delay=5000"]);
+    server.sql("REVOKE LOCK TABLES ON *.* FROM levada@'127.0.0.1'; GRANT RELOAD ON *.* TO levada@'127.0.0.1'");
+    let flushes = || server.sql("SHOW GLOBAL STATUS LIKE 'Com_flush'");
+    for (busy, locks_server) in [("keyed", false), ("keyless", true)] {
+        server.reset(
+            "CREATE TABLE keyless (n INT); INSERT INTO keyless VALUES (0); CREATE TABLE keyed (n INT PRIMARY KEY)",
+        );
+        let (before, port) = (flushes(), slow_proxy(server.port).to_string());
+        let mut run =
+            Run::start(&server, &[("preset", "mirror"), ("database.port", &port), ("database.ssl.mode", "disabled")]);
+        crate::run::while_writing(
+            &server,
+            |step| format!("INSERT INTO {busy} VALUES ({step})"),
+            || {
+                run.until("the first read", |run| run.has_sent("r keyless 0"));
+                run.signal("execute-snapshot", json!({"data-collections": ["d.keyless"], "type": "blocking"}));
+                run.until("the reload", |run| run.records.iter().filter(|it| short(it) == "r keyless 0").count() == 2);
+            },
+        );
+        run.sync(&server);
+        let reload = run.records.iter().rposition(|record| short(record) == "r keyless 0").unwrap();
+        let rows = run.records[reload..].iter().map(short);
+        let rows: Vec<_> =
+            rows.filter_map(|it| Some(it.strip_prefix(['r', 'c'])?.strip_prefix(" keyless ")?.to_owned())).collect();
+        assert_eq!(rows, server.run("SELECT n FROM keyless"));
+        assert!(locks_server || flushes() == before);
+    }
+}
+
+/// Delays the start of each view, so that commits overlap it. Returns its port.
+fn slow_proxy(port: u16) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let own = listener.local_addr().unwrap().port();
+    let forward = |mut from: TcpStream, mut to: TcpStream| {
+        to.set_nodelay(true).unwrap();
+        thread::spawn(move || {
+            let mut buffer = [0; 8192];
+            while let Ok(size @ 1..) = from.read(&mut buffer) {
+                if String::from_utf8_lossy(&buffer[..size]).contains("CONSISTENT SNAPSHOT") {
+                    thread::sleep(Duration::from_millis(200));
+                }
+                let _ = to.write_all(&buffer[..size]);
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let server = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            forward(client.try_clone().unwrap(), server.try_clone().unwrap());
+            forward(server, client);
+        }
+    });
+    own
 }

@@ -12,6 +12,7 @@ on_both_servers!(
     wrong_settings_are_named,
     a_second_reader_with_the_same_id_is_named,
     the_stream_continues_after_a_crash_of_the_server,
+    a_read_that_reaches_another_server_is_retried,
     a_purged_binlog_is_a_gap,
     a_reset_binlog_is_a_gap,
 );
@@ -21,6 +22,20 @@ const TABLES: &str =
 pub(crate) const FOLLOW_MARIADB: &str = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = PORT_NUMBER, MASTER_USER = 'root', \
     MASTER_USE_GTID = slave_pos; START REPLICA";
 const ONLY_T: (&str, &str) = ("table.exclude.list", "d.other");
+
+fn a_read_that_reaches_another_server_is_retried(server: &Server) {
+    server.reset(TABLES);
+    let mut run = Run::streaming(server, &[ONLY_T]);
+    // The new task has no session for reads yet.
+    run.restart(&[]);
+    run.sync(server);
+    server.sql("SET GLOBAL server_id = 1");
+    run.signal("execute-snapshot", serde_json::json!({"data-collections": ["d.t"], "type": "blocking"}));
+    let error = run.error();
+    assert!(error.contains("must name one server at a time"), "{error}");
+    server.sql(&format!("SET GLOBAL server_id = {}", server.port));
+    assert_eq!(run.sync(server), ["r t 1|1"]);
+}
 
 fn changes_without_full_rows_are_rejected(server: &Server) {
     for (set, restore, cause) in [

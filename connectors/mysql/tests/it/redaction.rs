@@ -4,13 +4,19 @@ use crate::{
     run::{Run, config, on_both_servers},
     server::Server,
 };
-use levada_connector_api::{DiagnosticKind, SourceConnector};
+use levada_connector_api::{DiagnosticKind, PreviewLimits, SourceConnector, SourceTaskContext, testkit::Offsets};
 use levada_connector_mysql::MySqlSource;
+use std::time::Duration;
 
 on_both_servers!(
     rules_follow_migrations,
     an_unexplained_column_is_withheld,
     a_rename_during_a_snapshot_reveals_nothing,
+    an_unlogged_rename_of_a_table_reveals_nothing,
+    a_work_table_is_masked_and_an_excluded_one_replaces_no_other,
+    renames_in_a_gap_reveal_nothing,
+    neither_a_partition_nor_a_trigger_reveals_a_value,
+    a_reset_after_an_unseen_rename_is_rejected,
     column_grants_are_respected,
     a_mirror_copies_one_database,
     ineffective_rules_are_findings,
@@ -58,6 +64,18 @@ fn rules_follow_migrations(server: &Server) {
         run.sync(server);
         assert_hidden(&run);
         assert!(run.has_problem("d.old.mail keeps the mask") && run.has_problem("was excluded as d.secret"));
+
+        let (source, mut config) = (MySqlSource::mysql(), run.config.clone());
+        let offsets = serde_json::to_string(&run.task.context.stored_offsets().unwrap()).unwrap();
+        config.insert("levada.redaction.offsets".to_owned(), offsets);
+        let found = source.info().config_def.warnings(&config);
+        assert_eq!(found.iter().filter_map(|one| one.occurrence.as_deref()).collect::<Vec<_>>(), ["d._.*"]);
+        let preview = || source.preview(&config, &PreviewLimits::new(100, 1 << 20, Duration::from_secs(60)));
+        run.records = preview().unwrap().unwrap();
+        assert!(run.has_sent("r old 4|***"));
+        assert_hidden(&run);
+        server.run("RENAME TABLE old TO older");
+        assert!(preview().unwrap_err().message.contains("table d.old has masked or excluded values"));
     }
 }
 
@@ -72,6 +90,88 @@ fn an_unexplained_column_is_withheld(server: &Server) {
     server.run(&format!("{}; ALTER TABLE t MODIFY mail BLOB; {}", insert("t", 3), insert("t", 4)));
     assert_eq!(run.sync(server), ["c t 3|***", "c t 4|NULL"]);
     assert!(!run.has_problem("is left out"));
+}
+
+fn an_unlogged_rename_of_a_table_reveals_nothing(server: &Server) {
+    for preset in [&[][..], &[("preset", "mirror")]] {
+        for (table, report) in [("t", "d.u.email keeps the mask"), ("secret", "rows of the excluded table d.secret")] {
+            server.reset(TABLES);
+            let mut run = Run::streaming(server, &[&RULES, preset].concat());
+            server.run(&format!(
+                "SET sql_log_bin = 0; RENAME TABLE {table} TO u; SET sql_log_bin = 1; {}",
+                insert("u", 2)
+            ));
+            run.sync(server);
+            // A start scans the catalog.
+            run.restart(&[]);
+            run.until(report, |run| {
+                run.has_problem(report) && (table == "secret" || run.has_sent("c u 2|***") || run.has_sent("r u 2|***"))
+            });
+            server.run(&insert("u", 3));
+            run.sync(server);
+            assert_hidden(&run);
+        }
+    }
+}
+
+fn a_work_table_is_masked_and_an_excluded_one_replaces_no_other(server: &Server) {
+    server.reset(&format!("{TABLES}; CREATE TABLE u LIKE t"));
+    let mut run = Run::streaming(server, &[RULES[0], RULES[1], ("table.exclude.list", "d.secret")]);
+    server.run("CREATE TABLE _t_gho LIKE t; INSERT INTO _t_gho SELECT * FROM t");
+    server.run(&format!("RENAME TABLE u TO old, secret TO u; {}", insert("u", 2)));
+    assert_eq!(run.sync(server), ["c _t_gho 1|***"]);
+    run.until("the report", |run| run.has_problem("rows of the excluded table d.secret"));
+    run.restart(&[("table.exclude.list", "")]);
+    server.run(&insert("u", 3));
+    assert!(run.sync(server).contains(&"c u 3|private|private".to_owned()));
+}
+
+fn renames_in_a_gap_reveal_nothing(server: &Server) {
+    for key in [("snapshot.mode", "when_needed"), ("preset", "mirror")] {
+        server.reset(TABLES);
+        let mut run = Run::streaming(server, &[&RULES[..], &[key]].concat());
+        run.task.task.stop();
+        server.run("RENAME TABLE secret TO vault, t TO u; ALTER TABLE u RENAME COLUMN email TO mail, ADD z INT");
+        server.purge();
+        run.restart(&[]);
+        run.until("the report", |run| run.has_problem("table d.vault is not captured"));
+        run.sync(server);
+        run.restart(&[("table.exclude.list", "d.vault")]);
+        run.until("the report", |run| run.has_problem("column d.u.mail is left out"));
+        server.run("UPDATE u SET z = 1");
+        run.sync(server);
+        assert_hidden(&run);
+    }
+}
+
+fn neither_a_partition_nor_a_trigger_reveals_a_value(server: &Server) {
+    server.reset(&format!(
+        "{TABLES}; CREATE TABLE x LIKE t; ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2; CREATE TABLE log (id INT);
+         CREATE TRIGGER logs AFTER INSERT ON secret FOR EACH ROW INSERT INTO log VALUES (NEW.id)"
+    ));
+    let mut run = Run::streaming(server, &RULES);
+    server.run("ALTER TABLE t EXCHANGE PARTITION p1 WITH TABLE x; DELETE FROM x");
+    server.run(&format!("/*!80000 SET binlog_rows_query_log_events = ON */; {}", insert("secret", 2)));
+    assert_eq!(run.sync(server), ["d x 1|***", "- x 1", "c log 2"]);
+    assert_hidden(&run);
+}
+
+fn a_reset_after_an_unseen_rename_is_rejected(server: &Server) {
+    server.reset(TABLES);
+    let mut run = Run::streaming(server, &RULES);
+    run.task.task.stop();
+    server.run("RENAME TABLE secret TO vault");
+    run.offsets = Offsets::default();
+    for (partition, offset) in run.task.context.stored_offsets().unwrap() {
+        if offset.contains_key("levada_retained") {
+            run.offsets.set(&partition, offset);
+        }
+    }
+    run.restart(&[]);
+    assert!(run.error().contains("table d.secret has masked or excluded values"));
+    run.restart(&[("table.exclude.list", "d.vault")]);
+    assert_eq!(run.sync(server), ["r t 1|***"]);
+    assert_hidden(&run);
 }
 
 fn a_rename_during_a_snapshot_reveals_nothing(server: &Server) {

@@ -6,12 +6,21 @@ use crate::{
     filter::Filters,
     net::Sql,
 };
+use levada_connector_capture::redaction::SeenTable;
 
 /// The stream may lack generated columns, and those outside a publication's column list. Old servers have no `prattrs`.
 const COLUMNS: &str = "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'is_text', t.typcategory = 'S', \
     'is_optional', a.attgenerated <> '' OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = c.oid \
     AND to_jsonb(r) ->> 'prattrs' IS NOT NULL)) ORDER BY a.attnum) \
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped";
+
+/// An array of the tables that the one with this `oid` is a partition or a child of, at any level.
+fn ancestors(oid: &str) -> String {
+    format!(
+        "ARRAY(WITH RECURSIVE up(id) AS (SELECT inhparent FROM pg_inherits WHERE inhrelid = {oid} \
+         UNION SELECT unnest(ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = id)) FROM up) SELECT id FROM up)"
+    )
+}
 
 /// Shows the filters `only` one table, or all. Call it after reading the catalog entries that a plan is built from.
 pub(crate) async fn observe_names(sql: &Sql, filters: &Filters, only: Option<u32>) -> Result<()> {
@@ -20,21 +29,32 @@ pub(crate) async fn observe_names(sql: &Sql, filters: &Filters, only: Option<u32
         return Ok(());
     }
     let columns = if redaction.hides_columns() { COLUMNS } else { "NULL::json" };
-    let condition = only
-        .map_or_else(|| "true".to_owned(), |oid| format!("c.oid IN ({oid}::oid, pg_partition_root({oid}::oid)::oid)"));
+    let only = only.filter(|oid| redaction.knows((*oid).into()));
+    let condition = only.map_or_else(
+        || "true".to_owned(),
+        |oid| {
+            let (above, attachable) = (ancestors(&format!("{oid}::oid")), redaction.attachable());
+            format!(
+                "c.oid = ANY ({above} || {oid}::oid || ARRAY(SELECT part FROM unnest(ARRAY{attachable:?}::oid[]) part \
+             WHERE pg_partition_root(part) = pg_partition_root({oid}::oid)))"
+            )
+        },
+    );
     let query = format!(
         "SET LOCAL jit = off; SELECT json_build_object('id', c.oid::int8, 'namespace', n.nspname, 'name', c.relname, \
-         'root', CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid::int8 END, 'columns', coalesce(({columns}), '[]')) \
+         'is_partition', c.relispartition, 'ancestors', {}::int8[], 'columns', coalesce(({columns}), '[]')) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p') AND {condition} \
-         AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' ORDER BY c.relispartition, c.oid"
+         AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'",
+        ancestors("c.oid")
     );
-    let mut tables = Vec::new();
+    let mut tables: Vec<SeenTable> = Vec::new();
     for row in sql.rows("the names of the tables can't be read", &query).await? {
         tables.push(
             serde_json::from_str(text(&row, 0)?)
                 .map_err(|error| Error::Protocol(format!("an invalid table: {error}")))?,
         );
     }
+    tables.sort_by_key(|table| (table.ancestors.len(), table.id));
     redaction.observe(&tables, only.map(u64::from));
     Ok(())
 }

@@ -55,6 +55,7 @@ async fn read(config: &SourceConfig, raw: &Config, collector: &mut Collector) ->
     catalog::load_types(&database.sql, &mut capture.planner.types).await?;
     database.publication.inspect(&database.sql, database.version).await?;
     capture.planner.publishes_generated = database.publication.shows_stored();
+    catalog::observe_names(&database.sql, capture.planner.filters(), None).await?;
     let captured = database.captured(capture.planner.filters()).await?;
     let (session, opening) = SnapshotSession::begin_preview(&database).await?;
     let mut machine = Snapshot::first(capture, &captured, &opening, database.version, wall_time());

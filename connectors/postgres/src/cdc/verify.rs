@@ -163,6 +163,7 @@ impl SourceCheck for Verifier {
             catalog::load_types(&database.sql, &mut planner.types).await?;
             database.publication.inspect(&database.sql, database.version).await?;
             planner.publishes_generated = database.publication.shows_stored();
+            catalog::observe_names(&database.sql, planner.filters(), None).await?;
             let (mut captured, signals) = (database.captured(planner.filters()).await?, config.snapshot.source_table());
             captured.retain(|(_, id)| signals.as_ref() != Some(id));
             database.plan_all(&captured.iter().map(|(oid, _)| *oid).collect::<Vec<_>>(), planner).await

@@ -6,6 +6,7 @@ use crate::{
     config::SourceConfig,
     datatype::{Codec, Placeholder, TypeRegistry},
     error::Result,
+    filter::Filters,
     net::Sql,
 };
 use levada_connector_api::{Config, SchemaType};
@@ -18,19 +19,20 @@ pub(crate) async fn ineffective_masks(
     config: &SourceConfig,
     raw: &Config,
     facts: &Facts,
+    filters: &Filters,
 ) -> Result<Vec<Finding>> {
     // Without columns, every pattern is a finding.
     if ineffective_rules(raw, "schema", &[]).is_empty() {
         return Ok(Vec::new());
     }
-    let found = ineffective_rules(raw, "schema", &columns(sql, config, facts).await?);
+    let found = ineffective_rules(raw, "schema", &columns(sql, config, facts, filters).await?);
     Ok(found.into_iter().map(|(key, diagnostic)| Finding::of(key, Severity::Warning, diagnostic)).collect())
 }
 
-async fn columns(sql: &Sql, config: &SourceConfig, facts: &Facts) -> Result<Vec<CheckedColumn>> {
+async fn columns(sql: &Sql, config: &SourceConfig, facts: &Facts, filters: &Filters) -> Result<Vec<CheckedColumn>> {
     let mut types = TypeRegistry::default();
     catalog::load_types(sql, &mut types).await?;
-    let (placeholder, filters) = (Placeholder::new(""), config.filters());
+    let placeholder = Placeholder::new("");
     let captured: BTreeSet<_> = facts.tables.iter().map(|table| &table.id).collect();
     let query = "SELECT n.nspname, c.relname, a.attname, a.atttypid, a.atttypmod, EXISTS (SELECT FROM pg_index i \
          WHERE i.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END \
@@ -38,7 +40,7 @@ async fn columns(sql: &Sql, config: &SourceConfig, facts: &Facts) -> Result<Vec<
          JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('r', 'p') AND n.nspname NOT LIKE 'pg\\_%' AND a.attnum > 0 AND NOT a.attisdropped \
          ORDER BY 1, 2, a.attnum";
-    let mut columns = Vec::new();
+    let mut columns = filters.redaction.matched_columns();
     for row in sql.rows("the tables' columns can't be read", query).await? {
         let (id, name) =
             (TableId { schema: text(&row, 0)?.to_owned(), name: text(&row, 1)?.to_owned() }, text(&row, 2)?);

@@ -21,6 +21,7 @@ use crate::{
     catalog::{self, Holder},
     config::SourceConfig,
     error::{Error, Result},
+    filter::Filters,
     net::{LEVADA, SourceServer, Sql},
 };
 use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy};
@@ -144,11 +145,11 @@ fn found(config: &Config, which: impl Fn(Severity) -> bool) -> Vec<Diagnostic> {
 async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
     let result = async {
         let (server, sql) = SourceServer::open_to_validate(config).await?;
-        let filters = config.filters();
+        let filters = config.filters().with_masks(raw);
         let facts = Facts::load(&sql, config, &filters).await?;
         let mut findings = evaluate(config, &facts);
-        findings.extend(ineffective_masks(&sql, config, raw, &facts).await?);
-        findings.extend(unmatched(&sql, raw, &findings).await?);
+        findings.extend(ineffective_masks(&sql, config, raw, &facts, &filters).await?);
+        findings.extend(unmatched(&sql, raw, &filters, &findings).await?);
         // The schemas of a mirror have no defaults.
         if !config.preset.is_mirror() {
             findings.extend(defaults::find(&sql, &filters).await?);
@@ -172,10 +173,17 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
 }
 
 /// The table patterns that match nothing. They explain an empty selection, so they are errors if that is one.
-pub(crate) async fn unmatched(sql: &Sql, raw: &Config, findings: &[Finding]) -> Result<Vec<Finding>> {
+pub(crate) async fn unmatched(
+    sql: &Sql,
+    raw: &Config,
+    filters: &Filters,
+    findings: &[Finding],
+) -> Result<Vec<Finding>> {
     const KEY: &str = "table.include.list";
     let tables = catalog::all_tables(sql).await?;
-    let names: Vec<_> = tables.iter().map(|(_, id)| (id.schema.as_str(), id.name.as_str())).collect();
+    let mut names: Vec<_> = tables.iter().map(|(_, id)| (id.schema.as_str(), id.name.as_str())).collect();
+    let former = filters.redaction.matched_tables();
+    names.extend(former.iter().map(|(schema, name)| (schema.as_str(), name.as_str())));
     let is_empty = findings.iter().any(|finding| finding.key == KEY && finding.severity.is_blocking());
     let finding = |diagnostic: Diagnostic| {
         let key = diagnostic.key.clone().unwrap_or_default();

@@ -24,6 +24,8 @@ pub(crate) struct Partitions {
     pub any: bool,
     /// Tables that the include lists name, each with the unlisted name under which its changes are published.
     pub missed: Vec<(TableId, TableId)>,
+    /// Excluded tables, each with a partition that is captured under its own name.
+    pub exposed: Vec<(TableId, TableId)>,
 }
 
 impl Partitions {
@@ -57,6 +59,10 @@ impl Partitions {
         for (root, partitions) in &roots {
             let of_root = chosen(root);
             found.any |= of_root || partitions.iter().any(chosen);
+            if !by_root && !of_root && !named {
+                let sent = partitions.iter().find(|partition| chosen(partition) && listed.contains(partition));
+                found.exposed.extend(sent.map(|partition| (root.clone(), partition.clone())));
+            }
             if by_root && !of_root && named {
                 let missed = partitions.iter().filter(|partition| chosen(partition) && !listed.contains(partition));
                 found.missed.extend(missed.map(|partition| (partition.clone(), root.clone())));
@@ -71,7 +77,7 @@ impl Partitions {
 /// The findings about partitions.
 pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publication: bool) -> Vec<Finding> {
     const KEY: &str = "publish.via.partition.root";
-    let Partitions { by_root, any, missed } = partitions;
+    let Partitions { by_root, any, missed, exposed } = partitions;
     let (name, wanted) = (&config.streaming.publication_name, config.streaming.via_partition_root);
     let turn = format!("ALTER PUBLICATION {} SET (publish_via_partition_root = {});", identifier(name), !by_root);
     if let Some((table, comes_as)) = missed.first() {
@@ -107,7 +113,16 @@ pub(crate) fn evaluate(config: &SourceConfig, partitions: &Partitions, has_publi
         finding.sql("To capture them as changes of the partitioned table, run", turn);
         return vec![finding];
     }
-    Vec::new()
+    let finding = |(root, partition): &(TableId, TableId)| {
+        let text = format!(
+            "table {root} is excluded, but its rows are captured under the names of its partitions, such as {partition}; \
+             exclude them too"
+        );
+        let mut finding = Finding::new("table.exclude.list", Warning, text);
+        finding.kind(DiagnosticKind::INEFFECTIVE_MASK).tables(&[root]);
+        finding
+    };
+    exposed.iter().map(finding).collect()
 }
 
 #[cfg(test)]
@@ -123,7 +138,7 @@ mod tests {
         let there = |via_root| Some(PublicationState { all_tables: false, via_root });
         let facts = |publication, by_root, missed: &[(&str, &str)]| {
             let missed = missed.iter().map(|(table, as_other)| (id(table), id(as_other))).collect();
-            Facts { publication, partitions: Partitions { by_root, any: true, missed }, ..sound() }
+            Facts { publication, partitions: Partitions { by_root, any: true, missed, exposed: Vec::new() }, ..sound() }
         };
         let found = |config: &SourceConfig, facts: &Facts| {
             evaluate(config, &facts.partitions, facts.publication.is_some())

@@ -82,6 +82,8 @@ impl Builder {
                 if own.is_unsent {
                     (column.plan.placeholder, column.plan.marked) = (Value::Null, false);
                 }
+                // A sink would parse the result of a mask as a UUID or as JSON.
+                column.schema.name.take_if(|_| column.plan.mask.is_some() && column.schema.kind == SchemaType::String);
                 description.columns.push(ColumnDescription {
                     number: own.number,
                     name: own.name.clone(),

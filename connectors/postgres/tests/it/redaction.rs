@@ -5,7 +5,7 @@ use crate::{
     server::{Server, until},
 };
 use levada_connector_api::{
-    SourceConnector as _,
+    DiagnosticKind, SourceConnector as _,
     testkit::{Offsets, SourceRun},
 };
 use levada_connector_postgres::PostgresSource;
@@ -31,11 +31,12 @@ fn insert(table: &str, id: u32) -> String {
 fn rules_follow_migrations(preset: &[(&str, &str)]) {
     let (server, offsets) = (Server::start(), Offsets::default());
     server.sql("CREATE TABLE t (id int PRIMARY KEY, email text, tax text); CREATE TABLE secret (LIKE t INCLUDING ALL)");
+    server.sql("CREATE TABLE hidden (LIKE t INCLUDING ALL)");
     server.sql(&(insert("t", 1) + &insert("secret", 1)));
     let rules = [
         ("column.mask.with.3.chars", "public.t.email"),
         ("column.exclude.list", "public.t.tax"),
-        ("table.exclude.list", "public.secret"),
+        ("table.exclude.list", "public.secret,public.hidden"),
     ];
     let keys = [&rules, preset].concat();
     let defaults = PostgresSource::default().preset_defaults(&server.config(&keys));
@@ -72,6 +73,23 @@ fn rules_follow_migrations(preset: &[(&str, &str)]) {
         expect(&mut run, &[]);
         run.context.problems().iter().any(|it| it.text.contains("column public.t.contact is left out"))
     });
+    assert!(run.context.diagnostics().iter().all(|one| one.kind != DiagnosticKind::INEFFECTIVE_MASK));
+
+    // The stream announces these tables before a scan sees them.
+    server.sql(&["CREATE TABLE heir (LIKE old INCLUDING ALL); DROP TABLE old;", &insert("heir", 8)].concat());
+    expect(&mut run, &[json!({"id": 8, "mail": "***"})]);
+    server.sql(&["CREATE TABLE child (PRIMARY KEY (id)) INHERITS (heir);", &insert("child", 9)].concat());
+    expect(&mut run, &[json!({"id": 9, "mail": "***"})]);
+    server.sql("CREATE TABLE open (id int PRIMARY KEY); INSERT INTO open VALUES (10)");
+    expect(&mut run, &[json!({"id": 10})]);
+    server.sql(
+        &["DROP TABLE open; ALTER TABLE hidden RENAME TO open;", &insert("open", 11), &insert("heir", 12)].concat(),
+    );
+    expect(&mut run, &[json!({"id": 12, "mail": "***"})]);
+    until("the report", || {
+        expect(&mut run, &[]);
+        run.context.problems().iter().any(|it| it.text.contains("rows of the excluded table public.hidden"))
+    });
     run.stop();
 }
 
@@ -88,4 +106,34 @@ fn in_a_mirror() {
 #[test]
 fn in_a_change_log() {
     rules_follow_migrations(&[("preset", "changes")]);
+}
+
+#[test]
+fn rules_follow_attached_and_detached_partitions() {
+    let server = Server::start();
+    server.create_app_role();
+    server.app(
+        "CREATE TABLE t (id int PRIMARY KEY, email text, tax text);
+         CREATE TABLE root (LIKE t INCLUDING ALL) PARTITION BY LIST (id);
+         CREATE TABLE audit (LIKE t INCLUDING ALL) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF audit DEFAULT",
+    );
+    let rules = [("column.mask.with.3.chars", "public.t.(email|tax)"), ("table.exclude.list", "public.audit")];
+    let found = PostgresSource::default().info().config_def.warnings(&server.config(&rules));
+    assert!(
+        found.iter().any(|one| one.kind == DiagnosticKind::INEFFECTIVE_MASK && one.message.contains("public.part"))
+    );
+    server.app(&(insert("t", 1) + &insert("audit", 1)));
+    let mut run = server.preset_source("mirror", &rules, &Offsets::default());
+    let row = |id: u32| [json!({"id": id, "email": "***", "tax": "***"})];
+    expect(&mut run, &row(1));
+    server.app(&format!("ALTER TABLE root ATTACH PARTITION t DEFAULT; {}", insert("root", 2)));
+    expect(&mut run, &row(2));
+    server.app("ALTER TABLE audit DETACH PARTITION part");
+    until("the report", || {
+        expect(&mut run, &[]);
+        run.context.problems().iter().any(|it| it.text.contains("was excluded as public.audit"))
+    });
+    server.app(&(insert("part", 3) + &insert("root", 3)));
+    expect(&mut run, &row(3));
+    run.stop();
 }

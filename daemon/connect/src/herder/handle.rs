@@ -113,14 +113,18 @@ impl HerderHandle {
         request: preview::Request,
         schemas: BuiltinRegistry,
     ) -> BoxFuture<'_, Result<Preview, PreviewError>> {
-        let node = preview::Node {
-            plugins: self.view.registry(),
-            converters: Arc::clone(&self.converters),
-            options: Arc::clone(&self.options),
-            bus: Arc::clone(&self.bus),
-            schemas,
-        };
-        Box::pin(self.previews.run(self.worker.calls(), node, request))
+        Box::pin(async move {
+            let state = self.redaction_state(&validate::without_nulls(&request.config)).await;
+            let node = preview::Node {
+                plugins: self.view.registry(),
+                converters: Arc::clone(&self.converters),
+                options: Arc::clone(&self.options),
+                bus: Arc::clone(&self.bus),
+                schemas,
+                source_state: state.map_err(|error| PreviewError::Failed(error.to_string()))?,
+            };
+            self.previews.run(self.worker.calls(), node, request).await
+        })
     }
 
     async fn checked(&self, name: &str, raw: &RawConfig) -> Result<(Config, Option<End>), HerderError> {

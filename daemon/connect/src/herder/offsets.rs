@@ -15,6 +15,7 @@ use crate::{
 };
 use levada_bus::Bus;
 use levada_connector_api::{Config, ConnectorKind, OffsetMap, TopicPartition};
+use levada_env::time;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -75,13 +76,27 @@ impl HerderHandle {
         }
     }
 
+    /// The key that shows a CDC source's preview and checks which former names its masks follow (invariant 16). It is empty for any
+    /// other connector.
+    pub(super) async fn redaction_state(&self, config: &Config) -> Result<Config, HerderError> {
+        let is_rule = |key: &String| ["column.", ".exclude.list", ".blacklist"].iter().any(|part| key.contains(part));
+        let Some(name) = config.get("name").filter(|_| config.keys().any(is_rule)) else { return Ok(Config::new()) };
+        let read = time::timeout(self.options.call_timeout, self.offset_store.all(name)).await;
+        let mut offsets =
+            read.map_err(|_| HerderError::Plugin(format!("the offsets of {name} were not read in time")))??;
+        offsets.retain(|(partition, _)| partition.contains_key("levada_redaction"));
+        // A table's name must not be resolved as a placeholder.
+        let state = (!offsets.is_empty()).then(|| json!(offsets).to_string().replace('$', r"\u0024"));
+        Ok(state.map(|state| ("levada.redaction.offsets".to_owned(), state)).into_iter().collect())
+    }
+
     /// Stores the gaps of which a sink's offsets are the only evidence (invariant 17).
     fn remember_unconsumed(&self, name: &str) {
         let positions = self.view.positions(name).unwrap_or_default();
         super::gaps::unconsumed(&positions.partitions).for_each(|lost| self.view.statuses.put_lost(name, &lost));
     }
 
-    /// Removes the offsets of a stopped connector, except those that keep renamed columns masked (invariant 16).
+    /// Removes the offsets of a stopped connector, except those that keep masks through renames (invariant 16).
     pub async fn reset_offsets(&self, name: &str) -> Result<String, HerderError> {
         let held = self.hold(name).await?;
         self.remember_unconsumed(name);

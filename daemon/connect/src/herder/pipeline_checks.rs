@@ -115,7 +115,8 @@ impl HerderHandle {
             .registry()
             .placed(stored, Lifetime::Request)
             .map_err(|error| HerderError::BadRequest(error.to_string()))?;
-        let (options, stored) = (Arc::clone(&self.options), stored.clone());
+        let (options, mut stored) = (Arc::clone(&self.options), stored.clone());
+        stored.extend(self.redaction_state(&stored).await.unwrap_or_default());
         let advise = move || {
             let _label = ThreadLabel::new(VALIDATION_LABEL);
             Ok(validate::advice(&plugin, options.policy.presets(), &options.providers, &stored))

@@ -40,6 +40,8 @@ pub(crate) struct Node {
     pub(crate) options: Arc<WorkerOptions>,
     pub(crate) bus: Arc<dyn Bus>,
     pub(crate) schemas: BuiltinRegistry,
+    /// Further keys for a source, with what its tasks have stored.
+    pub(crate) source_state: Config,
 }
 
 impl Node {
@@ -142,7 +144,8 @@ impl Run<'_> {
             return sample::source_records(self.config, input);
         }
         let deadline = Instant::now() + self.limits.timeout;
-        let Some(mut records) = connector.preview(self.config, &self.limits)? else {
+        let config = self.config.clone().into_iter().chain(self.node.source_state.clone()).collect();
+        let Some(mut records) = connector.preview(&config, &self.limits)? else {
             self.report.note(format!(
                 "{} cannot preview its records with this configuration; provide sample input to test the transforms",
                 self.class

@@ -70,7 +70,7 @@ impl Planner {
 
     /// Whether an announced table is captured.
     pub(crate) fn captures(&self, relation: &Relation) -> bool {
-        self.filters().table_with_id(relation.oid, &relation.schema, &relation.name)
+        self.filters().announced_table(relation.oid, &relation.schema, &relation.name)
     }
 
     /// The configured query that replaces a table.

@@ -162,6 +162,11 @@ impl Relations {
     /// Handles the response of step 3, and plans the table. Returns the row that waited for it.
     pub(crate) fn described(&mut self, capture: &mut Capture, info: Option<TableInfo>) -> Result<Option<WaitingRow>> {
         let Some(Lookup { relation, row, .. }) = self.lookup.take() else { return Ok(None) };
+        // The catalog may have shown that it is an excluded table under another name (invariant 16).
+        if !capture.planner.captures(&relation) {
+            self.tables.insert(relation.oid, None);
+            return Ok(row);
+        }
         let (oid, mut table) = (relation.oid, capture.planner.table(&relation, info.as_ref()));
         self.sources.insert(oid, (relation.clone(), info.clone()));
         if let Some(row) = &row {

@@ -16,10 +16,10 @@ pub(super) const SET_UP: &str = "set-up";
 /// the warnings.
 pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
     let facts = Facts::load(sql, &settings.config, filters).await?;
-    let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts).await?;
+    let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts, filters).await?;
     settings.problems.set("masks", masks.iter().map(|mask| problem(mask, api::Severity::Note)).collect());
     let mut findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
-    findings.extend(doctor::unmatched(sql, &settings.raw, &findings).await?);
+    findings.extend(doctor::unmatched(sql, &settings.raw, filters, &findings).await?);
     let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
     for finding in warnings.filter(|_| !again) {
         settings.context.warn(&finding.to_string());
