@@ -277,6 +277,8 @@ paths:
     delete:
       operationId: resetOffsets
       summary: Reset all offsets of a stopped connector
+      parameters:
+        - {name: force, in: query, description: "Also reset a mirror's source that holds a table, whose rows then overwrite its copy", schema: {type: boolean, default: false}}
       responses:
         "200": {description: Reset, content: {application/json: {schema: {$ref: "#/components/schemas/Message"}}}}
         "400": {$ref: "#/components/responses/BadRequest"}

@@ -155,6 +155,20 @@ def test_a_reset_hides_no_gap_and_a_dismissal_hides_no_later_one(pipe):
     wait_for_cause(pipe, SINK, "skipped offsets")
 
 
+@LONG
+def test_only_a_forced_reset_releases_a_held_table(pipe):
+    started(pipe, KEYED, "items", "other")
+    pipe.source.sql("DROP TABLE items")
+    levada.wait_for(pipe.reports, 60, "the drop is reported")
+    pipe.source.sql(KEYED.format(t="items"))
+    levada.wait_for(lambda: pipe.reports()["public.items"]["needs_confirmation"], 60, "the table is held")
+    assert "holds table public.items" in run(pipe, 2, "offsets", "reset", SOURCE, "--stop", "--yes")
+    wait_for_cause(pipe, SOURCE, "is held")
+    with pipe.stopped(SOURCE):
+        assert pipe.rest.call("DELETE", f"/connectors/{SOURCE}/offsets?force=true").status == 200
+    wait_for_cause(pipe, SINK, "public.items was not corrected before the offsets")
+
+
 def test_a_reset_of_the_source_is_remembered_until_a_verification(pipe):
     def is_reported():
         return "offsets of source source were reset" in str(pipe.health(SINK)["findings"])

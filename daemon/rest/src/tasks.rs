@@ -5,7 +5,7 @@ use super::{
     connectors::not_found,
     dto,
     error::RestError,
-    extract::{JsonBody, Params},
+    extract::{JsonBody, Params, Query},
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use serde_json::{Value, json};
@@ -63,7 +63,10 @@ pub(crate) async fn alter_offsets(
 }
 
 /// `DELETE /connectors/{connector}/offsets`.
-pub(crate) async fn reset_offsets(State(rest): State<RestState>, params: Params) -> Result<Json<Value>> {
+pub(crate) async fn reset_offsets(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<Value>> {
+    if !query.flag("force", false) {
+        Box::pin(rest.herder.check_no_held_copy(params.get(0))).await?;
+    }
     let message = rest.herder.reset_offsets(params.get(0)).await?;
     Ok(Json(json!({ "message": message })))
 }

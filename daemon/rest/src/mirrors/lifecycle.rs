@@ -50,7 +50,7 @@ async fn start(rest: &RestState, api: &Api, definition: &Definition) -> Result<(
 }
 
 async fn reset_offsets(api: &Api, connector: &str) -> Result<()> {
-    let reset = api.change(Method::DELETE, &format!("/connectors/{connector}/offsets"), None).await;
+    let reset = api.change(Method::DELETE, &format!("/connectors/{connector}/offsets?force=true"), None).await;
     reset.map_err(|error| {
         RestError::new(error.status(), format!("the offsets of {connector} could not be reset: {}", error.message()))
     })

@@ -42,6 +42,24 @@ impl HerderHandle {
         Ok(names)
     }
 
+    /// Fails if a reset of a connector's offsets would release a held table, whose rows would then overwrite a copy.
+    pub async fn check_no_held_copy(&self, source: &str) -> Result<(), HerderError> {
+        if !self.view.is_mirror(source) {
+            return Ok(());
+        }
+        let (stored, consumers) = (self.offset_store.all(source).await?, Consumers::of(self, source).await);
+        let is_held = |record: &TableRecord| {
+            let facts = consumers.facts(record);
+            consumers.is_current(record) && !facts.sinks.is_empty() && facts.assess().report.needs_confirmation
+        };
+        let Some(TableRecord { table, .. }) = TableRecord::all(&stored).find(is_held) else { return Ok(()) };
+        let resync = Remedy::levada("If the source's rows are right, resume it and run", "resync", &[source], &[]);
+        Err(HerderError::BadRequest(format!(
+            "Connector {source} holds table {table}, and after a reset its rows would overwrite the copy. {resync}. To \
+             reset the offsets nevertheless, add ?force=true to the REST request"
+        )))
+    }
+
     /// Called before a source's offsets are reset. Its reports end with them, and its next snapshot has no event for a deleted
     /// row. So both become gaps of the sinks that have copied its tables (invariant 17).
     pub(in crate::herder) async fn remember_source_reset(&self, source: &str) -> Result<(), HerderError> {
