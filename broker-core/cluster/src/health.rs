@@ -12,12 +12,45 @@ use super::disk_health::{DiskHealth, DiskMonitor};
 use super::failure_detector::FailureDetector;
 use super::local_node::LocalNode;
 use super::reporter::StatusReporter;
-use levada_broker_log::{LogManager, Loss, LossKind};
+use levada_broker_log::{LogManager, LossKind};
 use levada_broker_quorum::{MetadataQuorum, tiering};
 use levada_broker_tier::{Stall, Tier, TierError};
 
 /// How long a node may take to report its storage problems.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+const CUT_TAIL: (&str, &str) = (
+    "has cut damaged batches and those after them from a log after a crash, and keeps them in these files",
+    "After a power cut they were most likely not acknowledged, and a replica gets them again from its leader. Otherwise check the \
+     disk, and write the records again. Delete the files to end this report.",
+);
+
+/// What a loss means for a node, and what the operator should do.
+fn explain(kind: LossKind) -> (&'static str, &'static str) {
+    const UNSERVED: &str = "cannot serve these records";
+    match kind {
+        LossKind::Missing | LossKind::Damaged | LossKind::Inherited | LossKind::Undecided => (
+            UNSERVED,
+            "If another replica has them, this one is copied again automatically. Otherwise consumers skip them: restore them from \
+             a backup, or from the partition's -stray directories on any node. Check the node's disk.",
+        ),
+        LossKind::Unreadable => (UNSERVED, "Fix the owner and mode of the files that the node's log names."),
+        LossKind::NotUploaded => (
+            UNSERVED,
+            "They were lost before their upload, and a restored segment does not change the object store. Read them from a backup \
+             with kafka-dump-log, and write them again.",
+        ),
+        LossKind::Orphaned => (
+            "has aborted transactions whose markers were lost",
+            "If they had committed, read their records with isolation.level=read_uncommitted, and write them again.",
+        ),
+        LossKind::InDoubt => (
+            "was elected uncleanly with open transactions, whose markers may be lost",
+            "Compare them with their other partitions, and abort a hanging one with kafka-transactions.sh. A restart of the node \
+             ends this report.",
+        ),
+    }
+}
 
 /// Checks the cluster's health on request. It needs no quorum.
 pub(super) struct HealthCheck {
@@ -78,22 +111,25 @@ impl HealthCheck {
             };
             problems.push(ProblemKind::Disk.with(format!("The disk of {path} on node {me} {state}."), advice));
         }
-        let (unreadable, lost): (Vec<Loss>, Vec<Loss>) =
-            self.logs.losses().into_iter().partition(|loss| loss.kind == LossKind::Unreadable);
-        let repair = "If another replica has them, this one is copied again automatically. Otherwise consumers skip them: restore \
-                      them from a backup. Check the node's disk.";
-        for (losses, advice) in
-            [(lost, repair), (unreadable, "Fix the owner and mode of the files that the node's log names.")]
-        {
-            let range =
-                |loss: &Loss| format!("{} offsets {} to {} ({})", loss.partition, loss.from, loss.to - 1, loss.kind);
-            if !losses.is_empty() {
-                let message = format!("Node {me} cannot serve these records: {}.", listed(losses.iter().map(range)));
-                problems.push(ProblemKind::LostRecords.with(message, advice));
-            }
-        }
+        problems.extend(self.loss_problems());
         problems.extend(self.tier_problems());
         problems
+    }
+
+    /// One problem for each fix that lost records need.
+    fn loss_problems(&self) -> Vec<Problem> {
+        let (me, mut by_fix) = (self.node.id(), BTreeMap::<_, Vec<String>>::new());
+        for loss in self.logs.losses() {
+            let range = format!("{} offsets {} to {} ({})", loss.partition, loss.from, loss.to - 1, loss.kind);
+            by_fix.entry(explain(loss.kind)).or_default().push(range);
+        }
+        for path in self.logs.cut_tails() {
+            by_fix.entry(CUT_TAIL).or_default().push(path.display().to_string());
+        }
+        let problem = |((what, advice), items): ((&str, &str), Vec<String>)| {
+            ProblemKind::LostRecords.with(format!("Node {me} {what}: {}.", listed(items.iter())), advice)
+        };
+        by_fix.into_iter().map(problem).collect()
     }
 
     /// One problem for each fix that stalled partitions need.

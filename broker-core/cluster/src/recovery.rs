@@ -266,9 +266,6 @@ impl Recovery {
                     self.logs.create(name, Some(topic_id), LogConfig::default()).await?
                 }
             };
-            if !resumption.includes(&log) {
-                log.copy_tail_aside(0).await?;
-            }
             resumption.apply(&log).await?;
         }
         Ok(())

@@ -23,7 +23,7 @@ pub(super) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(super) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub(super) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 pub(super) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
-/// The synced end offsets. They are newer than the recovery points, and only distinguish damage from a torn write.
+/// The synced end offsets. They are newer than the recovery points, and distinguish a loss from an unsynced write.
 pub(super) const SYNCED_FILE: &str = "synced-offset-checkpoint";
 /// Marks the last shutdown as clean.
 pub(super) const CLEAN_MARK_FILE: &str = ".levada_clean_shutdown";

@@ -15,7 +15,7 @@ pub(super) struct Checkpointed {
     pub(super) log_start_offset: i64,
     /// The checkpoint of the log start offsets is missing or damaged.
     pub(super) lacks_log_start: bool,
-    /// An invalid batch below this offset is damaged, and not torn.
+    /// The records below this offset were synced, so no crash has torn or removed them.
     pub(super) synced_end: i64,
     pub(super) high_watermark: i64,
     pub(super) cleaned_to: i64,
@@ -27,7 +27,11 @@ impl Checkpointed {
     /// Drops the expected range if it belongs to another topic of the same name. Otherwise that range
     /// takes precedence over the other checkpoints.
     pub(super) fn of_topic(mut self, topic_id: Option<Uuid>) -> Self {
-        self.held = self.held.filter(|held| held.topic_id == topic_id);
+        // A new partition has no recovery point before its id is on disk, so this one has lost its id.
+        let has_lost_id = topic_id.is_none() && self.recovery_point > 0;
+        if self.held.is_some_and(|held| held.topic_id != topic_id && !has_lost_id) {
+            self.held = None;
+        }
         if let Some(held) = self.held {
             self.recovery_point = held.end;
             self.log_start_offset = if self.lacks_log_start { held.start } else { self.log_start_offset.min(held.end) };

@@ -134,7 +134,9 @@ pub(super) fn read_losses(disk: &dyn Disk, dir: &PartitionDir) -> Vec<Loss> {
         let mut words = line.splitn(5, ' ');
         let name = words.next()?;
         let kind =
-            [LossKind::Missing, LossKind::Damaged, LossKind::Inherited].into_iter().find(|kind| kind.name() == name)?;
+            [LossKind::Missing, LossKind::Damaged, LossKind::Inherited, LossKind::Orphaned, LossKind::NotUploaded]
+                .into_iter()
+                .find(|kind| kind.name() == name)?;
         let (from, to) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let (path, cause) = (dir.join(words.next()?), words.next()?.to_owned());
         Some(Loss { partition: dir.name().clone(), kind, from, to, path, cause })

@@ -51,6 +51,10 @@ impl EpochCache {
         }
     }
 
+    pub(super) fn limit(&self, highest: i32) {
+        self.epochs.lock().limit(highest);
+    }
+
     pub(super) fn truncate_from_end(&self, end: i64) {
         self.epochs.lock().truncate_from_end(end);
     }

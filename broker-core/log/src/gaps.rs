@@ -14,7 +14,11 @@ use crate::checkpointed::Checkpointed;
 use crate::leader_epochs::LeaderEpochs;
 use crate::losses::{Loss, LossKind};
 use crate::partition_context::PartitionContext;
-use crate::segment::Segment;
+use crate::segment::{Segment, file_name};
+use crate::tail_copy::copy_bytes;
+
+/// The copy of a restored segment whose records the object store lacks.
+const RESTORED_SUFFIX: &str = ".restored";
 
 /// Reports and bridges the gaps in a log that is being opened.
 pub(super) struct Gaps<'a> {
@@ -28,7 +32,7 @@ impl<'a> Gaps<'a> {
     }
 
     /// Continues the log at its last synced end if the files end before that, so that no offset is reused (invariant
-    /// 4). `damaged_end` is the end of the records that recovery has found damaged.
+    /// 4). `damaged_end` is how far recovery knows that the log reached.
     pub(super) fn restore_end(
         &self,
         segments: &mut Vec<Arc<Segment>>,
@@ -100,17 +104,19 @@ impl<'a> Gaps<'a> {
     }
 
     /// Reports the losses of earlier starts again, unless the records were restored or are now below the log start
-    /// offset.
+    /// offset. A tiered log has its `tiered_start`.
     pub(super) fn recheck(
         &self,
         earlier: &[Loss],
         segments: &mut Vec<Arc<Segment>>,
         epochs: &LeaderEpochs,
+        tiered_start: Option<i64>,
         log_end: i64,
     ) -> io::Result<()> {
-        let log_start = segments.first().map_or(0, |first| first.base_offset).max(self.known.log_start_offset);
+        let local_start = segments.first().map_or(0, |first| first.base_offset).max(self.known.log_start_offset);
+        let log_start = tiered_start.map_or(local_start, |start| start.min(local_start));
         let mut searched = None;
-        for loss in earlier.iter().filter(|loss| loss.to >= log_start) {
+        for loss in earlier.iter().filter(|loss| loss.kind.has_marker() || loss.to >= local_start) {
             if loss.kind == LossKind::Missing {
                 for gap in uncovered(segments, loss.from..loss.to.min(log_end)) {
                     self.context.dir.losses().report(Loss { from: gap.start, to: gap.end, ..loss.clone() });
@@ -118,7 +124,7 @@ impl<'a> Gaps<'a> {
                         self.bridge(segments, epochs, gap)?;
                     }
                 }
-            } else if loss.kind == LossKind::Inherited {
+            } else if loss.kind.has_marker() {
                 // A crash may have lost the marker, which is then replicated again.
                 if loss.to <= log_end && loss.to > log_start {
                     self.context.dir.losses().report(loss.clone());
@@ -130,6 +136,25 @@ impl<'a> Gaps<'a> {
                 // `find_damage` itself reports any remaining damage. If it fails, the earlier loss is reported
                 // unchanged.
                 self.context.dir.losses().report(loss.clone());
+            }
+        }
+        let mut not_uploaded = earlier.iter().filter(|loss| loss.kind == LossKind::NotUploaded && loss.to > log_start);
+        not_uploaded.try_for_each(|loss| self.keep_restored(segments, loss))
+    }
+
+    /// Copies the segments that have records of `loss` again, because they count as uploaded and are deleted (invariant 13).
+    fn keep_restored(&self, segments: &[Arc<Segment>], loss: &Loss) -> io::Result<()> {
+        let (disk, dir) = (&*self.context.env.disk, &self.context.dir);
+        let hole = dir.losses().first_hole_after(dir.name(), loss.from);
+        if hole.is_some_and(|hole| hole.start <= loss.from && loss.to <= hole.end) {
+            return Ok(());
+        }
+        for segment in segments.iter().take_while(|segment| segment.base_offset < loss.to) {
+            if placeholder_end(segment).is_none() && readable_end(segment) > loss.from {
+                let path = dir.join(file_name(segment.base_offset, RESTORED_SUFFIX));
+                copy_bytes(disk, segment, 0..segment.size(), &path)?;
+                disk.sync_dir(dir)?;
+                tracing::error!(path = %path.display(), "the object store lacks the records of a restored segment; they are kept in this file");
             }
         }
         Ok(())

@@ -95,6 +95,15 @@ impl LeaderEpochs {
         after.checked_sub(1).and_then(|before| self.entries.get(before)).map(|entry| entry.epoch)
     }
 
+    /// Gives the records of the epochs above `highest` to the epoch before them, or else to `highest`.
+    pub(super) fn limit(&mut self, highest: i32) {
+        let Some(first) = self.entries.iter().find(|entry| entry.epoch > highest).copied() else { return };
+        self.truncate_from_end(first.start_offset);
+        if self.entries.is_empty() {
+            self.assign(highest, first.start_offset);
+        }
+    }
+
     /// Forgets epochs that began at or after `end_offset`.
     pub(super) fn truncate_from_end(&mut self, end_offset: i64) {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);

@@ -15,6 +15,8 @@ use crate::checkpoint::{self, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE};
 use crate::checkpointed::Checkpointed;
 use crate::config::LogConfig;
 use crate::contents::{read_losses, read_segments, write_losses, write_segments};
+use crate::cut_tail;
+use crate::epoch_scan::EpochScan;
 use crate::error::LogError;
 use crate::gaps::Gaps;
 use crate::leader_epochs::LeaderEpochs;
@@ -46,10 +48,9 @@ pub(super) fn load(
     let topic_id = load_topic_id(&**disk, &dir, topic_id)?;
     let written = known.recovery_point;
     let known = with_checked_start(known.of_topic(topic_id), &topic_partition);
-    let covered = written.max(known.recovery_point);
     let dir = PartitionDir::new(dir, topic_partition, &shared.files, &shared.losses);
     let context = PartitionContext::new(shared.env.clone(), Arc::clone(&shared.log_dir), dir, topic_id, config);
-    let mut loaded = Loader { context: &context, known }.run(covered).map_err(LogError::io("open partition"))?;
+    let mut loaded = Loader { context: &context, known }.run(written).map_err(LogError::io("open partition"))?;
     loaded.has_new_files |= created;
     Ok(PartitionLog { parts: Arc::new(Components::new(shared, context, known, loaded)) })
 }
@@ -100,9 +101,9 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    /// Loads the log, and recovers it if necessary. `covered` is the largest recovery point that was ever written.
-    fn run(&self, covered: i64) -> io::Result<Loaded> {
-        let mut recovery = Recovery::new(self.context, self.known, covered);
+    /// Loads the log, and recovers it if necessary. `written` is the offset in the checkpoint of the recovery points.
+    fn run(&self, written: i64) -> io::Result<Loaded> {
+        let mut recovery = Recovery::new(self.context, self.known, written.max(self.known.recovery_point));
         let gaps = Gaps::new(self.context, self.known);
         let logs = self.list()?;
         let now_ms = self.context.env.clock.wall_ms();
@@ -120,23 +121,26 @@ impl Loader<'_> {
         let earlier_losses = read_losses(&*self.context.env.disk, &self.context.dir);
         recovery.check_segments(&segments, &listed)?;
         gaps.remove_overlapped_placeholders(&mut segments)?;
-        let mut epochs = self.load_epochs()?;
+        let epochs = self.load_epochs()?;
         let epochs_lost = epochs.entries().is_empty();
         let mut created_segment = segments.is_empty();
         if created_segment {
             let base_offset = self.known.held.map_or(self.known.log_start_offset, |held| held.start);
             segments.push(Arc::new(Segment::create(&self.context.env.disk, &self.context.dir, base_offset, now_ms)?));
         }
+        let mut scan = EpochScan::new(epochs, written);
         let log_end = match self.clean_end(&segments)? {
             Some(log_end) => log_end,
-            None => recovery.recover(&mut segments, &mut epochs)?,
+            None => recovery.recover(&mut segments, &mut scan)?,
         };
+        let mut epochs = scan.finish();
         let found = segments.len();
         let log_end = gaps.restore_end(&mut segments, &epochs, log_end, recovery.damaged_end())?;
         if let Some(active) = segments.last() {
             active.note_end(log_end);
         }
-        gaps.recheck(&earlier_losses, &mut segments, &epochs, log_end)?;
+        let tier = read_checkpoint(self.context)?;
+        gaps.recheck(&earlier_losses, &mut segments, &epochs, tier.map(|tier| tier.log_start), log_end)?;
         if self.context.dir.losses().lasting(self.context.name()) != earlier_losses {
             write_losses(&*self.context.env.disk, &self.context.dir);
         }
@@ -147,15 +151,14 @@ impl Loader<'_> {
             write_segments(&*self.context.env.disk, &self.context.dir, &has, false)?;
         }
         if epochs_lost && log_end > 0 {
-            epochs = LeaderEpochs::default();
-            rebuild_epochs(&segments, &mut epochs)?;
+            epochs = rebuild_epochs(&segments)?;
         }
         epochs.truncate_from_end(log_end.max(1));
         // A later snapshot may describe batches that a crash has lost.
         let (now, trusted) = (self.context.env.clock.now(), recovery.recovery_point());
         let producers = load_producers(&*self.context.env.disk, &self.context.dir, &segments, log_end, trusted, now)?;
-        let tier = read_checkpoint(self.context)?;
-        Ok(Loaded { segments, log_end, epochs, producers, tier, has_new_files: created_segment })
+        let cut_tails = cut_tail::list(self.context)?;
+        Ok(Loaded { segments, log_end, epochs, producers, tier, cut_tails, has_new_files: created_segment })
     }
 
     /// Cleans up the directory. Returns the base offset and size of each log file, in ascending order.
@@ -207,14 +210,15 @@ impl Loader<'_> {
 }
 
 /// Rebuilds the leader epochs from the batch headers.
-fn rebuild_epochs(segments: &[Arc<Segment>], epochs: &mut LeaderEpochs) -> io::Result<()> {
+fn rebuild_epochs(segments: &[Arc<Segment>]) -> io::Result<LeaderEpochs> {
+    let mut epochs = EpochScan::default();
     for segment in segments {
         for found in segment.scan(0, segment.size())? {
             // Damage below the recovery point is reported when that range is read. Here it only ends the scan of this
             // segment.
             let Ok(found) = found else { break };
-            epochs.assign(found.header.leader_epoch, found.header.base_offset);
+            epochs.add(&found.header);
         }
     }
-    Ok(())
+    Ok(epochs.finish())
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +33,12 @@ pub enum LossKind {
     Inherited,
     /// A transaction's marker may be among lost records, so the transaction counts as aborted.
     Undecided,
+    /// A transaction was open at an unclean election, which may have lost its marker.
+    InDoubt,
+    /// A transaction was still open when its producer began one in a later epoch, so the leader has aborted it.
+    Orphaned,
+    /// The records were lost before their upload. The object store holds a loss marker in their place.
+    NotUploaded,
 }
 
 impl LossKind {
@@ -44,12 +50,20 @@ impl LossKind {
             Self::Unreadable => "unreadable",
             Self::Inherited => "inherited",
             Self::Undecided => "undecided",
+            Self::InDoubt => "in_doubt",
+            Self::Orphaned => "orphaned",
+            Self::NotUploaded => "not_uploaded",
         }
     }
 
-    /// Whether the loss is stored. The others are found again after a restart.
+    /// Whether the loss is stored for the next start.
     fn is_lasting(self) -> bool {
-        !matches!(self, Self::Unreadable | Self::Undecided)
+        !matches!(self, Self::Unreadable | Self::Undecided | Self::InDoubt)
+    }
+
+    /// Whether a marker in the log stands for the loss, which lasts as long as that marker.
+    pub(super) fn has_marker(self) -> bool {
+        matches!(self, Self::Inherited | Self::Orphaned | Self::NotUploaded)
     }
 
     /// Whether the loss is a hole in this replica's own files, which another replica may be able to fill.
@@ -81,12 +95,12 @@ pub struct Loss {
     pub cause: String,
 }
 
-/// The partition, the first offset, and whether the loss is not a lasting one. A read error must not replace a hole.
-type Key = (TopicPartition, i64, bool);
+/// The partition, the first offset, and the kind of a loss that may share its offsets with a hole, and must not replace it.
+type Key = (TopicPartition, i64, Option<LossKind>);
 
 /// The keys of a partition's losses that begin at `first` to `last`.
-fn keys(partition: &TopicPartition, first: i64, last: i64) -> RangeInclusive<Key> {
-    (partition.clone(), first, false)..=(partition.clone(), last.max(first), true)
+fn keys(partition: &TopicPartition, first: i64, last: i64) -> Range<Key> {
+    (partition.clone(), first, None)..(partition.clone(), last.max(first).saturating_add(1), None)
 }
 
 /// The known losses of a node.
@@ -108,7 +122,8 @@ impl Losses {
     /// Logs and lists a loss, unless it is listed already. A hole that has grown replaces the ones that it covers.
     pub(super) fn report(&self, loss: Loss) {
         let now = self.clock.now();
-        let key = (loss.partition.clone(), loss.from, !loss.kind.is_lasting());
+        let may_overlap = !loss.kind.is_hole() && loss.kind != LossKind::Inherited;
+        let key = (loss.partition.clone(), loss.from, may_overlap.then_some(loss.kind));
         let mut found = self.found.lock();
         if let Some((known, at)) = found.get(&key)
             && known.kind == loss.kind
@@ -127,7 +142,11 @@ impl Losses {
             LossKind::Damaged => "records are damaged; consumers skip them",
             LossKind::Unreadable => "records cannot be read; their consumers wait until the file is readable",
             LossKind::Inherited => "the leader has lost records; consumers skip them",
-            LossKind::Undecided => "the outcome of a transaction is lost; read_committed consumers skip its records",
+            LossKind::NotUploaded => "records were lost before their upload; consumers skip them",
+            LossKind::InDoubt => "an unclean election may have lost the marker of an open transaction",
+            LossKind::Undecided | LossKind::Orphaned => {
+                "the outcome of a transaction is lost; read_committed consumers skip its records"
+            }
         };
         tracing::error!(%partition, from, to, path = %path.display(), %cause, "{what}");
         if kind.is_hole() {
@@ -165,16 +184,26 @@ impl Losses {
         self.found.lock().retain(|(of, ..), _| of != partition);
     }
 
+    /// Drops the holes that end at or below `offset`, because the object store now serves those offsets. Returns whether
+    /// there were any.
+    pub(super) fn offloaded(&self, partition: &TopicPartition, offset: i64) -> bool {
+        self.remove(partition, |loss| loss.kind.is_hole() && loss.to <= offset)
+    }
+
     /// Drops the losses that begin at `offset` or later.
     pub(super) fn forget_from(&self, partition: &TopicPartition, offset: i64) {
         self.found.lock().retain(|(of, from, _), _| of != partition || *from < offset);
     }
 
-    /// Drops the inherited losses whose markers a truncation to `end` removes. Returns whether there were any.
+    /// Drops the losses whose markers a truncation to `end` removes. Returns whether there were any.
     pub(super) fn truncated(&self, partition: &TopicPartition, end: i64) -> bool {
+        self.remove(partition, |loss| loss.kind.has_marker() && loss.to > end)
+    }
+
+    fn remove(&self, partition: &TopicPartition, is_over: impl Fn(&Loss) -> bool) -> bool {
         let mut found = self.found.lock();
         let before = found.len();
-        found.retain(|(of, ..), (loss, _)| of != partition || loss.kind != LossKind::Inherited || loss.to <= end);
+        found.retain(|(of, ..), (loss, _)| of != partition || !is_over(loss));
         found.len() < before
     }
 

@@ -144,6 +144,15 @@ impl LogManager {
         self.losses.list()
     }
 
+    /// The files with batches that a recovery has cut although they may have been acknowledged, until they are deleted.
+    pub fn cut_tails(&self) -> Vec<PathBuf> {
+        let logs = self.partitions();
+        logs.iter()
+            .flat_map(|log| log.parts.cut_tails.iter().filter(|path| log.env().disk.exists(path)))
+            .cloned()
+            .collect()
+    }
+
     /// The partitions of known topics that had records but whose directories are missing. Missing partitions of unknown
     /// topics count as deleted, and are no longer tracked.
     pub fn absent(&self, is_known: impl Fn(&TopicPartition, Option<Uuid>) -> bool) -> Vec<TopicPartition> {
@@ -270,7 +279,7 @@ impl LogManager {
     /// suffix `-stray`.
     pub async fn set_aside_incomplete(&self, partition: &TopicPartition) -> Result<(), LogError> {
         let Some((log, to)) = self.unregister(partition, STRAY_SUFFIX) else { return Ok(()) };
-        tracing::warn!(%partition, path = %to.display(), "replicating an incomplete replica again from its leader; remove the old directory once the replica is in sync");
+        tracing::warn!(%partition, path = %to.display(), "replicating an incomplete replica again from its leader; remove the old directory once the replica is in sync and no lost records are reported");
         log.run(IoClass::Maintenance, move |parts| {
             // As in `delete_moved`: the new copy must not be measured against the old one's offsets.
             parts.context.log_dir.checkpoint_now();

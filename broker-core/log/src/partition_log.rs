@@ -138,6 +138,11 @@ impl PartitionLog {
         self.parts.transactions.is_open(producer_id, epoch)
     }
 
+    /// Whether the producer has an open transaction of an epoch before `epoch`.
+    pub fn has_earlier_transaction(&self, producer_id: i64, epoch: i16) -> bool {
+        self.parts.transactions.open_epoch(producer_id).is_some_and(|open| open < epoch)
+    }
+
     /// Take this before verifying a producer's transaction with the coordinator, and pass it to the append that may
     /// open the transaction.
     pub fn guard_transaction(&self, producer_id: i64, base_sequence: i32) -> TransactionGuard {
@@ -188,6 +193,11 @@ impl PartitionLog {
     #[inline]
     pub fn latest_epoch(&self) -> Option<EpochEntry> {
         self.parts.epochs.latest()
+    }
+
+    /// Drops the leader epochs above `highest`, and keeps their records.
+    pub fn limit_leader_epochs(&self, highest: i32) {
+        self.parts.epochs.limit(highest);
     }
 
     /// Starts a new leader epoch at the log end. It is durable with the next checkpoint, and batches carry it too.

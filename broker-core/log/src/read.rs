@@ -6,14 +6,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_env::DiskFile;
 use levada_env::process::is_out_of_descriptors;
+use levada_wire::records::HEADER_LEN;
 
 use crate::buf_pool::BufPool;
+use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::log_offsets::LogOffsets;
 use crate::losses::{Loss, LossKind};
 use crate::open_files::Lease;
 use crate::partition_context::PartitionContext;
-use crate::segment::{LOG_SUFFIX, Segment, read_failed};
+use crate::segment::{LOG_SUFFIX, Segment, read_batch, read_failed};
 use crate::segment_list::SegmentList;
 use crate::tail_cache::PartitionTail;
 
@@ -93,6 +95,7 @@ pub(super) struct Reader {
     context: Arc<PartitionContext>,
     segments: Arc<SegmentList>,
     offsets: Arc<LogOffsets>,
+    epochs: Arc<EpochCache>,
     tail: Arc<PartitionTail>,
     pool: Arc<BufPool>,
 }
@@ -102,6 +105,7 @@ impl Reader {
         context: &Arc<PartitionContext>,
         segments: &Arc<SegmentList>,
         offsets: &Arc<LogOffsets>,
+        epochs: &Arc<EpochCache>,
         tail: &Arc<PartitionTail>,
         pool: &Arc<BufPool>,
     ) -> Self {
@@ -109,6 +113,7 @@ impl Reader {
             context: Arc::clone(context),
             segments: Arc::clone(segments),
             offsets: Arc::clone(offsets),
+            epochs: Arc::clone(epochs),
             tail: Arc::clone(tail),
             pool: Arc::clone(pool),
         }
@@ -181,6 +186,9 @@ impl Reader {
     }
 
     pub(super) fn read_files(&self, start_offset: i64, limits: ReadLimits) -> Result<LogRead, LogError> {
+        // After a truncation, the epochs may be those of other batches.
+        let truncations = self.offsets.truncations();
+        let epoch_of = |offset| self.epochs.epoch_of(offset).filter(|_| self.offsets.truncations() == truncations);
         let (log_start_offset, log_end_offset) = (self.offsets.start(), self.offsets.end());
         let end = limits.end_offset.min(log_end_offset);
         let nothing = |more| {
@@ -197,15 +205,16 @@ impl Reader {
         let first = segments.partition_point(|segment| segment.base_offset <= start_offset).saturating_sub(1);
         for (i, segment) in segments.iter().enumerate().skip(first) {
             let next_base = segments.get(i + 1).map(|next| next.base_offset);
-            let found =
-                segment.rescan_corrupt_ranges(|| read_segment(segment, next_base, start_offset, end, limits, &lease));
+            let found = segment.rescan_corrupt_ranges(|| {
+                read_segment(segment, next_base, start_offset, end, limits, &lease, epoch_of)
+            });
             let to = next_base.unwrap_or(log_end_offset);
             let found = found.map_err(|error| self.cannot_read(segment, to, error))?;
             self.context.dir.losses().readable(self.context.name(), segment.base_offset, to);
-            if let Some((range, first_offset, cut)) = found {
-                let bound = segment.offset_bound(range.position + range.len as u64);
+            if let Some(SegmentRead { data, first_offset, stop, more }) = found {
+                let bound = segment.offset_bound(stop);
                 let end_bound = bound.map_err(|error| read_failed(segment, error))?.unwrap_or(to).min(end);
-                let (data, more) = (ReadData::File(range), cut || next_base.is_some_and(|next| next < end));
+                let more = more || next_base.is_some_and(|next| next < end);
                 let may_be_transparent = segment.has_transparent();
                 return Ok(LogRead {
                     data,
@@ -225,8 +234,17 @@ impl Reader {
     }
 }
 
-/// The range of `segment` to return, its first offset, and whether visible batches were left out. Returns `None` if it
-/// has no batch at or after `start`.
+/// The batches of one segment that a read returns.
+struct SegmentRead {
+    data: ReadData,
+    first_offset: i64,
+    /// The position after them.
+    stop: u64,
+    /// Whether visible batches were left out.
+    more: bool,
+}
+
+/// Returns `None` if the segment has no batch at or after `start`.
 fn read_segment(
     segment: &Segment,
     next_base: Option<i64>,
@@ -234,7 +252,8 @@ fn read_segment(
     end: i64,
     limits: ReadLimits,
     lease: &Arc<Lease>,
-) -> io::Result<Option<(FileRange, i64, bool)>> {
+    epoch_of: impl Fn(i64) -> Option<i32>,
+) -> io::Result<Option<SegmentRead>> {
     let size = segment.size();
     if size == 0 {
         return Ok(None);
@@ -254,9 +273,18 @@ fn read_segment(
         stop = found.end();
     }
     // The first batch is checked even when it is left out: a damaged base offset may be what puts it past `end`.
-    segment.verify(found.position, stop.max(found.end()), next_base)?;
-    let len = (stop - found.position) as usize;
-    let range = FileRange { file: segment.file()?, position: found.position, len, _lease: Arc::clone(lease) };
+    let corrected = segment.verify(found.position, stop.max(found.end()), next_base, epoch_of)?;
+    // A batch with a damaged leader epoch is returned alone, and from memory.
+    let data = if let Some(first) = corrected.filter(|it| it.position == found.position && it.end() <= stop) {
+        stop = first.end();
+        let stored = read_batch(segment, &first)?.to_bytes();
+        let records = stored.get(HEADER_LEN..).unwrap_or_default();
+        ReadData::Slices(vec![[&first.header.to_bytes()[..], records].concat().into()])
+    } else {
+        stop = corrected.map_or(stop, |later| later.position);
+        let len = (stop - found.position) as usize;
+        ReadData::File(FileRange { file: segment.file()?, position: found.position, len, _lease: Arc::clone(lease) })
+    };
     let more = stop < visible || size < segment.size();
-    Ok(Some((range, found.header.base_offset, more)))
+    Ok(Some(SegmentRead { data, first_offset: found.header.base_offset, stop, more }))
 }

@@ -8,7 +8,8 @@ use levada_env::DiskFile;
 
 use crate::bit_flip::flipped_batch_end;
 use crate::checkpointed::Checkpointed;
-use crate::leader_epochs::LeaderEpochs;
+use crate::cut_tail;
+use crate::epoch_scan::EpochScan;
 use crate::losses::{Loss, LossKind};
 use crate::partition_context::PartitionContext;
 use crate::segment::{IndexBuilder, LOG_SUFFIX, ScannedBatch, Segment, file_name, is_damage};
@@ -40,7 +41,7 @@ pub(super) struct Recovery<'a> {
     known: Checkpointed,
     /// Everything below this offset was on disk.
     synced_end: i64,
-    /// How far the log reached at least, if it is damaged past the recovery point. Otherwise 0.
+    /// How far the log reached at least, by the synced offset or a damaged batch after it.
     damaged_end: i64,
     /// The largest recovery point ever written. Retention and compaction may have changed the log up to it.
     covered: i64,
@@ -48,7 +49,13 @@ pub(super) struct Recovery<'a> {
 
 impl<'a> Recovery<'a> {
     pub(super) fn new(context: &'a PartitionContext, known: Checkpointed, covered: i64) -> Self {
-        Self { context, known, synced_end: known.recovery_point, damaged_end: 0, covered }
+        Self {
+            context,
+            known,
+            synced_end: known.recovery_point.max(known.synced_end),
+            damaged_end: known.synced_end,
+            covered,
+        }
     }
 
     pub(super) fn damaged_end(&self) -> i64 {
@@ -62,7 +69,7 @@ impl<'a> Recovery<'a> {
 
     /// Verifies everything past the recovery point. If that lies past the log end, it cannot be trusted, and the whole
     /// log is verified.
-    pub(super) fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, epochs: &mut LeaderEpochs) -> io::Result<i64> {
+    pub(super) fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, epochs: &mut EpochScan) -> io::Result<i64> {
         let log_end = self.recover_unsynced(segments, epochs)?;
         let recovery_point = self.known.recovery_point;
         // If the checkpoint certainly belongs to this log, the records missing below it are lost.
@@ -72,12 +79,12 @@ impl<'a> Recovery<'a> {
         tracing::error!(partition = %self.context.name(), log_end, recovery_point, "records that were on disk are damaged or gone, verifying the whole log");
         (self.known.recovery_point, self.known.certain) = (0, false);
         // The epochs are rebuilt from all batches.
-        *epochs = LeaderEpochs::default();
+        *epochs = EpochScan::default();
         self.recover_unsynced(segments, epochs)
     }
 
     /// Verifies everything past the recovery point, truncates the log at the first invalid batch, and syncs the rest.
-    fn recover_unsynced(&mut self, segments: &mut Vec<Arc<Segment>>, epochs: &mut LeaderEpochs) -> io::Result<i64> {
+    fn recover_unsynced(&mut self, segments: &mut Vec<Arc<Segment>>, epochs: &mut EpochScan) -> io::Result<i64> {
         let mut log_end = self.known.log_start_offset;
         let mut kept = 0;
         let mut cut = false;
@@ -109,6 +116,7 @@ impl<'a> Recovery<'a> {
         let mut dropped = segments.split_off(kept);
         for segment in &dropped {
             tracing::error!(partition = %self.context.name(), base_offset = segment.base_offset, bytes = segment.size(), "dropping a segment that follows damaged data");
+            cut_tail::keep(self.context, segment, 0, segment.base_offset)?;
             let mut marked = Vec::new();
             segment.mark_deleted(&mut marked)?;
             for path in marked {
@@ -137,18 +145,14 @@ impl<'a> Recovery<'a> {
         &mut self,
         segment: &Arc<Segment>,
         next_base: Option<i64>,
-        epochs: &mut LeaderEpochs,
+        epochs: &mut EpochScan,
     ) -> io::Result<RecoveredSegment> {
         loop {
             let walked = self.walk(segment, next_base, epochs)?;
             let Some(cut_at) = walked.cut_at else { return self.cut(segment, walked) };
             let (from, synced_before) = (walked.gap_at.unwrap_or(cut_at), self.synced_end);
             if cut_at >= self.synced_end {
-                let end = if cut_at < self.known.synced_end {
-                    Some(self.known.synced_end)
-                } else {
-                    flipped_batch_end(&*segment.file()?, walked.end..segment.size(), from..=cut_at)?
-                };
+                let end = flipped_batch_end(&*segment.file()?, walked.end..segment.size(), from..=cut_at)?;
                 self.damaged_end = self.damaged_end.max(end.unwrap_or(0));
                 self.synced_end = self.synced_end.max(self.damaged_end);
             }
@@ -160,7 +164,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    fn walk(&self, segment: &Arc<Segment>, next_base: Option<i64>, epochs: &mut LeaderEpochs) -> io::Result<Walked> {
+    fn walk(&self, segment: &Arc<Segment>, next_base: Option<i64>, epochs: &mut EpochScan) -> io::Result<Walked> {
         let size = segment.size();
         let file = segment.file()?;
         let mut walked = Walked {
@@ -180,7 +184,7 @@ impl<'a> Recovery<'a> {
                 Ok(found) => {
                     walked.gap_at = (found.header.base_offset > walked.next_offset).then_some(walked.next_offset);
                     walked.indexes.add(&found);
-                    epochs.assign(found.header.leader_epoch, found.header.base_offset);
+                    epochs.add(&found.header);
                     (walked.end, walked.next_offset) = (found.end(), found.header.next_offset());
                 }
                 Err(error) if is_damage(&error) => {
@@ -206,6 +210,10 @@ impl<'a> Recovery<'a> {
                 partition = %self.context.name(), base_offset = segment.base_offset, position = walked.end, bytes = segment.size() - walked.end,
                 next_offset = walked.next_offset, reason = %walked.reason, "truncating the log at incomplete or damaged data"
             );
+            // A loss of synced records is reported as a hole.
+            if walked.next_offset >= self.synced_end {
+                cut_tail::keep(self.context, segment, walked.end, walked.next_offset)?;
+            }
             segment.checksums().remove()?;
             segment.file()?.truncate(walked.end)?;
             // The search for damage takes a torn tail for a hole too.

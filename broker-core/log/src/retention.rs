@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::config::TierMode;
+use crate::contents::write_losses;
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::log_offsets::LogOffsets;
@@ -146,6 +147,9 @@ impl Retention {
         self.segments.replace(kept.to_vec());
         self.epochs.truncate_from_start(self.offsets.log_start());
         drop(writer);
+        if count > expired && self.context.dir.losses().offloaded(self.context.name(), new_start) {
+            write_losses(&*self.context.env.disk, &self.context.dir);
+        }
         // Stop at the first failure, so that the next start finds no hole.
         for segment in gone {
             self.segments.discard(segment).map_err(|error| self.context.write_failed("deleting a segment", &error))?;

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::aborted::AbortedIndex;
 use super::index_checksums::IndexChecksums;
 use super::open_files::{FileSlot, PartitionDir};
-pub(super) use damage::is_damage;
+pub(super) use damage::{is_damage, search, whole_batch};
 pub(super) use indexes::IndexBuilder;
 use indexes::{IndexFiles, Indexes, relative};
 pub(super) use names::{

@@ -3,10 +3,11 @@
 //! The directory holds segment files only. Without `partition.metadata` it is never taken for a replica.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use levada_env::OpenOptions;
+use levada_env::{Disk, OpenOptions};
 
 use crate::error::LogError;
 use crate::log_dir::STRAY_SUFFIX;
@@ -73,20 +74,26 @@ impl TailCopier {
     fn copy_tail(&self, tail: &[TailPart], dir: &Path) -> io::Result<()> {
         let disk = &self.context.env.disk;
         disk.create_dir_all(dir)?;
-        let mut buffer = Vec::new();
         for part in tail {
-            let source = part.segment.file()?;
-            let target = disk.open(&dir.join(file_name(part.base_offset, LOG_SUFFIX)), OpenOptions::REPLACE)?;
-            let mut position = part.start;
-            while position < part.end {
-                buffer.resize((part.end - position).min(CHUNK_BYTES) as usize, 0);
-                source.read_exact_at(&mut buffer, position)?;
-                target.write_all_at(&buffer, position - part.start)?;
-                position += buffer.len() as u64;
-            }
-            target.sync_all()?;
+            copy_bytes(
+                &**disk,
+                &part.segment,
+                part.start..part.end,
+                &dir.join(file_name(part.base_offset, LOG_SUFFIX)),
+            )?;
         }
         disk.sync_dir(dir)?;
         disk.sync_dir(self.context.log_dir.path())
     }
+}
+
+/// Writes these `bytes` of a segment to a new file, and syncs it.
+pub(super) fn copy_bytes(disk: &dyn Disk, segment: &Segment, bytes: Range<u64>, path: &Path) -> io::Result<()> {
+    let (source, target, mut buffer) = (segment.file()?, disk.open(path, OpenOptions::REPLACE)?, Vec::new());
+    for position in bytes.clone().step_by(CHUNK_BYTES as usize) {
+        buffer.resize((bytes.end - position).min(CHUNK_BYTES) as usize, 0);
+        source.read_exact_at(&mut buffer, position)?;
+        target.write_all_at(&buffer, position - bytes.start)?;
+    }
+    target.sync_all()
 }

@@ -1,13 +1,16 @@
 //! The operations of a partition's log that only tiered storage uses.
 
 use std::io;
+use std::ops::Range;
 
 use bytes::Bytes;
 use levada_env::IoClass;
 use levada_wire::records::{Batch, BatchHeader};
 
+use crate::contents::write_losses;
 use crate::error::LogError;
 use crate::leader_epochs::EpochEntry;
+use crate::losses::{Loss, LossKind};
 use crate::partition_log::{Components, PartitionLog};
 use crate::producer_recovery::snapshot_at;
 use crate::producer_snapshot;
@@ -145,6 +148,24 @@ impl TieredLog<'_> {
             if is_due(parts) { parts.writer.roll(&mut writer, parts.offsets.end()) } else { Ok(()) }
         };
         self.0.run(IoClass::Maintenance, roll).await?
+    }
+
+    /// Records that the store has loss markers for the holes in `uploaded`, so that their report outlasts the segments.
+    pub async fn note_uploaded_holes(self, uploaded: Range<i64>) -> Result<(), LogError> {
+        if self.0.first_hole_after(uploaded.start).is_none() {
+            return Ok(());
+        }
+        let note = move |parts: &Components| {
+            let dir = &parts.context.dir;
+            for loss in dir.losses().lasting(dir.name()) {
+                let (from, to) = (loss.from.max(uploaded.start), loss.to.min(uploaded.end));
+                if loss.kind.is_hole() && from < to {
+                    dir.losses().report(Loss { kind: LossKind::NotUploaded, from, to, ..loss });
+                }
+            }
+            write_losses(&*parts.context.env.disk, dir);
+        };
+        self.0.run(IoClass::Maintenance, note).await
     }
 
     /// Deletes the segments that have expired.

@@ -102,7 +102,12 @@ impl Transactions {
 
     /// Whether the producer has a transaction open here in this epoch.
     pub(super) fn is_open(&self, producer_id: i64, epoch: i16) -> bool {
-        self.is_busy.load(Ordering::Acquire) && self.offsets.lock().open.get(&producer_id) == Some(&epoch)
+        self.open_epoch(producer_id) == Some(epoch)
+    }
+
+    /// The epoch of the producer's open transaction.
+    pub(super) fn open_epoch(&self, producer_id: i64) -> Option<i16> {
+        self.is_busy.load(Ordering::Acquire).then(|| self.offsets.lock().open.get(&producer_id).copied())?
     }
 }
 

@@ -236,6 +236,7 @@ impl MetadataImage {
     /// Applies one record in place.
     pub(super) fn apply_one(&mut self, record: &MetadataRecord) {
         match record {
+            MetadataRecord::FeatureLevel { name, level: 0 } => _ = self.features.remove(name),
             MetadataRecord::FeatureLevel { name, level } => {
                 self.features.insert(name.clone(), *level);
             }

@@ -22,7 +22,7 @@ pub enum MetadataRecord {
     FeatureLevel {
         /// Name of the feature.
         name: String,
-        /// Its level.
+        /// Its level. 0 removes the feature.
         level: i16,
     },
     /// The cluster's id; the first record of a log.

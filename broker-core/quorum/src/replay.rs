@@ -30,7 +30,9 @@ pub enum QuorumOpenError {
         reason: String,
     },
     /// The log belongs to another cluster.
-    #[error("metadata log belongs to cluster {found}, the log directory to cluster {expected}")]
+    #[error(
+        "metadata log belongs to cluster {found}, the log directory to cluster {expected}; if meta.properties was damaged or lost, set cluster.id={found} in it"
+    )]
     Cluster {
         /// In the metadata log.
         found: String,

@@ -20,6 +20,11 @@ const STORE_USED: &str = "levada.tiered.used";
 /// With a topic id and a partition: set while another writer has that partition's manifest.
 const FENCED: &str = "levada.tiered.fenced.";
 
+/// With a metadata offset and a process id: a start of this single node that may have written manifests.
+const WRITER: &str = "levada.tiered.writer.";
+/// Each start writes every manifest, so an older id matters only after this many starts that have failed to.
+const WRITERS_KEPT: usize = 256;
+
 fn feature(broker: i32) -> String {
     format!("levada.tiered.{broker}")
 }
@@ -82,6 +87,24 @@ fn set_features<'a>(image: &'a MetadataImage, prefix: &'a str) -> impl Iterator<
 /// Whether another writer has one of the cluster's manifests, so that this cluster may be a copy of that writer's.
 pub fn is_fenced(image: &MetadataImage) -> bool {
     set_features(image, FENCED).next().is_some()
+}
+
+/// Whether `process` may be a start of this node, and not of a copy of it. A cluster records no writers, because a copy of
+/// one of its nodes is not elected.
+pub fn knows_writer(image: &MetadataImage, process: i64) -> bool {
+    let suffix = format!(".{process:x}");
+    image.is_cluster() || set_features(image, WRITER).any(|name| name.ends_with(&suffix))
+}
+
+/// The records that make `process` a known writer, and forget the oldest one.
+pub fn record_writer(image: &MetadataImage, process: i64) -> Vec<MetadataRecord> {
+    if knows_writer(image, process) {
+        return Vec::new();
+    }
+    let surplus = set_features(image, WRITER).count().saturating_sub(WRITERS_KEPT - 1);
+    let forgotten = set_features(image, WRITER).take(surplus).map(|name| (name.clone(), 0));
+    let added = (format!("{WRITER}{:020}.{process:x}", image.offset), 1);
+    forgotten.chain([added]).map(|(name, level)| MetadataRecord::FeatureLevel { name, level }).collect()
 }
 
 /// The records that forget a deleted topic whose prefix is empty.
@@ -185,4 +208,19 @@ pub fn check_defaults(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_newest_writers_are_kept() {
+        let mut image = MetadataImage::default();
+        for process in (0..300).rev().chain([0]) {
+            image.apply_all(&record_writer(&image, process));
+        }
+        assert_eq!(image.features.len(), WRITERS_KEPT);
+        assert_eq!([0, 255, 256].map(|process| knows_writer(&image, process)), [true, true, false]);
+    }
 }

@@ -104,7 +104,11 @@ impl FollowedPartition {
     async fn append(&self, data: PartitionData) -> Result<(), ReplicaError> {
         let log = self.partition.log();
         let records = data.records.as_ref().and_then(levada_wire::RecordSet::to_bytes).unwrap_or_default();
-        let records = trim_marker(records, log.log_end_offset());
+        let mut records = trim_marker(records, log.log_end_offset());
+        if let Some(marker) = BatchHeader::parse(&records).ok().filter(BatchHeader::is_loss_marker) {
+            // The next fetch gets the rest of the response again.
+            records = Box::pin(log.salvage(marker)).await?.unwrap_or(records);
+        }
         // DeleteRecords can put the leader's log start offset inside a batch, which an empty log must take whole.
         if log.log_start_offset() == log.log_end_offset()
             && let Ok(first) = BatchHeader::parse(&records)

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_backoff::Backoff;
-use levada_broker_log::TierMode;
 use levada_broker_tier::Throttle;
 use levada_client::{Transport, TransportError};
 use levada_env::Instant;
@@ -341,19 +340,12 @@ impl Fetcher {
 }
 
 /// The log start offset in a follower's fetch. A leader lets an empty follower skip the uploaded records. One that cannot
-/// reach the store reports -1, so that it gets them from the leader's disk, if they are still there. Once tiered
-/// storage is disabled, a follower reports its first record on disk, because the leader deletes what no replica has there.
+/// reach the store reports -1, so that it gets them from the leader's disk, if they are still there.
 fn reported_log_start(partition: &Partition) -> i64 {
     let (start, end) = (partition.log().log_start_offset(), partition.log().log_end_offset());
     let waits =
         start == end && partition.continue_at.borrow().is_some_and(|request| partition.must_continue_after(request));
-    if waits && partition.remote().is_none_or(|remote| !remote.is_healthy()) {
-        -1
-    } else if partition.log().config().tier_mode == TierMode::Disabled {
-        partition.log().local_start_offset()
-    } else {
-        start
-    }
+    if waits && partition.remote().is_none_or(|remote| !remote.is_healthy()) { -1 } else { start }
 }
 
 /// The fetch of one partition, from its log end offset, which is on disk.

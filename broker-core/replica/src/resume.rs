@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use levada_broker_log::{LogError, TierMode};
 use levada_broker_quorum::{PartitionImage, tiering};
-use levada_broker_tier::{RemoteLog, TierError, Work};
+use levada_broker_tier::{Rebuild, RemoteLog, TierError, Work};
 use levada_env::Instant;
 use levada_env::time::{Duration, sleep};
 
@@ -34,8 +34,9 @@ pub(super) async fn lead(partition: &Arc<Partition>, new: &PartitionImage) -> Re
 
 async fn resume_and_lead(partition: Arc<Partition>, remote: Arc<RemoteLog>, new: PartitionImage) {
     let (roles, epoch, began) = (&partition.roles, new.leader_epoch, Instant::now());
+    let mut rebuild = Rebuild::default();
     while is_elected(roles, epoch)
-        && let Err(error) = resume(roles, &remote, epoch).await
+        && let Err(error) = resume(roles, &remote, &mut rebuild, epoch).await
     {
         // An empty log would set every uploaded record aside, so it waits for as long as the outage lasts.
         let is_empty = roles.log.log_end_offset() == 0 && roles.log.config().tier_mode != TierMode::Disabled;
@@ -61,11 +62,11 @@ fn is_elected(roles: &Roles, epoch: i32) -> bool {
     !roles.is_gone() && roles.leader_epoch() < epoch && state.is_some_and(|state| state.leader_epoch <= epoch)
 }
 
-async fn resume(roles: &Roles, remote: &RemoteLog, epoch: i32) -> Result<(), TierError> {
+async fn resume(roles: &Roles, remote: &RemoteLog, rebuild: &mut Rebuild, epoch: i32) -> Result<(), TierError> {
     roles.log.begin_term(epoch);
     roles.log.settle(epoch).await?;
     remote.tier().expect_store(tiering::store_id(&roles.context.quorum.image()));
-    let Some(resumption) = remote.resumption_as_leader(epoch).await? else { return Ok(()) };
+    let Some(resumption) = Box::pin(rebuild.resumption(remote, epoch)).await? else { return Ok(()) };
     let (_role_change, offset) = (roles.role_change.lock().await, resumption.offset());
     if is_elected(roles, epoch) && resumption.apply(&roles.log).await? {
         tracing::warn!(partition = %roles.log.topic_partition(), offset, "this replica lacks uploaded records; leading from their end");

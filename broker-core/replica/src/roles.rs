@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 use levada_broker_config::AckDurability;
-use levada_broker_log::{LogError, LogObserver, PartitionLog, TierMode};
+use levada_broker_log::{LogError, LogObserver, LossKind, PartitionLog, TierMode};
 use levada_broker_quorum::cluster::is_last_of_two;
 use levada_broker_quorum::{MetadataImage, PartitionImage};
 use levada_env::Instant;
@@ -243,6 +243,13 @@ impl Roles {
         let log_end = self.log.settle(new.leader_epoch).await?;
         if new.replicas.len() == 1 {
             self.log.wait_durable(log_end).await?;
+            // No other leader has written here, so a later epoch is damage in the last batch, and would fence every append.
+            self.log.limit_leader_epochs(new.leader_epoch);
+        }
+        if new.recovering {
+            for producer in self.log.producers().await? {
+                self.log.report_transaction(LossKind::InDoubt, producer).await?;
+            }
         }
         if new.replicas.len() == 1 && self.context.tier.is_none() && self.log.config().tier_mode == TierMode::Disabled {
             // Without a store, no task deletes the offloaded records. Another replica might have them on disk.

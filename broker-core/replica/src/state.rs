@@ -285,12 +285,6 @@ impl ReplicaState {
         followers.iter().filter(|(id, _)| may_lead(id)).map(|(_, known)| known.log_start).min().unwrap_or(i64::MAX)
     }
 
-    /// The lowest start offset that a follower has reported to this leader, in sync or not. It is 0 before its first fetch.
-    pub(crate) fn followers_start(&self) -> i64 {
-        let Role::Leader { followers, .. } = &self.role else { return 0 };
-        followers.values().map(|known| known.log_start).min().unwrap_or(i64::MAX)
-    }
-
     /// Advances the high watermark as far as possible. Returns the new value if it moved.
     pub(crate) fn advance(&mut self, limits: Limits, now: Instant) -> Option<i64> {
         let Role::Leader { start, end, followers, pending } = &self.role else { return None };

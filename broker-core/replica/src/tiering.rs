@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::context::ReplicaContext;
 use crate::error::ReplicaError;
+use crate::local_start::lowest_local_start;
 use crate::manager::ReplicaManager;
 use crate::partition::{Partition, ReadOptions};
 
@@ -109,9 +110,10 @@ async fn maintain(partition: &Partition, remote: &RemoteLog) {
         sleep(remote.tier().config.task_interval).await;
         let expired = if !partition.leads() {
             Ok(())
-        } else if log.0.config().tier_mode == TierMode::Disabled {
-            let followers_start = partition.roles.replica.lock().state.followers_start();
-            remote.delete_offloaded(followers_start).await.and(remote.expire().await)
+        } else if log.0.config().tier_mode == TierMode::Disabled
+            && let Some(start) = Box::pin(lowest_local_start(partition)).await
+        {
+            remote.delete_before(start).await.and(remote.expire().await)
         } else {
             remote.expire().await
         };
@@ -267,6 +269,21 @@ impl Leader for Leadership {
         self.partition.roles.leads_in() == self.epoch && self.partition.roles.context.link.holds_lease()
     }
 
+    fn is_standalone(&self) -> bool {
+        !self.partition.roles.context.quorum.image().is_cluster()
+    }
+
+    fn knows_writer(&self, process: i64) -> bool {
+        tiering::knows_writer(&self.partition.roles.context.quorum.image(), process)
+    }
+
+    fn record_writer(&self, process: i64) -> BoxFuture<'_, Result<(), TierError>> {
+        Box::pin(async move {
+            let decide = |image: &MetadataImage| Ok::<_, QuorumError>((tiering::record_writer(image, process), ()));
+            change(&*self.partition.roles.context.quorum, decide).await.map(drop).map_err(|_| TierError::NotLeader)
+        })
+    }
+
     fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, TierError>> {
         Box::pin(async move {
             let (partition, log) = (&self.partition, self.partition.log());
@@ -298,7 +315,8 @@ async fn purge_deleted(tier: &Tier, context: &ReplicaContext) {
         tier.problems.forget(|subject| matches!(subject, Subject::DeletedTopic(id) if !deleted.contains(id)));
         tier.expect_store(tiering::store_id(&image));
         for topic_id in deleted {
-            let purged = tier.purge(topic_id, tiering::is_fenced(&image)).await;
+            let knows_writer = |process| tiering::knows_writer(&image, process);
+            let purged = tier.purge(topic_id, tiering::is_fenced(&image), knows_writer).await;
             tier.problems.report(Subject::DeletedTopic(topic_id), Work::Delete, purged.as_ref().err());
             match purged {
                 Ok(false) if empty_since.entry(topic_id).or_insert_with(Instant::now).elapsed() >= PURGE_GRACE => {

@@ -17,7 +17,7 @@ use super::error_map::ToErrorCode;
 use super::services::Services;
 use levada_broker_log::{TierMode, TimestampOffset};
 use levada_broker_quorum::tiering;
-use levada_broker_replica::{Partition, ReplicaError, TopicRef};
+use levada_broker_replica::{ANY_REPLICA, EARLIEST_LOCAL, Partition, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, Resource};
 use levada_broker_tier::TierError;
 
@@ -25,7 +25,6 @@ use levada_broker_tier::TierError;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// Levada's own, far from Kafka's: the response has this timestamp, and the uploaded bytes in place of an offset.
@@ -54,7 +53,7 @@ pub(super) async fn handle(
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let duplicates = duplicates(&request);
-    let (began, committed) = (Instant::now(), request.isolation_level == COMMITTED);
+    let (began, request) = (Instant::now(), &request);
     let (mut searches, mut responses) = (FuturesOrdered::new(), Vec::new());
     for topic in &request.topics {
         let allowed = services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.name));
@@ -69,7 +68,7 @@ pub(super) async fn handle(
                 } else if is_duplicate {
                     failure(wanted, ErrorCode::InvalidRequest)
                 } else {
-                    let found = ctx.before_deadline(one(services, ctx, &topic.name, wanted, committed, began)).await;
+                    let found = ctx.before_deadline(one(services, ctx, &topic.name, wanted, request, began)).await;
                     found.unwrap_or_else(|| failure(wanted, ErrorCode::RequestTimedOut))
                 }
             });
@@ -107,7 +106,7 @@ async fn one(
     ctx: &RequestContext,
     topic: &str,
     wanted: &ListOffsetsPartition,
-    committed: bool,
+    request: &ListOffsetsRequest,
     began: Instant,
 ) -> ListOffsetsPartitionResponse {
     if wanted.timestamp == REMOTE_BYTES {
@@ -117,9 +116,14 @@ async fn one(
         return failure(wanted, ErrorCode::UnsupportedVersion);
     }
     let found = async {
-        let partition = services.replicas.partition(TopicRef::Name(topic), wanted.partition_index).await?;
+        let (topic, index) = (TopicRef::Name(topic), wanted.partition_index);
+        let partition = if (request.replica_id, wanted.timestamp) == (ANY_REPLICA, EARLIEST_LOCAL) {
+            services.replicas.readable(topic, index).await?
+        } else {
+            services.replicas.partition(topic, index).await?
+        };
         partition.check_epoch(wanted.current_leader_epoch)?;
-        let found = find(&partition, wanted.timestamp, committed, began).await?;
+        let found = find(&partition, wanted.timestamp, request.isolation_level == COMMITTED, began).await?;
         Ok::<_, ReplicaError>((partition, found))
     };
     match found.await {

@@ -15,10 +15,10 @@ use super::peers::Peers;
 use levada_broker_coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
 use levada_broker_coordinator::runtime::TransactionalProducer;
 use levada_broker_coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
-use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions};
-use levada_broker_log::{AppendOrigin, FrameReservation, LogError};
+use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions, Producer};
+use levada_broker_log::{AppendOrigin, FrameReservation, LogError, LossKind};
 use levada_broker_quorum::{BoxFuture, MetadataQuorum};
-use levada_broker_replica::{AppendRules, ReplicaError, ReplicaManager, TopicRef};
+use levada_broker_replica::{AppendRules, Partition, ReplicaError, ReplicaManager, TopicRef};
 
 /// The dependencies of the marker writer.
 pub(crate) struct Leaders {
@@ -53,6 +53,21 @@ impl PartitionMarkers {
             }
         }
         writes.join_all().await
+    }
+
+    /// Aborts and reports a transaction of an earlier epoch than that of `next`, which the coordinator has just verified.
+    /// Its marker is lost, and it must not take the outcome of the new one (invariant 6).
+    pub(super) async fn abort_orphan(self, partition: Arc<Partition>, next: Producer) -> Result<(), ReplicaError> {
+        // A replaced leader lacks the marker too.
+        partition.check_end_is_current().await?;
+        let mut producers = partition.log().producers().await?.into_iter();
+        let orphan = producers.find(|it| it.id == next.id && it.epoch < next.epoch && it.transaction_start.is_some());
+        let Some(orphan) = orphan else { return Ok(()) };
+        // In the earlier epoch, so that the log rejects the marker once the new transaction has begun.
+        let producer = TransactionalProducer { id: orphan.id, epoch: orphan.epoch };
+        let end = EndTxnMarker { control_type: ControlType::Abort, coordinator_epoch: orphan.coordinator_epoch.max(0) };
+        self.0.append(producer, end, partition.topic(), partition.index()).await?;
+        Ok(partition.log().report_transaction(LossKind::Orphaned, orphan).await?)
     }
 
     /// Groups partitions by leader. Leaderless ones are under -1, and deleted ones are omitted. An unknown

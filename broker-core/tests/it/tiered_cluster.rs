@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use levada_broker::cluster::{Recovery, RecoveryError, Risk};
 use levada_broker::config::TieredStorage;
+use levada_broker::log::LossKind;
 use levada_broker::object_store::{SimStore, StoreFaults};
 use levada_broker::tier::stored_offsets;
 use levada_client::{Cluster, TcpOptions};
@@ -332,6 +333,11 @@ async fn uploaded_transactions_whose_markers_are_lost_take_the_outcome_of_their_
             end_transaction(&*leader, topic, offset, commits).await;
         }
         eventually("the records are offloaded", async || is_offloaded(&nodes, survivor)).await;
+        if !is_recovered {
+            let losses = nodes[survivor].broker().metrics().losses;
+            let reported: Vec<_> = losses.iter().map(|loss| (loss.kind, loss.from)).collect();
+            assert_eq!(reported, [0, 1, 2].map(|first| (LossKind::InDoubt, first)));
+        }
         assert_eq!(aborted_at(&*leader, topic, 0).await, [0], "recovered: {is_recovered}");
         assert!(!aborted_at(&*leader, topic, 1).await.contains(&1), "recovered: {is_recovered}");
     }

@@ -1,5 +1,7 @@
 //! Tiered storage on one node, in simulated time: what clients see, outages, retention, and damaged or restored disks.
 
+mod copies;
+mod damage;
 mod losses;
 mod reads;
 pub(crate) mod transactions;
@@ -100,6 +102,19 @@ impl Node {
         // Ends the tasks of the former process, whose disk fails every operation.
         self.broker.shutdown().await;
         self.reopen().await;
+    }
+
+    /// Restarts the node as the operator of a restored one does.
+    async fn raise_epoch(&mut self, epoch: i32) {
+        self.stop().await;
+        let mut raised = node_config(&self.store);
+        raised.tiered_storage.as_mut().unwrap().min_leader_epoch = epoch;
+        self.reopen_with(raised).await;
+        sleep(Duration::from_secs(2)).await;
+    }
+
+    async fn reports(&self, words: &str) -> bool {
+        self.broker.cluster_health().await.problems.iter().any(|problem| problem.message.contains(words))
     }
 
     async fn write_at(&self, partition: i32, timestamp: i64, values: &[String]) {
@@ -205,6 +220,12 @@ impl Node {
     /// Restarts the node, and returns the files that it had meanwhile.
     async fn back_up(&mut self) -> Backup {
         self.stop().await;
+        let files = self.files();
+        self.reopen().await;
+        files
+    }
+
+    fn files(&self) -> Backup {
         let (mut files, mut dirs) = (Backup::new(), vec![PathBuf::from("/data")]);
         while let Some(dir) = dirs.pop() {
             for entry in self.sim.disk.read_dir(&dir).unwrap() {
@@ -215,7 +236,6 @@ impl Node {
                 }
             }
         }
-        self.reopen().await;
         files
     }
 
@@ -496,7 +516,7 @@ async fn a_formerly_compacted_segment_without_its_last_offset_is_read_past() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_gives_up_its_uploaded_segments_and_no_others() {
+async fn a_full_disk_gives_up_its_uploaded_segments_once_the_store_shows_them() {
     let node = Node::start(13, &[TIERED, ROLLS]).await;
     node.write(0..5, "v").await;
     settle().await;
@@ -506,7 +526,12 @@ async fn a_full_disk_gives_up_its_uploaded_segments_and_no_others() {
     assert_eq!(node.starts(), (0, 0));
     node.sim.disk.faults(|faults| faults.capacity = Some(8 << 20));
     settle().await;
-    assert_eq!(node.starts(), (0, 5));
+    assert_eq!(node.starts(), (0, 0));
+    // The outage has cost the objects.
+    node.store.with_objects(|objects| objects.retain(|key, _| !key.contains("/data/")));
+    node.store.set_faults(StoreFaults::default());
+    settle().await;
+    assert_eq!((node.starts(), node.read_from(0).await), ((0, 10), values(0..10, "v")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -620,7 +645,7 @@ async fn a_restored_node_never_takes_the_objects_of_another_history_for_its_own(
     let mut node = Node::restored(11, 0).await;
     assert!(node.problem().await.unwrap().contains("another node has written the manifest"));
     assert_eq!((node.starts(), node.read_from(0).await), ((0, 5), values(0..10, "v")));
-    node.lose_power().await;
+    node.raise_epoch(1000).await;
     sleep(Duration::from_secs(120)).await;
     assert_eq!((node.starts(), node.read_from(0).await), ((0, 10), values(0..10, "v")));
     assert_eq!((node.count_keys("/0/data/"), node.problem().await), (3, None), "the other object is set aside");
@@ -631,10 +656,7 @@ async fn a_node_that_is_restored_after_many_starts_uploads_once_its_epoch_is_rai
     let mut node = Node::restored(21, 5).await;
     let problems = node.broker.cluster_health().await.problems;
     assert!(problems.iter().any(|problem| problem.advice.contains("remote.min.leader.epoch")), "{problems:?}");
-    node.stop().await;
-    let mut raised = node_config(&node.store);
-    raised.tiered_storage.as_mut().unwrap().min_leader_epoch = 1000;
-    node.reopen_with(raised).await;
+    node.raise_epoch(1000).await;
     settle().await;
     assert_eq!((node.stored(), node.starts(), node.problem().await), (0..10, (0, 10), None));
     node.write(10..11, "v").await;

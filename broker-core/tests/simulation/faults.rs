@@ -2,6 +2,7 @@
 
 pub(crate) mod damaged_files;
 mod damaged_leader;
+pub(crate) mod deletions;
 mod quorum_load;
 pub(crate) mod racks;
 pub(crate) mod unclean;
@@ -26,6 +27,9 @@ const LONG_ABSENCE: Duration = Duration::from_secs(50);
 
 pub(crate) fn simulate(schedule: &Schedule) {
     tracing::info!("{schedule}");
+    if schedule.seed >= deletions::FIRST_SEED {
+        return deletions::simulate(schedule.seed);
+    }
     if schedule.seed >= damaged_files::FIRST_SEED {
         return damaged_files::simulate(schedule.seed);
     }

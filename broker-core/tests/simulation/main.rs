@@ -149,6 +149,38 @@ fn tiered_seed_with_damaged_objects() {
 }
 
 #[test]
+#[ignore = "the tests of the log cover this on one node"]
+fn seed_with_torn_tails() {
+    run(faults::deletions::FIRST_SEED);
+}
+
+#[test]
+#[ignore = "the tests of the log cover this on one node"]
+fn seed_with_a_lost_marker() {
+    run(faults::deletions::FIRST_SEED + 1);
+}
+
+#[test]
+fn tiered_seed_with_tiering_turned_off() {
+    run(faults::deletions::FIRST_SEED + 2);
+}
+
+#[test]
+fn tiered_seed_with_a_fenced_copy() {
+    run(faults::deletions::FIRST_SEED + 3);
+}
+
+#[test]
+fn tiered_seed_with_an_overtaken_follower() {
+    run(faults::deletions::FIRST_SEED + 4);
+}
+
+#[test]
+fn seed_with_damage_on_every_replica() {
+    run(faults::deletions::FIRST_SEED + 5);
+}
+
+#[test]
 #[ignore = "flips bits in, and removes, every kind of file, with and without tiered topics"]
 fn seeds_with_every_kind_of_damage() {
     for seed in (faults::damaged_files::FIRST_SEED..).take(6) {
@@ -179,12 +211,13 @@ fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
 fn random_seeds() {
     let end = Instant::now() + Duration::from_secs(variable("LEVADA_SIM_SECONDS").unwrap_or(600));
     while Instant::now() < end {
-        // One run in four has tiered topics, one in eight has unclean elections, and one in eight has damaged files.
+        // One run in four has tiered topics, and one in eight each has unclean elections, damaged files, or deletions.
         // One in five of the rest has racks.
         let first = match SystemRng.below(8) {
             0 => faults::unclean::FIRST_SEED,
             1 | 2 => tiered::FIRST_SEED,
             3 => faults::damaged_files::FIRST_SEED,
+            4 => faults::deletions::FIRST_SEED,
             _ => 0,
         };
         run(first + SystemRng.below(faults::racks::FIRST_SEED / 4 * 5));

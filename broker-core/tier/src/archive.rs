@@ -61,15 +61,26 @@ impl Archive {
         Page::decode(name, &self.bucket.read(&key, 0..LIMIT).await?).map_err(|error| error.of(&key))
     }
 
-    /// Those of `objects` that a listing does not show, by ascending offset. Only their range of keys is listed.
+    /// Those of `objects` that a listing does not show, or shows truncated, by ascending offset.
     pub(crate) async fn missing(&self, objects: Vec<ObjectEntry>) -> Result<Vec<ObjectEntry>, TierError> {
+        self.unlisted(objects, |object, size| size >= object.bytes()).await
+    }
+
+    /// Those of `objects` that a listing does not show with a size that `counts`. Only their range of keys is listed.
+    pub(crate) async fn unlisted(
+        &self,
+        objects: Vec<ObjectEntry>,
+        counts: fn(&ObjectEntry, u64) -> bool,
+    ) -> Result<Vec<ObjectEntry>, TierError> {
         let mut unseen: BTreeMap<String, ObjectEntry> =
             objects.into_iter().map(|it| (it.key(&self.keys), it)).collect();
         let mut after = self.keys.before_object(unseen.values().next().map_or(0, |first| first.start_offset));
         while unseen.last_key_value().is_some_and(|(last, _)| *last > after) {
             let mut page = self.bucket.list_page(&self.keys.data(), &after).await?;
-            for key in &page.keys {
-                unseen.remove(key);
+            for (key, size) in page.keys.iter().zip(&page.sizes) {
+                if unseen.get(key).is_some_and(|object| size.is_none_or(|size| counts(object, size))) {
+                    unseen.remove(key);
+                }
             }
             let Some(next) = page.keys.pop().filter(|_| page.is_truncated) else { break };
             after = next;
@@ -77,8 +88,11 @@ impl Archive {
         Ok(unseen.into_values().collect())
     }
 
-    pub(crate) fn lost(&self, object: &ObjectEntry) -> TierError {
-        TierError::LostObject { key: object.key(&self.keys), from: object.start_offset, to: object.end_offset }
+    /// Fails if there are `lost` objects, with the offsets of the first ones that adjoin.
+    pub(crate) fn check_none_lost(&self, lost: &[ObjectEntry]) -> Result<(), TierError> {
+        let Some(first) = lost.first() else { return Ok(()) };
+        let to = lost.iter().fold(first.end_offset, |end, it| if it.start_offset == end { it.end_offset } else { end });
+        Err(TierError::LostObject { key: first.key(&self.keys), from: first.start_offset, to })
     }
 
     /// Makes `manifest` the newest one. After an error it may still become so. `page_id` is random.

@@ -46,8 +46,8 @@ impl Audit {
             Err(error) if error.is_loss() => false,
             Err(error) => return Err(error),
         };
-        let listed = next.objects().copied().collect();
-        let (lost, removed) = (archive.missing(listed).await?, archive.missing(next.set_aside().to_vec()).await?);
+        let lost = archive.missing(next.objects().copied().collect()).await?;
+        let removed = archive.unlisted(next.set_aside().to_vec(), |_, _| true).await?;
         if is_stored && lost.is_empty() && removed.is_empty() {
             self.passed_at = Some(Instant::now());
             return Ok(false);
@@ -70,7 +70,7 @@ impl Audit {
                 Err(error) => return Err(error),
             }
         }
-        lost.first().filter(|_| !has_changed).map_or(Ok(true), |object| Err(archive.lost(object)))
+        if has_changed { Ok(true) } else { archive.check_none_lost(&lost).map(|()| true) }
     }
 }
 

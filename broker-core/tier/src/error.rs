@@ -49,7 +49,7 @@ pub enum TierError {
         /// What is wrong with it.
         source: FormatError,
     },
-    /// Another writer has a later leader epoch, or the same one.
+    /// Another writer has a later leader epoch or the same one, or this node is a copy of it.
     #[error("another node has written the manifest in leader epoch {theirs}, and this node leads in epoch {ours}")]
     Fenced {
         /// The manifest's epoch.
@@ -69,7 +69,7 @@ pub enum TierError {
         last_offset: i64,
     },
     /// The manifest lists an object that the store lacks.
-    #[error("the object {key} does not exist, and the leader has not uploaded the offsets {from} to {} again", to - 1)]
+    #[error("the object {key} does not exist or is truncated, and the leader has not uploaded the offsets {from} to {} again", to - 1)]
     LostObject {
         /// Its key.
         key: String,
@@ -90,6 +90,12 @@ pub enum TierError {
     #[error("the objects below {prefix} are kept, because another node has written this cluster's manifests")]
     NotPurged {
         /// The topic's prefix.
+        prefix: String,
+    },
+    /// Neither a manifest nor a log shows which objects are the partition's history.
+    #[error("the manifest and the replica are lost, and the objects below {prefix} overlap or have gaps")]
+    Ambiguous {
+        /// The prefix of the partition's records.
         prefix: String,
     },
     /// Records of the log are in neither tier.
@@ -137,7 +143,8 @@ impl TierError {
         match self {
             Self::NoStore => "Start the node with the same tiered storage as the other nodes.",
             Self::Store(StoreError::NotFound(_)) => {
-                "Restore the object. If it is lost, delete its records with kafka-delete-records.sh."
+                "Restore the object. If it is lost, delete its records with kafka-delete-records.sh. That also deletes \
+                 all earlier records, so consume those first."
             }
             Self::Store(_) | Self::TimedOut { .. } => {
                 "Check that the node reaches the object store, and may list, read, write and delete its objects. Records stay on the \
@@ -145,7 +152,8 @@ impl TierError {
             }
             Self::LostObject { .. } => {
                 "Restore the object, or let a replica lead that has its records on disk. If they are lost, delete them with \
-                 kafka-delete-records.sh."
+                 kafka-delete-records.sh. That also deletes \
+                 all earlier records, so consume those first."
             }
             Self::SetAside { .. } => {
                 "No retention applies to these objects. Copy the records that you need with kafka-dump-log, and then move or delete \
@@ -154,11 +162,14 @@ impl TierError {
             Self::NotPurged { .. } => {
                 "If this is a copy of a data directory, stop it. Otherwise delete these objects by hand."
             }
+            Self::Ambiguous { .. } => {
+                "Restore the manifest, or move objects away until the offsets in the remaining keys form one sequence."
+            }
             Self::Overwrites => "Use a store that supports conditional writes.",
             Self::Format { .. } => "Restore the object from a backup, or run the release that wrote it.",
             Self::Fenced { .. } | Self::Conflict => {
                 "A copy of a data directory needs a prefix of its own. If this node was restored from a backup and the original is \
-                 gone, restart it with --set remote.min.leader.epoch=N, where N is well above the manifest's epoch."
+                 gone, restart it with --set remote.min.leader.epoch=N, where N is well above both epochs."
             }
             Self::Ahead { .. } => {
                 "If another replica or a backup has these records, let it lead before producers write."
@@ -170,7 +181,8 @@ impl TierError {
             }
             Self::Missing { .. } => {
                 "Check that the node has the right bucket and prefix, or let another replica lead. If the records are lost, delete \
-                 them with kafka-delete-records.sh."
+                 them with kafka-delete-records.sh. That also deletes \
+                 all earlier records, so consume those first."
             }
             Self::Incomplete | Self::Busy | Self::NotLeader | Self::Damaged { .. } | Self::Log(_) => {
                 "Fix the other problems of the node first."

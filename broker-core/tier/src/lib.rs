@@ -47,6 +47,7 @@ pub use offload::offload;
 pub use problems::{Problems, Stall, Subject, Work};
 pub use publisher::Publisher;
 pub use reader::RemoteRead;
+pub use rebuild::Rebuild;
 pub use remote_log::{RemoteLog, RemoteSizes, Resumption, UploadedEnd};
 pub use throttle::Throttle;
 pub use tier::{Tier, TierMetrics};

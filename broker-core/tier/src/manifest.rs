@@ -28,6 +28,21 @@ pub(crate) struct Writer {
     pub process: i64,
 }
 
+impl Writer {
+    /// The upper bits of the process ids that a single node records in its metadata. Earlier releases recorded none.
+    const RECORDED: i64 = 0x4c_5654;
+    const RANDOM_BITS: u32 = 40;
+
+    pub(crate) fn new_process(random: u64) -> i64 {
+        (Self::RECORDED << Self::RANDOM_BITS) | (random >> (u64::BITS - Self::RANDOM_BITS)) as i64
+    }
+
+    /// Whether this is a start of another copy of the node's data directory.
+    pub(crate) fn is_foreign(self, is_known: impl Fn(i64) -> bool) -> bool {
+        self.process >> Self::RANDOM_BITS == Self::RECORDED && !is_known(self.process)
+    }
+}
+
 /// Entries that never change.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Page {

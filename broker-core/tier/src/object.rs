@@ -84,6 +84,11 @@ impl ObjectEntry {
         start..start + self.footer_bytes
     }
 
+    /// The size of the whole object.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.footer_range().end + size_of::<u32>() as u64
+    }
+
     pub(crate) fn to_numbers(self) -> [i64; 12] {
         [
             self.start_offset,

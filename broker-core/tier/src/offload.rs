@@ -1,7 +1,6 @@
 //! Deletes the local segments that have passed the local retention, once a listing shows their objects (invariant 13).
 
 use levada_broker_log::TieredLog;
-use levada_object_store::StoreError;
 
 use crate::error::TierError;
 use crate::remote_log::RemoteLog;
@@ -21,12 +20,6 @@ pub async fn offload(remote: &RemoteLog, limit: i64) -> Result<(), TierError> {
     let objects = view.objects_from(start).take_while(|object| object.start_offset < end).copied().collect();
     let lost = match tokio::try_join!(archive.bucket.check_used(), archive.missing(objects)) {
         Ok(((), lost)) => lost,
-        // During an outage, a full disk relies on the manifest, unless the last check has contradicted that.
-        Err(TierError::Store(StoreError::Failed(_)) | TierError::TimedOut { .. })
-            if is_full && !remote.is_contradicted() =>
-        {
-            Vec::new()
-        }
         Err(error @ (TierError::Unused { .. } | TierError::NotShared { .. })) => {
             remote.set_contradicted(true);
             return Err(error);
@@ -37,5 +30,5 @@ pub async fn offload(remote: &RemoteLog, limit: i64) -> Result<(), TierError> {
     if view.truncations == log.truncations() {
         log.offload(lost.first().map_or(end, |object| object.start_offset)).await?;
     }
-    lost.first().map_or(Ok(()), |object| Err(archive.lost(object)))
+    archive.check_none_lost(&lost)
 }

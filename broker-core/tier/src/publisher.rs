@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use levada_broker_config::AckDurability;
 use levada_broker_log::{TierMode, TieredLog};
 use levada_env::time::Duration;
 
@@ -114,11 +115,29 @@ impl<L: Leader> Publisher<L> {
         let Some(substitute) = self.rebuild.substitute(&self.remote).await? else { return Ok(None) };
         let view = |manifest| View { manifest: Arc::new(manifest), end_offset: 0, truncations };
         let (log, substitute) = (&self.remote.log, view(substitute));
-        let mut next = self.claim(&substitute.manifest)?;
+        let mut next = self.claim(&substitute)?;
         next.reinstate(&self.former_objects(&substitute).await?, log.log_start_offset(), &TieredLog(log).epochs());
-        self.align_start(&mut next).await?;
+        match self.align_start(&mut next).await {
+            Err(TierError::Missing { .. }) => return Err(self.serve_up_to_gap(&substitute).await?),
+            aligned => aligned?,
+        }
         tracing::warn!(partition = %log.topic_partition(), "the manifest is damaged or missing; rebuilding it from the objects");
         Ok(Some((view(Manifest::none()), next)))
+    }
+
+    /// Lets consumers read the objects before the first lost one, and returns the error that names its offsets. No manifest
+    /// is committed, so that the lost objects can still be restored.
+    async fn serve_up_to_gap(&self, substitute: &View) -> Result<TierError, TierError> {
+        let (log, mut own) = (&self.remote.log, self.own_objects(substitute).await?);
+        let (start, local_start) = (log.log_start_offset(), log.local_start_offset());
+        own.sort_by_key(|object| object.start_offset);
+        let from = own.iter().fold(start, |end, it| if it.start_offset <= end { end.max(it.end_offset) } else { end });
+        let to = own.iter().map(|it| it.start_offset).filter(|next| *next > from).fold(local_start, i64::min);
+        let mut intact = Manifest::in_place_of(0, substitute.manifest.writer, Vec::new());
+        intact.reinstate(&substitute.manifest.continuation(own, start, 0), start, &TieredLog(log).epochs());
+        let end_offset = intact.end_offset();
+        self.remote.adopt(&View { manifest: Arc::new(intact), end_offset, ..*substitute }).await?;
+        Ok(TierError::Missing { from: if from < to { from } else { end_offset.max(start) }, to })
     }
 
     /// Repairs `next` if the store has lost objects, and returns whether it did. Uploads continue after a failure.
@@ -134,12 +153,25 @@ impl<L: Leader> Publisher<L> {
     }
 
     /// The next manifest, so far without changes, if this leader may write it.
-    fn claim(&self, current: &Manifest) -> Result<Manifest, TierError> {
+    fn claim(&self, view: &View) -> Result<Manifest, TierError> {
+        let current = &view.manifest;
         let writer = Writer { leader_epoch: self.leader.epoch(), process: self.remote.tier.process };
-        if current.fences(writer) {
+        if current.fences(writer) || (current.writer != writer && self.may_be_copy(view)) {
             return Err(TierError::Fenced { theirs: current.writer.leader_epoch, ours: writer.leader_epoch });
         }
         Ok(current.successor(writer))
+    }
+
+    /// Whether this node is a copy or a backup of the manifest's writer, and the operator has not let it take over. Its
+    /// epochs prove nothing, because each start raises them.
+    fn may_be_copy(&self, view: &View) -> bool {
+        let writer = view.manifest.writer;
+        // A copy of a running node knows that process. But no crash takes synced records from the original.
+        let lacks_records = self.leader.is_standalone()
+            && self.remote.log.config().ack_durability == AckDurability::Fsync
+            && view.manifest.objects_from(view.end_offset).next().is_some();
+        writer.leader_epoch >= self.remote.tier.config.min_leader_epoch
+            && (lacks_records || writer.is_foreign(|process| self.leader.knows_writer(process)))
     }
 
     fn delete_delay(&self) -> Duration {
@@ -149,7 +181,7 @@ impl<L: Leader> Publisher<L> {
     /// The next manifest without new objects, if this leader may write it. The log continues at its end.
     async fn successor(&self, view: &View) -> Result<Manifest, TierError> {
         let (log, current) = (&self.remote.log, &view.manifest);
-        let mut next = self.claim(current)?;
+        let mut next = self.claim(view)?;
         let local_start = log.local_start_offset();
         let lacks_offloaded = view.end_offset.max(log.log_start_offset()) < local_start;
         let reinstated = if lacks_offloaded { self.former_objects(view).await? } else { Vec::new() };
@@ -188,8 +220,14 @@ impl<L: Leader> Publisher<L> {
 
     /// The objects of this log's history that are set aside, if they include all its offloaded records.
     async fn former_objects(&self, view: &View) -> Result<Vec<ObjectEntry>, TierError> {
+        let (local_start, start) = (self.remote.log.local_start_offset(), self.remote.log.log_start_offset());
+        let objects = view.manifest.continuation(self.own_objects(view).await?, start, view.end_offset);
+        Ok(if objects.last().is_some_and(|last| last.end_offset >= local_start) { objects } else { Vec::new() })
+    }
+
+    /// The objects outside of the view that belong to this log's history.
+    async fn own_objects(&self, view: &View) -> Result<Vec<ObjectEntry>, TierError> {
         let (log, manifest) = (&self.remote.log, &view.manifest);
-        let (local_start, start) = (log.local_start_offset(), log.log_start_offset());
         let mut own = Vec::new();
         for object in manifest.set_aside().iter().chain(manifest.objects_from(view.end_offset)) {
             // Several histories are set aside, so an unknown epoch is no match here.
@@ -199,8 +237,7 @@ impl<L: Leader> Publisher<L> {
                 own.push(*object);
             }
         }
-        let objects = manifest.continuation(own, start, view.end_offset);
-        Ok(if objects.last().is_some_and(|last| last.end_offset >= local_start) { objects } else { Vec::new() })
+        Ok(own)
     }
 
     /// Uploads the next closed segments, and adds them to `next`. Returns whether there were any.
@@ -226,6 +263,9 @@ impl<L: Leader> Publisher<L> {
 
     async fn commit(&mut self, view: View, next: Manifest) -> Result<View, TierError> {
         assert!(next.is_contiguous(), "invariant 13: a manifest would have a gap");
+        if !self.leader.knows_writer(next.writer.process) {
+            self.leader.record_writer(next.writer.process).await?;
+        }
         // A former leader must not refill the prefix of a deleted topic.
         if !self.leader.is_current() {
             return Err(TierError::NotLeader);

@@ -1,15 +1,17 @@
 //! Finds the objects of a partition whose newest manifest is damaged or missing.
 //!
 //! The result lists none of them. The leader's log decides which belong to its history, and where that begins, so that no
-//! deleted or divergent record returns.
+//! deleted or divergent record returns. An empty log cannot, so it takes the objects only if they form a single sequence.
 
 use std::collections::BTreeMap;
+
+use levada_broker_log::EpochEntry;
 
 use crate::error::TierError;
 use crate::keys::Name;
 use crate::manifest::{Manifest, Writer};
 use crate::object::ObjectEntry;
-use crate::remote_log::RemoteLog;
+use crate::remote_log::{RemoteLog, Resumption};
 use crate::upload::compute;
 
 /// Far above the size of any object (invariant 9).
@@ -17,7 +19,7 @@ const OBJECT_LIMIT: u64 = 1 << 30;
 
 /// Keeps what was downloaded, so that a failed attempt is not repeated from its start.
 #[derive(Debug, Default)]
-pub(crate) struct Rebuild {
+pub struct Rebuild {
     /// `None` for a page, and for a damaged object.
     entries: BTreeMap<Name, Option<ObjectEntry>>,
 }
@@ -30,6 +32,33 @@ fn unless_lost<T>(result: Result<T, TierError>) -> Result<Option<T>, TierError> 
 }
 
 impl Rebuild {
+    /// How the leader of `epoch` continues after the uploaded records that it lacks. An empty log needs no manifest for that.
+    pub async fn resumption(&mut self, remote: &RemoteLog, epoch: i32) -> Result<Option<Resumption>, TierError> {
+        let listed = remote.resumption_as_leader(epoch).await;
+        let lacks_manifest = match &listed {
+            Ok(_) => remote.last_manifest().is_none_or(|manifest| manifest.number == 0),
+            Err(error) => error.is_loss(),
+        };
+        if !lacks_manifest || remote.log.log_end_offset() > 0 {
+            return listed;
+        }
+        let substitute = self.substitute(remote).await?.filter(|it| it.writer.leader_epoch < epoch);
+        let mut objects = substitute.map(|it| it.set_aside().to_vec()).unwrap_or_default();
+        objects.sort_by_key(|object| object.start_offset);
+        let Some((first, last)) = objects.first().zip(objects.iter().rfind(|it| it.has_snapshot())) else {
+            return listed;
+        };
+        // An epoch may begin inside an object. An earlier start only makes a returning replica truncate more.
+        let epochs: Vec<_> =
+            objects.iter().map(|it| EpochEntry { epoch: it.last_epoch, start_offset: it.start_offset }).collect();
+        let mut manifest = Manifest::none();
+        manifest.reinstate(&objects, first.start_offset, &epochs);
+        if !manifest.is_contiguous() || !epochs.is_sorted_by_key(|entry| entry.epoch) {
+            return Err(TierError::Ambiguous { prefix: remote.archive().keys.data() });
+        }
+        Resumption::at(remote.archive(), &manifest, last, None, 0).await.map(Some)
+    }
+
     /// What stands for the lost manifest. `None` if the newest one is intact, and no object shows that a later one existed.
     pub(crate) async fn substitute(&mut self, remote: &RemoteLog) -> Result<Option<Manifest>, TierError> {
         let (archive, known) = (remote.archive(), remote.last_manifest());

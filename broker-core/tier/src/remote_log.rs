@@ -54,14 +54,17 @@ pub struct Resumption {
     offloaded: Offloaded,
     offset: i64,
     snapshot: Bytes,
+    /// Whether a listing has shown the objects of the records that the log has on disk.
+    is_listed: bool,
 }
 
 impl Resumption {
-    /// Downloads the producer state at the end of `object`.
-    async fn at(
+    /// Downloads the producer state at the end of `object`, and lists the objects that would replace `log`.
+    pub(crate) async fn at(
         archive: &Archive,
         manifest: &Manifest,
         object: &ObjectEntry,
+        log: Option<&PartitionLog>,
         log_start: i64,
     ) -> Result<Self, TierError> {
         let key = object.key(&archive.keys);
@@ -69,7 +72,10 @@ impl Resumption {
         first_open_offset(&snapshot).ok_or_else(|| FormatError::Damaged.of(&key))?;
         let log_start_offset = log_start.max(manifest.log_start_offset());
         let offloaded = Offloaded { log_start_offset, epochs: manifest.epochs().to_vec() };
-        Ok(Self { offloaded, offset: object.end_offset, snapshot })
+        let (start, end) = log.map_or((0, 0), |log| (log.local_start_offset(), log.log_end_offset()));
+        let replaced = manifest.objects_from(start).take_while(|it| it.start_offset < end).copied().collect();
+        let is_listed = archive.missing(replaced).await?.is_empty();
+        Ok(Self { offloaded, offset: object.end_offset, snapshot, is_listed })
     }
 
     /// How the last node of a cluster can keep the uploaded records of a partition that its `log` lacks. `None` if there
@@ -91,7 +97,7 @@ impl Resumption {
         let Some(last) = last.filter(|last| end < last.end_offset && own_epoch <= last.last_epoch) else {
             return Ok(None);
         };
-        Self::at(&archive, &manifest, &last, start).await.map(Some)
+        Self::at(&archive, &manifest, &last, log, start).await.map(Some)
     }
 
     /// The offset at which the log continues.
@@ -100,14 +106,26 @@ impl Resumption {
     }
 
     /// Whether the uploaded records include all those of `log`.
-    pub fn includes(&self, log: &PartitionLog) -> bool {
+    fn includes(&self, log: &PartitionLog) -> bool {
         let last = log.log_end_offset() - 1;
         let uploaded = self.offloaded.epochs.iter().rfind(|entry| entry.start_offset <= last);
-        last < self.offloaded.log_start_offset || uploaded.map(|entry| entry.epoch) == log.epoch_of(last)
+        last < self.offloaded.log_start_offset
+            || (self.is_listed && uploaded.map(|entry| entry.epoch) == log.epoch_of(last))
     }
 
-    /// Replaces the content of `log`, unless it has reached the offset. Returns whether it did.
+    /// Replaces the content of `log`, unless it has reached the offset. Returns whether it did. If the store lacks
+    /// some of its records, they are copied to another directory first (invariant 13).
     pub async fn apply(self, log: &PartitionLog) -> Result<bool, TierError> {
+        if log.log_end_offset() < self.offset
+            && !self.includes(log)
+            && let Some(path) = log.copy_tail_aside(0).await?
+        {
+            tracing::error!(
+                partition = %log.topic_partition(), path = %path.display(),
+                "the object store lacks records of this replica; they are kept in another directory. Read them with \
+                 kafka-dump-log, and delete the directory when they are no longer needed"
+            );
+        }
         Ok(TieredLog(log).continue_after(self.offloaded, self.offset, self.snapshot).await?)
     }
 }
@@ -243,17 +261,12 @@ impl RemoteLog {
     }
 
     /// Raises the log start offset, at most to the high watermark.
-    pub(crate) async fn delete_before(&self, offset: i64) -> Result<(), TierError> {
+    pub async fn delete_before(&self, offset: i64) -> Result<(), TierError> {
         let offset = offset.min(self.log.high_watermark());
         if offset > self.log.log_start_offset() {
             self.log.delete_records_before(offset).await?;
         }
         Ok(())
-    }
-
-    /// Deletes the records that are on no replica's disk. No follower has a record below `followers_start`.
-    pub async fn delete_offloaded(&self, followers_start: i64) -> Result<(), TierError> {
-        self.delete_before(self.log.local_start_offset().min(followers_start)).await
     }
 
     /// Applies the total retention to the uploaded records, on the leader. It sends no request, so records also expire
@@ -288,7 +301,7 @@ impl RemoteLog {
     }
 
     /// How the leader of `epoch` continues after the uploaded records, if its log is a proper prefix of them.
-    pub async fn resumption_as_leader(&self, epoch: i32) -> Result<Option<Resumption>, TierError> {
+    pub(crate) async fn resumption_as_leader(&self, epoch: i32) -> Result<Option<Resumption>, TierError> {
         self.archive().bucket.check_expected().await?;
         let (view, log) = (self.load().await?, &self.log);
         let (manifest, start, end) = (&view.manifest, log.log_start_offset(), log.log_end_offset());
@@ -299,12 +312,8 @@ impl RemoteLog {
         let Some(last) = last.filter(|_| shares_objects && manifest.writer.leader_epoch < epoch) else {
             return Ok(None);
         };
-        // The local segments are deleted, so their objects must exist (invariant 13).
-        let replaced =
-            manifest.objects_from(log.local_start_offset()).take_while(|it| it.start_offset < end).copied().collect();
-        let is_whole = self.archive().missing(replaced).await?.is_empty();
-        let resumption = Resumption::at(self.archive(), manifest, last, start).await?;
-        Ok((is_whole && resumption.includes(log)).then_some(resumption))
+        let resumption = Resumption::at(self.archive(), manifest, last, Some(log), start).await?;
+        Ok(resumption.includes(log).then_some(resumption))
     }
 
     /// Downloads what a follower needs to continue at `end`.
@@ -314,7 +323,7 @@ impl RemoteLog {
         let object = manifest.objects_from(end.offset - 1).next().filter(is_last).copied();
         let missing = TierError::Missing { from: end.log_start_offset, to: end.offset };
         let object = object.filter(ObjectEntry::has_snapshot).ok_or(missing)?;
-        Resumption::at(self.archive(), &manifest, &object, end.log_start_offset).await
+        Resumption::at(self.archive(), &manifest, &object, Some(&self.log), end.log_start_offset).await
     }
 
     /// Reads whole batches from the one that holds `offset` on. It never waits for the store, and starts the downloads that

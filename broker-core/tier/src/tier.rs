@@ -17,6 +17,7 @@ use crate::bucket::{ANY_PROBE, Bucket, Transfers};
 use crate::cache::Caches;
 use crate::error::TierError;
 use crate::keys::{Keys, topic_prefix};
+use crate::manifest::Writer;
 use crate::problems::Problems;
 
 /// The objects that are built and uploaded at a time, each in memory.
@@ -64,7 +65,7 @@ impl Tier {
         Arc::new(Self {
             caches: Caches::new(config.cache_bytes),
             uploads: Semaphore::new(UPLOADS),
-            process: env.rng.next_u64() as i64,
+            process: Writer::new_process(env.rng.next_u64()),
             cluster_id: cluster_id.to_owned(),
             bucket: Arc::new(Bucket::new(&config, cluster_id)),
             problems: Problems::default(),
@@ -137,8 +138,13 @@ impl Tier {
     }
 
     /// Deletes all objects of a deleted topic. Returns whether there were any. A cluster that `is_fenced` may be a copy,
-    /// whose original still needs them.
-    pub async fn purge(&self, topic_id: Uuid, is_fenced: bool) -> Result<bool, TierError> {
+    /// whose original still needs them. So may one that does not know a manifest's writer.
+    pub async fn purge(
+        &self,
+        topic_id: Uuid,
+        is_fenced: bool,
+        knows_writer: impl Fn(i64) -> bool,
+    ) -> Result<bool, TierError> {
         // In another store, the prefix would appear empty.
         self.bucket.check_expected().await?;
         let (prefix, mut after) = (topic_prefix(&self.cluster_id, topic_id), String::new());
@@ -146,6 +152,19 @@ impl Tier {
             let page = self.bucket.list_page(&prefix, &after).await?;
             if is_fenced && !page.keys.is_empty() {
                 return Err(TierError::NotPurged { prefix });
+            }
+            let partition_of = |key: &String| key.strip_prefix(&prefix)?.split('/').next()?.parse().ok();
+            for partition in page.keys.iter().filter_map(partition_of).collect::<BTreeSet<i32>>() {
+                match self.archive(topic_id, partition).newest(None).await {
+                    Ok(it)
+                        if it.writer.leader_epoch >= self.config.min_leader_epoch
+                            && it.writer.is_foreign(&knows_writer) =>
+                    {
+                        return Err(TierError::NotPurged { prefix });
+                    }
+                    Err(error) if !error.is_loss() => return Err(error),
+                    _ => {}
+                }
             }
             for keys in page.keys.chunks(DELETIONS) {
                 let mut deletions = JoinSet::new();

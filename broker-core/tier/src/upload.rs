@@ -28,6 +28,15 @@ pub trait Leader: Send + Sync {
     /// Whether this node is certain to lead in that epoch still.
     fn is_current(&self) -> bool;
 
+    /// Whether this node is not part of a cluster.
+    fn is_standalone(&self) -> bool;
+
+    /// Whether the metadata counts `process` among the cluster's own writers.
+    fn knows_writer(&self, process: i64) -> bool;
+
+    /// Durably adds `process` to those.
+    fn record_writer(&self, process: i64) -> Pin<Box<dyn Future<Output = Result<(), TierError>> + Send + '_>>;
+
     /// About `max_bytes` of committed batches from the one that holds `offset` on, with loss markers for lost records.
     /// Fails if another replica may have such records.
     fn read(
@@ -91,6 +100,7 @@ pub(crate) async fn upload_object(
     let archive = remote.archive();
     archive.bucket.create(&entry.key(&archive.keys), content.clone()).await?;
     tier.return_buffer(content);
+    TieredLog(log).note_uploaded_holes(offsets.start..end).await?;
     Ok(entry)
 }
 

@@ -130,8 +130,10 @@ impl ObjectStore for S3Store {
                     // A page may be empty although more keys follow.
                     Some(next) if listing.objects.is_empty() && !caller.cancelled() => page = next,
                     next => {
-                        let keys = listing.objects.iter().filter_map(|object| object.key.strip_prefix(&own));
-                        return Ok(Listing { keys: keys.map(str::to_owned).collect(), is_truncated: next.is_some() });
+                        let objects = listing.objects.iter();
+                        let (keys, sizes) =
+                            objects.filter_map(|it| Some((it.key.strip_prefix(&own)?.to_owned(), it.size))).unzip();
+                        return Ok(Listing { keys, sizes, is_truncated: next.is_some() });
                     }
                 }
             }

@@ -202,5 +202,8 @@ fn list(root: &Path, dir: &str, after: &str) -> io::Result<Listing> {
         }
     }
     keep_first_page(&mut listing);
+    for key in &listing.keys {
+        listing.sizes.push(Some(unless_missing(fs::metadata(root.join(key)))?.map_or(0, |metadata| metadata.len())));
+    }
     Ok(listing)
 }

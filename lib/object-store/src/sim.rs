@@ -179,8 +179,10 @@ impl ObjectStore for SimStore {
         let (prefix, after) = (prefix.to_owned(), after.max(prefix).to_owned());
         self.request(None, move |state| {
             let later = state.objects.range((Bound::Excluded(after), Bound::Unbounded));
-            let mut keys = later.map(|(key, _)| key).take_while(|key| key.starts_with(&prefix)).cloned();
-            Ok(Listing { keys: keys.by_ref().take(PAGE_KEYS).collect(), is_truncated: keys.next().is_some() })
+            let mut found = later.take_while(|(key, _)| key.starts_with(&prefix));
+            let (keys, sizes) =
+                found.by_ref().take(PAGE_KEYS).map(|(key, it)| (key.clone(), Some(it.len() as u64))).unzip();
+            Ok(Listing { keys, sizes, is_truncated: found.next().is_some() })
         })
     }
 

@@ -37,6 +37,8 @@ impl StoreError {
 pub struct Listing {
     /// Whole keys, in ascending order.
     pub keys: Vec<String>,
+    /// The size in bytes for each key, if the store lists it.
+    pub sizes: Vec<Option<u64>>,
     /// Whether more keys follow the last one.
     pub is_truncated: bool,
 }

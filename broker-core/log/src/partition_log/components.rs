@@ -1,6 +1,7 @@
 //! Builds the components of a partition's log, and stops them together.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use levada_env::Env;
@@ -56,6 +57,7 @@ pub(crate) struct Loaded {
     pub(crate) epochs: LeaderEpochs,
     pub(crate) producers: ProducerStates,
     pub(crate) tier: Option<TierCheckpoint>,
+    pub(crate) cut_tails: Vec<PathBuf>,
     /// The directory or a segment was just created, and its entry is not durable yet.
     pub(crate) has_new_files: bool,
 }
@@ -81,6 +83,8 @@ pub(crate) struct Components {
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) truncator: Truncator,
     pub(crate) tail_copier: TailCopier,
+    /// The files of [`crate::cut_tail`] when the log was opened.
+    pub(crate) cut_tails: Vec<PathBuf>,
 }
 
 impl Components {
@@ -123,13 +127,14 @@ impl Components {
         Self {
             validator: Validator::new(&context, shared.decompression.clone()),
             appends: Arc::new(AppendQueue::new(&context, appender)),
-            reader: Reader::new(&context, &segments, &offsets, &tail, &shared.pool),
+            reader: Reader::new(&context, &segments, &offsets, &epochs, &tail, &shared.pool),
             timestamps: Arc::new(TimestampSearch::new(&context, &segments, &offsets, shared.decompression.clone())),
             scrubber: Scrubber::new(&context, &segments, &offsets),
             retention: Arc::new(Retention::new(&context, &segments, &offsets, &tiering, &epochs, &writer)),
             truncator: Truncator::new(
                 &context, &segments, &offsets, &tiering, &epochs, &writer, &syncer, &tail, &cleaner,
             ),
+            cut_tails: loaded.cut_tails,
             tail_copier: TailCopier::new(&context, &segments),
             context,
             segments,

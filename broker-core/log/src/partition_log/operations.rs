@@ -6,15 +6,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_env::IoClass;
+use levada_wire::records::BatchHeader;
 use uuid::Uuid;
 
 use super::PartitionLog;
 use crate::aborted::AbortedTransaction;
 use crate::append_request::{AppendInfo, AppendPermit, AppendRequest, FrameReservation};
+use crate::contents::write_losses;
 use crate::error::LogError;
+use crate::losses::{Loss, LossKind};
 use crate::partition_log::components::Components;
 use crate::producer_state::KnownProducer;
 use crate::read::{LogRead, ReadData, ReadLimits};
+use crate::salvage::salvage;
 use crate::timestamps::TimestampOffset;
 use crate::validate::{ValidatedBatches, ValidationError, ValidationRules};
 
@@ -81,6 +85,15 @@ impl PartitionLog {
         self.run(IoClass::Maintenance, |parts| parts.writer.known_producers()).await
     }
 
+    /// Reports the transaction that `producer` has or had open, if any, because its outcome is uncertain (invariant 6).
+    pub async fn report_transaction(&self, kind: LossKind, producer: KnownProducer) -> Result<(), LogError> {
+        let Some(from) = producer.transaction_start else { return Ok(()) };
+        let (partition, path, to) = (self.topic_partition().clone(), self.dir().to_path_buf(), self.log_end_offset());
+        let cause = format!("the log had no marker for producer {} in epoch {}", producer.id, producer.epoch);
+        self.parts.context.dir.losses().report(Loss { partition, kind, from, to, path, cause });
+        self.run(IoClass::Maintenance, |parts| write_losses(&*parts.context.env.disk, &parts.context.dir)).await
+    }
+
     /// Reads whole batches from the one that holds `start_offset` on.
     pub async fn read(&self, start_offset: i64, limits: ReadLimits) -> Result<LogRead, LogError> {
         if let Some(read) = self.parts.reader.read_cached(start_offset, limits)? {
@@ -120,6 +133,11 @@ impl PartitionLog {
     /// to continue and the bytes checked; `None` at the end of the log.
     pub async fn scrub(&self, offset: i64, max_bytes: u64) -> Result<Option<(i64, u64)>, LogError> {
         self.run(IoClass::Read, move |parts| parts.scrubber.scrub(offset, max_bytes)).await?
+    }
+
+    /// The batches for which a leader has sent this loss marker, if a directory that this replica has set aside has them.
+    pub async fn salvage(&self, marker: BatchHeader) -> Result<Option<Bytes>, LogError> {
+        self.run(IoClass::Read, move |parts| salvage(&parts.context, &marker).map(Bytes::from)).await
     }
 
     /// Durably copies the batches from the one that holds `offset` on. Returns their directory, or `None` if there is no such batch.

@@ -4,6 +4,7 @@
 //! the file is not changed. All holes are found and reported when a scan or a read hits the first one.
 //!
 //! The checksum does not cover a batch's base offset. A wrong base offset shows where the offsets of neighbouring batches overlap.
+//! Nor does it cover the leader epoch, which is compared with the log's epochs.
 
 use std::io;
 use std::sync::Arc;
@@ -120,13 +121,22 @@ impl Segment {
 
     /// Verifies the checksums of the batches in `from..to` of the file, unless they were verified or written
     /// recently. Their offsets must ascend, up to `next_base`, where the next segment begins.
-    pub(crate) fn verify(&self, from: u64, to: u64, next_base: Option<i64>) -> io::Result<()> {
+    ///
+    /// Returns the first batch whose leader epoch is neither a neighbour's nor that of `epoch_of`, with the right header.
+    pub(crate) fn verify(
+        &self,
+        from: u64,
+        to: u64,
+        next_base: Option<i64>,
+        epoch_of: impl Fn(i64) -> Option<i32>,
+    ) -> io::Result<Option<ScannedBatch>> {
         self.expire_verified();
         if self.verified.lock().iter().any(|known| known.0 <= from && to <= known.1) {
-            return Ok(());
+            return Ok(None);
         }
         let (file, mut buffer, mut at, mut window) = (self.file()?, Vec::new(), from, VERIFY_BYTES);
         let (mut next, mut overlaps) = (self.base_offset, false);
+        let (mut last_epoch, mut corrected) = (None, None);
         while at < to {
             buffer.resize((to - at).min(window) as usize, 0);
             file.read_exact_at(&mut buffer, at)?;
@@ -136,6 +146,9 @@ impl Segment {
                 let Some((batch, behind)) = rest.split_at_checked(found.header.size()) else { break };
                 found.header.verify_crc(batch).map_err(damaged)?;
                 self.note_compression(&found.header);
+                if last_epoch.replace(found.header.leader_epoch) != last_epoch && corrected.is_none() {
+                    corrected = self.with_epoch(found, epoch_of(found.header.last_offset()))?;
+                }
                 overlaps |= found.header.base_offset < next;
                 (at, rest, next) = (found.end(), behind, found.header.next_offset());
             }
@@ -153,6 +166,9 @@ impl Segment {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "the offsets of two batches overlap"));
             }
         }
+        if corrected.is_some() {
+            return Ok(corrected);
+        }
         let mut verified = self.verified.lock();
         let (touching, mut others): (Vec<_>, Vec<_>) =
             verified.iter().copied().partition(|known| known.0 <= to && from <= known.1);
@@ -160,7 +176,23 @@ impl Segment {
         others.truncate(VERIFIED_RANGES - 1);
         others.insert(0, merged);
         *verified = others;
-        Ok(())
+        Ok(None)
+    }
+
+    /// The batch with the `expected` leader epoch, if it has another one that its successor does not confirm.
+    fn with_epoch(&self, found: ScannedBatch, expected: Option<i32>) -> io::Result<Option<ScannedBatch>> {
+        let stored = found.header.leader_epoch;
+        let Some(leader_epoch) = expected.filter(|expected| *expected != stored) else { return Ok(None) };
+        let successor = self.scan(found.end(), self.size())?.next().and_then(Result::ok);
+        let corrected = ScannedBatch { header: BatchHeader { leader_epoch, ..found.header }, ..found };
+        Ok(successor.is_none_or(|successor| successor.header.leader_epoch != stored).then_some(corrected))
+    }
+
+    /// Whether a batch of full length begins at `position`, or an intact one with offsets from `next` on follows.
+    pub(crate) fn has_batch_from(&self, position: u64, next: i64) -> io::Result<bool> {
+        let (file, size) = (self.file()?, self.size());
+        let is_full_length = HeaderScan::new(Arc::clone(&file), position, size).next().is_some_and(|it| it.is_ok());
+        Ok(is_full_length || search(&*file, position, size, next)?.is_some())
     }
 
     /// Ends the trust in all present bytes, once in each period. Bytes that are appended later stay trusted.
@@ -203,7 +235,7 @@ impl Segment {
 }
 
 /// The batch at `position`, if it is whole and its offsets are at least `next`.
-fn whole_batch(
+pub(crate) fn whole_batch(
     file: &dyn DiskFile,
     position: u64,
     size: u64,
@@ -233,7 +265,7 @@ fn damaged(error: RecordError) -> io::Error {
 }
 
 /// The first whole batch at or after `from`.
-fn search(file: &dyn DiskFile, from: u64, size: u64, next: i64) -> io::Result<Option<ScannedBatch>> {
+pub(crate) fn search(file: &dyn DiskFile, from: u64, size: u64, next: i64) -> io::Result<Option<ScannedBatch>> {
     let (mut window, mut batch, mut at) = (Vec::new(), Vec::new(), from);
     let offsets = next..=next.saturating_add(i64::from(i32::MAX));
     while at + HEADER_LEN as u64 <= size {

@@ -181,3 +181,53 @@ async fn a_transaction_whose_marker_was_in_a_lost_segment_stays_hidden() {
     assert_eq!(aborted(&manager.get(&partition()).unwrap(), 0, 61).await, [(0, lost.base_offset)]);
     assert_eq!(losses(&manager)[0], (LossKind::Undecided, 0, lost.base_offset));
 }
+
+#[tokio::test(start_paused = true)]
+async fn whole_batches_that_recovery_cuts_are_kept_and_listed_until_they_are_deleted() {
+    for (offset, zeros, is_kept) in [(3, 0..70, true), (9, 65..75, true), (9, 0..78, false)] {
+        let (mut sim, _manager, log) = sim(1, LogConfig::default()).await;
+        fill(&log, 0, 10).await;
+        let mut tail = Vec::new();
+        damage_batch(&sim, offset, |batches| {
+            batches[zeros].fill(0);
+            tail = batches.to_vec();
+        });
+        for is_deleted in [false, true] {
+            sim = kill(&sim);
+            let manager = open(&sim.env()).await;
+            let paths = manager.cut_tails();
+            let kept: Vec<_> = paths.iter().map(|path| sim.disk.read_file(path, 1000).unwrap()).collect();
+            assert_eq!(kept, Vec::from_iter(is_kept.then(|| tail.clone())), "batch {offset}");
+            if is_kept && is_deleted {
+                sim.disk.remove_file(&paths[0]).unwrap();
+                assert!(manager.cut_tails().is_empty());
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_leader_epoch_in_a_batch_is_neither_adopted_nor_served() {
+    const EPOCHS: [i32; 6] = [1, 1, 1, 4, 4, 4];
+    // Only the metadata can correct a last batch that no checkpoint covers.
+    for (offset, is_checkpointed) in (0..6).map(|it| (it, true)).chain((0..5).map(|it| (it, false))) {
+        let (sim, manager, log) = sim(1, LogConfig::default()).await;
+        for epoch in EPOCHS {
+            append_under(&log, batch_of(&[value(0)], 0), epoch).await.unwrap();
+        }
+        log.wait_durable(6).await.unwrap();
+        if is_checkpointed {
+            manager.checkpoint().await;
+        }
+        let sim = kill(&sim);
+        damage_batch(&sim, offset, |batch| batch[13] ^= 1);
+        let manager = open(&sim.env()).await;
+        let log = manager.get(&partition()).unwrap();
+        for max_bytes in [1000, 1, 1000] {
+            let batches = read_from(&log, 0, max_bytes).await.unwrap();
+            let served: Vec<_> = batches.iter().map(|batch| batch.header.leader_epoch).collect();
+            assert_eq!(served, EPOCHS, "batch {offset}, checkpointed: {is_checkpointed}");
+        }
+        append_under(&log, batch_of(&[value(0)], 0), 5).await.unwrap();
+    }
+}

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use levada_env::time::{Duration, timeout};
 use levada_wire::ErrorCode;
 use levada_wire::messages::AddPartitionsToTxnRequest;
 use levada_wire::messages::add_partitions_to_txn::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
@@ -32,6 +33,9 @@ const IMPLICIT: i16 = 12;
 /// The maximum number of verification attempts. A marker that arrives during one forces a retry. One such marker is
 /// expected: that of the previous transaction, which the coordinator waits for.
 pub(super) const MAX_ATTEMPTS: usize = 4;
+
+/// How long a request waits for the abort of a transaction that has lost its marker.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The coordinator's results for the batches of a produce request.
 #[derive(Default)]
@@ -116,6 +120,17 @@ async fn verify_guarded(
 ) -> Result<BTreeMap<(String, i32), ErrorCode>, ErrorCode> {
     for _ in 0..MAX_ATTEMPTS {
         let rejected = verify_partitions(services, id, producer, partitions.clone(), adds).await?;
+        for asked in &*asked {
+            if asked.partition.log().has_earlier_transaction(producer.id, producer.epoch)
+                && !rejected.contains_key(&asked.partition())
+            {
+                // A task of its own, so that the abort is reported even if the request ends first.
+                let abort = tokio::spawn(services.markers.clone().abort_orphan(Arc::clone(&asked.partition), producer));
+                if !matches!(timeout(ABORT_TIMEOUT, abort).await, Ok(Ok(Ok(())))) {
+                    return Err(ErrorCode::NotEnoughReplicas);
+                }
+            }
+        }
         let mut is_current = true;
         for asked in asked.iter_mut().filter(|asked| !asked.guard.is_valid()) {
             is_current = false;

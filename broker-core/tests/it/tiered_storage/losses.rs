@@ -3,7 +3,7 @@
 use super::*;
 
 impl Node {
-    fn keys(&self, part: &str) -> Vec<String> {
+    pub(super) fn keys(&self, part: &str) -> Vec<String> {
         self.store.with_objects(|objects| objects.keys().filter(|key| key.contains(part)).cloned().collect())
     }
 
@@ -25,10 +25,6 @@ impl Node {
             self.write(first..first + 5, "v").await;
             settle().await;
         }
-    }
-
-    async fn reports(&self, words: &str) -> bool {
-        self.broker.cluster_health().await.problems.iter().any(|problem| problem.message.contains(words))
     }
 }
 
@@ -69,7 +65,7 @@ async fn a_lost_object_without_a_local_copy_is_reported_without_a_consumer_and_s
 async fn a_lost_manifest_is_rebuilt_without_deleted_or_divergent_records() {
     for fault in 0..3 {
         let mut node = Node::restored(32, 0).await;
-        node.lose_power().await;
+        node.raise_epoch(1000).await;
         node.delete_records(6).await;
         node.upload(10..20).await;
         node.stop().await;
@@ -130,11 +126,7 @@ async fn a_restored_node_whose_epoch_is_raised_continues_after_the_uploaded_reco
     let backup = node.back_up().await;
     node.upload(3..13).await;
     node.restore(&backup).await;
-    node.stop().await;
-    let mut raised = node_config(&node.store);
-    raised.tiered_storage.as_mut().unwrap().min_leader_epoch = 1000;
-    node.reopen_with(raised).await;
-    settle().await;
+    node.raise_epoch(1000).await;
     node.upload(13..18).await;
     assert_eq!((node.stored(), node.read_from(0).await), (0..18, values(0..18, "v")));
 }
@@ -148,4 +140,118 @@ async fn restarts_do_not_delay_the_upload_of_an_idle_topic() {
         settle().await;
     }
     assert_eq!(node.stored(), 0..5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_object_is_uploaded_again_before_its_segment_is_deleted() {
+    let node = Node::start(37, &[TIERED, ROLLS]).await;
+    node.upload(0..5).await;
+    let key = node.keys("/0/data/").remove(0);
+    node.store.with_objects(|objects| objects.get_mut(&key).unwrap().truncate(200));
+    assert_eq!(node.alter(&[OFFLOADS]).await, None);
+    settle().await;
+    assert_eq!((node.starts(), node.stored(), node.problem().await), ((0, 5), 0..5, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_manifests_only_the_offsets_of_a_lost_object_are_reported_and_the_earlier_ones_are_served() {
+    for lost in [5, 10] {
+        let mut node = Node::start(38, &[TIERED, ROLLS, OFFLOADS]).await;
+        node.upload(0..15).await;
+        node.remove("/0/manifest/");
+        node.remove(&format!("/0/data/{lost:020}-"));
+        node.lose_power().await;
+        settle().await;
+        assert!(node.reports(&format!("offsets {lost} to {}", lost + 4)).await);
+        assert_eq!(records_of(&node.fetch(lost - 5).await).len(), 5);
+        node.delete_records(lost + 5).await;
+        node.upload(15..20).await;
+        assert_eq!((node.read_from(lost + 5).await, node.problem().await), (values(lost + 5..20, "v"), None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_partition_directory_continues_after_the_uploaded_records() {
+    for (configs, is_clean) in
+        [(&[TIERED, ROLLS, OFFLOADS][..], true), (&[TIERED, ROLLS], true), (&[TIERED, ROLLS], false)]
+    {
+        let mut node = Node::start(39, &[configs, &[("retention.ms", "-1")]].concat()).await;
+        node.lose_power().await;
+        node.upload(0..10).await;
+        let mut files = if is_clean { node.back_up().await } else { node.files() };
+        files.retain(|path, _| !path.starts_with("/data/t-0"));
+        files.insert("/data/t-0/other".into(), Vec::new());
+        node.restore(&files).await;
+        assert_eq!(node.alter(&[OFFLOADS]).await, None);
+        settle().await;
+        node.lose_power().await;
+        node.upload(10..15).await;
+        assert_eq!((node.stored(), node.read_from(0).await), (0..15, values(0..15, "v")), "clean: {is_clean}");
+        assert!(!node.reports("t-0").await, "the store has all that the disk has lost");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_before_the_upload_stays_reported_and_its_restored_segment_is_kept() {
+    let (mut node, path) =
+        (Node::start(44, &[("segment.ms", "1000")]).await, Path::new("/data/t-0/00000000000000000005.log"));
+    node.upload(0..15).await;
+    let mut files = node.back_up().await;
+    let segment = files.remove(path).unwrap();
+    node.restore(&files).await;
+    assert_eq!(node.alter(&[TIERED, ROLLS, OFFLOADS]).await, None);
+    for is_restored in [false, true] {
+        settle().await;
+        node.stop().await;
+        if is_restored {
+            node.sim.disk.write_file_atomic(path, &segment).unwrap();
+        }
+        node.reopen().await;
+        settle().await;
+        assert_eq!((node.starts(), node.reports("offsets 5 to 9 (not_uploaded)").await), ((0, 15), true));
+        assert_eq!(node.files().get(&path.with_extension("restored")), is_restored.then_some(&segment));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn adjoining_lost_objects_are_reported_as_one_range() {
+    let mut node = Node::start(45, &[TIERED, ROLLS, OFFLOADS]).await;
+    node.upload(0..20).await;
+    for first in [0, 5, 15] {
+        node.remove(&format!("/0/data/{first:020}-"));
+    }
+    node.lose_power().await;
+    settle().await;
+    assert!(node.reports("offsets 0 to 9").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_leader_without_a_manifest_continues_after_the_objects_once_they_form_one_sequence() {
+    for has_gap in [false, true] {
+        let mut node = Node::start(46, &[TIERED, ROLLS, OFFLOADS]).await;
+        node.fetch(0).await;
+        let empty = node.back_up().await;
+        for offsets in [0..10, 10..15] {
+            node.lose_power().await;
+            node.upload(offsets).await;
+        }
+        node.restore(&empty).await;
+        settle().await;
+        if has_gap {
+            node.remove("/0/manifest/");
+            node.remove("/0/data/00000000000000000005-");
+        } else {
+            node.flip_bit(&node.keys("/0/manifest/").pop().unwrap());
+        }
+        node.raise_epoch(1000).await;
+        settle().await;
+        assert_eq!(node.reports("overlap or have gaps").await, has_gap);
+        if has_gap {
+            node.remove("/0/data/00000000000000000000-");
+            settle().await;
+        }
+        node.upload(15..20).await;
+        let start = if has_gap { 10 } else { 0 };
+        assert_eq!((node.stored(), node.read_from(start).await), (start..20, values(start..20, "v")));
+    }
 }

@@ -101,7 +101,7 @@ async fn uploaded_transactions_whose_markers_a_backup_lacks_take_the_outcome_of_
         assert_eq!(node.stored(), 0..1);
         // The next object has another writer, and ends before the first transaction does.
         node.restore(&backup).await;
-        node.lose_power().await;
+        node.raise_epoch(1000).await;
         let backup = node.back_up().await;
         for offset in [0, 1] {
             end_transaction(&*node.transport, node.topic, offset, !commits).await;
@@ -109,7 +109,7 @@ async fn uploaded_transactions_whose_markers_a_backup_lacks_take_the_outcome_of_
         settle().await;
         assert_eq!(node.stored(), 0..2);
         node.restore(&backup).await;
-        node.lose_power().await;
+        node.raise_epoch(2000).await;
         for offset in [0, 1] {
             end_transaction(&*node.transport, node.topic, offset, commits).await;
         }
@@ -123,5 +123,26 @@ async fn uploaded_transactions_whose_markers_a_backup_lacks_take_the_outcome_of_
             }
             assert_eq!(node.alter(&[ROLLS]).await, None);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_whose_marker_is_lost_without_a_hole_is_not_committed_with_the_next_one() {
+    let mut node = Node::start(27, &[]).await;
+    let mut producer = begin_transaction(node.transport.clone(), "id", node.sim.clock.wall_ms()).await;
+    let mut backup = node.files();
+    producer.abort_transaction().await.unwrap();
+    settle().await;
+    // A copy of a running node has each partition as of another moment.
+    backup.extend(node.files().into_iter().filter(|(path, _)| path.to_string_lossy().contains("__transaction_state")));
+    node.restore(&backup).await;
+    let mut producer = begin_transaction(node.transport.clone(), "id", node.sim.clock.wall_ms()).await;
+    producer.commit_transaction().await.unwrap();
+    for _ in 0..2 {
+        settle().await;
+        assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0]);
+        assert!(aborted_at(&*node.transport, node.topic, 2).await.is_empty());
+        assert!(node.reports("t-0 offsets 0 to 1 (orphaned)").await);
+        node.lose_power().await;
     }
 }

@@ -118,7 +118,7 @@ fn damage_files(world: &mut World, kind: &str, removes: bool) {
     world.audit();
 }
 
-fn with_objects<T>(world: &World, visit: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T) -> T {
+pub(super) fn with_objects<T>(world: &World, visit: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T) -> T {
     world.bucket.as_ref().unwrap().store.with_objects(visit)
 }
 
@@ -132,19 +132,17 @@ fn flip_objects(world: &World, part: &str) {
     });
 }
 
-fn set_local_retention(world: &mut World, milliseconds: &str) {
+/// Sets a key of the tiered topics.
+pub(super) fn configure(world: &mut World, key: &str, value: &str) {
     for topic in [EVENTS, JOURNAL] {
-        let config = AlterableConfig {
-            name: "local.retention.ms".into(),
-            config_operation: 0,
-            value: Some(milliseconds.into()),
-        };
+        let config = AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) };
         let resources =
             vec![AlterConfigsResource { resource_type: 2, resource_name: topic.into(), configs: vec![config] }];
         let (mut router, request) =
             (world.router(), IncrementalAlterConfigsRequest { resources, validate_only: false });
-        world.complete("the retention is set", async move {
-            router.send(Target::Node(1), request, |response| response.responses[0].error_code).await;
+        let node = world.machines.values().find(|machine| machine.is_ready()).unwrap().id;
+        world.complete("the key is set", async move {
+            router.send(Target::Node(node), request, |response| response.responses[0].error_code).await;
         });
     }
 }
@@ -182,13 +180,13 @@ fn damage_objects(world: &mut World) {
         });
     }
     survive(world, "objects are removed while the disks have their records", |world| {
-        set_local_retention(world, "3600000");
+        configure(world, "local.retention.ms", "3600000");
         // The replicas' segments end at different offsets, so the first objects may still be needed.
         world.run_for(Duration::from_secs(3));
         let earlier = with_objects(world, |objects| objects.clone());
         world.run_for(Duration::from_secs(5));
         with_objects(world, |objects| objects.retain(|key, _| earlier.contains_key(key) || !key.contains("/data/")));
-        set_local_retention(world, "2000");
+        configure(world, "local.retention.ms", "2000");
     });
     // Nothing replaces these, so the operator restores them. The consumers must get no wrong record meanwhile.
     for (part, removes) in [("/data/", false), ("probe", false), ("probe", true)] {

@@ -38,7 +38,7 @@ const FIRST_PRODUCER_ID: i64 = 1 << 40;
 
 /// What the clients know of the partition.
 #[derive(Debug, Clone, Copy, Default)]
-struct Known {
+pub(super) struct Known {
     start_offset: i64,
     end_offset: i64,
     /// The value of the current history's last record.
@@ -55,7 +55,7 @@ impl Known {
     }
 }
 
-type Shared = Arc<Mutex<Known>>;
+pub(super) type Shared = Arc<Mutex<Known>>;
 
 pub(super) fn simulate(seed: u64) {
     // Nodes 1 and 2 have no replica, and keep the majority.
@@ -162,7 +162,7 @@ impl World {
     }
 }
 
-async fn create(mut router: Router, broker_ids: Vec<i32>) {
+pub(super) async fn create(mut router: Router, broker_ids: Vec<i32>) {
     let own = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
     let config =
         |(key, value): &(&str, &str)| CreatableTopicConfig { name: (*key).into(), value: Some((*value).into()) };
@@ -177,7 +177,7 @@ async fn create(mut router: Router, broker_ids: Vec<i32>) {
     router.send(Target::Node(1), request, |response| response.topics[0].error_code).await;
 }
 
-async fn write(mut router: Router, shared: Shared, now_ms: i64) {
+pub(super) async fn write(mut router: Router, shared: Shared, now_ms: i64) {
     let (mut known, mut builder) = (*shared.lock(), RecordBatchBuilder::new(Vec::new()));
     let (base_offset, count) = (known.end_offset, 1 + router.rng.below(3) as i64);
     // A producer of its own makes the retries of this batch idempotent.
@@ -221,7 +221,7 @@ async fn read_to(reader: &mut Reader, router: &mut Router, end_offset: i64) -> V
 
 /// Reads the leader's whole log, which must continue the current history. It may be longer, because a replica that returns
 /// takes over from a leader that has committed nothing in place of its records.
-async fn read(mut router: Router, shared: Shared) {
+pub(super) async fn read(mut router: Router, shared: Shared) {
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: TOPIC.to_owned(), partitions }];
     let request = ListOffsetsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };
@@ -257,7 +257,7 @@ async fn read(mut router: Router, shared: Shared) {
 }
 
 /// Deletes some of the records that all replicas have.
-async fn delete(mut router: Router, shared: Shared) {
+pub(super) async fn delete(mut router: Router, shared: Shared) {
     let known = *shared.lock();
     let offset = known.start_offset + (known.stable_end() - known.start_offset) / 2;
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
