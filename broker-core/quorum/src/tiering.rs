@@ -76,8 +76,13 @@ pub fn set_fenced(
 ) -> Option<MetadataRecord> {
     let (name, level) = (format!("{FENCED}{topic_id}.{index}"), i16::from(is_fenced));
     let is_current = image.topic_by_id(topic_id)?.partition(index)?.leader_epoch == leader_epoch;
-    (is_current && image.features.get(&name).copied().unwrap_or(0) != level)
+    (is_current && is_partition_fenced(image, (topic_id, index)) != is_fenced)
         .then_some(MetadataRecord::FeatureLevel { name, level })
+}
+
+/// Whether the partition was fenced when its leader last reached the store.
+pub fn is_partition_fenced(image: &MetadataImage, (topic_id, index): (Uuid, i32)) -> bool {
+    image.features.contains_key(&format!("{FENCED}{topic_id}.{index}"))
 }
 
 fn set_features<'a>(image: &'a MetadataImage, prefix: &'a str) -> impl Iterator<Item = &'a String> {

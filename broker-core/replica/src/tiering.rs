@@ -273,6 +273,11 @@ impl Leader for Leadership {
         !self.partition.roles.context.quorum.image().is_cluster()
     }
 
+    fn was_fenced(&self) -> bool {
+        let id = (self.partition.topic_id(), self.partition.index());
+        tiering::is_partition_fenced(&self.partition.roles.context.quorum.image(), id)
+    }
+
     fn knows_writer(&self, process: i64) -> bool {
         tiering::knows_writer(&self.partition.roles.context.quorum.image(), process)
     }

@@ -167,11 +167,12 @@ impl<L: Leader> Publisher<L> {
     fn may_be_copy(&self, view: &View) -> bool {
         let writer = view.manifest.writer;
         // A copy of a running node knows that process. But no crash takes synced records from the original.
-        let lacks_records = self.leader.is_standalone()
-            && self.remote.log.config().ack_durability == AckDurability::Fsync
+        let lacks_records = self.remote.log.config().ack_durability == AckDurability::Fsync
             && view.manifest.objects_from(view.end_offset).next().is_some();
+        // That evidence expires with the records, so the fencing must last.
+        let has_diverged = self.leader.is_standalone() && (lacks_records || self.leader.was_fenced());
         writer.leader_epoch >= self.remote.tier.config.min_leader_epoch
-            && (lacks_records || writer.is_foreign(|process| self.leader.knows_writer(process)))
+            && (has_diverged || writer.is_foreign(|process| self.leader.knows_writer(process)))
     }
 
     fn delete_delay(&self) -> Duration {

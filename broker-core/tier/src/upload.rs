@@ -31,6 +31,9 @@ pub trait Leader: Send + Sync {
     /// Whether this node is not part of a cluster.
     fn is_standalone(&self) -> bool;
 
+    /// Whether the metadata records the partition as fenced.
+    fn was_fenced(&self) -> bool;
+
     /// Whether the metadata counts `process` among the cluster's own writers.
     fn knows_writer(&self, process: i64) -> bool;
 

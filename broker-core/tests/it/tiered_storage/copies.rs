@@ -21,8 +21,8 @@ async fn a_copy_stays_fenced_however_often_it_starts() {
         let mut node = copy(of_running_node).await;
         let keys = node.keys("/0/");
         node.write(5..15, "copy").await;
-        node.delete_records(5).await;
-        for _ in 0..3 {
+        for start in [5, 12, 15] {
+            node.delete_records(start).await;
             node.lose_power().await;
             node.store.set_faults(StoreFaults::default());
             settle().await;
