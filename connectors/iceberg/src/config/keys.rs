@@ -91,7 +91,7 @@ pub(crate) struct Keys {
     #[config(key = "iceberg.tables.schema-case-insensitive", default = "false", group = "Tables")]
     pub case_insensitive: bool,
     /// The unit of numbers without a logical type that go to time and timestamp columns: `millis`, `micros` or `nanos`. With
-    /// `none` they are rejected. Specific to Levada.
+    /// `none` they are rejected. A numeric column takes a date, or a time in this unit, only if it is set. Specific to Levada.
     #[config(key = "iceberg.tables.epoch-unit", default = "none", importance = "low", group = "Tables")]
     pub epoch_unit: EpochUnit,
     /// Scale of a new column for a decimal that has no declared scale. Specific to Levada.

@@ -143,10 +143,11 @@ impl Columns {
                     return Err(ColumnError::new(Misfit::Ambiguous, field));
                 }
                 // Most values need no conversion.
+                let is_time = matches!(logical, Logical::Time(_));
                 match (&field.kind, member.value) {
                     (Type::Boolean, Value::Boolean(flag)) => fill(slot, Value::Boolean(*flag)),
-                    (Type::Int, Value::Int32(number)) => fill(slot, Value::Int32(*number)),
-                    (Type::Long, Value::Int64(number)) => fill(slot, Value::Int64(*number)),
+                    (Type::Int, Value::Int32(number)) if !is_time => fill(slot, Value::Int32(*number)),
+                    (Type::Long, Value::Int64(number)) if !is_time => fill(slot, Value::Int64(*number)),
                     (Type::String, Value::String(text)) => fill(slot, Value::String(text.clone())),
                     _ => fill(slot, self.nodes[column].convert(field, member, logical, conversion)?),
                 }

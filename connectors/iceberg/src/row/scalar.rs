@@ -28,6 +28,11 @@ pub(super) enum Misfit {
     Scale,
     #[error("the value is a number without a logical type, so its unit is not known; set iceberg.tables.epoch-unit")]
     Unit,
+    #[error(
+        "the value is a date or time, and the column is numeric; change the column, or set iceberg.tables.epoch-unit to the \
+         value's unit if the column counts in that"
+    )]
+    Count,
     #[error("the value is not a valid ISO 8601 date or time")]
     InvalidTime,
     #[error("the date or time is out of range or more precise than the column; use a string column")]
@@ -65,6 +70,12 @@ pub(super) fn convert(
     target: &Type,
     unit: EpochUnit,
 ) -> Result<Value, Misfit> {
+    if let Logical::Time(field) = logical
+        && matches!(target, Type::Int | Type::Long | Type::Float | Type::Double | Type::Decimal { .. })
+        && !counts_in(field, unit)
+    {
+        return Err(Misfit::Count);
+    }
     match (target, value) {
         (Type::Boolean, Value::Boolean(_))
         | (Type::Int, Value::Int32(_))
@@ -98,6 +109,23 @@ pub(super) fn convert(
         (Type::Binary, _) => binary(value, logical, None),
         _ => Err(Misfit::Type),
     }
+}
+
+fn time_unit(unit: EpochUnit) -> Option<TimeUnit> {
+    match unit {
+        EpochUnit::None => None,
+        EpochUnit::Millis => Some(TimeUnit::Millis),
+        EpochUnit::Micros => Some(TimeUnit::Micros),
+        EpochUnit::Nanos => Some(TimeUnit::Nanos),
+    }
+}
+
+/// Whether the user has declared that numbers are counts like those of this field. Dates always count days.
+fn counts_in(field: TimeField, unit: EpochUnit) -> bool {
+    time_unit(unit).is_some_and(|unit| match field.native {
+        NativeType::Time(own, _) | NativeType::Timestamp(own, _) => own == unit,
+        _ => true,
+    })
 }
 
 fn within(number: i128, precision: u32) -> Result<Value, Misfit> {
@@ -211,12 +239,7 @@ fn temporal(value: &Value, logical: Logical, target: NativeType, unit: EpochUnit
             return i32::try_from(days).map(Value::Int32).map_err(|_| Misfit::InexactTime);
         }
         (_, Some(number)) => {
-            let unit = match unit {
-                EpochUnit::None => return Err(Misfit::Unit),
-                EpochUnit::Millis => TimeUnit::Millis,
-                EpochUnit::Micros => TimeUnit::Micros,
-                EpochUnit::Nanos => TimeUnit::Nanos,
-            };
+            let unit = time_unit(unit).ok_or(Misfit::Unit)?;
             let kind = if is_time(target) { NativeType::Time } else { NativeType::Timestamp };
             (kind(unit, Clock::Utc), Some(Value::Int64(number)))
         }
@@ -342,5 +365,16 @@ mod tests {
         assert_eq!(to(&Type::Decimal { precision: 9, scale: 3 }, padded.clone(), Some(&cents)), Ok(unscaled(-1000)));
         assert_eq!(to(&Type::Long, padded.clone(), Some(&cents)), Ok(Int64(-1)));
         assert_eq!(to(&Type::Binary, padded, Some(&cents)), Err(Misfit::Type));
+    }
+
+    #[test]
+    fn a_numeric_column_takes_a_timestamp_only_in_the_declared_unit() {
+        let schema = Schema::new(levada_connector_api::SchemaType::Int64).named("io.debezium.time.MicroTimestamp");
+        for target in [Type::Int, Type::Long, Type::Double, Type::Decimal { precision: 38, scale: 0 }] {
+            let misfit =
+                |unit| convert(&Value::Int64(7), Some(&schema), Logical::of(Some(&schema)), &target, unit).err();
+            let units = [EpochUnit::None, EpochUnit::Millis, EpochUnit::Micros];
+            assert_eq!(units.map(misfit), [Some(Misfit::Count), Some(Misfit::Count), None]);
+        }
     }
 }

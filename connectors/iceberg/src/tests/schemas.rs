@@ -160,3 +160,15 @@ fn a_missing_field_gets_its_columns_default_and_a_null_stays() {
     write(&mut run, rows([json!({ "n": 3 }), json!({ "n": 4, "added": null })]));
     assert_eq!(warehouse.rows(TABLE), ["1|5", "2|6", "3|6", "4|null"]);
 }
+
+#[test]
+fn a_long_column_rejects_a_timestamp() {
+    let warehouse = Warehouse::new();
+    warehouse.create("db.t", &[("at", false, levada_iceberg::Type::Long)], &[]);
+    let schema =
+        Arc::new(Schema::structure([("at", Arc::new(Schema::new(SchemaType::Int64).named(logical::TIMESTAMP)))]));
+    let mut row = record("t", 0, 0, Value::structure(Arc::clone(&schema), vec![Value::Int64(7)]));
+    row.value_schema = Some(schema);
+    let error = warehouse.start(&[], &GroupOffsets::new()).put(&[row]).unwrap_err();
+    assert!(error.message.contains("the column is numeric"), "{error}");
+}

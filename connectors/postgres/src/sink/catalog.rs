@@ -4,7 +4,7 @@ use super::{
     config::Settings,
     database::{Connection, Postgres},
     encode::{
-        ColumnType, Encode, Form,
+        ColumnType, Encode, Form, NUMBERS,
         domain::{Domain, MAX_PRECISION},
     },
     failure::Failure,
@@ -42,6 +42,10 @@ impl TableDescription for Table {
 
     fn is_temporal(&self, column: usize) -> bool {
         scalar(&self.columns[column].kind).is(&["date", "time", "timetz", "timestamp", "timestamptz"])
+    }
+
+    fn is_numeric(&self, column: usize) -> bool {
+        scalar(&self.columns[column].kind).is(&NUMBERS)
     }
 }
 

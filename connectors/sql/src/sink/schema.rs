@@ -49,6 +49,11 @@ impl TableDescription for Table {
     fn is_temporal(&self, column: usize) -> bool {
         self.columns[column].kind.is_temporal()
     }
+
+    fn is_numeric(&self, column: usize) -> bool {
+        let column = &self.columns[column].kind;
+        column.is_number() && column.kind != Kind::Year
+    }
 }
 
 impl Catalog for Target {

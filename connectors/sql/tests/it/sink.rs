@@ -16,6 +16,7 @@ scenarios!(
     keeps_distinct_keys_apart,
     shifts_instants_to_the_zone,
     stores_plain_json,
+    rejects_a_timestamp_for_a_numeric_column,
 );
 
 fn applies_changes_in_order(database: &Database) {
@@ -195,4 +196,18 @@ fn previews_tables_and_statements_without_a_database() {
     let writes = preview(&[("connection.url", "jdbc:mariadb://127.0.0.1/d?user=u")]);
     assert!(writes[0].detail.ends_with("ON DUPLICATE KEY UPDATE `name`=VALUES(`name`)"), "{writes:?}");
     assert_eq!(std::fs::read_dir(database.home.path()).unwrap().count(), 0);
+}
+
+fn rejects_a_timestamp_for_a_numeric_column(database: &Database) {
+    database.sql("CREATE TABLE t (seen BIGINT)");
+    for name in [logical::TIMESTAMP, "io.debezium.time.MicroTimestamp"] {
+        let put = |keys: &[(&str, &str)]| {
+            let mut sink =
+                SinkRun::start(&mut *debezium(), database.config(keys), &[partition()], &GroupOffsets::new())?;
+            sink.put(&[record(0, &[], &[named("seen", name, SchemaType::Int64, Value::Int64(7))])])
+        };
+        assert!(put(&[]).unwrap_err().message.contains("field seen is a date or time"));
+        put(&[("rounding.allowed", "true")]).unwrap();
+    }
+    assert_eq!(database.sql("SELECT * FROM t"), ["7", "7"]);
 }

@@ -36,6 +36,9 @@ pub trait TableDescription: Send + Sync {
 
     /// Whether the column holds dates, times or timestamps.
     fn is_temporal(&self, column: usize) -> bool;
+
+    /// Whether a column would store a date or time as its count of days or of fractions of a second.
+    fn is_numeric(&self, column: usize) -> bool;
 }
 
 /// When a cached table description is compared with the catalog during planning.
@@ -175,6 +178,14 @@ impl<D: Catalog> Plan<D> {
             if columns.iter().any(|other| other.target == target) {
                 let (column, table) = (names.names[target], names.table);
                 let text = format!("two fields of the record are for column {column} of table {table}");
+                return Err(Mismatch(text).into());
+            }
+            if table.is_numeric(target) && native::needs_temporal_column(settings, &field.schema) {
+                let text = format!(
+                    "field {} is a date or time, and its column in table {} is numeric; alter the column, or set \
+                     rounding.allowed=true to store a count of days or of fractions of a second",
+                    field.name, names.table
+                );
                 return Err(Mismatch(text).into());
             }
             // A temporal column always takes the logical type, regardless of `native.types`.

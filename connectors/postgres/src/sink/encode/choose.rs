@@ -10,7 +10,7 @@ use levada_connector_kit::jdbc::sink::encode::structs::{GEOMETRY, POINT};
 use std::sync::Arc;
 
 /// Numeric column types. A date is written to them as its underlying number.
-const NUMBERS: [&str; 7] = ["int2", "int4", "int8", "float4", "float8", "numeric", "oid"];
+pub(crate) const NUMBERS: [&str; 7] = ["int2", "int4", "int8", "float4", "float8", "numeric", "oid"];
 
 /// Which instants are converted to the session's time zone for columns without a time zone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ mod iso;
 mod nested;
 mod structure;
 
-pub(crate) use choose::{Encoding, Local};
+pub(crate) use choose::{Encoding, Local, NUMBERS};
 pub(crate) use domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
 pub(crate) use nested::{is_nested, quote};
 
