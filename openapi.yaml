@@ -833,6 +833,10 @@ paths:
                   class: {type: string, description: "the full name, if `connector.class` is an alias"}
                   state: {type: string, enum: [RUNNING, PAUSED, STOPPED]}
                   config: {$ref: "#/components/schemas/Config"}
+                  sources:
+                    description: for a sink, the sources that write one of its topics or declare that they will
+                    type: array
+                    items: {type: string}
                   preset_defaults:
                     description: the values that `preset` gives to the keys that `config` lacks
                     type: object

@@ -21,6 +21,11 @@ pub fn declare(config: &Config, namespace: &str) -> Declaration {
     };
     let naming = Naming::new(&capture, &events);
     declared.topic_prefixes.push(format!("{}{}", capture.topic_prefix, capture.topic_delimiter));
+    let included = config.get("table.include.list").map(|list| list.replace("\\.", ".")).unwrap_or_default();
+    let is_literal = |name: &str| name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-'));
+    let tables = included.split(',').filter_map(|pattern| pattern.trim().split_once('.'));
+    let tables = tables.filter(|(schema, table)| is_literal(schema) && is_literal(table));
+    declared.topics.extend(tables.map(|(schema, table)| naming.table(schema, table).to_string()));
     declared.topics.extend(events.transaction_metadata.then(|| naming.transactions().to_string()));
     declared.topics.extend((!events.heartbeat_interval.is_zero()).then(|| naming.heartbeats().to_string()));
     declared.writes_keys = true;

@@ -29,6 +29,9 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
     if !defaults.is_empty() {
         definition["preset_defaults"] = json!(defaults);
     }
+    if definition["type"] == "sink" {
+        definition["sources"] = json!(view.known_sources(name));
+    }
     Ok(Json(definition))
 }
 

@@ -57,6 +57,11 @@ impl View {
         ends
     }
 
+    /// The sources that write a topic of a sink, or declare that they will.
+    pub fn known_sources(&self, sink: &str) -> Vec<String> {
+        pipeline::known_sources(&self.ends(), sink)
+    }
+
     fn compare_pipelines(&self) {
         // Held throughout, so that an earlier comparison cannot overwrite a later one.
         let findings = self.pipeline_findings.upgradable_read();

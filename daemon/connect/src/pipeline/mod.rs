@@ -11,4 +11,5 @@ mod tests;
 mod topology;
 
 pub use profile::Profile;
+pub(crate) use topology::known_sources;
 pub use topology::{End, check};

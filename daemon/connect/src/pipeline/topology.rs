@@ -126,6 +126,14 @@ impl<'a> Writers<'a> {
     }
 }
 
+/// The sources that are known to write a topic of a sink. A prefix does not count for a named topic, which may be mistyped.
+pub(crate) fn known_sources(ends: &[End], sink: &str) -> Vec<String> {
+    let Some(sink) = ends.iter().find(|end| end.profile.name == sink) else { return Vec::new() };
+    let mut writers = Writers::of(ends);
+    writers.prefixes.retain(|_| sink.profile.pattern.is_some());
+    writers.of_sink(sink).into_iter().map(|source| source.profile.name.clone()).collect()
+}
+
 /// The findings of each connector, in the order of `ends`.
 pub fn check(ends: &[End]) -> Vec<Vec<Diagnostic>> {
     let writers = Writers::of(ends);

@@ -21,6 +21,8 @@ pub(in crate::cli) struct Deployed {
     pub(super) kind: String,
     /// The full class name, if the node resolves aliases.
     pub(super) class: String,
+    /// The sources that the node knows to feed a sink.
+    pub(super) sources: Vec<String>,
 }
 
 /// The names of all connectors, sorted.
@@ -48,7 +50,7 @@ pub(in crate::cli) async fn fetch(rest: &Rest, name: &str) -> Result<Option<Depl
     let (state, kind, class) = (parse_state(&text("state")).unwrap_or_default(), text("type"), text("class"));
     let config = found.get_mut("config").map(Json::take).unwrap_or_default();
     let config = parse_config(config).map_err(|error| CliError::runtime(error.message()))?;
-    Ok(Some(Deployed { config, state, kind, class }))
+    Ok(Some(Deployed { config, state, kind, class, sources: decode(&found["sources"]).unwrap_or_default() }))
 }
 
 /// As [`fetch`], for a connector that must exist.

@@ -152,7 +152,7 @@ mod tests {
 
     fn deployed(state: TargetState) -> Deployed {
         let config = config(&[("file", "a"), ("same", "1"), ("gone", "2")]);
-        Deployed { config, state, kind: "source".into(), class: "FileStreamSource".into() }
+        Deployed { config, state, kind: "source".into(), class: "FileStreamSource".into(), sources: Vec::new() }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use levada_connect::{store::TargetState, validate::RawConfig};
 use levada_env::time::{self, Duration};
 use levada_java::regex::JavaRegex;
 
-/// Fails if one of the deployed `definitions` is a sink whose topics neither exist nor are named by one of the sources.
+/// Fails if one of the deployed `definitions` is a sink whose topics neither exist nor are declared by one of the sources.
 /// With `--wait`, a source among `changed` gets time to create them.
 pub(super) async fn check(
     rest: &Rest,
@@ -15,19 +15,19 @@ pub(super) async fn check(
     changed: &[(String, TargetState)],
     waiting: &Waiting,
 ) -> Result<(), CliError> {
-    let (mut sinks, mut planned, mut seconds) = (Vec::new(), Vec::new(), 0);
+    let (mut sinks, mut sources, mut seconds) = (Vec::new(), Vec::new(), 0);
     for Definition { name, .. } in definitions {
         let found = deployed::existing(rest, name).await?;
         if found.kind == "sink" {
-            sinks.push((name, found.config));
+            sinks.push((name, found));
         } else if found.state == TargetState::Started {
-            planned.extend(written_topics(&found.config));
+            sources.push(name);
             if waiting.wait && changed.iter().any(|(other, _)| other == name) {
                 seconds = waiting.timeout;
             }
         }
     }
-    sinks.retain(|(_, config)| !reads_any(config, &planned));
+    sinks.retain(|(_, sink)| !reads_any(&sink.config, &[]) && !sink.sources.iter().any(|name| sources.contains(&name)));
     while let Some((name, _)) = sinks.first() {
         let Some(topics) = rest.find(&["v1", "topics"]).await? else {
             say(&format!(
@@ -37,8 +37,8 @@ pub(super) async fn check(
         };
         let names = topics.as_array().into_iter().flatten().filter_map(|topic| topic["name"].as_str());
         let names: Vec<_> = names.map(str::to_owned).collect();
-        sinks.retain(|(_, config)| !reads_any(config, &names));
-        let Some((name, config)) = sinks.first() else { break };
+        sinks.retain(|(_, sink)| !reads_any(&sink.config, &names));
+        let Some((name, deployed::Deployed { config, .. })) = sinks.first() else { break };
         if seconds == 0 {
             let key = if value(config, "topics").is_empty() { "topics.regex" } else { "topics" };
             return Err(CliError::runtime(format!(
@@ -69,22 +69,4 @@ fn reads_any(sink: &RawConfig, topics: &[String]) -> bool {
         || pattern.contains("${")
         || list(sink, "topics").any(|name| name.contains("${") || topics.iter().any(|topic| topic == name))
         || regex.is_some_and(|regex| topics.iter().any(|topic| regex.matches(topic).unwrap_or(false)))
-}
-
-/// The topics that a source's configuration names. A prefix alone names none, because it also fits a mistyped topic.
-fn written_topics(source: &RawConfig) -> Vec<String> {
-    let renames = |alias: &str| {
-        let class = value(source, &format!("transforms.{alias}.type"));
-        class.contains("Rout") || class.contains("Topic")
-    };
-    if list(source, "transforms").any(renames) {
-        return Vec::new();
-    }
-    let prefix = value(source, "topic.prefix");
-    let named = ["topic", "kafka.topic"].into_iter().flat_map(|key| list(source, key)).map(str::to_owned);
-    let of_query = (!value(source, "query").is_empty()).then(|| prefix.to_owned());
-    let polled =
-        list(source, "table.whitelist").map(|table| format!("{prefix}{}", table.rsplit('.').next().unwrap_or(table)));
-    let captured = list(source, "table.include.list").map(|table| format!("{prefix}.{}", table.replace('\\', "")));
-    named.chain(of_query).chain(polled).chain(captured).collect()
 }

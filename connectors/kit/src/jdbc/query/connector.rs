@@ -12,8 +12,8 @@ use crate::jdbc::{
     selector::{Selector, VERSION, unavailable},
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PreviewLimits, Result,
-    SourceConnector, SourceRecord, SourceTask, config::Rule,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PreviewLimits,
+    Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
 };
 use std::{
     sync::{Arc, PoisonError},
@@ -106,6 +106,20 @@ impl SourceConnector for QuerySource {
             return Ok(vec![config(&[])]);
         }
         Ok(tables::divided(&tables, max_tasks).into_iter().map(config).collect())
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        let mut declared = Declaration::default();
+        let Ok(Settings { prefix, query, .. }) = Settings::read(self.dialect, config) else { return declared };
+        if query.is_some() {
+            declared.topics.push(prefix);
+            return declared;
+        }
+        let listed = config.get("table.whitelist").into_iter().flat_map(|list| list.split(','));
+        let tables = listed.filter_map(|table| table.trim().rsplit('.').next()).filter(|name| !name.is_empty());
+        declared.topics.extend(tables.map(|name| format!("{prefix}{name}")));
+        declared.topic_prefixes.extend((!prefix.is_empty()).then_some(prefix));
+        declared
     }
 
     fn task(&self) -> Box<dyn SourceTask> {
