@@ -6,6 +6,8 @@ use levada_connector_api::{Schema, SchemaType};
 pub(crate) const NATIVE_TYPE: &str = "levada.native.type";
 /// Schema parameter of a string that holds a JSON document. JSON files nest it, and Parquet files give it a JSON column.
 pub const NESTED_JSON: &str = "levada.json.nested";
+/// Schema parameter of a decimal whose values are known to have at most this many digits. It is the precision in Parquet files.
+pub const CHECKED_PRECISION: &str = "levada.decimal.checked.precision";
 
 /// Whether a string has the parameter [`NESTED_JSON`].
 #[inline]

@@ -6,6 +6,7 @@ use levada_connector_kit::{
     local_files,
     sink::{Origin, Output, Range, RetryPolicy},
 };
+use rustix::fs::{CWD, RenameFlags, XattrFlags};
 use std::{
     fs::{self, File},
     io::{self, Read},
@@ -16,6 +17,8 @@ use std::{
 
 /// The extended attribute that identifies the first record of a file.
 const ORIGIN: &str = "user.levada.origin";
+/// The extended attribute with that record's topic. Files of earlier releases lack it.
+const TOPIC: &str = "user.levada.topic";
 /// Bytes that are buffered before a write.
 const CHUNK: usize = 1024 * 1024;
 
@@ -23,7 +26,7 @@ const CHUNK: usize = 1024 * 1024;
 pub(super) struct OpenFile {
     parts: PathBuf,
     place: PathBuf,
-    origin: String,
+    origin: Origin,
     /// Created by the first write.
     part: Option<(PathBuf, File)>,
     length: u64,
@@ -32,7 +35,6 @@ pub(super) struct OpenFile {
 impl OpenFile {
     /// Starts a file that is kept in the directory `parts` until it is renamed to `place`.
     pub(super) fn new(parts: PathBuf, place: PathBuf, origin: Origin) -> Self {
-        let origin = format!("{} {}", origin.start, origin.start_time);
         Self { parts, place, origin, part: None, length: 0 }
     }
 
@@ -51,16 +53,31 @@ impl OpenFile {
     fn publish(&self) -> io::Result<()> {
         let Some((path, file)) = &self.part else { return Ok(()) };
         // Not all file systems have extended attributes. Without them, the content is compared.
-        let _ = rustix::fs::fsetxattr(file, ORIGIN, self.origin.as_bytes(), rustix::fs::XattrFlags::empty());
+        let _ = rustix::fs::fsetxattr(file, ORIGIN, self.first_record().as_bytes(), XattrFlags::empty());
+        let _ = rustix::fs::fsetxattr(file, TOPIC, self.origin.topic.as_bytes(), XattrFlags::empty());
         file.sync_all()?;
         let directory = self.place.parent().unwrap_or(&self.place);
         local_files::check(&self.place)?;
         create_directory(directory)?;
-        if !self.may_replace(path)? {
-            return Err(io::Error::from(io::ErrorKind::AlreadyExists));
+        // Two tasks may publish one name at the same time. Not all file systems have this flag.
+        if rustix::fs::renameat_with(CWD, path, CWD, &self.place, RenameFlags::NOREPLACE).is_err() {
+            if self.topic_conflict().is_some() || !self.may_replace(path)? {
+                return Err(io::Error::from(io::ErrorKind::AlreadyExists));
+            }
+            fs::rename(path, &self.place)?;
         }
-        fs::rename(path, &self.place)?;
         File::open(directory)?.sync_all()
+    }
+
+    fn first_record(&self) -> String {
+        format!("{} {}", self.origin.start, self.origin.start_time)
+    }
+
+    /// The error if the final path holds a file of another topic.
+    fn topic_conflict(&self) -> Option<String> {
+        let mut topic = [0; 256];
+        let length = rustix::fs::getxattr(&self.place, TOPIC, &mut topic).ok()?;
+        self.origin.conflict(&self.place.to_string_lossy(), &String::from_utf8_lossy(topic.get(..length)?))
     }
 
     /// Whether the final path is free, or holds a file with the same first record that was written before a crash or an
@@ -72,7 +89,7 @@ impl OpenFile {
         };
         let mut origin = [0; 64];
         match rustix::fs::fgetxattr(&there, ORIGIN, &mut origin) {
-            Ok(length) => Ok(origin.get(..length) == Some(self.origin.as_bytes())),
+            Ok(length) => Ok(origin.get(..length) == Some(self.first_record().as_bytes())),
             Err(_) => same(there, File::open(path)?),
         }
     }
@@ -80,9 +97,12 @@ impl OpenFile {
     fn failed(&self, error: &io::Error) -> ConnectorError {
         let place = self.place.display();
         match error.kind() {
+            io::ErrorKind::AlreadyExists if let Some(conflict) = self.topic_conflict() => {
+                ConnectorError::config(conflict)
+            }
             io::ErrorKind::AlreadyExists => ConnectorError::config(format!(
                 "{place} exists, and has other records: those of another topic of that name, or of another connector; set \
-                 `topics.dir` to another directory, or move that file away"
+                 `topics.dir` to another directory, or move all files of the earlier topic away"
             )),
             io::ErrorKind::CrossesDevices => ConnectorError::config(format!(
                 "{place} is on another file system than `path`; set `path` to a directory on that file system"

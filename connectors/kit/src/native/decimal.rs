@@ -72,6 +72,13 @@ impl DecimalField {
     }
 }
 
+/// Whether an unscaled value has at most `digits` digits. Parquet has none with more than [`DIGITS`].
+pub(super) fn has_precision(unscaled: &[u8], digits: i32) -> bool {
+    let sign = -i128::from(unscaled.first().is_some_and(|byte| *byte >= 0x80));
+    let number = unscaled.iter().try_fold(sign, |number, byte| number.checked_mul(256)?.checked_add((*byte).into()));
+    number.is_some_and(|number| number.unsigned_abs() < 10_u128.pow(digits.clamp(0, DIGITS) as u32))
+}
+
 /// The digits of a decimal; `None` for any other value.
 pub(crate) fn decimal_text(schema: &Schema, value: &Value) -> Option<String> {
     DecimalField::of(schema)?.text(value).ok()

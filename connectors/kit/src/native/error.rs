@@ -21,7 +21,9 @@ pub enum Unfit {
          time.precision.mode=adaptive"
     )]
     ClampedNanoseconds,
-    #[error("the date or time is outside the range of the file format's type; set native.types=false")]
+    #[error(
+        "the date or time is outside the range of the file format's type; set native.types=false and use a new directory"
+    )]
     TimeRange,
     #[error("the time has digits below a microsecond, which would be lost; set native.types=false")]
     TimePrecision,

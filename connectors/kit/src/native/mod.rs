@@ -4,6 +4,7 @@
 
 mod decimal;
 mod error;
+mod fallback;
 mod plan;
 mod rewriter;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod time;
 pub use decimal::DecimalField;
 pub(crate) use decimal::decimal_text;
 pub use error::Unfit;
+pub(crate) use fallback::TextFallback;
 pub use rewriter::NativeTypes;
 pub(crate) use rewriter::Rewriter;
 pub use time::{Moment, TimeField, parse_iso};

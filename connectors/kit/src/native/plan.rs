@@ -1,12 +1,14 @@
 //! Determines once for each schema its form in a file format, and how its values are converted.
 
 use super::{
-    decimal::{DIGITS, DecimalField},
+    decimal::{DIGITS, DecimalField, has_precision},
     error::{FieldError, Unfit},
     time::{AVRO_LOGICAL_TYPE, TimeField},
 };
 use levada_connector_api::{Schema, SchemaType, Value, logical};
-use levada_formats::{DecimalFormat, NESTED_JSON, NativeType, TimeUnit, is_json, write_json};
+use levada_formats::{
+    CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, TimeUnit, is_json, write_json,
+};
 use std::sync::Arc;
 
 const JSON: &str = "io.debezium.data.Json";
@@ -24,12 +26,24 @@ pub(super) enum Target {
     Text,
 }
 
+impl Target {
+    pub(super) fn of(format: &Format) -> Self {
+        match format {
+            Format::Parquet(_) => Self::Parquet,
+            Format::Avro(_) => Self::Avro,
+            _ => Self::Text,
+        }
+    }
+}
+
 /// The settings for which plans are created.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Planner {
     pub target: Target,
     /// The scale of decimals that have none in their schema.
     pub decimal_scale: i32,
+    /// Whether Parquet decimals get their declared precision.
+    pub keeps_precision: bool,
 }
 
 /// The new schema of values, and their conversion.
@@ -51,6 +65,12 @@ enum Step {
     },
     DecimalText(DecimalField),
     Rescale(DecimalField, i32),
+    /// Rescales, and checks the precision.
+    Bounded {
+        from: DecimalField,
+        scale: i32,
+        digits: i32,
+    },
     Json,
     Uuid,
     Array(Box<Plan>),
@@ -100,17 +120,25 @@ impl Planner {
 
     fn decimal(self, schema: &Schema, from: DecimalField) -> Option<(Schema, Step)> {
         let declared = schema.parameters.get(PRECISION).and_then(|text| text.parse::<i32>().ok());
+        let is_bounded = self.keeps_precision && self.target == Target::Parquet;
         let (scale, precision) = match (self.target, from) {
             (Target::Text, _) => return Some((nested_json(), Step::DecimalText(from))),
             (_, DecimalField::Variable) => (self.decimal_scale, Some(DIGITS)),
             // PostgreSQL allows a negative scale, and one above the precision. The file formats do not.
             (_, DecimalField::Fixed(scale @ ..0)) => (0, declared.map(|digits| digits.saturating_sub(scale))),
             (_, DecimalField::Fixed(scale)) if declared.is_some_and(|digits| digits < scale) => (scale, Some(scale)),
+            (_, DecimalField::Fixed(scale)) if is_bounded => (scale, declared),
             (_, DecimalField::Fixed(_)) => return None,
         };
         let mut new = Schema { version: Some(1), ..Schema::new(SchemaType::Bytes).named(logical::DECIMAL) };
         new.parameters.insert("scale".to_owned(), scale.to_string());
         new.parameters.extend(precision.map(|digits| (PRECISION.to_owned(), digits.to_string())));
+        if is_bounded {
+            // A reader that unites files of different scales needs spare digits. Without them, DuckDB rounds to the lower scale.
+            let digits = precision.unwrap_or(DIGITS).min(DIGITS);
+            new.parameters.insert(CHECKED_PRECISION.to_owned(), digits.to_string());
+            return Some((new, Step::Bounded { from, scale, digits }));
+        }
         Some((new, Step::Rescale(from, scale)))
     }
 
@@ -181,6 +209,14 @@ impl Plan {
             (Step::TimeNumber { from, to, infinite }, _) => from.read(value)?.number(*to, *infinite)?,
             (Step::DecimalText(from), _) => Value::string(from.text(value)?),
             (Step::Rescale(from, scale), _) => from.rescaled(value, *scale)?,
+            (&Step::Bounded { from, scale, digits }, _) => {
+                let rescaled =
+                    if from == DecimalField::Fixed(scale) { value.clone() } else { from.rescaled(value, scale)? };
+                if !matches!(&rescaled, Value::Bytes(unscaled) if has_precision(unscaled, digits)) {
+                    return Err(Unfit::DecimalSize.into());
+                }
+                rescaled
+            }
             (Step::Json, Value::String(text)) if is_json(text) => value.clone(),
             // Quote a string that is not valid JSON, such as Debezium's placeholder for an unchanged value. Readers
             // reject a JSON column that holds invalid JSON.

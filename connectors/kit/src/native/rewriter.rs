@@ -10,6 +10,14 @@ use std::sync::Arc;
 pub struct NativeTypes {
     /// The scale of decimals that have none in their schema.
     pub decimal_scale: i32,
+    /// `native.types.adaptive`.
+    pub is_adaptive: bool,
+}
+
+impl NativeTypes {
+    pub(super) fn planner(self, format: &Format) -> Planner {
+        Planner { target: Target::of(format), decimal_scale: self.decimal_scale, keeps_precision: self.is_adaptive }
+    }
 }
 
 /// Rewrites the records of one file.
@@ -30,12 +38,7 @@ struct Part {
 impl Rewriter {
     /// Rewrites keys, values or both for a file format. Returns `None` if there is nothing to rewrite.
     pub(crate) fn new(settings: NativeTypes, format: &Format, keys: bool, values: bool) -> Option<Self> {
-        let target = match format {
-            Format::Parquet(_) => Target::Parquet,
-            Format::Avro(_) => Target::Avro,
-            _ => Target::Text,
-        };
-        let planner = Planner { target, decimal_scale: settings.decimal_scale };
+        let planner = settings.planner(format);
         let part = |enabled: bool| enabled.then_some(Part { planner, last: None });
         let (key, value) = (part(keys), part(values));
         (key.is_some() || value.is_some()).then_some(Self { key, value })

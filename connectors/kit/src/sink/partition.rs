@@ -1,15 +1,16 @@
 //! Tracks the open and closed files and the committed offset of one topic partition, without any I/O.
 
 use super::{
-    Content, Field, Layout, Rotation, Settings,
+    Content, Field, Layout, Origin, Rotation, Settings,
     batch::Batch,
     boundary::{self, Boundary},
     compatibility::Fit,
     naming::Placed,
     record_keys::admits_null_keys,
 };
-use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition};
-use levada_formats::Result;
+use crate::native::TextFallback;
+use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition, Value};
+use levada_formats::{Datum, Result};
 use std::{
     borrow::Cow,
     collections::{HashMap, VecDeque},
@@ -32,10 +33,8 @@ pub(super) struct OpenFile {
     pub name: Arc<str>,
     /// Whether it holds tombstones.
     pub tombstones: bool,
-    /// Offset of its first record.
-    pub start: i64,
-    /// Timestamp of its first record, in milliseconds since the epoch.
-    pub start_time: i64,
+    /// Its first record.
+    pub origin: Origin,
     /// Offset of its last record.
     pub last: i64,
     /// How many records were put into it.
@@ -86,6 +85,7 @@ type Position = (i64, String);
 pub(super) struct Partition {
     place: TopicPartition,
     layout: Layout,
+    fallback: Option<TextFallback>,
     /// The offset of the oldest record that is not in a complete file.
     base: Option<i64>,
     committed: Option<Position>,
@@ -138,10 +138,11 @@ pub(super) struct Taken {
 
 impl Partition {
     /// Restores a partition from the group's committed offset and metadata.
-    pub(super) fn new(committed: &Committed, layout: Layout) -> Self {
+    pub(super) fn new(committed: &Committed, settings: &Settings) -> Self {
         Self {
             place: committed.partition.clone(),
-            layout,
+            layout: settings.layout.clone(),
+            fallback: settings.text_fallback(),
             base: committed.offset,
             committed: committed.offset.map(|offset| (offset, committed.metadata.clone())),
             offered: None,
@@ -154,6 +155,11 @@ impl Partition {
     /// The topic partition.
     pub(super) fn place(&self) -> &TopicPartition {
         &self.place
+    }
+
+    /// The row with the columns that have become text, if there are any. See [`TextFallback::apply`].
+    pub(super) fn with_text_columns(&mut self, row: &Value, warn: impl Fn(&str)) -> Result<Option<Datum>> {
+        self.fallback.as_mut().map_or(Ok(None), |fallback| fallback.apply(row, warn))
     }
 
     /// Open files.
@@ -262,8 +268,11 @@ impl Partition {
                 id: *id,
                 name: layout.name(&record, &placed.path, start, clock),
                 tombstones,
-                start: offset,
-                start_time: record.timestamp,
+                origin: Origin {
+                    topic: Arc::clone(record.original_topic()),
+                    start: offset,
+                    start_time: record.timestamp,
+                },
                 last: offset,
                 count: 0,
                 batch: Batch::default(),

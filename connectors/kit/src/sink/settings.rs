@@ -3,7 +3,7 @@
 use super::{Compatibility, Content, Field, NativeTypes};
 use crate::{
     TypingRule,
-    native::Rewriter,
+    native::{Rewriter, TextFallback},
     partition::{Partitioner, Zone},
     template::NameTemplate,
 };
@@ -157,6 +157,11 @@ impl Settings {
             return None;
         }
         Rewriter::new(self.native_types?, format, content.has(Field::Key), content.has(Field::Value))
+    }
+
+    /// The check of one partition's values, with `native.types.adaptive`.
+    pub(super) fn text_fallback(&self) -> Option<TextFallback> {
+        TextFallback::new(self.native_types?, &self.kinds.first()?.format)
     }
 
     /// The buffered bytes from which a file may be streamed to its encoder.

@@ -2,15 +2,34 @@
 
 use super::{NameRange, writers::WriterContext};
 use levada_connector_api::Result;
-use std::{sync::atomic::Ordering, thread, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    thread,
+    time::Duration,
+};
 
 /// Identifies a file's first record. It is stored with the file, so that the file can be recognized later.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Origin {
+    /// Its topic before any transform.
+    pub topic: Arc<str>,
     /// Offset of the first record.
     pub start: i64,
     /// Its timestamp in milliseconds since the epoch.
     pub start_time: i64,
+}
+
+impl Origin {
+    /// Why the existing `file`, whose records are from the topic `stored`, must not be replaced. `None` if it is the same topic.
+    pub fn conflict(&self, file: &str, stored: &str) -> Option<String> {
+        (*self.topic != *stored).then(|| {
+            format!(
+                "{file} has records of topic {stored}, and those of topic {} would replace them; change `transforms` so that \
+                 each topic keeps a name of its own",
+                self.topic
+            )
+        })
+    }
 }
 
 /// Describes the records in a complete file.

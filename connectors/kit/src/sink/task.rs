@@ -99,7 +99,7 @@ impl SinkTask for FilesTask {
     fn open(&mut self, added: &[Committed], _owned: &[TopicPartition]) -> Result<()> {
         let running = self.running()?;
         for committed in added {
-            let partition = Partition::new(committed, running.settings.layout.clone());
+            let partition = Partition::new(committed, &running.settings);
             if let Some(old) = running.partitions.insert(committed.partition.clone(), partition) {
                 running.abandon(old);
             }
@@ -236,6 +236,16 @@ impl Running {
                     }
                 }
                 _ => Cow::Borrowed(record),
+            };
+            let warn = |column: &str| {
+                self.context.warn(&format!(
+                    "column {column} of topic {} is text in new files, because its type there cannot hold all its values",
+                    place.topic
+                ));
+            };
+            let taken = match partition.with_text_columns(&taken.value, warn) {
+                Ok(row) => row.map_or(taken, |row| Cow::Owned(with_value(record, row))),
+                Err(error) => return self.context.report(record, error.into()),
             };
             match partition.put(&self.settings, taken, tombstone, now, &mut self.last_file) {
                 Ok(taken) => {

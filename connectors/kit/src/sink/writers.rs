@@ -201,7 +201,7 @@ impl Writers {
             name: Arc::clone(&file.name),
             tombstones: file.tombstones,
             nullable_keys: file.nullable_keys,
-            origin: Origin { start: file.start, start_time: file.start_time },
+            origin: file.origin.clone(),
             batch,
             end,
         };
@@ -374,7 +374,7 @@ impl Worker {
             keys: typed_keys.then(|| KeyWriter::new(&kind.format, job.nullable_keys)),
             encoder: FileEncoder::new(&kind.format, kind.compression, kind.level)?,
             bytes: Vec::new(),
-            output: self.shared.target.begin(format!("{}{}", job.name, kind.extension), job.origin),
+            output: self.shared.target.begin(format!("{}{}", job.name, kind.extension), job.origin.clone()),
         })
     }
 

@@ -48,6 +48,8 @@ pub(crate) struct SinkSettings {
 pub(crate) struct ObjectSettings {
     /// Encryption, tags and the like.
     pub write: WriteOptions,
+    /// Whether an unconditional write first looks for an object of another topic, because transforms may give both one name.
+    pub checks_topic: bool,
     /// Whether objects are tagged with their range of records.
     pub range_tags: bool,
     /// Whether an object is written without those tags if the store rejects them.
@@ -104,6 +106,7 @@ fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettin
     Ok(SinkSettings {
         store: store.settings(),
         objects: ObjectSettings {
+            checks_topic: has_transforms(config),
             write: write_options(objects),
             range_tags: objects.tagging,
             ignore_tagging_errors: objects.on_tagging_error.eq_ignore_ascii_case("ignore"),
@@ -200,12 +203,17 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
         store: store.settings(),
         objects: ObjectSettings {
             write: WriteOptions { encryption, ..WriteOptions::default() },
+            checks_topic: has_transforms(config) && !settings.latest_only,
             range_tags: false,
             ignore_tagging_errors: false,
             part_size: store.part_size.max(0) as usize,
         },
         files: settings.sized(own, config),
     })
+}
+
+fn has_transforms(config: &Config) -> bool {
+    config.get("transforms").is_some_and(|aliases| !aliases.trim().is_empty())
 }
 
 fn aiven_kind(files: &AivenFiles) -> FileKind {

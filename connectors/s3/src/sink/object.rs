@@ -20,6 +20,7 @@ use std::{
 
 const START: &str = "connect-start-offset";
 const START_TIME: &str = "connect-start-timestamp";
+const TOPIC: &str = "connect-topic";
 const END: &str = "connect-end-offset";
 
 /// The maximum number of parts of an object.
@@ -241,6 +242,10 @@ impl Object {
         write: &dyn Fn(&WriteOptions) -> StoreResult<()>,
     ) -> StoreResult<bool> {
         let conditional = options.only_new;
+        if !conditional && self.bucket.settings.checks_topic {
+            // Fails for an object of another topic. Any other one is overwritten.
+            self.exists_if_readable(attempts, same)?;
+        }
         let lacks_conditional_writes = &self.bucket.lacks_conditional_writes;
         if conditional && !lacks_conditional_writes.load(Ordering::Relaxed) {
             match attempts.persist(|| write(&options)) {
@@ -276,11 +281,15 @@ impl Object {
         let Some(info) = attempts.persist(|| client.head(attempts, &self.name, customer_key))? else {
             return Ok(false);
         };
+        let other_topic = info.metadata.get(TOPIC).and_then(|stored| self.origin.conflict(&self.name, stored));
+        if let Some(conflict) = other_topic.filter(|_| settings.write.only_new || settings.checks_topic) {
+            return Err(Error::Config(conflict));
+        }
         match info.metadata.get(START_TIME) {
             Some(time) if *time == self.origin.start_time.to_string() => Ok(same(&info)),
             Some(_) if settings.write.only_new => Err(Error::Config(format!(
                 "{} exists and has records of another topic of that name, or of another connector; set topics.dir to another \
-                 directory, or enable.conditional.writes=false to overwrite such objects",
+                 directory, or move all objects of the earlier topic away",
                 self.name
             ))),
             _ => Ok(false),
@@ -299,6 +308,7 @@ impl Object {
     fn metadata(&self, range: Option<Range>) -> Vec<(&'static str, String)> {
         let mut metadata =
             vec![(START, self.origin.start.to_string()), (START_TIME, self.origin.start_time.to_string())];
+        metadata.push((TOPIC, self.origin.topic.to_string()));
         metadata.extend(range.map(|range| (END, (range.last + 1).to_string())));
         metadata
     }

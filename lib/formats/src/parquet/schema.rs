@@ -210,7 +210,9 @@ fn primitive(schema: &Schema) -> Result<(Physical, Option<LogicalType>)> {
             let scale = schema.scale().filter(|scale| (0..=DECIMAL_DIGITS).contains(scale)).ok_or_else(|| {
                 FormatError::record(format!("Parquet has decimals with 0 to {DECIMAL_DIGITS} decimal places only"))
             })?;
-            (Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::decimal(scale, DECIMAL_DIGITS)))
+            let checked = schema.parameters.get(crate::CHECKED_PRECISION).and_then(|digits| digits.parse().ok());
+            let precision = checked.unwrap_or(DECIMAL_DIGITS).clamp(scale.max(1), DECIMAL_DIGITS);
+            (Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::decimal(scale, precision)))
         }
         SchemaType::Bytes => (Physical::BYTE_ARRAY, None),
         SchemaType::Array | SchemaType::Map | SchemaType::Struct => {

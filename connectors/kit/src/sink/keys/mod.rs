@@ -197,7 +197,7 @@ pub struct OwnKeys {
     #[config(key = "native.types", default = "false", group = "Levada")]
     pub native_types: bool,
     /// With `native.types`, the scale used in Parquet and Avro files for a `numeric` that has no declared scale; the
-    /// precision is 38. A value that does not fit is an error; it is never rounded.
+    /// precision is 38. A value that does not fit is never rounded.
     #[config(
         key = "native.types.decimal.scale",
         default = "9",
@@ -207,6 +207,10 @@ pub struct OwnKeys {
         group = "Levada"
     )]
     pub decimal_scale: i32,
+    /// With `native.types`, whether a Parquet decimal has its declared precision instead of 38, and whether a column becomes text
+    /// in new files once it has a decimal or a time that its type cannot hold. Otherwise such a value is an error.
+    #[config(key = "native.types.adaptive", default = "false", importance = "low", group = "Levada")]
+    pub adapts_types: bool,
     /// Memory for buffering records until they are written, shared by the connector's tasks. Records that do not fit
     /// are spilled to disk.
     #[config(key = "buffer.memory.bytes", default = "67108864", min = 16777216, importance = "low", group = "Levada")]

@@ -138,7 +138,8 @@ impl Settings {
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
         self.spill_directory = directory.map_or_else(crate::spill_directory, PathBuf::from);
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer).validating(own.validate_schema);
-        self.native_types = own.native_types.then_some(NativeTypes { decimal_scale: own.decimal_scale });
+        self.native_types =
+            own.native_types.then_some(NativeTypes { decimal_scale: own.decimal_scale, is_adaptive: own.adapts_types });
         // Limit the row group size, so that several row groups fit in memory at the same time.
         for kind in &mut self.kinds {
             if let Format::Parquet(options) = &mut kind.format {

@@ -1,0 +1,154 @@
+//! Turns a column into text once it has a decimal or a time that the file format's type cannot hold.
+//!
+//! The column stays text while the task has the partition, because each change of the schema closes a file. Other values get
+//! the text that DuckDB gives them when it unites these files with earlier ones, so that equal keys stay equal.
+
+use super::{
+    decimal::{DIGITS, DecimalField},
+    error::{FieldError, Unfit},
+    plan::{Plan, Planner, Target},
+    rewriter::NativeTypes,
+    time::TimeField,
+};
+use levada_connector_api::{Schema, SchemaType, Struct, Value};
+use levada_formats::{Datum, Format, FormatError, NativeType};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The type of a column, or of its elements.
+#[derive(Clone, Copy, Debug)]
+enum Limited {
+    /// With the scale of its column in the files.
+    Decimal(DecimalField, i32),
+    Time(TimeField),
+}
+
+impl Limited {
+    fn text(self, value: &Value) -> Result<Value, Unfit> {
+        let text = match (self, value) {
+            (_, Value::Null) => return Ok(Value::Null),
+            (_, Value::Array(items)) => {
+                return items.iter().map(|item| self.text(item)).collect::<Result<_, _>>().map(Value::Array);
+            }
+            (Self::Decimal(decimal, scale), _) => match decimal.rescaled(value, scale) {
+                Ok(rescaled) => DecimalField::Fixed(scale).text(&rescaled)?,
+                Err(_) => decimal.text(value)?,
+            },
+            (Self::Time(time), _) => {
+                let text = time.text(value)?;
+                if text.contains('.') { text.trim_end_matches('0').to_owned() } else { text }
+            }
+        };
+        Ok(Value::string(text))
+    }
+}
+
+/// A column whose type in the files does not hold every value.
+#[derive(Debug)]
+struct Column {
+    index: usize,
+    limited: Limited,
+    /// Its conversion to that type; `None` once it is text.
+    native: Option<Plan>,
+}
+
+/// The state for one schema.
+#[derive(Debug)]
+struct Row {
+    given: Arc<Schema>,
+    columns: Vec<Column>,
+    /// The schema with the text columns, if there are any.
+    textual: Option<Arc<Schema>>,
+}
+
+/// Checks the rows of one topic partition.
+#[derive(Debug)]
+pub(crate) struct TextFallback {
+    planner: Planner,
+    /// The names of the columns that have become text.
+    names: BTreeSet<String>,
+    last: Option<Row>,
+}
+
+impl TextFallback {
+    /// `None` if it is off, or if the format holds every value.
+    pub(crate) fn new(settings: NativeTypes, format: &Format) -> Option<Self> {
+        let planner = settings.planner(format);
+        (settings.is_adaptive && planner.target != Target::Text).then(|| Self {
+            planner,
+            names: BTreeSet::new(),
+            last: None,
+        })
+    }
+
+    /// The row with its text columns; `None` if it has none. `warn` gets the name of each column that becomes text.
+    pub(crate) fn apply(&mut self, value: &Value, warn: impl Fn(&str)) -> Result<Option<Datum>, FormatError> {
+        let Value::Struct(row) = value else { return Ok(None) };
+        if self.last.as_ref().is_none_or(|last| !Arc::ptr_eq(&last.given, &row.schema)) {
+            self.last = Some(match self.last.take().filter(|last| last.given == row.schema) {
+                Some(last) => Row { given: Arc::clone(&row.schema), ..last },
+                None => self.plan(&row.schema)?,
+            });
+        }
+        let Some(Row { columns, textual, .. }) = &mut self.last else { return Ok(None) };
+        for column in columns.iter_mut() {
+            let (Some(plan), Some(value)) = (&column.native, row.values.get(column.index)) else { continue };
+            let name = &row.schema.fields[column.index].name;
+            let has_no_type = self.planner.target == Target::Parquet
+                && matches!(column.limited, Limited::Decimal(_, scale) if scale > DIGITS);
+            // A malformed value has no text either. The writer rejects it.
+            if has_no_type
+                || self.names.contains(name)
+                || (plan.apply(value).is_err() && column.limited.text(value).is_ok())
+            {
+                column.native = None;
+                let schema = Arc::make_mut(textual.get_or_insert_with(|| Arc::clone(&row.schema)));
+                schema.fields[column.index].schema = text_schema(&row.schema.fields[column.index].schema);
+                if self.names.insert(name.clone()) {
+                    warn(name);
+                }
+            }
+        }
+        textual.as_ref().map(|schema| with_texts(row, columns, schema)).transpose()
+    }
+
+    fn plan(&mut self, schema: &Arc<Schema>) -> Result<Row, FormatError> {
+        self.names.retain(|name| schema.field(name).is_some());
+        let mut columns = Vec::new();
+        for (index, field) in schema.fields.iter().enumerate() {
+            let item = element(&field.schema).unwrap_or(&field.schema);
+            let limited = match (DecimalField::of(item), TimeField::of(item)) {
+                (Some(fixed @ DecimalField::Fixed(scale)), _) => Limited::Decimal(fixed, scale.max(0)),
+                (Some(variable), _) => Limited::Decimal(variable, self.planner.decimal_scale),
+                // Parquet holds infinite dates and timestamps.
+                (_, Some(time))
+                    if self.planner.target == Target::Avro || matches!(time.native, NativeType::Time(..)) =>
+                {
+                    Limited::Time(time)
+                }
+                _ => continue,
+            };
+            columns.extend(self.planner.plan(&field.schema)?.map(|plan| Column { index, limited, native: Some(plan) }));
+        }
+        Ok(Row { given: Arc::clone(schema), columns, textual: None })
+    }
+}
+
+fn element(schema: &Schema) -> Option<&Schema> {
+    schema.value_schema.as_deref().filter(|_| schema.kind == SchemaType::Array)
+}
+
+fn text_schema(schema: &Schema) -> Arc<Schema> {
+    let text = element(schema).map_or_else(|| Schema::new(SchemaType::String), |item| Schema::array(text_schema(item)));
+    Arc::new(Schema { optional: schema.optional, ..text })
+}
+
+fn with_texts(row: &Struct, columns: &[Column], schema: &Arc<Schema>) -> Result<Datum, FormatError> {
+    let mut values = row.values.clone();
+    for Column { index, limited, .. } in columns.iter().filter(|column| column.native.is_none()) {
+        if let Some(value) = values.get_mut(*index) {
+            *value =
+                limited.text(value).map_err(|reason| FieldError::from(reason).within(&schema.fields[*index].name))?;
+        }
+    }
+    Ok((Some(Arc::clone(schema)), Value::structure(Arc::clone(schema), values)))
+}
