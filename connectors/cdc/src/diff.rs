@@ -50,6 +50,21 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
     changes
 }
 
+/// A rewrite that is more than maintenance, or than a truncation with an event, as far as the catalog shows.
+pub(crate) fn suspect_rewrite(before: &Table, after: &Table) -> Option<Change> {
+    let is_altered = |(column, version)| before.column_versions.get(column).is_some_and(|old| old != version);
+    if !before.is_rewritten_in(after) {
+        None
+    } else if !after.files.contains_key(&after.id) {
+        let text = "a partition was rewritten or truncated, and only a truncation of the whole table has an event";
+        Some(Change::new(Likely, "partition", text))
+    } else {
+        let change =
+            || Change::new(Likely, "converted", "an ALTER TABLE may have converted its values").unless_empty(after.id);
+        after.column_versions.iter().any(is_altered).then(change)
+    }
+}
+
 fn altered(old: &Column, new: &Column, is_rewritten: bool, changes: &mut Vec<Change>) {
     let name = &new.name;
     if old.name != *name {

@@ -5,7 +5,7 @@ use crate::{
         Certainty::{Likely, Notice, Possible},
         Change, Revision, StreamEvent,
     },
-    diff::diff,
+    diff::{diff, suspect_rewrite},
     identity::{Table, is_default},
 };
 use serde::{Deserialize, Serialize};
@@ -154,6 +154,8 @@ pub struct Histories {
     unstored: BTreeSet<String>,
     /// Whether any scan has been observed, so that an unknown table is a new one.
     has_baseline: bool,
+    /// See [`Self::of_change_log`].
+    is_change_log: bool,
     /// The column names that the stream has first used since [`Self::begin_scan`], by table. That scan may be older than they.
     recent: BTreeMap<String, BTreeSet<String>>,
 }
@@ -164,6 +166,11 @@ impl Histories {
         let parse = |(name, offset)| (name, serde_json::from_value(Value::Object(offset)).unwrap_or_default());
         let tables: BTreeMap<_, _> = stored.into_iter().map(parse).collect();
         Self { has_baseline: !tables.is_empty(), tables, ..Self::default() }
+    }
+
+    /// No comparison checks a change log. So it reports what usually changes rows, even if that is only possible.
+    pub fn of_change_log(self, is_change_log: bool) -> Self {
+        Self { is_change_log, ..self }
     }
 
     /// Forgets the oldest tables that no longer exist, if there are too many. Returns the names whose offsets can be deleted.
@@ -221,7 +228,8 @@ impl Histories {
             }
             StreamEvent::KeyUpdated => return false,
             StreamEvent::Unlogged(cause) => {
-                history.add(cause.change(), now_ms);
+                let change = cause.change();
+                history.add(if self.is_change_log { Change { certainty: Likely, ..change } } else { change }, now_ms);
                 false
             }
             StreamEvent::RepeatedRead => {
@@ -307,6 +315,7 @@ impl Histories {
             }
             Some(History { identity: Some(before), former, announced, .. }) => {
                 let mut changes = diff(before, table, former);
+                changes.extend(suspect_rewrite(before, table).filter(|_| self.is_change_log));
                 // The catalog cannot show whether that column was dropped, or lives on under another name.
                 let is_recent = |column: &str| self.recent.get(name).is_some_and(|recent| recent.contains(column));
                 if let Some(lost) = announced.iter().find(|name| !table.has_column_named(name) && !is_recent(name)) {

@@ -12,6 +12,10 @@ pub struct Table {
     /// The id of the file of each relation that stores its rows: the table itself, or its partitions. A rewrite creates a
     /// new file, and a partition that is attached again counts as one.
     pub files: BTreeMap<u64, u64>,
+    /// By column number, a value that changes when a statement alters the column; 0 stands for any column. It distinguishes a
+    /// conversion from other rewrites, which only a change log needs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub column_versions: BTreeMap<i32, u64>,
     /// The columns that its events contain.
     pub columns: Vec<Column>,
     /// The numbers of the columns in the key of its events.

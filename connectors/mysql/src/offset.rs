@@ -36,6 +36,8 @@ pub(crate) struct WholeReads {
     pub rest_from: Option<String>,
     /// The tables whose rows follow a truncation event.
     pub truncated: BTreeSet<String>,
+    /// Whether those of every table do.
+    pub truncates_all: bool,
     /// Whether only the tables' definitions are emitted.
     pub omits_rows: bool,
     /// Whether the definition of the first table has been emitted.
@@ -71,7 +73,7 @@ impl WholeReads {
         json!({
             "tables": tables, "rest_from": self.rest_from, "omits_rows": self.omits_rows, "announced": self.is_announced,
             "keyless_rows": self.has_keyless_rows, "last": self.last, "key": self.key, "done": self.done,
-            "truncated": self.truncated,
+            "truncated": self.truncated, "truncates_all": self.truncates_all,
         })
     }
 
@@ -80,6 +82,7 @@ impl WholeReads {
             tables: value.get("tables")?.as_array()?.iter().map(TableRequest::from_json).collect::<Option<_>>()?,
             rest_from: value.get("rest_from").and_then(Value::as_str).map(str::to_owned),
             truncated: value.get("truncated").and_then(texts).into_iter().flatten().collect(),
+            truncates_all: value.get("truncates_all").is_some_and(|all| *all == true),
             omits_rows: value.get("omits_rows")?.as_bool()?,
             is_announced: value.get("announced")?.as_bool()?,
             has_keyless_rows: value.get("keyless_rows").is_some_and(|has_rows| *has_rows == true),
@@ -311,7 +314,7 @@ mod tests {
             has_statement: true,
             position: Position { log: log.clone(), gtids: None, server: Some("7".into()), file_created: Some(9) },
             transaction: Some(TransactionCount { xid: "x".into(), total: 2, collections: vec![("d.t".into(), 2)] }),
-            initial: Some(whole.clone()),
+            initial: Some(WholeReads { truncates_all: true, ..whole.clone() }),
             blocking: Some(WholeReads { has_keyless_rows: true, truncated: ["d.t".to_owned()].into(), ..whole }),
             incremental: Incremental { tables: vec![table], paused: true, ..Incremental::default() },
             incremental_key: key,

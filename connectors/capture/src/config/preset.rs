@@ -13,7 +13,8 @@ const EXACT: [(&str, &str); 6] = [
 ];
 
 /// The further defaults of `preset=changes`. A sink restores an adjusted column name from the propagated parameters.
-const CHANGES: [(&str, &str); 2] = [("snapshot.new.tables", "reload"), ("column.propagate.source.type", ".*")];
+const CHANGES: [(&str, &str); 3] =
+    [("snapshot.new.tables", "reload"), ("column.propagate.source.type", ".*"), ("nonkey.columns.optional", "true")];
 
 /// The keys that `preset=mirror` restricts, with their supported values and the reason.
 const RESTRICTED: [(&str, &[&str], &str); 4] = [
@@ -39,8 +40,8 @@ pub struct PresetConfig {
     /// defaults. Specific to Levada.
     #[config(key = "preset", one_of("mirror", "changes"), importance = "high", group = "Preset")]
     pub name: Option<String>,
-    /// With `preset=mirror`, whether the first read of the tables replaces the rows that their targets already have. Specific to
-    /// Levada.
+    /// With a preset, whether the first read of the tables replaces the rows that their targets already have. With `changes`, the
+    /// default is `true` if a topic with the source's prefix exists. Specific to Levada.
     #[config(key = "snapshot.reload", default = "false", importance = "low", group = "Preset")]
     pub replaces_targets: bool,
 }

@@ -23,11 +23,15 @@ pub(crate) struct ValuesConfig {
     /// Whether the years 0 to 99 of a date are moved to 1970 to 2069.
     #[config(key = "enable.time.adjuster", default = "true", importance = "low", group = "Types")]
     pub adjust_years: bool,
+    /// Whether all columns outside the key are optional. A zero date in a `NOT NULL` column is then null instead of 1970-01-01.
+    /// Specific to Levada.
+    #[config(key = "nonkey.columns.optional", default = "false", importance = "low", group = "Types")]
+    pub has_optional_columns: bool,
 }
 
 impl ValuesConfig {
     pub(crate) fn options(&self) -> TypeOptions {
-        let Self { decimal, time, binary, unsigned_bigint, adjust_years } = *self;
+        let Self { decimal, time, binary, unsigned_bigint, adjust_years, .. } = *self;
         TypeOptions { decimal, time, binary, unsigned_bigint, adjust_years }
     }
 }

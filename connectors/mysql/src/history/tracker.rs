@@ -77,7 +77,11 @@ impl Tracker {
         };
         Self {
             copies: is_mirror.then(|| Copies::load(histories(prefix, offsets))),
-            histories: if is_mirror { Histories::default() } else { Histories::load(histories(prefix, offsets)) },
+            histories: if is_mirror {
+                Histories::default()
+            } else {
+                Histories::load(histories(prefix, offsets)).of_change_log(config.snapshot.reloads_new_tables())
+            },
             lineages: Lineages::load(offsets.iter().filter_map(lineage)),
             seen: BTreeMap::new(),
             empty: BTreeSet::new(),
@@ -313,7 +317,10 @@ impl Tracker {
                     self.vacated.remove(name) || lineage.is_recreated || self.histories.contains(&name.to_string());
                 if (std::mem::take(&mut lineage.has_joined) || (lineage.is_new && was_captured)) && reloads_new {
                     // Without a key, the rows that were streamed before the read would count twice.
-                    self.joined.push((name.to_string(), was_captured || seen.identity.key.is_empty()));
+                    self.joined.push((
+                        name.to_string(),
+                        was_captured || seen.identity.key.is_empty() || self.replaces_targets,
+                    ));
                 }
                 empty.extend(std::mem::take(&mut lineage.is_new).then_some(id));
                 recreated.extend(std::mem::take(&mut lineage.is_recreated).then_some(id));
@@ -387,6 +394,7 @@ fn see(table: &Table, lineage: &Lineage, is_mirror: bool) -> SeenTable {
     let mut identity = cdc::Table {
         id: lineage.id,
         files: BTreeMap::from([(lineage.id, lineage.rewrites)]),
+        column_versions: BTreeMap::from_iter((!is_mirror).then_some((0, lineage.rewrites))),
         key: layout.key.iter().copied().collect(),
         omissions: Vec::from_iter(cascade::finding(&lineage.triggers, is_mirror)),
         ..cdc::Table::default()

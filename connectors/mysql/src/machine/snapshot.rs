@@ -167,7 +167,8 @@ impl Snapshot {
         let queue = self.queue(capture);
         let is_repeated = std::mem::take(&mut queue.has_keyless_rows);
         let is_whole = queue.last.is_none() && queue.tables.front().is_some_and(|request| request.filter.is_none());
-        let replaces_rows = is_whole && (queue.truncated.contains(&table.name) || (is_repeated && reloads));
+        let replaces_rows =
+            is_whole && (queue.truncates_all || queue.truncated.contains(&table.name) || (is_repeated && reloads));
         if replaces_rows && !capture.emitter.skips("t") {
             self.release(SnapshotMark::LastInTable, capture);
             capture.emitter.truncate(&table, capture.emitter.source(&self.moment, &table));

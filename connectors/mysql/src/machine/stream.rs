@@ -187,8 +187,10 @@ impl Machine {
         capture.history.start_over(gap);
         capture.plans.clear();
         self.reloads = Reloads::default();
+        let has_run = gap.is_some() || capture.offset != Offset::default() || capture.config.preset.replaces_targets;
+        let truncates_all = has_run && capture.config.snapshot.reloads_new_tables();
         let Offset { signals, selection, .. } = std::mem::take(&mut capture.offset);
-        let initial = Some(WholeReads::all(!capture.config.snapshots_rows()));
+        let initial = Some(WholeReads { truncates_all, ..WholeReads::all(!capture.config.snapshots_rows()) });
         capture.offset = Offset { initial, selection, signals, ..Offset::default() };
         capture.emitter.end(0);
         self.changes.end();

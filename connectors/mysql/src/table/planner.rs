@@ -17,6 +17,7 @@ pub(crate) struct Planner {
     is_mirror: bool,
     pub(super) options: TypeOptions,
 
+    has_optional_columns: bool,
     pub(super) naming: Naming,
     pub(super) source_schema: Arc<Schema>,
     pub(super) transaction_schema: Arc<Schema>,
@@ -29,7 +30,7 @@ impl Planner {
             scope: Scope::new(config, raw),
             is_mirror: config.preset.is_mirror(),
             options: config.values.options(),
-
+            has_optional_columns: config.values.has_optional_columns,
             naming: Naming::new(&config.capture, &config.events),
             source_schema: source,
             transaction_schema: transaction,
@@ -81,7 +82,9 @@ impl Planner {
                 if column.is_hidden() { None } else { visible.next().filter(|it| it.is_sent && is_granted) };
             let is_needed =
                 treatment.is_some() || holds_signals || key.contains(&index) || primary_key.contains(&index);
-            let codec = if is_needed { self.codec(name, column)? } else { Codec::skip(column) };
+            let nullable = column.nullable || (self.has_optional_columns && !key.contains(&index));
+            let codec =
+                if is_needed { self.codec(name, &Column { nullable, ..column.clone() })? } else { Codec::skip(column) };
             if let Some(treatment) = treatment {
                 let (schema, mask) = self.field_schema(name, column, &treatment, codec.schema().clone());
                 value_schema.fields.push(Field { name: names[index].clone(), schema: Arc::new(schema) });

@@ -51,6 +51,8 @@ pub(crate) struct ColumnIdentity {
     pub name: String,
     pub type_oid: u32,
     pub modifier: i32,
+    /// The transaction that last wrote its catalog row.
+    pub version: u64,
     pub has_default: bool,
     pub is_required: bool,
     /// `atthasmissing`, of the table or of any of its partitions.
@@ -66,6 +68,8 @@ pub(crate) struct ColumnIdentity {
 pub(crate) struct KeyIdentity {
     pub columns: BTreeSet<i32>,
     pub is_deferrable: bool,
+    /// Whether the table has a primary key with a column that this index lacks.
+    pub omits_primary_key: bool,
 }
 
 /// The tables of a publication that `is_captured` selects.
@@ -145,7 +149,7 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
     );
     let columns = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
-         'modifier', a.atttypmod, 'is_required', {HAS_NO_NULLS}, \
+         'modifier', a.atttypmod, 'version', a.xmin::text::int8, 'is_required', {HAS_NO_NULLS}, \
          'has_default', a.atthasdef OR a.attidentity <> '', \
          'is_filled', CASE WHEN c.relkind = 'p' THEN EXISTS (SELECT FROM pg_attribute f WHERE f.attrelid = ANY (leaves.oids) \
          AND f.attname = a.attname AND f.atthasmissing) ELSE a.atthasmissing END, \
@@ -153,7 +157,9 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
          FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
          AND ({list} IS NULL OR a.attnum = ANY ({list}))"
     );
-    let key = "SELECT json_build_object('columns', (i.indkey::int2[])[0:i.indnkeyatts - 1], 'is_deferrable', NOT i.indimmediate) \
+    let key = "SELECT json_build_object('columns', (i.indkey::int2[])[0:i.indnkeyatts - 1], 'is_deferrable', NOT i.indimmediate, \
+         'omits_primary_key', EXISTS (SELECT FROM pg_index k WHERE k.indrelid = c.oid AND k.indisprimary \
+         AND NOT (k.indkey::int2[])[0:k.indnkeyatts - 1] <@ (i.indkey::int2[])[0:i.indnkeyatts - 1])) \
          FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid \
          AND i.indpred IS NULL AND i.indexprs IS NULL \
          ORDER BY (c.relreplident = 'i' AND i.indisreplident) DESC, i.indisprimary DESC, i.indisreplident DESC, x.relname LIMIT 1";

@@ -62,7 +62,8 @@ impl TableChanges {
     /// Loads the stored histories.
     pub(crate) fn load(config: &SourceConfig, filters: Filters, context: &dyn SourceTaskContext) -> api::Result<Self> {
         let mut histories =
-            Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?));
+            Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?))
+                .of_change_log(config.reloads_new_tables());
         // A mirror never forgets a dropped table, because another one with its name would overwrite its copy.
         for table in if config.preset.is_mirror() { Vec::new() } else { histories.prune() } {
             if let Err(error) = context.store_offset(&partition(config, table), None) {
@@ -168,7 +169,14 @@ impl TableChanges {
         for table in identities {
             scan.added_later.extend((table.is_listed && !reads_new).then_some(table.oid));
             let topic = scanner.naming.table(&table.schema, &table.name).to_string();
-            scan.tables.insert(format!("{}.{}", table.schema, table.name), (topic, scanner.captured_part(table)));
+            let (name, other_key) = (format!("{}.{}", table.schema, table.name), other_key(&table));
+            let versions = table.columns.iter().map(|column| (column.number, column.version)).collect();
+            let mut captured = scanner.captured_part(table);
+            if scan.reloads_new {
+                captured.omissions.extend(other_key);
+                captured.column_versions = versions;
+            }
+            scan.tables.insert(name, (topic, captured));
         }
         let doubtful = self.histories().relations_to_probe(&scan);
         let empty = catalog::empty_relations(sql, &doubtful).await?;
@@ -178,6 +186,16 @@ impl TableChanges {
         scanner.continuity = Continuity::Streamed;
         Ok(())
     }
+}
+
+/// The notice for a change log whose deletes cannot be matched by the table's primary key.
+fn other_key(table: &TableIdentity) -> Option<String> {
+    let key = table.key.as_ref().filter(|key| key.omits_primary_key)?;
+    let columns = table.columns.iter().filter(|column| key.columns.contains(&column.number));
+    Some(format!(
+        "its deletes omit the primary key, because its replica identity is another index; identify its rows by ({})",
+        columns.map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ")
+    ))
 }
 
 impl Scanner {

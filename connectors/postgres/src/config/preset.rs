@@ -15,8 +15,11 @@ const EXACT: [(&str, &str); 6] = [
 ];
 
 /// The further defaults of `preset=changes`, besides the names of its slot and publication.
-const CHANGES: [(&str, &str); 2] =
-    [("publication.exclude.unwritable.tables", "true"), ("reselect.unavailable.values", "true")];
+const CHANGES: [(&str, &str); 3] = [
+    ("publication.exclude.unwritable.tables", "true"),
+    ("reselect.unavailable.values", "true"),
+    ("text.fallback.enabled", "true"),
+];
 
 /// The characters of a connector's name that fit a slot's name beside its prefix and hash.
 const MAX_NAME: usize = 39;

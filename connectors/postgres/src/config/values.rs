@@ -34,6 +34,14 @@ pub(crate) struct TypesConfig {
     /// are omitted.
     #[config(key = "include.unknown.datatypes", default = "false", group = "Types")]
     pub unknown: bool,
+    /// Whether the server's text is sent for types that would be omitted, and for `timetz` and `varbit`. A column outside the key
+    /// also becomes text once it has a value that its schema cannot hold, such as a `numeric` NaN. Specific to Levada.
+    #[config(key = "text.fallback.enabled", default = "false", importance = "low", group = "Types")]
+    pub falls_back_to_text: bool,
+    /// Whether all columns outside the key are optional. An old row then has nulls instead of zero values for the `NOT NULL`
+    /// columns that the server did not send. Specific to Levada.
+    #[config(key = "nonkey.columns.optional", default = "false", importance = "low", group = "Types")]
+    pub has_optional_columns: bool,
     /// Placeholder for a large (TOAST) value that an update did not change and the server did not send. With the prefix
     /// `hex:`, the rest is read as hex-encoded bytes.
     #[config(

@@ -43,6 +43,37 @@ pub(super) fn decode(
     Ok(Value::Array(values))
 }
 
+/// Like [`decode`], but each element of a multidimensional array is the text of a subarray.
+pub(super) fn outermost(
+    text: &[u8],
+    owner: &Bytes,
+    element: impl Fn(&[u8], &Bytes) -> Result<Value, DecodeError>,
+    apart: u8,
+) -> Result<Value, DecodeError> {
+    let wrong = || DecodeError::new("an array");
+    let (mut rest, mut subarray, mut depth, mut values) = (text, text, 0_usize, Vec::new());
+    while let Some((byte, mut after)) = rest.split_first() {
+        match byte {
+            b'"' => after = quoted(rest).ok_or_else(wrong)?.1,
+            b'{' => {
+                depth += 1;
+                if depth == 2 {
+                    subarray = rest;
+                }
+            }
+            b'}' => {
+                depth = depth.checked_sub(1).ok_or_else(wrong)?;
+                if depth == 1 {
+                    values.push(element(&subarray[..subarray.len() - after.len()], owner)?);
+                }
+            }
+            _ => {}
+        }
+        rest = after;
+    }
+    if values.is_empty() { decode(text, owner, element, apart) } else { Ok(Value::Array(values)) }
+}
+
 /// The text within quotes, and what follows them.
 fn quoted(text: &[u8]) -> Option<(Bytes, &[u8])> {
     let mut rest = text.strip_prefix(b"\"")?;

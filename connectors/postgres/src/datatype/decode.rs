@@ -55,6 +55,8 @@ pub(crate) enum Decode {
     HalfVector,
     SparseVector(Arc<Schema>),
     Array(Box<Decode>, u8),
+    /// An array of any type and dimensions, as the texts of its outermost elements.
+    TextArray(u8),
     /// Rejects what the inner one would alter: an infinite value, or an array whose first index is not 1.
     Strict(Box<Decode>),
     /// Rejects the time 24:00, which the time types of targets such as Iceberg lack.
@@ -258,6 +260,7 @@ impl Decode {
             Self::HalfVector => numbers(raw, |number| Value::Float32(number as f32))?,
             Self::SparseVector(schema) => sparse(raw, schema)?,
             Self::Array(element, apart) => array::decode(raw, owner, |raw, owner| element.decode(raw, owner), *apart)?,
+            Self::TextArray(apart) => array::outermost(raw, owner, text, *apart)?,
             Self::IsoDate => match time::date(raw)? {
                 Moment::At(date) => Value::String(time::iso_date(date)),
                 _ => return text(raw, owner),

@@ -2,7 +2,7 @@
 
 use super::{Codec, Decode, Kind, Placeholder, TypeRegistry, interval_precision, length_and_scale};
 use crate::config::{DecimalMode, TypesConfig};
-use levada_connector_api::{Schema, SchemaType, Value};
+use levada_connector_api::{Schema, Value};
 use std::sync::Arc;
 
 /// Types with a lower OID exist in every database.
@@ -31,6 +31,11 @@ fn resolve(types: &TypeRegistry, oid: u32, modifier: i32) -> Resolved<'_> {
     Resolved { built_in: root.map(|(info, oid, modifier)| (info.name.as_str(), oid, modifier)), delimiter }
 }
 
+/// Whether Debezium's representation drops an offset or leading zeros.
+pub(super) fn loses_digits(types: &TypeRegistry, oid: u32, modifier: i32) -> bool {
+    matches!(resolve(types, oid, modifier).built_in, Some(("timetz" | "varbit", ..)))
+}
+
 impl Codec {
     /// The codec of a mirrored column. It rejects a value that it would alter, and such a column then `is_textual`.
     pub(crate) fn exact(
@@ -40,9 +45,7 @@ impl Codec {
         (oid, modifier): (u32, i32),
         is_textual: bool,
     ) -> Self {
-        let text = Schema::new(SchemaType::String);
-        let as_text =
-            Self { schema: text.clone(), decode: Decode::Text, placeholder: Value::String(placeholder.text.clone()) };
+        let as_text = Self::text(placeholder);
         let Resolved { built_in, delimiter } = resolve(types, oid, modifier);
         let single = match built_in {
             _ if is_textual => None,
@@ -51,8 +54,13 @@ impl Codec {
             Some(("timetz" | "varbit" | "point" | "int2vector" | "oidvector", ..)) => None,
             Some(("numeric", _, ..=3)) if config.decimal == DecimalMode::Precise => None,
             Some((name, oid, modifier)) => {
-                let codec =
-                    Self::of(&TypesConfig { unknown: false, ..config.clone() }, types, placeholder, oid, modifier);
+                let codec = Self::of_debezium(
+                    &TypesConfig { unknown: false, ..config.clone() },
+                    types,
+                    placeholder,
+                    oid,
+                    modifier,
+                );
                 codec.map(|codec| match name {
                     "date" | "timestamp" | "timestamptz" | "interval" => {
                         Self { decode: Decode::Strict(Box::new(codec.decode)), ..codec }

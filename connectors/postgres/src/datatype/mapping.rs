@@ -14,6 +14,44 @@ impl Codec {
         oid: u32,
         modifier: i32,
     ) -> Option<Self> {
+        let codec = Self::of_debezium(config, types, placeholder, oid, modifier);
+        if !config.falls_back_to_text {
+            return codec;
+        }
+        let is_lossy = super::exact::loses_digits(types, oid, modifier);
+        codec.filter(|_| !is_lossy).or_else(|| Some(Self::text(placeholder)))
+    }
+
+    /// The codec that sends the server's text.
+    pub(super) fn text(placeholder: &Placeholder) -> Self {
+        let (schema, decode) = text();
+        Self { placeholder: placeholder_of(placeholder, &schema), schema, decode }
+    }
+
+    /// The codec for the values that this one rejects, if there are any. An array stays one, so that readers can unite both types.
+    pub(crate) fn fallback(&self, placeholder: &Placeholder) -> Option<Self> {
+        match self.decode {
+            Decode::Array(_, delimiter) => {
+                let schema = Schema::array(schemas::optional_text());
+                Some(Self {
+                    placeholder: placeholder_of(placeholder, &schema),
+                    schema,
+                    decode: Decode::TextArray(delimiter),
+                })
+            }
+            Decode::Decimal(_) | Decode::VariableDecimal(_) => Some(Self::text(placeholder)),
+            _ => None,
+        }
+    }
+
+    /// Debezium's representation.
+    pub(super) fn of_debezium(
+        config: &TypesConfig,
+        types: &TypeRegistry,
+        placeholder: &Placeholder,
+        oid: u32,
+        modifier: i32,
+    ) -> Option<Self> {
         let mapped = match types.root(oid, modifier) {
             None => None,
             Some((info, _, modifier)) => match info.kind {

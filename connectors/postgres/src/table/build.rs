@@ -224,7 +224,9 @@ impl Builder {
         }
         let codec = codec?;
         let mut field = codec.schema.clone();
-        field.optional = !known.is_some_and(|known| known.not_null);
+        let is_required =
+            known.is_some_and(|known| known.not_null) && (in_key || !self.types_config.has_optional_columns);
+        field.optional = !is_required;
         let root = types.root(column.type_oid, column.modifier);
         if let (Some(expression), Some((info, ..))) = (known.and_then(|known| known.default.as_ref()), root) {
             let type_name = if matches!(info.kind, Kind::Enum(_)) { "enum" } else { &info.name };
@@ -233,9 +235,7 @@ impl Builder {
                 default_value(&codec, type_name, scale, expression).filter(|_| in_key || !is_computed(expression));
         }
         // Key fields keep Debezium's schemas, because a different schema would change the partition of their records.
-        if let Some(known) =
-            known.filter(|known| known.not_null && !in_key && (known.default.is_some() || known.counts))
-        {
+        if let Some(known) = known.filter(|known| is_required && !in_key && (known.default.is_some() || known.counts)) {
             make_addable(&mut field, &codec, known.default.as_deref());
         }
         let mut key_schema = None;
@@ -249,8 +249,11 @@ impl Builder {
         let mask = treatment.mask(length.and_then(|length| usize::try_from(length).ok()), &mut field);
         // A missing value of a NOT NULL column is never replaced with null, even if `make_addable` has made its field
         // optional. The row of a delete event must still fit a sink's NOT NULL column.
-        let absent = missing(&Schema { optional: !known.is_some_and(|known| known.not_null), ..field.clone() });
+        let absent = missing(&Schema { optional: !is_required, ..field.clone() });
+        // A key keeps its schema, so that equal keys stay equal.
+        let may_fall_back = self.types_config.falls_back_to_text && !in_key;
         let plan = ColumnPlan {
+            fallback: codec.fallback(&self.placeholder).filter(|_| may_fall_back).map(Box::new),
             missing: absent.clone(),
             marked: mask.is_none() && is_distinguishable(&codec.placeholder),
             placeholder: if codec.placeholder.is_null() { absent } else { codec.placeholder },

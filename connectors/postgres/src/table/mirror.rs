@@ -23,7 +23,7 @@ pub(crate) enum RowSource {
 }
 
 /// What only the plan of a mirrored table has.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Mirrored {
     /// The table's OID.
     pub oid: u32,

@@ -1,6 +1,7 @@
 //! A captured table: its schemas, and the plan that decodes its rows.
 
 mod build;
+mod fallback;
 mod labels;
 mod mirror;
 mod parameters;
@@ -8,11 +9,16 @@ mod row;
 
 pub(crate) use crate::datatype::length_and_scale;
 pub(crate) use build::Builder;
+pub(crate) use fallback::{fitted_to, with_text_for};
 pub(crate) use labels::Labels;
 pub(crate) use mirror::{Mirrored, RowSource};
 pub(crate) use row::{DecodedRow, RowError, SOURCE_CELLS, line_field, unescaped};
 
-use crate::{catalog::TableId, datatype::Decode, mask::Mask};
+use crate::{
+    catalog::TableId,
+    datatype::{Codec, Decode},
+    mask::Mask,
+};
 use levada_connector_api::{
     Headers, Schema, Str, Value,
     packed::{Part, RecordTemplate},
@@ -21,7 +27,7 @@ use levada_connector_capture::row_event::{EventLayout, Operation};
 use std::sync::{Arc, OnceLock};
 
 /// The plan of a table. It is built once, and again when the server announces the table again.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Table {
     /// Name.
     pub id: TableId,
@@ -62,9 +68,11 @@ pub(crate) struct Table {
 }
 
 /// A column.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ColumnPlan {
     decode: Decode,
+    /// Takes over once `decode` rejects a value.
+    fallback: Option<Box<Codec>>,
     mask: Option<Mask>,
     /// Replaces a null that the schema does not allow, as for a column that an old row omits.
     missing: Value,
@@ -79,7 +87,7 @@ struct ColumnPlan {
 }
 
 /// A key.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct KeyPlan {
     schema: Arc<Schema>,
     parts: Vec<KeyPart>,

@@ -3,6 +3,8 @@
 use crate::datatype::{Kind, TypeRegistry, interval_precision, length_and_scale};
 use levada_connector_api::Schema;
 
+pub(super) const PREFIX: &str = "__debezium.source.column.";
+
 /// Adds the parameters: type, length, scale and name of the column, as the JDBC driver names them.
 pub(super) fn propagate(schema: &mut Schema, types: &TypeRegistry, column: &str, oid: u32, modifier: i32) {
     let Some(info) = types.get(oid) else { return };
@@ -23,7 +25,7 @@ pub(super) fn propagate(schema: &mut Schema, types: &TypeRegistry, column: &str,
         scale = interval_precision(modifier);
     }
     let mut set = |key: &str, value: String| {
-        schema.parameters.insert(format!("__debezium.source.column.{key}"), value);
+        schema.parameters.insert(format!("{PREFIX}{key}"), value);
     };
     set("type", info.name.to_ascii_uppercase());
     set("length", length.unwrap_or(common_length).to_string());

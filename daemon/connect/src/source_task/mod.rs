@@ -77,7 +77,7 @@ pub trait OffsetStore: Send + Sync {
 pub struct SourceTaskSpec {
     /// The task's id.
     pub id: TaskId,
-    /// The task's configuration, which is passed to it unchanged.
+    /// The task's configuration, to which only `preset=changes` adds a default.
     pub config: Config,
     /// What the runner itself reads from the connector's and the worker's configuration.
     pub options: SourceTaskOptions,

@@ -68,6 +68,7 @@ fn run(
         return Ok(Next::Ended);
     }
     let Some(mut producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
+    super::topics::note_earlier_rows(shared, &spec.options, &mut spec.config);
     let offsets = spec.offsets.clone();
     shared.writes_last_poll.store(spec.options.writes_last_poll, Ordering::Relaxed);
     let exactly_once = spec.options.producer.transactional_id.is_some();

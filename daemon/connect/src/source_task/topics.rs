@@ -1,9 +1,9 @@
-//! Creates a source task's missing topics when their first record arrives.
+//! Creates a source task's missing topics when their first record arrives, and checks the existing ones for its preset.
 
 use super::SourceTaskOptions;
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
-use levada_connector_api::Preset;
+use levada_connector_api::{Config, Preset};
 use std::{sync::Arc, time::Duration};
 
 /// The delay before checking again for a topic that is not created automatically, or whose creation failed.
@@ -83,6 +83,17 @@ pub(super) fn ensure(
         if shared.wait_stop(RETRY_DELAY) {
             return Ok(false);
         }
+    }
+}
+
+/// With `preset=changes`, sets `snapshot.reload` if the source's topics may have rows, so that a new snapshot begins with
+/// truncations. After a reset of its offsets, the source itself cannot know that.
+pub(super) fn note_earlier_rows(shared: &SharedTaskState, options: &SourceTaskOptions, config: &mut Config) {
+    let Some(prefix) = config.get("topic.prefix").filter(|_| options.preset == Some(Preset::Changes)) else { return };
+    let prefix = [prefix.trim(), config.get("topic.delimiter").map_or(".", |delimiter| delimiter.trim())].concat();
+    let topics = shared.wait_or_stop(shared.runtime.bus.list_topics()).and_then(Result::ok);
+    if topics.is_none_or(|topics| topics.iter().any(|topic| topic.starts_with(&prefix))) {
+        config.entry("snapshot.reload".to_owned()).or_insert_with(|| "true".to_owned());
     }
 }
 

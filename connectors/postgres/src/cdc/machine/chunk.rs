@@ -14,7 +14,7 @@ use crate::{
     error::Result,
     event::{Moment, SnapshotMark},
     signal::TableRequest,
-    table::{DecodedRow, Table, line_field},
+    table::{DecodedRow, Table, fitted_to, line_field},
 };
 use levada_connector_api::{Bytes, Value};
 use std::collections::HashMap;
@@ -94,6 +94,7 @@ impl HeldChunk {
     /// Decodes the lines; `None` when there are none.
     pub(super) fn decode(read: ChunkRows, is_repair: bool, output: &mut Output) -> Result<Option<Self>> {
         let ChunkRows { table, key, lines, log_end, .. } = read;
+        let table = if is_repair { table } else { fitted_to(table, &lines) };
         let Some(last) = lines.last() else { return Ok(None) };
         let key_places = key.iter().filter_map(|name| table.column_names().iter().position(|column| column == name));
         let last_key = key_places.map(|place| line_field(last, place).unwrap_or_default()).collect();

@@ -20,6 +20,7 @@ use crate::{
     error::Result,
     event::{Emitter, Moment, SnapshotMark},
     offset::PageProgress,
+    table::{Table, with_text_for},
 };
 use levada_connector_api::{Bytes, packed::PolledRecord};
 use levada_connector_cdc::StreamEvent;
@@ -40,6 +41,8 @@ struct HeldRow {
 #[derive(Debug)]
 struct TableRead {
     plan: Arc<TablePlan>,
+    /// Replaces the plan's table once a column has become text.
+    textual: Option<Box<Table>>,
     name: String,
     moment: Moment,
     ranges: Ranges,
@@ -136,6 +139,7 @@ impl FullRead {
         self.tables.push(TableRead {
             ranges: Ranges::new(parts, stored.unwrap_or(PageProgress::new(self.xmin)), self.sessions, self.version),
             plan: Arc::new(plan),
+            textual: None,
             name,
             moment: self.moment.clone(),
             is_begun: false,
@@ -191,11 +195,16 @@ impl RangeReader for FullRead {
 
     fn row(&mut self, capture: &mut Capture, job: &Job, line: &Bytes) -> Result<Option<Due>> {
         let Some(table) = self.tables.get_mut(job.table) else { return Ok(None) };
-        let row = match job.plan.table.decode_line(line) {
-            Ok(row) => row,
-            Err(error) => return capture.output.bad_row(&error).map(|()| None),
+        let record = loop {
+            let plan = table.textual.as_deref().unwrap_or(&job.plan.table);
+            match plan.decode_line(line) {
+                Ok(row) => break capture.output.emitter.read(plan, row, &table.moment),
+                Err(error) => match with_text_for(plan, &error) {
+                    Some(textual) => table.textual = Some(Box::new(textual)),
+                    None => return capture.output.bad_row(&error).map(|()| None),
+                },
+            }
         };
-        let record = capture.output.emitter.read(&job.plan.table, row, &table.moment);
         let first_in_table = table.held.is_none();
         if first_in_table && capture.ledger.was_interrupted && job.plan.table.key_schema().is_none() {
             capture.output.note(&job.plan.info.id, StreamEvent::RepeatedRead);

@@ -10,7 +10,7 @@ use crate::{
     table::{DecodedRow, Table},
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
-use levada_connector_cdc::mirror::Reload;
+use levada_connector_cdc::{StreamEvent, Unlogged, mirror::Reload};
 use std::{collections::HashSet, sync::Arc};
 
 /// Rows that one query reads.
@@ -159,7 +159,13 @@ impl IncompleteRows {
                 self.failed = in_flight.first().and_then(|row| Some(row.table.mirrored.as_ref()?.oid));
                 match self.failed {
                     Some(_) => output.inform(format!("{error}; the table is reloaded")),
-                    None => output.warn(error.to_string()),
+                    None => {
+                        output.warn(error.to_string());
+                        // The events keep their placeholders (invariant 17).
+                        if let Some(row) = in_flight.first() {
+                            output.note(&row.table.id, StreamEvent::Unlogged(Unlogged::Skipped));
+                        }
+                    }
                 }
             }
         }

@@ -64,7 +64,7 @@ impl Joins {
             return Some(Command::RequestPosition);
         }
         self.until = None;
-        capture.ledger.members.begin_read(member);
+        capture.ledger.members.begin_read(member, capture.config.preset.replaces_targets);
         capture.ledger.tables.request_whole(vec![TableRequest { table: member.name.clone(), filter: None }]);
         None
     }

@@ -71,9 +71,9 @@ impl Members {
         present.iter().filter(|member| is_new(member) || loaded.requested.contains(&member.name)).collect()
     }
 
-    /// Notes that the blocking snapshot reads a member.
-    pub(super) fn begin_read(&mut self, member: &Member) {
-        let is_used = self.use_name(&member.name);
+    /// Notes that the blocking snapshot reads a member. With `truncates`, its topic may have rows that these offsets do not show.
+    pub(super) fn begin_read(&mut self, member: &Member, truncates: bool) {
+        let is_used = self.use_name(&member.name) || truncates;
         if let Some(loaded) = &mut self.0 {
             loaded.members.remove(&member.token);
             loaded.requested.remove(&member.name);
@@ -122,7 +122,7 @@ mod tests {
         for (entry, is_truncated, is_complete) in [(7, false, false), (7, true, true), (8, true, true)] {
             let present = member(entry);
             assert_eq!(members.unread(&present, |_| true).len(), 1);
-            members.begin_read(&present[0]);
+            members.begin_read(&present[0], false);
             assert_eq!([members.take_truncation("s.t"), members.take_truncation("s.t")], [is_truncated, false]);
             members.end_read(is_complete);
             assert_eq!(members.unread(&present, |_| true).is_empty(), is_complete);

@@ -19,7 +19,7 @@ use crate::{
     catalog::{TableId, TableInfo},
     error::{Error, Result},
     pgoutput::{Message, Relation},
-    table::Table,
+    table::{RowError, Table, with_text_for},
 };
 use levada_connector_api::Bytes;
 use levada_connector_cdc::StreamEvent;
@@ -88,11 +88,15 @@ impl Relations {
         self.named(true)
     }
 
-    /// Plans a table again, because a row has a null in a column that has become NOT NULL since.
-    pub(super) fn allow_nulls(&mut self, capture: &Capture, oid: u32, column: &str) -> Option<Arc<Table>> {
-        let (relation, info) = self.sources.get_mut(&oid)?;
-        info.as_mut()?.columns.iter_mut().find(|known| known.name == column && known.not_null)?.not_null = false;
-        let table = Arc::new(capture.planner.table(relation, info.as_ref()));
+    /// Plans a table again, because a row has a null in a column that has become NOT NULL since, or a value that needs text.
+    pub(super) fn relax(&mut self, capture: &Capture, oid: u32, error: &RowError) -> Option<Arc<Table>> {
+        let table = Arc::new(if let RowError::Null { column, .. } = error {
+            let (relation, info) = self.sources.get_mut(&oid)?;
+            info.as_mut()?.columns.iter_mut().find(|known| known.name == *column && known.not_null)?.not_null = false;
+            capture.planner.table(relation, info.as_ref())
+        } else {
+            with_text_for(self.tables.get(&oid)?.as_ref()?, error)?
+        });
         self.tables.insert(oid, Some(Arc::clone(&table)));
         Some(table)
     }

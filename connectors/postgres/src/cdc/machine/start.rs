@@ -293,7 +293,7 @@ impl Start {
                 // A table may have been published since the inspection.
                 let oids: HashSet<_> = self.inspection.captured.iter().map(|(oid, _)| *oid).collect();
                 let read: Vec<_> = present.iter().filter(|member| oids.contains(&member.oid)).cloned().collect();
-                members.begin_all(&read, has_run);
+                members.begin_all(&read, has_run || self.capture.config.preset.replaces_targets);
             }
             StartPlan::Resume if members.0.is_some() => return,
             _ => members.track(present),

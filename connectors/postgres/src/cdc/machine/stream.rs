@@ -332,9 +332,7 @@ impl Stream {
     ) -> Result<()> {
         while let Err(error) = change.emit(&mut self.capture, self.backfill.held.as_mut(), &table, owner, moment) {
             let Some((mirror, own)) = self.mirror.as_mut().zip(table.mirrored.as_ref()) else {
-                if let RowError::Null { column, .. } = &error
-                    && let Some(relaxed) = self.relations.allow_nulls(&self.capture, oid, column)
-                {
+                if let Some(relaxed) = self.relations.relax(&self.capture, oid, &error) {
                     table = relaxed;
                     continue;
                 }
