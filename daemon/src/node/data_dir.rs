@@ -1,5 +1,6 @@
 //! Creates the data directory so that other users of the machine cannot read it: the log holds passwords (invariant 12).
 
+use levada_connector_api::Action;
 use levada_env::permissions::{create_private_dir, is_open_to_others};
 use std::{io, path::Path};
 
@@ -12,8 +13,7 @@ pub(super) fn create(log_dir: &Path) -> io::Result<()> {
 pub(super) fn warn_if_open(log_dir: &Path) {
     if is_open_to_others(log_dir) && log_dir.parent().is_some_and(is_open_to_others) {
         let path = log_dir.display();
-        tracing::warn!(
-            "other users of this machine can read {path}, which holds records and passwords. Run: chmod 700 {path}"
-        );
+        let chmod = Action::Command(vec!["chmod".to_owned(), "700".to_owned(), path.to_string()]);
+        tracing::warn!("other users of this machine can read {path}, which holds records and passwords. Run: {chmod}");
     }
 }

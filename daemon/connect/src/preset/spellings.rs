@@ -55,6 +55,7 @@ fn translate(definition: &ConfigDef, mut config: Config) -> Config {
     if !(has(PREFIX) && has("database.hostname") && has("snapshot.mode")) {
         return config;
     }
+    let is_old = config.contains_key(SERVER_NAME) && !config.contains_key(PREFIX);
     for (old, new) in KEYS.into_iter().filter(|(old, new)| has(new) && !has(old)) {
         let Some(value) = config.get(old).cloned() else { continue };
         let lists = old
@@ -74,6 +75,13 @@ fn translate(definition: &ConfigDef, mut config: Config) -> Config {
         if is_given && has(new) && (old == new || !config.contains_key(new)) {
             config.shift_remove(old);
             config.insert(new.to_owned(), new_value.to_owned());
+        }
+    }
+    // Debezium 1.x adjusts names for an Avro converter without being asked.
+    let is_avro = |key: &&str| config.get(*key).is_some_and(|class| class.trim().ends_with("AvroConverter"));
+    if is_old && ["key.converter", "value.converter"].iter().any(is_avro) {
+        for key in ["schema.name.adjustment.mode", "field.name.adjustment.mode"] {
+            config.entry(key.to_owned()).or_insert_with(|| "avro".to_owned());
         }
     }
     // The sources need no schema history.
@@ -103,6 +111,12 @@ mod tests {
         assert_eq!(translated(cdc, old), "topic.prefix=p table.include.list=a snapshot.mode=no_data");
         assert_eq!(translated("topic.prefix table.include.list", old), old);
         assert_eq!(translated(cdc, "database.server.name=p topic.prefix=q"), "topic.prefix=q");
+        let avro = "value.converter=AvroConverter topic.prefix=p";
+        assert_eq!(translated(cdc, avro), avro);
+        assert_eq!(
+            translated(cdc, "value.converter=AvroConverter database.server.name=p"),
+            format!("{avro} schema.name.adjustment.mode=avro field.name.adjustment.mode=avro")
+        );
         for both in ["table.whitelist=a table.include.list=b", "table.blacklist=a table.include.list=a"] {
             assert_eq!(translated(cdc, both), both);
         }

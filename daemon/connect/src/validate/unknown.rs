@@ -4,6 +4,9 @@ use super::{Converters, all_keys, base_def, is_worker_key};
 use crate::plugin::{Placement, Plugin};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, config::UnknownKey};
 
+/// Lists the prefixes of the keys of Debezium's post-processors.
+const POST_PROCESSORS: &str = "post.processors";
+
 pub(crate) const UNKNOWN_KEY: DiagnosticKind = DiagnosticKind::new("unknown_key", Impact::None);
 
 /// Whether a user who has just stored a configuration should see this finding.
@@ -14,9 +17,15 @@ pub fn needs_attention(finding: &Diagnostic) -> bool {
 /// Each such key, with the nearest known one. Runs no plugin code.
 pub(crate) fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Config) -> Vec<UnknownKey> {
     let (base, own) = (base_def(plugin.info.kind), &plugin.info.config_def);
+    let processors = own.key(POST_PROCESSORS).map(|_| levada_transforms::aliases(config, POST_PROCESSORS));
+    let is_of_processor = |key: &str| {
+        let mut suffixes = processors.iter().flatten().filter_map(|name| key.strip_prefix(name));
+        suffixes.any(|suffix| suffix == ".type" || suffix.starts_with(".reselect."))
+    };
     let is_known = |key: &str| {
         is_worker_key(key)
             || key.starts_with("config.")
+            || is_of_processor(key)
             || base.key_or_family(key).is_some()
             || own.key_or_family(key).is_some()
     };
