@@ -5,7 +5,8 @@ import duckdb
 
 import levada
 
-QUERY = (levada.ROOT / "docs/guides/database-to-files.md").read_text().split("```sql\n")[1].split(";")[0]
+GUIDE = (levada.ROOT / "docs/guides/database-to-files.md").read_text()
+QUERY, LATEST_FILES = (block.split(";")[0] for block in GUIDE.split("```sql\n")[1:])
 
 
 def current_rows(directory, columns, kind="parquet"):
@@ -16,6 +17,14 @@ def current_rows(directory, columns, kind="parquet"):
             return sql.execute(f"SELECT {columns} FROM ({query}) ORDER BY id").fetchall()
         except (duckdb.IOException, duckdb.BinderException):
             return None
+
+
+def rows_of_latest_files(directory, columns):
+    """Like `current_rows`, without the files before the last truncation."""
+    query = QUERY.replace("'lake/shop.public.orders/*.parquet'", "getvariable('files')")
+    with duckdb.connect() as sql:
+        sql.execute(LATEST_FILES.replace("lake/shop.public.orders", str(directory)))
+        return sql.execute(f"SELECT {columns} FROM ({query}) ORDER BY id").fetchall()
 
 
 def download(store, bucket, directory):
