@@ -170,7 +170,7 @@ impl View {
     pub(super) fn identity(&self, oid: u32) -> TableIdentity {
         let column = |column: &CatalogColumn| {
             json!({
-                "number": column.number, "name": column.name, "type_oid": column.type_oid, "modifier": -1,
+                "number": column.number, "name": column.name, "type_oid": column.type_oid, "modifier": -1, "version": 1,
                 "has_default": false, "is_required": column.not_null, "is_filled": false, "is_unsent": false,
             })
         };
