@@ -100,7 +100,8 @@ fn crash_and_resume(server: &Server, preset: &[(&str, &str)]) {
         target.poll(&mut run);
     }
     server.wait_for("SELECT FROM pg_stat_activity WHERE query LIKE 'COPY%' HAVING count(*) = 3");
-    while target.reads < 6000 || progress().is_null() {
+    // Two offsets must be stored by then, even if the other sessions have nearly finished a range each.
+    while target.reads < 6500 || progress().is_null() {
         target.poll(&mut run);
         run.commit().unwrap();
     }
