@@ -3,7 +3,7 @@
 
 /// Hash of `bytes`.
 pub(crate) fn hash(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    const_fnv1a_hash::fnv1a_hash_64(bytes, None)
 }
 
 #[cfg(test)]

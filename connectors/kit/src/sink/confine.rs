@@ -38,9 +38,7 @@ pub(super) fn confine(name: &str, configured_start: bool) -> Arc<str> {
         return safe.into();
     }
     // FNV-1a: the same record must give the same name in every release.
-    let hash = safe
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let hash = const_fnv1a_hash::fnv1a_hash_str_64(&safe);
     let (start, _) = safe.split_at(safe.floor_char_boundary(KEPT_START));
     let (_, end) = safe.split_at(safe.ceil_char_boundary(safe.len() - KEPT_END));
     format!("{start}~{hash:016x}~{end}").into()

@@ -15,7 +15,7 @@ use std::{collections::HashSet, sync::Arc};
 
 /// FNV-1a. The result is stored, so it must not depend on the release.
 fn hash(text: &str) -> u32 {
-    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    const_fnv1a_hash::fnv1a_hash_str_32(text)
 }
 
 /// Identifies a column's type without the arguments.

@@ -92,9 +92,7 @@ impl TableSchema {
         // FNV-1a is stable across versions, and a collision has no security impact.
         let text = StoredSchema { table_schema: self.clone(), at: (0, 0), of: None }.to_offset();
         let text = format!("{oid} {}", serde_json::Value::Object(text));
-        let hash = text
-            .bytes()
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        let hash = const_fnv1a_hash::fnv1a_hash_str_64(&text);
         format!("{hash:016x}")
     }
 }

@@ -95,7 +95,7 @@ impl Definition {
 /// run of the command, so it is the FNV-1a hash of the name and the target, above the ids that people choose.
 fn server_id(name: &MirrorName, target: &str) -> u32 {
     let text = format!("{name} {target}");
-    let hash = text.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let hash = const_fnv1a_hash::fnv1a_hash_str_32(&text);
     (hash >> 2) | (1 << 30)
 }
 

@@ -93,7 +93,7 @@ fn file(name: &str, headers: &HeaderMap) -> Response {
         return (StatusCode::NOT_FOUND, "Not found.").into_response();
     };
     // Browsers revalidate on every load, so that all files change together after an upgrade.
-    let tag = format!("\"{:016x}\"", fingerprint(content));
+    let tag = format!("\"{:016x}\"", const_fnv1a_hash::fnv1a_hash_str_64(content));
     let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
     let about = [
         (header::ETAG, tag.as_str()),
@@ -105,11 +105,6 @@ fn file(name: &str, headers: &HeaderMap) -> Response {
         return (StatusCode::NOT_MODIFIED, about).into_response();
     }
     (about, [(header::CONTENT_TYPE, *kind)], *content).into_response()
-}
-
-/// FNV-1a.
-fn fingerprint(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 #[cfg(test)]

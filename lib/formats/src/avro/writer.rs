@@ -119,12 +119,14 @@ pub fn container_file(
 
 /// The sync marker: FNV-1a of the schema, twice. It is deterministic, so that the same records give the same file.
 fn marker(text: &[u8]) -> [u8; 16] {
-    let hash =
-        |seed: u64| text.iter().fold(seed, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3));
+    let hash = |mut hasher: fnv::FnvHasher| {
+        std::hash::Hasher::write(&mut hasher, text);
+        std::hash::Hasher::finish(&hasher)
+    };
     let mut marker = [0; 16];
     let (first, second) = marker.split_at_mut(8);
-    first.copy_from_slice(&hash(0xcbf2_9ce4_8422_2325).to_be_bytes());
-    second.copy_from_slice(&hash(0x6c65_7661_6461_0001).to_be_bytes());
+    first.copy_from_slice(&hash(fnv::FnvHasher::default()).to_be_bytes());
+    second.copy_from_slice(&hash(fnv::FnvHasher::with_key(0x6c65_7661_6461_0001)).to_be_bytes());
     marker
 }
 

@@ -103,9 +103,7 @@ pub(super) fn failure(record: &Record) -> Failure {
 
 /// FNV-1a: short, and the same on every node and version.
 fn fingerprint(text: &str) -> String {
-    let hash = text
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let hash = const_fnv1a_hash::fnv1a_hash_str_64(text);
     format!("{hash:016x}")
 }
 
