@@ -1,0 +1,28 @@
+# Runs one command in a fresh Debian container. The Makefile installs everything else that the command needs.
+name: Debian
+on:
+  workflow_call:
+    inputs:
+      command: { type: string, required: true }
+      minutes: { type: number, required: true }
+      conda: { type: boolean, default: false }
+permissions:
+  contents: read
+jobs:
+  run:
+    runs-on: ubuntu-latest
+    timeout-minutes: ${{ inputs.minutes }}
+    container:
+      image: rust:bookworm
+      # Some tests create network namespaces and mount small file systems.
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The check of the public crates builds the released commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        if: inputs.conda
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ${{ inputs.command }}

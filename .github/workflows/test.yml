@@ -1,0 +1,11 @@
+name: Test
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+jobs:
+  test:
+    uses: ./.github/workflows/debian.yml
+    with: { command: .ci/run, minutes: 90 }
