@@ -14,4 +14,4 @@ subcommand=("$1")
 shift
 if [ "${subcommand[0]}" = nextest ]; then subcommand+=("$1"); shift; fi
 # Selecting levada-features resolves the features of the whole workspace: see xtask/features/unify.rs.
-exec cargo "${subcommand[@]}" --locked --package levada-features "$@"
+exec cargo "${subcommand[@]}" --locked --package levada-features --features levada-features/server-tests "$@"

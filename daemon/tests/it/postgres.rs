@@ -11,6 +11,7 @@ use std::fs;
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
+#[levada_server_test::needs_server]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_debezium_configuration_captures_a_table_over_a_restart() {
     let server = Server::start();
@@ -90,6 +91,7 @@ fn example(text: &str, server: &Server, changes: &[(&str, &str)]) -> (String, Va
     (example["name"].as_str().unwrap().to_owned(), example["config"].take())
 }
 
+#[levada_server_test::needs_server]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_example_of_the_query_source_follows_its_tables_over_restarts_and_finds_new_ones() {
     let server = Server::start();
@@ -151,6 +153,7 @@ async fn the_example_of_the_query_source_follows_its_tables_over_restarts_and_fi
     node.stop().await;
 }
 
+#[levada_server_test::needs_server]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_examples_copy_a_table_into_another_database_over_restarts() {
     let server = Server::start();

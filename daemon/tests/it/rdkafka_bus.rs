@@ -13,7 +13,6 @@ use levada_env::Env;
 use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use std::{
     net::TcpListener,
-    path::Path,
     process::Command,
     sync::{Arc, mpsc},
     thread,
@@ -56,7 +55,7 @@ impl ApacheKafka {
         let first = 21_000 + (std::process::id() % 4000) as u16 * 2;
         let port = (first..32_000).find(|port| is_free(*port) && is_free(port + 1)).unwrap();
         let kafka = Self { dir: tempfile::tempdir().unwrap(), port };
-        assert!(kafka.run("start"), "Apache Kafka does not start");
+        assert!(kafka.run("start"), "Apache Kafka does not start; `scripts/setup-test-tools.sh test` installs it");
         kafka
     }
 
@@ -74,13 +73,10 @@ impl Drop for ApacheKafka {
 }
 
 /// `LEVADA_TEST_BOOTSTRAP` names a cluster to check instead.
+#[levada_server_test::needs_server]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_conforms_on_apache_kafka() {
     let named = std::env::var("LEVADA_TEST_BOOTSTRAP").ok();
-    if named.is_none() && !Path::new(ROOT).join("target/test-tools/kafka/libs").exists() {
-        eprintln!("not run: `scripts/setup-test-tools.sh test` installs Apache Kafka");
-        return;
-    }
     let kafka = named.is_none().then(ApacheKafka::start);
     let address = named.or(kafka.as_ref().map(|kafka| format!("127.0.0.1:{}", kafka.port))).unwrap();
     assert_eq!(conformance::failures(&*bus_at(address), &uuid::Uuid::new_v4().to_string()).await, []);

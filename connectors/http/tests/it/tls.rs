@@ -38,6 +38,7 @@ fn server(home: &Path) -> Server {
     Server::over_tls(config.unwrap(), |_, _| Reply::new(200, ""))
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn mutual_tls_verifies_both_sides() {
     let home = tempfile::tempdir().unwrap();

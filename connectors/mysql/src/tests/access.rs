@@ -142,6 +142,7 @@ async fn check_queries(server: &mut Server) {
     assert!(killed.query("SELECT GET_LOCK('held', 600), SLEEP(600)").await.unwrap_err().is_transient());
 }
 
+#[levada_server_test::needs_server]
 #[tokio::test]
 async fn connects_to_mariadb() {
     let files = Certificates::new();
@@ -167,6 +168,7 @@ async fn connects_to_mysql() {
     check_queries(&mut server).await;
 }
 
+#[levada_server_test::needs_server]
 #[tokio::test]
 async fn rejects_a_peer_that_is_silent_foreign_or_without_tls() {
     let greeting =

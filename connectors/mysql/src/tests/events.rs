@@ -152,6 +152,7 @@ fn logged_bytes(events: &[Event]) -> u64 {
     events.last().unwrap().end_position - events[0].position
 }
 
+#[levada_server_test::needs_server]
 #[tokio::test]
 async fn decodes_the_events_of_mariadb() {
     let mut server = Server::start(Flavor::MariaDb, &[]).await;

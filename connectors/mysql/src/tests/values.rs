@@ -197,6 +197,7 @@ async fn check_random_numbers(server: &mut Server) {
     agree(server, "n", &script).await;
 }
 
+#[levada_server_test::needs_server]
 #[tokio::test]
 async fn snapshot_and_stream_agree_on_mariadb() {
     let mut server = Server::start(Flavor::MariaDb, &[]).await;

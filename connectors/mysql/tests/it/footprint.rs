@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_write_nothing_to_a_strict_read_only_replica() {
     let (primary, replica) = (Server::mariadb(&[]), Server::mariadb(&["--gtid-strict-mode", "--read-only"]));

@@ -154,6 +154,7 @@ fn a_reset_binlog_is_a_gap(server: &Server) {
     assert!(error.contains("the binlog was reset"), "{error}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_server_that_keeps_changes_out_of_its_binlog_is_rejected() {
     let (primary, replica) =
@@ -165,6 +166,7 @@ fn a_server_that_keeps_changes_out_of_its_binlog_is_rejected() {
     assert!(error.contains("log_slave_updates") && error.contains("keeps database d out"), "{error}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn mariadbs_binary_types_outlast_their_columns() {
     let server = Server::mariadb(&[]);
@@ -184,6 +186,7 @@ fn mariadbs_binary_types_outlast_their_columns() {
     assert!(!run.has_warned("of table d.t is sent as bytes"));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_failover_repeats_only_an_interrupted_transaction() {
     const MANY: &str = "INSERT INTO keyless SELECT n FROM numbers WHERE n <= 500";
@@ -264,6 +267,7 @@ fn a_new_primary_that_lacks_emitted_transactions_is_a_gap() {
     run.until("the gap is stored", |run| run.has_reported("t", "gap"));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn mariadb_fails_over_by_gtid() {
     fails_over(Server::mariadb(&[]), Server::mariadb(&[]), FOLLOW_MARIADB);

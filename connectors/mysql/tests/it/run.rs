@@ -252,6 +252,7 @@ macro_rules! on_both_servers {
             )+
         }
 
+        #[levada_server_test::needs_server]
         #[test]
         fn on_mariadb() {
             scenarios(&mut $crate::server::Server::mariadb(&[]));

@@ -91,6 +91,7 @@ fn an_offset_inside_a_transaction_is_rejected(server: &Server) {
     assert!(error.contains("is inside a transaction"), "{error}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn mariadb_logs_rolled_back_rows() {
     rolled_back_rows_are_not_emitted(&Server::mariadb(&[]));

@@ -109,6 +109,7 @@ fn until(run: &mut SourceRun, mut is_it: impl FnMut(&mut SourceRun, &[SourceReco
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn unordered_tables_are_read_first_and_excluded_ones_are_skipped() {
     let server = Server::start();

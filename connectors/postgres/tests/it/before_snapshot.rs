@@ -8,6 +8,7 @@ use crate::{
 use levada_connector_api::{Problem, testkit::Offsets};
 use serde_json::json;
 
+#[levada_server_test::needs_server]
 #[test]
 fn events_in_the_snapshot_are_not_repeated_and_a_concurrent_commit_is_sent() {
     let server = Server::start();
@@ -41,6 +42,7 @@ fn events_in_the_snapshot_are_not_repeated_and_a_concurrent_commit_is_sent() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_back() {
     let server = Server::with(&["autovacuum=off"]);
@@ -117,6 +119,7 @@ fn a_later_snapshot_hides_no_deletion() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rows_of_tables_that_inherit_come_in_the_parent_s_topic_too_whatever_its_size() {
     let server = Server::start();
@@ -132,6 +135,7 @@ fn rows_of_tables_that_inherit_come_in_the_parent_s_topic_too_whatever_its_size(
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_default_of_an_added_column_is_in_the_schema_of_its_first_event() {
     const TABLES: usize = 60;
@@ -155,6 +159,7 @@ fn the_default_of_an_added_column_is_in_the_schema_of_its_first_event() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_new_label_of_an_enumeration_is_in_the_schema_of_its_first_row() {
     let server = Server::start();

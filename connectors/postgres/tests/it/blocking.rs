@@ -43,6 +43,7 @@ fn wait_for_end(run: &mut SourceRun, offsets: &Offsets) {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_stream_pauses_after_the_signal_and_resumes_after_the_rows() {
     let server = Server::start();
@@ -99,6 +100,7 @@ fn the_stream_pauses_after_the_signal_and_resumes_after_the_rows() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn signals_of_any_channel_take_queries_and_a_bad_one_harms_nothing() {
     let server = Server::start();
@@ -265,6 +267,7 @@ fn a_blocking_snapshot_comes_in_between_the_chunks_of_an_incremental_one() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_query_that_lacks_a_column_is_abandoned() {
     let server = Server::start();

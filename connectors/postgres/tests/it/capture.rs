@@ -12,6 +12,7 @@ use serde_json::json;
 
 const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY, name text NOT NULL DEFAULT 'x', n int);";
 
+#[levada_server_test::needs_server]
 #[test]
 fn changes_come_as_debeziums_events() {
     let server = Server::start();
@@ -88,6 +89,7 @@ pub(crate) fn store_commit(run: &mut SourceRun, offsets: &Offsets) {
     });
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn identities_toast_and_ddl_are_followed() {
     let server = Server::start();
@@ -126,6 +128,7 @@ fn identities_toast_and_ddl_are_followed() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_index_that_identifies_rows_makes_the_key_everywhere() {
     let server = Server::start();
@@ -145,6 +148,7 @@ fn the_index_that_identifies_rows_makes_the_key_everywhere() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn transactions_truncates_and_messages_have_their_records() {
     let server = Server::start();
@@ -188,6 +192,7 @@ fn transactions_truncates_and_messages_have_their_records() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn filters_masks_and_keys_are_obeyed() {
     let server = Server::start();
@@ -223,6 +228,7 @@ fn filters_masks_and_keys_are_obeyed() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn unknown_array_elements_are_sent_individually_and_types_are_propagated_by_name() {
     let server = Server::start();

@@ -22,6 +22,7 @@ fn events(run: &mut SourceRun, count: usize) -> Vec<String> {
         .collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn values_are_complete_and_only_captured_tables_are_published() {
     let server = server(
@@ -43,6 +44,7 @@ fn values_are_complete_and_only_captured_tables_are_published() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_table_that_loses_its_key_is_unpublished_and_rejoins_after_a_truncation() {
     let server = server("CREATE TABLE t (id int); INSERT INTO t VALUES (1), (2)");
@@ -59,6 +61,7 @@ fn a_table_that_loses_its_key_is_unpublished_and_rejoins_after_a_truncation() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_swapped_table_is_read_after_the_backlog_of_the_old_one_and_a_resync_reloads_it() {
     let server = server("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
@@ -80,6 +83,7 @@ fn a_swapped_table_is_read_after_the_backlog_of_the_old_one_and_a_resync_reloads
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_joining_table_waits_for_its_writers_without_delaying_others() {
     let server =
@@ -102,6 +106,7 @@ fn a_joining_table_waits_for_its_writers_without_delaying_others() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_large_value_is_read_only_once_its_new_key_is_visible() {
     let server = server(

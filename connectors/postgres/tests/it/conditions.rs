@@ -20,6 +20,7 @@ fn ask(run: &SourceRun, kind: &str, filter: &str) {
     run.context.signal(TaskSignal { id: "s".to_owned(), text, next: None });
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_condition_that_escapes_its_statement_is_not_run() {
     let server = Server::start();
@@ -56,6 +57,7 @@ fn a_condition_that_escapes_its_statement_is_not_run() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_query_of_the_configuration_is_one_query() {
     let server = Server::start();
@@ -90,6 +92,7 @@ fn rejects_more_tables_than_fit_an_offset() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_configured_query_that_lacks_columns_is_reported_with_its_key() {
     let server = Server::start();

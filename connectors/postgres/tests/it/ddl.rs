@@ -37,6 +37,7 @@ fn stop(mut run: SourceRun) {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn each_change_is_announced_before_the_first_row_of_the_new_schema() {
     let server = Server::start();

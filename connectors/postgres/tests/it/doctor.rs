@@ -20,6 +20,7 @@ fn advice(server: &Server, keys: &[(&str, &str)]) -> Vec<(String, String)> {
     advice.into_iter().map(|found| (found.key, found.message)).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn advice_includes_the_sql_to_run() {
     let server = Server::start();
@@ -40,6 +41,7 @@ fn advice_includes_the_sql_to_run() {
     assert_eq!(advice(&server, &config), []);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_printed_sql_never_breaks_deletes() {
     let server = Server::start();
@@ -69,6 +71,7 @@ fn the_printed_sql_never_breaks_deletes() {
     assert!(found.iter().any(|(_, text)| text.contains("not captured (\"public\".\"other\")")), "{found:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn masks_without_an_effect_are_findings() {
     let server = Server::start();
@@ -97,6 +100,7 @@ fn masks_without_an_effect_are_findings() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn keys_that_would_change_data_are_rejected_but_a_stored_configuration_runs() {
     let server = Server::start();
@@ -114,6 +118,7 @@ fn keys(found: &[(String, String)]) -> Vec<&str> {
     found.iter().map(|(key, _)| key.as_str()).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn everything_missing_is_found_at_once_and_fixed_by_the_sql() {
     let server = Server::with(&["max_replication_slots=1", "max_wal_senders=3"]);
@@ -158,6 +163,7 @@ fn everything_missing_is_found_at_once_and_fixed_by_the_sql() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn settings_and_rejected_connections_name_their_keys() {
     let mut server = Server::start();
@@ -180,6 +186,7 @@ fn settings_and_rejected_connections_name_their_keys() {
     assert!(found[0].1.contains("ALTER SYSTEM SET wal_level = 'logical'"), "{found:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_lack_of_free_slots_is_transient() {
     let server = Server::with(&["max_replication_slots=1"]);
@@ -192,6 +199,7 @@ fn a_lack_of_free_slots_is_transient() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn missing_columns_and_statements_are_reported_at_their_keys() {
     let server = Server::start();
@@ -213,6 +221,7 @@ fn missing_columns_and_statements_are_reported_at_their_keys() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn validation_runs_no_initial_statement_that_could_write() {
     let server = Server::start();
@@ -225,6 +234,7 @@ fn validation_runs_no_initial_statement_that_could_write() {
     assert_eq!(keys(&found), ["database.initial.statements"], "{found:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn extends_a_shared_publication_and_reports_a_missing_signal_table() {
     let server = Server::start();
@@ -244,6 +254,7 @@ fn extends_a_shared_publication_and_reports_a_missing_signal_table() {
     assert!(about.is_some_and(|text| text.contains("DROP TABLE \"public\".\"b\";")), "{found:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_new_table_that_shares_a_topic_is_reported() {
     let server = Server::start();
@@ -264,6 +275,7 @@ fn a_new_table_that_shares_a_topic_is_reported() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reports_nulls_that_converters_would_turn_into_defaults() {
     let server = Server::start();
@@ -276,6 +288,7 @@ fn reports_nulls_that_converters_would_turn_into_defaults() {
     assert_eq!(reported(&[("column.exclude.list", "public.a.n")]), None);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_unresolved_placeholder_is_not_sent_as_a_password() {
     let server = Server::start();
@@ -283,6 +296,7 @@ fn an_unresolved_placeholder_is_not_sent_as_a_password() {
     assert!(keys(&found) == ["database.password"] && found[0].1.contains("config.providers"), "{found:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_table_without_its_schema_gets_the_fix() {
     let server = Server::start();

@@ -39,6 +39,7 @@ fn pair() -> (Server, Server) {
     (primary, standby)
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_promoted_standby_resumes_where_the_primary_ended() {
     let (mut primary, standby) = pair();
@@ -103,6 +104,7 @@ fn a_promoted_standby_resumes_where_the_primary_ended() {
 }
 
 /// A standby does not report which transactions its snapshots miss, so the slot's changes cannot be compared with them.
+#[levada_server_test::needs_server]
 #[test]
 fn a_first_snapshot_of_a_standby_skips_no_change() {
     let (primary, standby) = pair();
@@ -147,6 +149,7 @@ fn a_slot_that_timed_out_is_reported_with_the_setting() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn generated_columns_come_where_the_publication_has_them() {
     let server = Server::newer(&[]);

@@ -48,6 +48,7 @@ fn all(run: &mut SourceRun, records: &mut Vec<SourceRecord>, count: usize) {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reconnects_when_a_snapshot_connection_falls_silent_or_breaks() {
     let server = Server::start();
@@ -92,6 +93,7 @@ fn reconnects_when_the_stream_falls_silent() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn statement_time_outs_of_a_role_do_not_end_a_snapshot_and_a_cancelled_statement_is_tried_again() {
     let server = Server::start();
@@ -120,6 +122,7 @@ fn statement_time_outs_of_a_role_do_not_end_a_snapshot_and_a_cancelled_statement
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_changed_password_fails_the_task_and_the_new_one_resumes_it() {
     let server = Server::start();
@@ -156,6 +159,7 @@ fn a_changed_password_fails_the_task_and_the_new_one_resumes_it() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_dropped_publication_fails_the_task_with_the_fix() {
     for server in [Server::start(), Server::newer(&[])] {
@@ -185,6 +189,7 @@ fn wait_for_check(run: &mut SourceRun) {
     run.poll_until(|run| run.context.progress().is_some_and(|reported| reported.gauges.iter().any(is_active)));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_unpublished_table_fails_the_task_and_a_dropped_one_is_reported() {
     let server = Server::start();
@@ -206,6 +211,7 @@ fn an_unpublished_table_fails_the_task_and_a_dropped_one_is_reported() {
 }
 
 /// A table swap: the new table takes the name, and the old one is kept under another.
+#[levada_server_test::needs_server]
 #[test]
 fn a_table_renamed_out_of_the_filters_is_reported_and_its_successor_is_captured() {
     let server = Server::start();
@@ -267,6 +273,7 @@ fn a_thousand_tables_are_read_and_streamed() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn names_of_any_kind_and_values_at_the_edges_are_captured() {
     let server = Server::start();

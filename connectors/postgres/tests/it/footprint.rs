@@ -22,6 +22,7 @@ pub(crate) fn remedy(run: &mut SourceRun, kind: &DiagnosticKind, table: Option<&
     found.remedies[0].action.to_string()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn exactly_the_tables_whose_updates_fail_are_reported() {
     let server = Server::newer(&[]);
@@ -71,6 +72,7 @@ fn exactly_the_tables_whose_updates_fail_are_reported() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_row_filter_and_the_column_list_of_a_root_count_for_its_partitions() {
     let server = Server::newer(&[]);
@@ -90,6 +92,7 @@ fn the_row_filter_and_the_column_list_of_a_root_count_for_its_partitions() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_mirror_unpublishes_a_table_that_it_cannot_keep_writable() {
     let server = Server::newer(&[]);
@@ -106,6 +109,7 @@ fn a_mirror_unpublishes_a_table_that_it_cannot_keep_writable() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_blocked_source_lets_the_server_shut_down() {
     let mut server = Server::start();
@@ -124,6 +128,7 @@ fn a_blocked_source_lets_the_server_shut_down() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_replica_identity_is_set_with_a_lock_timeout_and_only_once() {
     let server = Server::start();
@@ -142,6 +147,7 @@ fn a_replica_identity_is_set_with_a_lock_timeout_and_only_once() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn later_changes_of_the_set_up_are_reported_and_omissions_are_remembered() {
     let server = Server::with(&["synchronous_commit=local"]);
@@ -168,6 +174,7 @@ fn later_changes_of_the_set_up_are_reported_and_omissions_are_remembered() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_null_stays_null_under_a_later_or_unvalidated_constraint() {
     let server = Server::newer(&[]);
@@ -184,6 +191,7 @@ fn a_null_stays_null_under_a_later_or_unvalidated_constraint() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_stay_on_the_server_of_the_stream() {
     let mut primary = Server::start();

@@ -70,6 +70,7 @@ fn another_server_behind_the_address_is_noticed() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_lost_slot_is_reported_with_its_reason() {
     let server =
@@ -102,6 +103,7 @@ fn a_lost_slot_is_reported_with_its_reason() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn missing_setup_is_reported_with_the_sql_to_run() {
     let server = Server::start();
@@ -126,6 +128,7 @@ fn missing_setup_is_reported_with_the_sql_to_run() {
     assert!(text.contains("ssl=on"), "{text}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
     for (server, skips_publication) in [(Server::start(), false), (Server::newer(&[]), true)] {
@@ -226,6 +229,7 @@ fn schemas_and_rows_of_another_server_are_announced_and_read_again() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_table_that_was_taken_out_of_the_publication_meanwhile_is_a_gap_and_a_new_one_is_none() {
     let server = Server::start();

@@ -6,6 +6,7 @@ use serde_json::json;
 
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_frozen_server_is_reported_until_it_responds() {
     let server = Server::start();
@@ -26,6 +27,7 @@ fn a_frozen_server_is_reported_until_it_responds() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_published_table_without_a_key_degrades_the_source_and_its_inserts_come() {
     for mode in ["filtered", "all_tables"] {

@@ -21,6 +21,7 @@ fn streamed(server: &Server) -> i64 {
     server.sql("SELECT coalesce(sum(stream_count), 0) FROM pg_stat_replication_slots").parse().unwrap()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn delivers_only_committed_transactions_in_commit_order() {
     let server = Server::with(&["logical_decoding_work_mem=64kB"]);
@@ -62,6 +63,7 @@ fn delivers_only_committed_transactions_in_commit_order() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_half_stored_large_transaction_resumes_at_its_next_event() {
     for streaming in ["on", "off"] {
@@ -178,6 +180,7 @@ fn rejected_by_policy(bytes: usize, limit: usize) {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_value_above_the_limit_is_rejected_with_its_location() {
     rejected_by_policy(64_000_000, 1_000_000);

@@ -24,6 +24,7 @@ fn reported(run: &SourceRun, words: &str) -> usize {
 const HOLDER: &str = "SELECT active_pid FROM pg_replication_slots";
 
 /// Reading a default's expression waits for the table's lock. Nothing else that an announcement needs does.
+#[levada_server_test::needs_server]
 #[test]
 fn a_row_of_a_locked_table_arrives_or_waits_while_status_updates_continue() {
     for (default, waits) in [("", false), ("DEFAULT 7", true)] {
@@ -56,6 +57,7 @@ fn a_row_of_a_locked_table_arrives_or_waits_while_status_updates_continue() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_chunk_of_a_locked_table_is_deferred_and_the_stream_continues() {
     let server = Server::with(&[SHORT_SENDER_TIMEOUT]);
@@ -81,6 +83,7 @@ fn a_chunk_of_a_locked_table_is_deferred_and_the_stream_continues() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_snapshot_warns_of_a_lock_and_retries_after_its_timeout() {
     let server = Server::start();
@@ -99,6 +102,7 @@ fn a_snapshot_warns_of_a_lock_and_retries_after_its_timeout() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_snapshot_reports_that_its_slot_waits_for_a_transaction() {
     let server = Server::start();
@@ -112,6 +116,7 @@ fn a_snapshot_reports_that_its_slot_waits_for_a_transaction() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_heartbeat_on_a_locked_table_times_out_and_changes_continue() {
     let server = Server::with(&[SHORT_SENDER_TIMEOUT]);

@@ -259,6 +259,7 @@ const MIGRATIONS: &[(&str, &str, Way)] = &[
     ),
 ];
 
+#[levada_server_test::needs_server]
 #[test]
 fn every_migration_of_a_backlog_is_followed() {
     let create = |(name, ..): &(&str, &str, Way)| {
@@ -294,6 +295,7 @@ fn every_migration_of_a_backlog_is_followed() {
     assert_eq!(mirror.run.as_ref().unwrap().context.problems(), []);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn topics_follow_tables_and_a_dropped_copy_needs_a_confirmation() {
     let tables = "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1);
@@ -323,6 +325,7 @@ fn topics_follow_tables_and_a_dropped_copy_needs_a_confirmation() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_table_that_is_dropped_and_created_between_two_scans_is_held() {
     let create = |name: &str| format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1);");
@@ -344,6 +347,7 @@ fn a_table_that_is_dropped_and_created_between_two_scans_is_held() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_database_that_is_restored_on_the_same_server_is_held() {
     let mut mirror = Mirror::new(Server::start(), "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
@@ -363,6 +367,7 @@ fn a_database_that_is_restored_on_the_same_server_is_held() {
     assert_eq!(mirror.copy("t").lines(), ["2"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn changes_that_leave_the_same_columns_and_files_are_found() {
     let mut mirror = Mirror::new(
@@ -387,6 +392,7 @@ fn changes_that_leave_the_same_columns_and_files_are_found() {
     );
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn unfit_tables_are_named_and_an_excluded_table_stays_writable() {
     let mut mirror = Mirror::with(
@@ -407,6 +413,7 @@ fn unfit_tables_are_named_and_an_excluded_table_stays_writable() {
     assert_eq!(mirror.server.sql(altered), "t_old");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn values_arrive_at_least_as_text() {
     let mut mirror = Mirror::new(
@@ -437,6 +444,7 @@ fn values_arrive_at_least_as_text() {
     assert_eq!(mirror.changes("computed"), ["omitted"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn one_table_never_stops_the_others_or_the_application() {
     let mut mirror = Mirror::new(
@@ -463,6 +471,7 @@ fn one_table_never_stops_the_others_or_the_application() {
     mirror.assert_equal("parted");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_unchanged_large_key_keeps_its_row() {
     let mut mirror = Mirror::new(
@@ -477,6 +486,7 @@ fn an_unchanged_large_key_keeps_its_row() {
     assert_eq!(mirror.copy("t").reads, 1);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_value_above_the_limit_stops_only_its_table() {
     let create =
@@ -502,6 +512,7 @@ fn a_value_above_the_limit_stops_only_its_table() {
     assert!(!mirror.has_problem("is stopped"));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rows_written_while_a_table_is_published_arrive() {
     let mut mirror = Mirror::new(Server::start(), "CREATE TABLE other (id int PRIMARY KEY)");
@@ -518,6 +529,7 @@ fn rows_written_while_a_table_is_published_arrive() {
 }
 
 /// The source's role cannot see what the session of another role is doing.
+#[levada_server_test::needs_server]
 #[test]
 fn an_open_transaction_at_a_restart_delays_reads_only_with_a_synchronous_standby() {
     let mut mirror = Mirror::new(Server::start(), "CREATE TABLE other (id int PRIMARY KEY)");
@@ -541,6 +553,7 @@ fn an_open_transaction_at_a_restart_delays_reads_only_with_a_synchronous_standby
     mirror.assert_equal("other");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_inheriting_table_has_its_own_copy() {
     let tables = "CREATE TABLE parent (id int PRIMARY KEY, n int, g int GENERATED ALWAYS AS (n) STORED);
@@ -554,6 +567,7 @@ fn an_inheriting_table_has_its_own_copy() {
     assert_eq!(mirror.copy("parent").lines(), ["1|5|5", "2||"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_dropped_publication_or_an_unpublished_table_is_a_gap_that_is_reported() {
     for (server, damage) in [
@@ -574,6 +588,7 @@ fn a_dropped_publication_or_an_unpublished_table_is_a_gap_that_is_reported() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn snapshot_reload_replaces_only_the_targets_of_the_first_tables() {
     let table = |name| format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1)");
@@ -587,6 +602,7 @@ fn snapshot_reload_replaces_only_the_targets_of_the_first_tables() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn generated_columns_of_postgresql_18_arrive_or_are_named() {
     let mut mirror = Mirror::new(
@@ -604,6 +620,7 @@ fn generated_columns_of_postgresql_18_arrive_or_are_named() {
     assert!(mirror.has_problem("public.unsafe is not mirrored"));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_lost_slot_is_reported_and_another_server_is_held() {
     let tables = "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE keyless (v int); INSERT INTO keyless VALUES (1)";
@@ -632,6 +649,7 @@ fn a_lost_slot_is_reported_and_another_server_is_held() {
     mirror.assert_equal("keyless");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_reload_under_concurrent_writes_loses_and_repeats_nothing() {
     let tables = "CREATE TABLE log (v int); INSERT INTO log SELECT n % 10 FROM generate_series(1, 1000) n";
@@ -651,6 +669,7 @@ fn a_reload_under_concurrent_writes_loses_and_repeats_nothing() {
     assert_eq!(mirror.copy("log").reloads.len(), 4);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_share_a_session_and_an_unchanged_catalog_is_not_scanned() {
     let tables = (0..5).map(|table| {

@@ -30,6 +30,7 @@ fn tables(run: &mut SourceRun, count: usize) -> Vec<Json> {
     records.iter().map(|record| json!([event(record)["topic"], event(record)["key"]["id"]])).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn without_the_root_each_partition_is_a_table_of_its_own_attached_or_detached() {
     let server = Server::start();
@@ -59,6 +60,7 @@ fn without_the_root_each_partition_is_a_table_of_its_own_attached_or_detached() 
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn partitions_that_are_not_all_captured_are_published_one_by_one() {
     let server = Server::start();
@@ -84,6 +86,7 @@ fn partitions_that_are_not_all_captured_are_published_one_by_one() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn with_the_root_all_rows_are_the_root_s_and_its_changes_are_announced_once() {
     for publication in [FILTERED, ("publication.autocreate.mode", "all_tables")] {
@@ -129,6 +132,7 @@ fn with_the_root_all_rows_are_the_root_s_and_its_changes_are_announced_once() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_new_table_is_published_while_the_task_runs_or_the_sql_is_reported() {
     let server = Server::start();

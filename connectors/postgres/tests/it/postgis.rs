@@ -26,6 +26,7 @@ fn next(run: &mut SourceRun) -> Json {
     json(&records[0].value)["after"].clone()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn geometries_and_geographies_are_their_binary_form_with_their_reference_system() {
     let server = Server::start();

@@ -18,6 +18,7 @@ fn reported(run: &mut SourceRun, is_it: impl Fn(&Progress) -> bool) -> Progress 
     run.context.progress().unwrap()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reports_snapshot_progress_and_stream_lag() {
     let server = Server::start();
@@ -80,6 +81,7 @@ fn a_slot_that_retains_too_much_is_reported_once_and_kept_by_default() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn past_the_limit_the_task_stops_and_the_slot_is_kept_or_dropped() {
     for (policy, slots) in [("pause", "1"), ("drop", "0")] {
@@ -106,6 +108,7 @@ fn past_the_limit_the_task_stops_and_the_slot_is_kept_or_dropped() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_phase_is_done_after_a_snapshot_without_streaming() {
     let server = Server::start();

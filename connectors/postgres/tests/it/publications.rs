@@ -27,6 +27,7 @@ fn all(run: &mut SourceRun, count: usize) -> Vec<String> {
     reported
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn partitions_come_as_the_publication_says_and_none_of_their_rows_is_missing() {
     let server = Server::start();
@@ -65,6 +66,7 @@ fn partitions_come_as_the_publication_says_and_none_of_their_rows_is_missing() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn changes_from_before_the_publication_showed_the_partitioned_table_are_not_lost() {
     let server = Server::start();
@@ -86,6 +88,7 @@ fn changes_from_before_the_publication_showed_the_partitioned_table_are_not_lost
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn two_connectors_share_a_publication_and_neither_takes_the_other_s_tables() {
     let server = Server::start();
@@ -105,6 +108,7 @@ fn two_connectors_share_a_publication_and_neither_takes_the_other_s_tables() {
     two.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_slot_that_another_connector_reads_is_reported_with_its_name() {
     let server = Server::start();
@@ -138,6 +142,7 @@ fn a_slot_that_another_connector_reads_is_reported_with_its_name() {
     second.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_new_table_without_replica_identity_is_skipped_and_reported() {
     let server = Server::start();
@@ -172,6 +177,7 @@ fn a_new_table_without_replica_identity_is_skipped_and_reported() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tables_that_the_publication_lacks_are_reported_until_somebody_adds_them() {
     let server = Server::start();

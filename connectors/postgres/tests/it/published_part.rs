@@ -8,6 +8,7 @@ fn rows(run: &mut SourceRun, count: usize) -> Vec<String> {
     run.take(count).unwrap().iter().map(|record| json(&record.value)["after"].to_string()).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn every_kind_of_snapshot_applies_the_row_filter_and_the_column_list() {
     let server = Server::start();

@@ -140,6 +140,7 @@ fn crash_and_resume(server: &Server, preset: &[(&str, &str)]) {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_read_in_ranges_resumes_after_a_crash_and_misses_no_change() {
     for preset in [&[][..], &[("preset", "mirror")]] {

@@ -93,21 +93,25 @@ fn rules_follow_migrations(preset: &[(&str, &str)]) {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn without_a_preset() {
     rules_follow_migrations(&[]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn in_a_mirror() {
     rules_follow_migrations(&[("preset", "mirror")]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn in_a_change_log() {
     rules_follow_migrations(&[("preset", "changes")]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rules_follow_attached_and_detached_partitions() {
     let server = Server::start();

@@ -14,6 +14,7 @@ fn after(record: &levada_connector_api::SourceRecord) -> Json {
     json(&record.value)["after"].clone()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn unchanged_large_values_are_reselected_also_after_a_key_change() {
     let server = Server::start();
@@ -52,6 +53,7 @@ fn unchanged_large_values_are_reselected_also_after_a_key_change() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn nulls_masks_and_columns_follow_the_configuration() {
     let server = Server::start();
@@ -86,6 +88,7 @@ fn nulls_masks_and_columns_follow_the_configuration() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_event_key_finds_rows_of_keyless_tables_and_failures_are_handled_as_configured() {
     let server = Server::start();
@@ -127,6 +130,7 @@ fn the_event_key_finds_rows_of_keyless_tables_and_failures_are_handled_as_config
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn values_beyond_the_batch_limit_are_delivered_early_in_order() {
     let server = Server::start();
@@ -152,6 +156,7 @@ fn values_beyond_the_batch_limit_are_delivered_early_in_order() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn validation_rejects_other_post_processors() {
     let server = Server::start();

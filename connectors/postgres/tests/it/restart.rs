@@ -39,6 +39,7 @@ fn a_half_committed_transaction_resumes_at_its_next_event() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_backlog_arrives_completely_and_new_changes_follow_it() {
     let server = Server::start();
@@ -72,6 +73,7 @@ fn a_backlog_arrives_completely_and_new_changes_follow_it() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_server_that_dies_is_waited_for() {
     let mut server = Server::start();

@@ -65,6 +65,7 @@ fn secured(method: &str) -> (Server, String, String) {
     (server, own, foreign_dir.join("ca.crt").to_str().unwrap().to_owned())
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn every_sslmode_behaves_as_in_libpq() {
     let (server, own, foreign) = secured("scram-sha-256");
@@ -101,6 +102,7 @@ fn every_sslmode_behaves_as_in_libpq() {
     works(&[("database.hostname", &format!("{free},127.0.0.1"))]).unwrap();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn older_passwords_work_too() {
     let (server, ..) = secured("md5");
@@ -113,6 +115,7 @@ fn older_passwords_work_too() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_server_on_this_machine_is_reached_by_its_unix_socket() {
     let mut server = Server::start();

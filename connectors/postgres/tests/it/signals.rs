@@ -105,6 +105,7 @@ fn a_table_is_read_again_while_it_changes_and_across_a_restart() {
     });
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn signals_filter_pause_resume_and_stop() {
     let server = Server::start();
@@ -246,6 +247,7 @@ fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
 }
 
 /// A snapshot does not list a running transaction that is newer than every one that has ended.
+#[levada_server_test::needs_server]
 #[test]
 fn after_a_restart_a_chunk_waits_for_the_newest_commit_too() {
     let server = Server::with(&["autovacuum=off"]);
@@ -277,6 +279,7 @@ fn after_a_restart_a_chunk_waits_for_the_newest_commit_too() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_reader_that_may_not_write_has_incremental_snapshots_of_an_idle_database() {
     let server = Server::start();
@@ -302,6 +305,7 @@ fn a_reader_that_may_not_write_has_incremental_snapshots_of_an_idle_database() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn signals_come_from_the_worker_a_topic_and_a_file() {
     let server = Server::start();
@@ -373,6 +377,7 @@ fn unreadable_tables_are_reported_and_the_stream_continues() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_signal_taken_by_a_failed_reader_is_executed_by_the_next() {
     let server = Server::start();
@@ -407,6 +412,7 @@ fn a_signal_taken_by_a_failed_reader_is_executed_by_the_next() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_slot_is_dropped_on_a_stop_during_a_chunk() {
     let server = Server::start();

@@ -12,6 +12,7 @@ fn partition() -> levada_connector_api::OffsetMap {
     json!({"server": "p"}).as_object().unwrap().clone()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_snapshot_comes_first_and_the_stream_follows_it() {
     let server = Server::start();
@@ -119,6 +120,7 @@ fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tables_are_read_side_by_side_as_of_one_moment() {
     let server = Server::start();
@@ -154,6 +156,7 @@ fn tables_are_read_side_by_side_as_of_one_moment() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn overrides_and_lists_choose_what_is_read() {
     let server = Server::start();

@@ -45,6 +45,7 @@ const MIGRATIONS: &[(&str, &str, &[&str])] = &[
     ("shaped", "ALTER TABLE @ ADD b box", &["notice omitted"]),
 ];
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
     let server = Server::start();
@@ -87,6 +88,7 @@ fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_running_source_finds_truncations_shifted_keys_and_new_tables() {
     let server = Server::start();

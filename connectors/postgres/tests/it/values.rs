@@ -70,6 +70,7 @@ fn after(record: &SourceRecord) -> Json {
     json(&record.value)["after"].clone()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn every_type_has_its_value_in_snapshot_and_stream() {
     let server = Server::start();
@@ -98,6 +99,7 @@ fn every_type_has_its_value_in_snapshot_and_stream() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_modes_change_the_forms() {
     let server = Server::start();

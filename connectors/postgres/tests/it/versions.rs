@@ -26,6 +26,7 @@ fn run_on_newer(filters: &[&str]) {
     assert!(!reported.contains("test result: ok. 0 passed"), "no test was run: {reported}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_newer_version_does_the_same() {
     run_on_newer(&CHOSEN);

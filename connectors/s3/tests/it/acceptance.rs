@@ -6,6 +6,7 @@ use levada_connector_api::{
     testkit::{check_info, config},
 };
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_sinks_report_invalid_configurations() {
     let bucket = Bucket::new();
@@ -22,6 +23,7 @@ fn errors(connector: &dyn SinkConnector, config: &Config) -> Vec<(String, String
     info.config_def.validate(config).errors().into_iter().map(|error| (error.key, error.message)).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rules_between_keys_name_the_key_and_the_fix() {
     let bucket = Bucket::new();
@@ -46,6 +48,7 @@ fn rules_between_keys_name_the_key_and_the_fix() {
     assert!(found[0].0 == "aws.s3.bucket.name" && found[0].1.contains("Missing required"), "{found:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_bucket_that_is_missing_is_found_at_validation() {
     let bucket = Bucket::new();

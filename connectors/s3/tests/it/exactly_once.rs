@@ -73,11 +73,13 @@ fn commit_until_past(run: &mut levada_connector_api::testkit::SinkRun, group: &m
     panic!("{group:?} does not come past {offset}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn files_closed_by_count() {
     (1..4).for_each(|seed| crash_often(seed, &[]));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn files_closed_by_the_clock_with_names_by_the_clock() {
     let keys = [
@@ -91,6 +93,7 @@ fn files_closed_by_the_clock_with_names_by_the_clock() {
     (1..4).for_each(|seed| crash_often(seed, &keys));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_boundary_is_kept_when_the_configuration_changes() {
     let bucket = Bucket::new();

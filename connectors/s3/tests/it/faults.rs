@@ -11,6 +11,7 @@ use levada_connector_api::{
 };
 use levada_connector_s3::sources;
 
+#[levada_server_test::needs_server]
 #[test]
 fn each_record_is_in_one_object_whatever_fails() {
     let bucket = Bucket::new();
@@ -38,6 +39,7 @@ fn each_record_is_in_one_object_whatever_fails() {
     assert!(proxy.seen(Fault::Lost) && proxy.seen(Fault::Cut) && proxy.seen(Fault::Rejected(400, "ExpiredToken")));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_multipart_upload_resumes_where_it_failed() {
     let bucket = Bucket::new();
@@ -93,17 +95,20 @@ fn uploads_after_a_crash(left: &[&'static str], script: fn(&str, usize, usize) -
     left.iter().copied().filter(|key| open.contains(&format!("<Key>{key}</Key>"))).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn aborts_stale_uploads_of_the_tasks_partitions() {
     let left = ["t-0-0.csv", "t-1-70.csv", "t-2-0.csv", "t-0-1-0.csv", "u-0-0.csv"];
     assert_eq!(uploads_after_a_crash(&left, |_, _, _| Fault::None), ["t-2-0.csv", "t-0-1-0.csv", "u-0-0.csv"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn aborts_a_recent_upload_once_its_object_is_complete() {
     assert_eq!(uploads_after_a_crash(&["t-0-0.csv", "t-1-70.csv"], |_, _, _| Fault::Young), ["t-1-70.csv"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_complete_object_is_committed_although_the_abort_fails() {
     let bucket = Bucket::new();
@@ -131,6 +136,7 @@ fn a_complete_object_is_committed_although_the_abort_fails() {
     assert!(proxy.seen(Fault::Lost));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_interrupted_download_resumes() {
     let bucket = Bucket::new();

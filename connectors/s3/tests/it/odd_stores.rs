@@ -69,6 +69,7 @@ fn write_large_object(bucket: &Bucket, proxy: &Proxy, keys: &[(&str, &str)], gro
     run
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_store_with_object_lock_and_without_conditions_or_checksums_works() {
     let bucket = Bucket::new();
@@ -94,6 +95,7 @@ fn a_store_with_object_lock_and_without_conditions_or_checksums_works() {
     assert!(!proxy.seen(Fault::Rejected(400, "InvalidArgument")));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_upload_that_cannot_be_completed_restarts_the_task() {
     let bucket = Bucket::new();

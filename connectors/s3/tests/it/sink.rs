@@ -49,6 +49,7 @@ fn written(connector: &mut dyn SinkConnector, config: Config, records: &[SinkRec
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn files_are_closed_by_their_count_and_named_as_confluents() {
     let bucket = Bucket::new();
@@ -59,6 +60,7 @@ fn files_are_closed_by_their_count_and_named_as_confluents() {
     assert!(head.contains("x-amz-meta-connect-end-offset: 6"), "{head}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn files_are_partitioned_and_compressed_as_configured() {
     let bucket = Bucket::new();
@@ -80,9 +82,11 @@ fn files_are_partitioned_and_compressed_as_configured() {
     assert_eq!(compressed[..2], [0x1f, 0x8b]);
     let tags = bucket.request("GET", "/t/country=FR/t%2B0%2B000.json.gz?tagging", b"").2;
     let tags = String::from_utf8(tags).unwrap();
-    assert!(tags.contains("<Key>endOffset</Key><Value>2</Value>") || tags.contains("endOffset"), "{tags}");
+    let tags: String = tags.split_whitespace().collect();
+    assert!(tags.contains("<Key>endOffset</Key><Value>2</Value>"), "{tags}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn large_objects_are_written_in_parts() {
     let bucket = Bucket::new();
@@ -106,6 +110,7 @@ fn large_objects_are_written_in_parts() {
     assert_eq!(bucket.open_uploads(), 0);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn many_open_files_wait_on_disk() {
     let bucket = Bucket::new();
@@ -139,6 +144,7 @@ fn many_open_files_wait_on_disk() {
     assert_eq!(ids, (0..40_000).collect::<Vec<_>>());
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn aivens_names_and_lines() {
     let bucket = Bucket::new();
@@ -173,6 +179,7 @@ fn aivens_names_and_lines() {
     assert_eq!((bucket.keys(), bucket.lines()), (vec!["k".to_owned()], vec!["newer".to_owned()]));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn aivens_names_have_one_extension() {
     let template = [("file.name.template", "{{topic}}-{{partition}}-{{start_offset}}.jsonl.gz")];
@@ -184,6 +191,7 @@ fn aivens_names_have_one_extension() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn aivens_prefix_is_filled_in() {
     for key in ["aws.s3.prefix", "aws_s3_prefix"] {
@@ -196,6 +204,7 @@ fn aivens_prefix_is_filled_in() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_unwritable_record_affects_no_other() {
     let bucket = Bucket::new();
@@ -216,6 +225,7 @@ fn an_unwritable_record_affects_no_other() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn plain_json_gets_a_schema_for_parquet() {
     let bucket = Bucket::new();

@@ -34,6 +34,7 @@ fn read(run: &mut SourceRun, count: usize) -> Vec<SourceRecord> {
     records
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn restores_a_topic_unchanged() {
     let bucket = Bucket::new();
@@ -88,6 +89,7 @@ fn restores_a_topic_unchanged() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn any_objects_are_read_by_their_names() {
     let bucket = Bucket::new();
@@ -114,6 +116,7 @@ fn any_objects_are_read_by_their_names() {
     run.expect_nothing();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn any_objects_are_read_from_the_given_directory_only() {
     let bucket = Bucket::new();
@@ -129,6 +132,7 @@ fn any_objects_are_read_from_the_given_directory_only() {
     run.expect_nothing();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_damaged_object_is_rejected_or_skipped() {
     let bucket = Bucket::new();
@@ -144,6 +148,7 @@ fn a_damaged_object_is_rejected_or_skipped() {
     assert_eq!(read(&mut run, 2).len(), 2);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn objects_of_keys_are_not_restored_as_values() {
     let bucket = Bucket::new();
@@ -157,6 +162,7 @@ fn objects_of_keys_are_not_restored_as_values() {
     run.expect_nothing();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn csv_is_read_by_its_header_across_a_restart() {
     let bucket = Bucket::new();

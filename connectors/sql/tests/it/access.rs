@@ -62,6 +62,7 @@ fn names_the_key_and_the_fix(database: &Database) {
     assert_finding(&sink.advice(&config(&[])), "connection.url", "cannot connect to 127.0.0.1");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_sink_skips_read_only_hosts() {
     let (replica, primary) = (Database::mariadb(&["--read-only".to_owned()]), Database::mariadb(&[]));
@@ -77,6 +78,7 @@ fn a_sink_skips_read_only_hosts() {
     assert_eq!(replica.sql("SHOW TABLES"), [""; 0]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn mariadb_verifies_certificates_as_the_url_says() {
     verifies_certificates("access::mariadb_verifies_certificates_as_the_url_says", Database::mariadb);

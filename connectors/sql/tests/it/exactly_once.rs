@@ -107,6 +107,7 @@ fn rejects_a_recreated_topic(database: &Database) {
     assert!(error.message.contains("DELETE /connectors/test/offsets"), "{error}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn resumes_after_the_server_is_killed() {
     let database = Database::mariadb(&["--innodb-flush-log-at-trx-commit=1".to_owned()]);

@@ -3,6 +3,7 @@
 /// Runs each of these scenarios, functions of a [`database::Database`], on every server or on every database.
 macro_rules! scenarios {
     (servers: $($scenario:ident),+ $(,)?) => {
+        #[levada_server_test::needs_server]
         #[test]
         fn mariadb() {
             let database = crate::database::Database::mariadb(&[]);

@@ -172,6 +172,7 @@ fn stores_plain_json(database: &Database) {
     assert_eq!(database.sql("SELECT * FROM t"), ["t|0|5|1|x"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn previews_tables_and_statements_without_a_database() {
     let database = Database::sqlite();

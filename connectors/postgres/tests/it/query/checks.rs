@@ -11,6 +11,7 @@ fn errors(server: &Server, class: &str, keys: &[(&str, &str)]) -> Vec<(String, S
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reports_every_finding_under_its_key() {
     let server = Server::start();
@@ -76,6 +77,7 @@ fn reports_every_finding_under_its_key() {
     );
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reports_connection_errors_under_the_key_to_fix() {
     let server = Server::start();

@@ -7,6 +7,7 @@ use levada_connector_api::{
     testkit::{Offsets, SourceRun},
 };
 
+#[levada_server_test::needs_server]
 #[test]
 fn rows_of_transactions_that_end_late_are_not_missed() {
     let server = Server::start();
@@ -39,6 +40,7 @@ fn rows_of_transactions_that_end_late_are_not_missed() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn loses_no_rows_when_the_server_crashes_during_a_poll() {
     let mut server = Server::start();
@@ -67,6 +69,7 @@ fn loses_no_rows_when_the_server_crashes_during_a_poll() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn resumes_after_the_last_batch_when_the_connection_breaks() {
     let server = Server::start();
@@ -91,6 +94,7 @@ fn resumes_after_the_last_batch_when_the_connection_breaks() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_dropped_table_does_not_hold_up_the_others_and_columns_may_change() {
     let server = Server::start();
@@ -122,6 +126,7 @@ fn a_dropped_table_does_not_hold_up_the_others_and_columns_may_change() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_table_that_is_locked_holds_up_neither_polls_nor_the_stop() {
     let server = Server::start();
@@ -136,6 +141,7 @@ fn a_table_that_is_locked_holds_up_neither_polls_nor_the_stop() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn does_not_retry_errors_that_only_the_user_can_fix() {
     let server = Server::start();
@@ -152,6 +158,7 @@ fn does_not_retry_errors_that_only_the_user_can_fix() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_hot_standby_is_read_like_any_other_server() {
     let mut primary = Server::start();

@@ -30,6 +30,7 @@ fn well(run: &mut SourceRun) {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reports_open_transactions_locks_and_restarted_sequences() {
     let server = Server::start();
@@ -60,6 +61,7 @@ fn reports_open_transactions_locks_and_restarted_sequences() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_server_that_is_frozen_down_or_full_is_reported() {
     let mut server = Server::with(&["max_connections=6", "superuser_reserved_connections=0"]);
@@ -90,6 +92,7 @@ fn a_server_that_is_frozen_down_or_full_is_reported() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_source_whose_last_table_was_dropped_keeps_a_task_that_reports_it() {
     let server = Server::start();
@@ -107,6 +110,7 @@ fn a_source_whose_last_table_was_dropped_keeps_a_task_that_reports_it() {
     assert_eq!(connector.task_configs(3).unwrap()[0]["tables"], r#"[["public","t"]]"#);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_task_that_is_not_polled_holds_no_lock() {
     let server = Server::start();

@@ -23,6 +23,7 @@ fn position(offsets: &Offsets, table: &str) -> Json {
 const INCREMENTING: [(&str, &str); 2] = [("mode", "incrementing"), ("table.whitelist", "t")];
 const TIMESTAMP: [(&str, &str); 3] = [("mode", "timestamp"), ("table.whitelist", "t"), ("timestamp.column.name", "at")];
 
+#[levada_server_test::needs_server]
 #[test]
 fn bulk_mode_reads_all_rows_in_every_poll() {
     let server = Server::start();
@@ -45,6 +46,7 @@ fn bulk_mode_reads_all_rows_in_every_poll() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn incrementing_mode_resumes_after_the_last_row() {
     let server = Server::start();
@@ -66,6 +68,7 @@ fn incrementing_mode_resumes_after_the_last_row() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_offset_never_splits_rows_with_one_timestamp() {
     let server = Server::start();
@@ -98,6 +101,7 @@ fn an_offset_never_splits_rows_with_one_timestamp() {
     panic!("the end was never reached: {}", stored(&offsets, "public.t"));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_all_rows_of_a_timestamp_across_a_restart() {
     let server = Server::start();
@@ -120,6 +124,7 @@ fn reads_all_rows_of_a_timestamp_across_a_restart() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn timestamp_mode_detects_changes_by_the_first_non_null_column() {
     let server = Server::start();
@@ -136,6 +141,7 @@ fn timestamp_mode_detects_changes_by_the_first_non_null_column() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_incrementing_column_distinguishes_rows_with_one_timestamp() {
     let server = Server::start();
@@ -162,6 +168,7 @@ fn the_incrementing_column_distinguishes_rows_with_one_timestamp() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn resumes_from_offsets_of_the_java_connectors() {
     let server = Server::start();
@@ -181,6 +188,7 @@ fn resumes_from_offsets_of_the_java_connectors() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_initial_position_is_configurable_and_stored() {
     let server = Server::start();
@@ -208,6 +216,7 @@ fn the_initial_position_is_configurable_and_stored() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_local_timestamps_in_the_configured_zone() {
     let server = Server::start();

@@ -5,6 +5,7 @@ use crate::server::Server;
 use levada_connector_api::testkit::Offsets;
 use serde_json::json;
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_tables_with_unusual_names() {
     let server = Server::start();
@@ -44,6 +45,7 @@ fn reads_tables_with_unusual_names() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tables_are_chosen_and_divided() {
     let server = Server::start();
@@ -64,6 +66,7 @@ fn tables_are_chosen_and_divided() {
     assert_eq!(server.divided(&[bulk, ("table.whitelist", "a")], 1), ["[]"], "one task reports that no table is left");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn unqualified_tables_are_those_of_the_search_path() {
     let server = Server::start();

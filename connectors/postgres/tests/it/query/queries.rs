@@ -13,6 +13,7 @@ fn prepare(server: &Server) {
     );
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_query_is_read_in_every_mode() {
     let server = Server::start();
@@ -50,6 +51,7 @@ fn a_query_is_read_in_every_mode() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reads_all_rows_that_share_an_id() {
     let server = Server::start();
@@ -76,6 +78,7 @@ fn reads_all_rows_that_share_an_id() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_suffix_ends_each_query() {
     let server = Server::start();

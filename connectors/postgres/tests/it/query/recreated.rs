@@ -41,6 +41,7 @@ fn assert_resumes_healthy(server: &Server, run: &mut SourceRun, what: &str) {
     assert_eq!(run.context.problems(), [], "{what}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reports_ids_that_have_passed_the_offset() {
     let server = Server::start();
@@ -65,6 +66,7 @@ fn reports_ids_that_have_passed_the_offset() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_report_outlasts_a_restart_until_the_offset_is_changed() {
     let server = Server::start();
@@ -89,6 +91,7 @@ fn a_report_outlasts_a_restart_until_the_offset_is_changed() {
     assert_eq!(run.context.problems(), []);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn maintenance_and_updates_are_no_alarm() {
     let server = Server::start();
@@ -115,6 +118,7 @@ fn maintenance_and_updates_are_no_alarm() {
     assert_resumes_healthy(&server, &mut server.query(&keys, &offsets), "without fingerprints");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_failover_is_reported_only_if_it_replaced_rows() {
     let mut primary = Server::start();
@@ -136,6 +140,7 @@ fn a_failover_is_reported_only_if_it_replaced_rows() {
     standby.query(&TABLE, &ahead).poll_until(|run| reports(run, 4));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_query_that_fails_for_an_old_row_is_still_read() {
     let server = Server::start();
@@ -147,6 +152,7 @@ fn a_query_that_fails_for_an_old_row_is_still_read() {
     run.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains("fingerprint.enabled")));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_timestamp_modes_read_a_recreated_table() {
     let server = Server::start();
@@ -162,6 +168,7 @@ fn the_timestamp_modes_read_a_recreated_table() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_timestamp_modes_report_other_rows_before_the_offset() {
     let server = Server::start();

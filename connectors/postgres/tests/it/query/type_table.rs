@@ -90,6 +90,7 @@ const WHOLE: [(&str, &str); 1] = [("numeric.unbound.mapping", "whole")];
 const KEYS: [(&str, &str); 3] =
     [("mode", "incrementing"), ("table.whitelist", "t"), ("incrementing.column.name", "id")];
 
+#[levada_server_test::needs_server]
 #[test]
 fn maps_every_type_or_reports_it_as_omitted() {
     let server = Server::start();
@@ -128,6 +129,7 @@ fn maps_every_type_or_reports_it_as_omitted() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn numerics_follow_their_mapping() {
     let server = Server::start();
@@ -172,6 +174,7 @@ fn numerics_follow_their_mapping() {
     run.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn timestamps_follow_their_granularity() {
     let server = Server::start();

@@ -7,6 +7,7 @@ use serde_json::json;
 
 const KEYS: [(&str, &str); 2] = [("mode", "timestamp"), ("timestamp.column.name", "at")];
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_local_column_follows_the_clock_of_the_server() {
     let server = Server::start();
@@ -24,6 +25,7 @@ fn a_local_column_follows_the_clock_of_the_server() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_offset_from_a_session_in_utc_neither_skips_nor_repeats_rows() {
     let server = Server::start();
@@ -44,6 +46,7 @@ fn an_offset_from_a_session_in_utc_neither_skips_nor_repeats_rows() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_skipped_or_repeated_local_hour_loses_no_rows() {
     let (server, offsets) = (Server::start(), Offsets::default());

@@ -45,6 +45,7 @@ fn declared(server: &Server) -> String {
     )
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn every_write_path_uses_the_type_that_the_column_has_now() {
     let server = Server::start();
@@ -77,6 +78,7 @@ fn every_write_path_uses_the_type_that_the_column_has_now() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_alter_that_commits_while_the_write_waits_is_noticed() {
     let server = Server::with(&["default_transaction_isolation=serializable"]);
@@ -96,6 +98,7 @@ fn an_alter_that_commits_while_the_write_waits_is_noticed() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_value_that_its_column_would_change_is_rejected_with_the_column() {
     let server = Server::start();
@@ -135,6 +138,7 @@ fn a_value_that_its_column_would_change_is_rejected_with_the_column() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn columns_are_widened_only_on_request_and_without_loss() {
     let server = Server::start();

@@ -19,6 +19,7 @@ fn state(server: &Server) -> String {
     server.sql("SELECT count(*) || ' ' || coalesce(sum(id), 0) FROM t")
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn isolates_bad_rows_and_writes_the_rest() {
     let server = Server::start();
@@ -55,6 +56,7 @@ fn isolates_bad_rows_and_writes_the_rest() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn batches_that_fail_leave_no_staging_tables_behind() {
     let server = Server::start();
@@ -71,6 +73,7 @@ fn batches_that_fail_leave_no_staging_tables_behind() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_bad_change_leaves_the_other_changes_of_its_key() {
     let server = Server::start();
@@ -85,6 +88,7 @@ fn a_bad_change_leaves_the_other_changes_of_its_key() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn without_tolerance_the_first_bad_row_ends_the_batch() {
     let server = Server::start();
@@ -99,6 +103,7 @@ fn without_tolerance_the_first_bad_row_ends_the_batch() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn writes_keys_that_are_equal_only_on_the_server_in_order() {
     let server = Server::start();
@@ -110,6 +115,7 @@ fn writes_keys_that_are_equal_only_on_the_server_in_order() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn attributes_commit_time_violations_to_their_rows() {
     let server = Server::start();
@@ -126,6 +132,7 @@ fn attributes_commit_time_violations_to_their_rows() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn attributes_deferred_violations_to_their_rows() {
     let server = Server::start();
@@ -163,6 +170,7 @@ fn attributes_deferred_violations_to_their_rows() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn retries_transient_errors_up_to_the_limit() {
     let server = Server::start();
@@ -195,6 +203,7 @@ fn retries_transient_errors_up_to_the_limit() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn reloads_tables_that_change_concurrently() {
     let server = Server::start();
@@ -218,6 +227,7 @@ fn reloads_tables_that_change_concurrently() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tasks_that_write_the_same_rows_wait_for_each_other() {
     let server = Server::start();
@@ -248,6 +258,7 @@ fn tasks_that_write_the_same_rows_wait_for_each_other() {
     assert_eq!(server.sql("SELECT deadlocks FROM pg_stat_database WHERE datname = 'd'"), "0");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn unavailable_values_leave_their_columns_alone() {
     let server = Server::start();
@@ -269,6 +280,7 @@ fn unavailable_values_leave_their_columns_alone() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn times_out_on_an_unresponsive_server() {
     let server = Server::start();
@@ -284,6 +296,7 @@ fn times_out_on_an_unresponsive_server() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn waits_or_retries_for_a_locked_row() {
     let server = Server::start();
@@ -302,6 +315,7 @@ fn waits_or_retries_for_a_locked_row() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn retries_after_a_deadlock() {
     let server = Server::start();
@@ -346,6 +360,7 @@ fn retries_after_a_deadlock() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_full_disk_of_the_server_is_waited_for() {
     let server = Server::start();

@@ -15,6 +15,7 @@ fn the_one<'a>(found: &'a [KeyError], key: &str) -> &'a str {
     &one.message
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn validation_checks_the_connection_and_privileges() {
     let server = Server::start();

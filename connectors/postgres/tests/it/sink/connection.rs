@@ -8,6 +8,7 @@ fn url(server: &Server, parameters: &str) -> String {
     format!("jdbc:postgresql://127.0.0.1:{}/d?user=postgres&{parameters}", server.port())
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_abandoned_session_times_out() {
     let server = Server::start();
@@ -25,6 +26,7 @@ fn an_abandoned_session_times_out() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn cancels_a_batch_that_times_out() {
     let server = Server::start();
@@ -43,6 +45,7 @@ fn cancels_a_batch_that_times_out() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn leaves_no_prepared_statement_for_a_transaction_pooler() {
     let server = Server::start();

@@ -19,6 +19,7 @@ fn stored(server: &Server) -> String {
     server.sql("SELECT string_agg(topic || partition || ':' || next_offset || '/' || epoch, ' ' ORDER BY partition) FROM \"Offsets\"")
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn writes_redelivered_records_once() {
     let server = Server::start();
@@ -41,6 +42,7 @@ fn writes_redelivered_records_once() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn uses_the_stored_offset_when_the_group_has_none() {
     let server = Server::start();
@@ -56,6 +58,7 @@ fn uses_the_stored_offset_when_the_group_has_none() {
 }
 
 /// The stored offset does not apply to a recreated topic. Reading from it would silently skip records.
+#[levada_server_test::needs_server]
 #[test]
 fn rejects_the_stored_offset_of_a_recreated_topic() {
     let server = Server::start();
@@ -93,6 +96,7 @@ fn rejects_the_stored_offset_of_a_recreated_topic() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_broken_connection_duplicates_nothing() {
     let server = Server::start();
@@ -132,6 +136,7 @@ fn a_broken_connection_duplicates_nothing() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn waits_for_a_commit_in_progress() {
     let server = Server::start();
@@ -162,6 +167,7 @@ fn waits_for_a_commit_in_progress() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_task_that_was_taken_over_writes_nothing() {
     let server = Server::start();
@@ -189,6 +195,7 @@ fn a_task_that_was_taken_over_writes_nothing() {
     zombie.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_restored_target_restarts_the_task_from_the_stored_offset() {
     let server = Server::start();
@@ -216,6 +223,7 @@ fn a_restored_target_restarts_the_task_from_the_stored_offset() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn bad_rows_move_the_offset_too() {
     let server = Server::start();
@@ -231,6 +239,7 @@ fn bad_rows_move_the_offset_too() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_offset_waits_until_a_dead_letter_is_durable() {
     let server = Server::start();
@@ -255,6 +264,7 @@ fn the_offset_waits_until_a_dead_letter_is_durable() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn offsets_are_changed_by_request() {
     let server = Server::start();
@@ -279,6 +289,7 @@ fn offsets_are_changed_by_request() {
     assert_eq!(stored(&server), "", "a reset forgets partitions that the group does not know");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_server_that_dies_at_any_time_gets_every_record_once() {
     let mut server = Server::start();

@@ -69,6 +69,7 @@ fn compare(
     copies(server, &format!("{case}_copied"))
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn copies_until_the_first_failure() {
     let server = logging_server();
@@ -106,6 +107,7 @@ fn copies_until_the_first_failure() {
     assert_eq!(compare(&server, "deferred", parent, &[("defer.constraints", "true")], &overlapping()), (3, 1));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn upserts_where_copy_would_differ() {
     let server = logging_server();
@@ -141,6 +143,7 @@ fn upserts_where_copy_would_differ() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn notices_a_trigger_that_is_created_during_the_load() {
     let server = logging_server();
@@ -152,6 +155,7 @@ fn notices_a_trigger_that_is_created_during_the_load() {
     assert_eq!((copies(&server, "t"), server.sql("SELECT last_value FROM t_numbers")), ((1, 0), "301".to_owned()));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tasks_and_restarts_share_a_table() {
     let server = logging_server();

@@ -27,6 +27,7 @@ fn reported(sink: &mut SinkRun, id: i32, words: &str, fix: impl FnOnce()) {
     assert!(context.problems().is_empty(), "{:?}", context.problems());
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_locked_table_and_a_server_that_is_frozen_or_down_are_reported() {
     let mut server = Server::start();

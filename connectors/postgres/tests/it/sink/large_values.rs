@@ -38,6 +38,7 @@ fn differences(server: &Server) -> String {
     )
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_update_leaves_what_did_not_change_in_every_mode_that_updates() {
     for mode in ["upsert", "update"] {
@@ -55,6 +56,7 @@ fn an_update_leaves_what_did_not_change_in_every_mode_that_updates() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_row_with_a_changed_key_is_complete_with_reselection() {
     for (keys, missing) in [(&[][..], "11"), (&RESELECT[..], "")] {

@@ -34,6 +34,7 @@ impl Target for Server {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tables_follow_their_source() {
     let server = Server::start();
@@ -49,6 +50,7 @@ fn tables_follow_their_source() {
     an_ordinary_sink_skips_announcements(&server);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_name_that_the_server_would_truncate_is_an_obstacle() {
     let server = Server::start();
@@ -58,6 +60,7 @@ fn a_name_that_the_server_would_truncate_is_an_obstacle() {
     assert!(matches!(&obstacles[..], [only] if only.contains(&names[1]) && only.contains("63 bytes")), "{obstacles:?}");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn problems_stop_single_tables() {
     let server = Server::start();
@@ -67,6 +70,7 @@ fn problems_stop_single_tables() {
     colliding_names_fail_a_task_without_other_tables(&server);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn schemas_types_and_nullability_are_those_of_the_source() {
     let server = Server::start();
@@ -84,6 +88,7 @@ fn schemas_types_and_nullability_are_those_of_the_source() {
     assert_eq!(server.rows(described), ["integer|t", "jsonb|f", "point|f", "numeric(6,2)|t"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_batch_may_have_a_type_whose_arrays_have_no_commas() {
     let (server, mut topic) = (Server::start(), Topic::new("t", "1 id integer key, 2 b box"));
@@ -94,6 +99,7 @@ fn a_batch_may_have_a_type_whose_arrays_have_no_commas() {
     assert_eq!(server.rows("SELECT b FROM t ORDER BY id"), ["(2,2),(0,0)", "(3,3),(0,0)"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn advice_names_what_the_targets_constraints_need() {
     let server = Server::start();
@@ -111,6 +117,7 @@ fn advice_names_what_the_targets_constraints_need() {
     assert!(advice().is_empty(), "{:?}", advice());
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn an_enforced_foreign_key_loses_no_rows_in_a_reload() {
     let server = Server::start();
@@ -131,6 +138,7 @@ fn an_enforced_foreign_key_loses_no_rows_in_a_reload() {
     assert_eq!(server.sql("SELECT (SELECT count(*) FROM p, q), * FROM c"), "4|1|1");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn snapshots_reloads_and_rows_after_a_truncation_are_copied() {
     let (server, columns) = (logging_server(), "1 id integer key, 2 a text");
@@ -150,6 +158,7 @@ fn snapshots_reloads_and_rows_after_a_truncation_are_copied() {
     assert_eq!(state(), ((3, 1), "new|300".to_owned()));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_new_table_does_not_make_the_sink_describe_the_others_again() {
     let (server, columns) = (Server::with(&["log_statement=all"]), "1 id integer key");
@@ -163,6 +172,7 @@ fn a_new_table_does_not_make_the_sink_describe_the_others_again() {
     assert_eq!(server.rows("SELECT * FROM a ORDER BY 1"), ["1", "2"]);
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn statements_on_a_parent_spare_its_children() {
     let server = Server::start();
@@ -182,6 +192,7 @@ fn statements_on_a_parent_spare_its_children() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn a_locked_table_delays_only_itself() {
     let server = Server::with(&["max_prepared_transactions=1"]);
@@ -197,6 +208,7 @@ fn a_locked_table_delays_only_itself() {
     assert_eq!((server.sql("SELECT count(*) FROM a, b"), sink.context.problems()), ("2".to_owned(), vec![]));
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rejected_credentials_restart_the_task_and_stop_no_table() {
     let (server, mut topic) = (Server::start(), Topic::new("t", COLUMNS));

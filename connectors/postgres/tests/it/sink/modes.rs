@@ -14,6 +14,7 @@ fn digest(server: &Server) -> String {
     server.sql("SELECT count(*) || ' ' || sum(id) || ' ' || md5(string_agg(id || name, ',' ORDER BY id)) FROM t")
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn applies_inserts_updates_upserts_and_deletes() {
     let server = Server::start();
@@ -36,6 +37,7 @@ fn applies_inserts_updates_upserts_and_deletes() {
     assert_eq!(server.sql("SELECT count(*) FROM t WHERE kept = 7"), "3", "columns that no record names are left alone");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn large_and_small_batches_give_the_same_rows() {
     let server = Server::start();
@@ -79,6 +81,7 @@ fn large_and_small_batches_give_the_same_rows() {
     assert_eq!(server.sql("SELECT count(*), bool_and(name NOT LIKE '%new') FROM t"), "200|t");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn takes_keys_from_the_configured_source() {
     let server = Server::start();
@@ -119,6 +122,7 @@ fn takes_keys_from_the_configured_source() {
     assert_eq!(rows(&server), "9=a 10=h");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn filters_fields_and_writes_strings_to_their_column() {
     let server = Server::start();
@@ -136,6 +140,7 @@ fn filters_fields_and_writes_strings_to_their_column() {
     assert_eq!(server.sql("SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM t"), "(,,alone) (,a,) (2,,)");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rejects_unconfigured_changes_and_names_the_fix() {
     let server = Server::start();
@@ -176,6 +181,7 @@ fn rejects_unconfigured_changes_and_names_the_fix() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn enumerated_values_are_case_insensitive() {
     let server = Server::start();
@@ -192,6 +198,7 @@ fn enumerated_values_are_case_insensitive() {
     assert_eq!(server.sql("SELECT string_agg(u::text, ' ') FROM u"), "(1,b)");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn listed_fields_are_timestamps_and_debeziums_default_names_are_taken() {
     let server = Server::start();
@@ -237,6 +244,7 @@ fn listed_fields_are_timestamps_and_debeziums_default_names_are_taken() {
     server.sink(Class::Debezium, &names).stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn keeps_the_order_of_keys_that_are_equal_only_on_the_server() {
     let server = Server::start();

@@ -5,6 +5,7 @@ use crate::server::Server;
 use levada_connector_api::{ErrorKind, Schema, SchemaType, Value, testkit::GroupOffsets};
 use std::sync::Arc;
 
+#[levada_server_test::needs_server]
 #[test]
 fn weird_names_are_quoted() {
     let server = Server::start();
@@ -34,6 +35,7 @@ fn weird_names_are_quoted() {
     );
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rejects_names_that_would_be_truncated() {
     let server = Server::start();
@@ -48,6 +50,7 @@ fn rejects_names_that_would_be_truncated() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn keeps_or_folds_case_as_configured() {
     let server = Server::start();
@@ -72,6 +75,7 @@ fn keeps_or_folds_case_as_configured() {
     assert_eq!(server.sql("SELECT string_agg(t::text, ' ') FROM \"Ünïx\" t"), "(4) (5)");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn the_source_block_names_tables_in_schemas() {
     let server = Server::start();
@@ -95,6 +99,7 @@ fn the_source_block_names_tables_in_schemas() {
     assert_eq!(server.sql("SELECT (SELECT sum(id) FROM s1.a), (SELECT sum(id) FROM s2.b)"), "4|2");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn rejects_an_unknown_variable() {
     let server = Server::start();

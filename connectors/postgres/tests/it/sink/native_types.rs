@@ -33,6 +33,7 @@ fn fields(nanos: i64, scale: i32) -> [Given; 6] {
 
 const TYPES: &str = "SELECT string_agg(atttypid::regtype::text, ', ' ORDER BY attnum) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum > 0";
 
+#[levada_server_test::needs_server]
 #[test]
 fn logical_types_become_native_ones_only_on_request() {
     let server = Server::with(&["timezone=UTC"]);

@@ -5,6 +5,7 @@ use crate::server::Server;
 use levada_connector_api::PreviewLimits;
 use std::time::Duration;
 
+#[levada_server_test::needs_server]
 #[test]
 fn previews_tables_and_statements_without_writing() {
     let server = Server::start();

@@ -119,6 +119,7 @@ fn without(names: &[&str]) -> Vec<&'static (&'static str, &'static str, &'static
     TYPES.iter().filter(|row| !names.contains(&row.0)).collect()
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn preserves_every_value() {
     let server = Server::start();
@@ -152,6 +153,7 @@ fn preserves_every_value() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn preserves_unchanged_large_values() {
     let server = Server::start();
@@ -194,6 +196,7 @@ fn preserves_unchanged_large_values() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn preserves_values_written_by_copy() {
     let server = Server::start();
@@ -215,6 +218,7 @@ fn preserves_values_written_by_copy() {
     }
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn new_tables_have_columns_for_every_type() {
     let server = Server::start();
@@ -249,6 +253,7 @@ fn new_tables_have_columns_for_every_type() {
     assert_eq!(server.sql("SELECT attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY(i.indkey) WHERE i.indrelid = 'w'::regclass"), "id");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn converts_instants_but_not_local_times_to_the_zone() {
     use super::world::{int, record};

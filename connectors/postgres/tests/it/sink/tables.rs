@@ -16,6 +16,7 @@ fn columns(server: &Server, table: &str) -> String {
     ))
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn creates_tables_and_only_adds_columns() {
     let server = Server::start();
@@ -54,6 +55,7 @@ fn creates_tables_and_only_adds_columns() {
     sink.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn tasks_can_create_the_same_table_concurrently() {
     let server = std::sync::Arc::new(Server::start());
@@ -73,6 +75,7 @@ fn tasks_can_create_the_same_table_concurrently() {
     assert_eq!(server.sql("SELECT count(*) FROM t"), "4");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn skips_generated_columns() {
     let server = Server::start();
@@ -93,6 +96,7 @@ fn skips_generated_columns() {
     assert_eq!(server.sql("SELECT count(*), min(id), max(upper) FROM t"), "500|0|N");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn replaces_nulls_with_defaults_if_configured() {
     let server = Server::start();
@@ -112,6 +116,7 @@ fn replaces_nulls_with_defaults_if_configured() {
     assert_eq!(server.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"), "(1,d) (2,) (3,)");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn replicates_a_table_from_its_change_events() {
     let server = Server::start();
@@ -156,6 +161,7 @@ fn replicates_a_table_from_its_change_events() {
     source.stop();
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn skips_or_rejects_deletions_that_are_not_enabled() {
     let server = Server::start();
@@ -171,6 +177,7 @@ fn skips_or_rejects_deletions_that_are_not_enabled() {
     assert_eq!(server.sql("SELECT t::text FROM t"), "(1,)");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn finds_columns_that_are_added_or_moved_concurrently() {
     let server = Server::start();
@@ -194,6 +201,7 @@ fn finds_columns_that_are_added_or_moved_concurrently() {
     assert_eq!(server.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"), "(7,d,4,) (,e,5,)");
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn plain_json_gets_columns_from_its_values_or_from_a_json_schema() {
     let server = Server::start();

@@ -49,6 +49,7 @@ fn sqlite_names_a_blocking_view() {
     a_blocking_view_is_named(&Database::sqlite());
 }
 
+#[levada_server_test::needs_server]
 #[test]
 fn names_collide_on_a_server_that_ignores_their_case() {
     let database = Database::mariadb(&["--lower-case-table-names=1".to_owned()]);
