@@ -46,18 +46,18 @@ class Store:
 @contextlib.contextmanager
 def slow_store() -> Iterator[Store]:
     discards, directory = threading.Event(), fresh("tiered-store")
-    discarded: list[str] = []
+    discarded: dict[str, int] = {}
 
     def delay(request: iceberg_servers.Request) -> iceberg_servers.Response:
         time.sleep(LATENCY_S)
         url = urllib.parse.urlsplit(request.path)
         query = dict(urllib.parse.parse_qsl(url.query))
         if discards.is_set() and request.method == "PUT" and "/data/" in request.path:
-            discarded.append(url.path.removeprefix(f"/{iceberg_servers.BUCKET}/"))
+            discarded[url.path.removeprefix(f"/{iceberg_servers.BUCKET}/")] = len(request.body)
             return iceberg_servers.Response(200, headers={"etag": '"discarded"'})
         if discards.is_set() and query.get("prefix", "").endswith("/data/"):
-            listed = sorted({key for key in discarded if key.startswith(query["prefix"]) and key > query.get("start-after", "")})
-            items = "".join(f"<Contents><Key>{key}</Key><Size>0</Size></Contents>" for key in listed)
+            listed = sorted({key for key in list(discarded) if key.startswith(query["prefix"]) and key > query.get("start-after", "")})
+            items = "".join(f"<Contents><Key>{key}</Key><Size>{discarded[key]}</Size></Contents>" for key in listed)
             return iceberg_servers.Response(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{items}</ListBucketResult>".encode())
         response: iceberg_servers.Response = request.forward()
         return response
