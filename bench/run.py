@@ -34,6 +34,7 @@ import scaling  # noqa: E402
 import sessions  # noqa: E402
 import source_fetch  # noqa: E402
 import streams  # noqa: E402
+import subscription  # noqa: E402
 import three_nodes  # noqa: E402
 import tiered  # noqa: E402
 import tls  # noqa: E402
@@ -46,7 +47,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "rec
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
-            "mysql": mysql_source, "tables": many_tables, "tiered": tiered, "checkpoints": checkpoints}
+            "mysql": mysql_source, "tables": many_tables, "tiered": tiered, "checkpoints": checkpoints, "mirror": subscription}
 
 
 def main():
@@ -60,7 +61,9 @@ def main():
     parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots")
     parser.add_argument("--events", type=int, default=300_000, help="changes of their catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
-    parser.add_argument("--tables", type=int, default=1000, help="tables that the tables section mirrors")
+    parser.add_argument("--tables", type=int, default=1000, help="small tables of the tables and mirror sections")
+    parser.add_argument("--scale", type=int, default=22, help="pgbench's scale in the mirror section, with 100,000 rows each")
+    parser.add_argument("--backlog", type=int, default=100_000, help="pgbench transactions of its catch-up")
     parser.add_argument("--objects", type=int, default=400_000, help="1 KiB records of the S3 and HTTP sinks")
     parser.add_argument("--keys", type=int, default=10_000_000, help="rows of the Iceberg table that is upserted")
     parser.add_argument("--commits", type=int, default=1000, help="commits before the Iceberg section's scan")
