@@ -21,6 +21,7 @@ mod lane;
 mod mirror;
 mod offsets;
 mod preview;
+mod registration;
 mod route;
 mod row;
 mod schedule;
@@ -34,7 +35,7 @@ mod verify;
 use connector::IcebergSink;
 use levada_connector_api::SinkConnector;
 
-pub use survey::survey_target;
+pub use registration::MirrorTarget;
 
 /// Version that the connector reports.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

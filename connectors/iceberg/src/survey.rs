@@ -10,7 +10,7 @@ use levada_iceberg::{
 use std::sync::Arc;
 
 /// Describes the target of an Iceberg sink with `preset=mirror`.
-pub fn survey_target(config: &Config, tables: &[SourceTable]) -> Result<TargetSurvey> {
+pub(crate) fn survey_target(config: &Config, tables: &[SourceTable]) -> Result<TargetSurvey> {
     let settings = Settings::read(config)?;
     let catalog = settings.catalog.open(Arc::new(Impatient))?;
     catalog.check()?;

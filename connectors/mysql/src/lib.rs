@@ -24,6 +24,7 @@ mod net;
 mod offset;
 mod position;
 mod reader;
+mod registration;
 mod server;
 mod shell;
 mod survey;
@@ -38,7 +39,7 @@ use levada_connector_api::SourceConnector;
 pub use connector::MySqlSource;
 #[doc(hidden)]
 pub use fuzz::fuzz_binlog;
-pub use survey::survey_source;
+pub use registration::MirrorSource;
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

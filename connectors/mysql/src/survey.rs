@@ -15,7 +15,7 @@ use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Describes the database of a CDC source. Nothing is changed, and no table is read.
-pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
+pub(crate) fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
     let config = SourceConfig::parse(raw)?;
     let late = || format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs());
     Ok(run_check(Box::pin(survey(&config, raw)))?.ok_or_else(|| ConnectorError::retriable(late()))??)

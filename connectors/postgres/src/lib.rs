@@ -16,6 +16,7 @@ mod error;
 mod event;
 mod fuzz;
 mod jdbc;
+mod libpq;
 mod lsn;
 mod net;
 mod offset;
@@ -23,6 +24,7 @@ mod paged_read;
 mod pgoutput;
 mod query;
 mod quoting;
+mod registration;
 mod sink;
 mod stall_probe;
 mod survey;
@@ -38,6 +40,7 @@ pub use connector::{PostgresSource, deletion_notice};
 pub use driver::PostgresDriver;
 #[doc(hidden)]
 pub use fuzz::fuzz_pgoutput;
+pub use registration::{MirrorSource, MirrorTarget};
 pub use survey::{release_source, survey_source, survey_target};
 
 /// Version that the connectors report.

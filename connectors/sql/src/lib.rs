@@ -11,6 +11,7 @@ mod error;
 mod instants;
 mod literal;
 mod query;
+mod registration;
 mod session_zone;
 mod sink;
 mod sqlite_file;
@@ -24,6 +25,7 @@ use levada_connector_kit::jdbc::{
     sink::{EntryPoints, SinkDriver},
 };
 
+pub use registration::MirrorTarget;
 pub use sink::survey_target;
 
 /// Serves URLs that begin with `jdbc:mysql:`, `jdbc:mariadb:` or `jdbc:sqlite:`.

@@ -97,7 +97,7 @@ impl Api {
             lags: LagHistory::new(),
             unsent: Arc::default(),
             peers: Arc::default(),
-            mirrors: Arc::new(crate::mirrors::Mirrors::new(crate::router)),
+            mirrors: Arc::new(crate::mirrors::Mirrors::new(crate::router, crate::mirrors::Databases::default())),
             admin: AdminServices::new(crate::admin::AdminOptions {
                 transports: Arc::new(|_| Arc::new(NoLog)),
                 dial: Arc::new(|_, _| Arc::new(NoLog)),

@@ -50,6 +50,7 @@ use levada_rest::{
 };
 use levada_telemetry::LogControl;
 use log::Log;
+pub use plugins::MIRROR_DATABASES;
 pub(crate) use plugins::builtin;
 pub(crate) use recovery::{restore_target, worker_state};
 pub(crate) use security::{client_tls, offline_broker, own_address, own_tls};
@@ -207,7 +208,7 @@ impl Node {
             admin,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),
-            mirrors: Arc::new(plugins::mirrors()),
+            mirrors: Arc::new(levada_rest::mirrors::Mirrors::new(levada_rest::router, MIRROR_DATABASES)),
             schemas,
             converters,
             logs,

@@ -9,9 +9,7 @@ use levada_connector_api::NodeSettings;
 #[cfg(any(feature = "postgres", feature = "sql"))]
 use levada_connector_kit::jdbc;
 use levada_env::Env;
-use levada_rest::mirrors::Mirrors;
-#[cfg(any(feature = "iceberg", feature = "postgres", feature = "sql"))]
-use levada_rest::mirrors::TargetKind;
+use levada_rest::mirrors;
 use std::{io, path::PathBuf, sync::Arc};
 
 /// The file in the data directory that caches the scan results of the jars in `plugin.path`.
@@ -136,21 +134,22 @@ pub(crate) fn builtin(registry: &mut Registry) {
 }
 
 /// The databases that `levada mirror` can use in this build.
-pub(super) fn mirrors() -> Mirrors {
-    let mirrors = Mirrors::new(levada_rest::router);
-    #[cfg(feature = "postgres")]
-    let mirrors = mirrors
-        .with_source(levada_rest::mirrors::SourceKind::Postgres, levada_connector_postgres::survey_source)
-        .with_release(levada_connector_postgres::release_source)
-        .with_target(TargetKind::Postgres, levada_connector_postgres::survey_target);
-    #[cfg(feature = "mysql")]
-    let mirrors = mirrors.with_source(levada_rest::mirrors::SourceKind::MySql, levada_connector_mysql::survey_source);
-    #[cfg(feature = "sql")]
-    let mirrors = mirrors.with_target(TargetKind::Sql, levada_connector_sql::survey_target);
-    #[cfg(feature = "iceberg")]
-    let mirrors = mirrors.with_target(TargetKind::Iceberg, levada_connector_iceberg::survey_target);
-    mirrors
-}
+pub const MIRROR_DATABASES: mirrors::Databases = mirrors::Databases {
+    sources: &[
+        #[cfg(feature = "postgres")]
+        &levada_connector_postgres::MirrorSource,
+        #[cfg(feature = "mysql")]
+        &levada_connector_mysql::MirrorSource,
+    ],
+    targets: &[
+        #[cfg(feature = "postgres")]
+        &levada_connector_postgres::MirrorTarget,
+        #[cfg(feature = "sql")]
+        &levada_connector_sql::MirrorTarget,
+        #[cfg(feature = "iceberg")]
+        &levada_connector_iceberg::MirrorTarget,
+    ],
+};
 
 #[cfg(test)]
 mod tests {

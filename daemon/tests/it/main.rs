@@ -8,6 +8,8 @@ mod dead_letters;
 mod guards;
 mod health;
 mod http;
+#[cfg(all(feature = "iceberg", feature = "mysql", feature = "postgres", feature = "sql"))]
+mod mirror_urls;
 mod movable_tasks;
 mod node;
 mod placements;

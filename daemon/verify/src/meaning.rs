@@ -2,6 +2,7 @@
 
 use crate::json;
 use levada_connector_api::{java_text::days_from_civil, verify::Kind};
+use levada_connector_cdc::mirror::database::SRID_AND_WKB;
 use std::io::Write as _;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
@@ -147,7 +148,7 @@ impl Comparer {
             | (Bytes, Bytes) => from,
             (Text, Text | PaddedText | Number) => to,
             (Other(one), Other(other)) if one == other => from,
-            (Other(name), _) if name == MYSQL_GEOMETRY => return lacks_srid(source, to, target).then_some(true),
+            (Other(name), _) if name == SRID_AND_WKB => return lacks_srid(source, to, target).then_some(true),
             // The zone is not known here, but no zone changes the fraction of a second.
             (Timestamp, LocalTimestamp) => {
                 let fraction = |text| Some(timestamp(std::str::from_utf8(text).ok()?)?.rem_euclid(1_000_000_000));
@@ -164,10 +165,7 @@ impl Comparer {
     }
 }
 
-/// The MySQL source's name for the form of its spatial values: four bytes of SRID and well-known binary, in hexadecimal digits.
-const MYSQL_GEOMETRY: &str = "mysql geometry";
-
-/// Whether a geometry of MySQL has an SRID, but its copy is PostgreSQL's `point` or only the well-known binary.
+/// Whether a geometry has an SRID, but its copy is PostgreSQL's `point` or only the well-known binary.
 fn lacks_srid(source: &[u8], to: &Kind, target: &[u8]) -> bool {
     let Some((srid, wkb)) = source.split_first_chunk::<10>() else { return false };
     let is_bare = matches!(to, Kind::Other(name) if name == "point") || target.strip_prefix(b"\\x") == Some(wkb);

@@ -6,6 +6,7 @@
 
 mod announcement;
 mod copies;
+pub mod database;
 mod description;
 pub mod follow;
 pub mod follower;
@@ -16,6 +17,7 @@ mod reload;
 mod remedy;
 pub mod survey;
 mod table_copy;
+pub mod url;
 
 pub use announcement::{announced_schema, announcement, is_announcement};
 pub use copies::{Copies, Observation, Resync};

@@ -3,6 +3,7 @@
 
 mod drivers;
 pub mod query;
+pub mod registration;
 mod runtime;
 mod selector;
 pub mod sink;

@@ -3,7 +3,6 @@
 use super::{
     definition::{Definition, differing_keys, has_preset},
     effects::qualified,
-    endpoint::SourceKind,
     name::MirrorName,
     settings::TABLES_KEY,
 };
@@ -13,7 +12,10 @@ use crate::{
     v1::{MirrorFinding, MirrorPlan, PlannedTable},
 };
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
-use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey};
+use levada_connector_cdc::mirror::{
+    database::SourceDatabase,
+    survey::{SourceSurvey, SourceTable, TargetSurvey},
+};
 use std::collections::BTreeMap;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -43,17 +45,17 @@ pub(super) fn planned(table: &SourceTable) -> PlannedTable {
 
 /// Runs all checks, and changes no database. A new mirror's definition gets the keys that depend on its server.
 pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Result<MirrorPlan> {
-    let kind = SourceKind::of(&definition.source);
-    let (survey_source, survey_target) = (rest.mirrors.source(kind)?, rest.mirrors.target(definition.kind)?);
+    let databases = rest.mirrors.databases;
+    let (origin, destination) = (databases.source(&definition.source)?, databases.target(&definition.sink)?);
     let (name, mut plan) = (&definition.name, definition.plan());
     let (source_name, sink_name) = (name.source(), name.sink());
     plan.findings = conflicts(rest, definition);
-    let source = rest.herder.inspect(&definition.source, survey_source).await;
+    let source = rest.herder.inspect(&definition.source, move |config| origin.survey(config)).await;
     plan.tables = source.iter().flat_map(|source| &source.tables).map(planned).collect();
     // A creation or removal that was interrupted leaves a sink alone, or a stopped source without a position.
-    let has_no_position = match kind {
-        SourceKind::Postgres => source.as_ref().is_ok_and(|source| source.slot_bytes.is_none()),
-        SourceKind::MySql => rest.herder.offsets(&source_name).await.is_ok_and(|offsets| offsets.is_empty()),
+    let has_no_position = match origin.slot() {
+        Some(_) => source.as_ref().is_ok_and(|source| source.slot_bytes.is_none()),
+        None => rest.herder.offsets(&source_name).await.is_ok_and(|offsets| offsets.is_empty()),
     };
     let view = rest.herder.view();
     let is_stopped = view.target_state(&source_name) == Some(levada_connect::store::TargetState::Stopped);
@@ -66,10 +68,10 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
         plan.findings.extend((!plan.exists).then(|| error_with_remedy(SOURCE, text, name.removal("first run"))));
         return Ok(plan);
     }
-    if source.as_ref().is_ok_and(|source| source.supports_failover) {
-        definition.source.entry("slot.failover".to_owned()).or_insert_with(|| "true".to_owned());
-        plan.connectors = definition.plan().connectors;
+    for (key, value) in source.iter().flat_map(|source| origin.server_defaults(source)) {
+        definition.source.entry(key).or_insert(value);
     }
+    plan.connectors = definition.plan().connectors;
     // The source's own message about an empty selection names keys that the user has not written.
     let is_empty = source.as_ref().is_ok_and(|source| source.tables.is_empty());
     let concern = Concern { explained: is_empty.then_some(TABLES_KEY), hides_columns: definition.hides_columns };
@@ -82,11 +84,11 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
     match &source {
         Err(cause) if is_usable(&of_source) => of_source = vec![error(SOURCE, cause.to_string())],
         Err(_) => {}
-        Ok(source) => of_source.extend(source_errors(definition, source)),
+        Ok(source) => of_source.extend(source_errors(definition, origin, source)),
     }
     if is_usable(&of_sink) {
         let tables = source.as_ref().map(|source| source.tables.clone()).unwrap_or_default();
-        match rest.herder.inspect(&definition.sink, move |config| survey_target(config, &tables)).await {
+        match rest.herder.inspect(&definition.sink, move |config| destination.survey(config, &tables)).await {
             Err(cause) => of_sink = vec![error(TARGET, cause.to_string())],
             Ok(target) => {
                 // The survey's statements cover what the sink's own check of privileges has found.
@@ -154,7 +156,7 @@ fn conflicts(rest: &RestState, definition: &Definition) -> Vec<MirrorFinding> {
         [(SOURCE, name.source(), &definition.source), (TARGET, name.sink(), &definition.sink)]
     {
         let Some(stored) = view.describe(&connector).map(|stored| stored.config) else { continue };
-        let keys = differing_keys(wanted, &stored);
+        let keys = differing_keys(wanted, &stored, &definition.incidental_keys);
         if !has_preset(&stored) {
             found.push(error(side, format!("connector {connector} exists and is not a mirror's; choose another name")));
         } else if !keys.is_empty() {
@@ -192,26 +194,17 @@ async fn topic_errors(rest: &RestState, name: &MirrorName) -> Result<Vec<MirrorF
     Ok(Vec::from_iter((!readers.is_empty()).then(|| error(SOURCE, text))))
 }
 
-fn source_errors(definition: &Definition, source: &SourceSurvey) -> Vec<MirrorFinding> {
-    let (slot, mut found) = (definition.name.slot(), Vec::new());
-    if source.slot_bytes.is_some() {
-        let text = format!("replication slot {slot} exists, so another mirror may be using it; choose another name");
-        let drop =
-            Remedy::sql("If nothing will read it again, run", format!("SELECT pg_drop_replication_slot('{slot}');"));
-        found.push(error_with_remedy(SOURCE, text, drop));
-    }
+fn source_errors(definition: &Definition, origin: &dyn SourceDatabase, source: &SourceSurvey) -> Vec<MirrorFinding> {
+    let taken = origin.slot().filter(|_| source.slot_bytes.is_some());
+    let mut found = Vec::from_iter(taken.map(|slot| finding(SOURCE, slot.conflict(definition.name.as_str()))));
     if source.tables.is_empty() {
         let text = if definition.source.contains_key(TABLES_KEY) {
-            match SourceKind::of(&definition.source) {
-                SourceKind::Postgres => {
-                    "no table is selected; a pattern must match the whole of schema.table, as 'public\\.(orders|items)' does"
-                }
-                SourceKind::MySql => {
-                    "no table is selected; a pattern must match the whole of database.table, as 'shop\\.(orders|items)' does"
-                }
-            }
+            let (qualifier, example) = if origin.has_schemas() { ("schema", "public") } else { ("database", "shop") };
+            format!(
+                "no table is selected; a pattern must match the whole of {qualifier}.table, as '{example}\\.(orders|items)' does"
+            )
         } else {
-            "the database has no table; name another database, or create a table first"
+            "the database has no table; name another database, or create a table first".to_owned()
         };
         found.push(error(SOURCE, text));
     }

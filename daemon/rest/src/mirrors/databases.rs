@@ -1,79 +1,88 @@
-//! What the binary supplies to mirrors: the functions of the built-in connectors beyond the connector API, and the router.
+//! What the binary supplies to mirrors: the databases that its connectors have registered, and the router.
 
-use super::endpoint::{SourceKind, TargetKind};
 use crate::{RestState, error::RestError};
 use axum::Router;
-use levada_connector_api::{Config, Result};
-use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey};
+use levada_connector_api::Config;
+use levada_connector_cdc::mirror::{
+    database::{Endpoint, SourceDatabase, TargetDatabase},
+    url::{InvalidMirror, Parser, Result},
+};
 use tokio::sync::Mutex;
 
-type SurveySource = fn(&Config) -> Result<SourceSurvey>;
-/// Drops the slot, and with `true` the publication. Returns what it had to leave.
-type ReleaseSource = fn(&Config, bool) -> Result<Vec<String>>;
-type SurveyTarget = fn(&Config, &[SourceTable]) -> Result<TargetSurvey>;
+const UNSUPPORTED: &str = "this build has no connector for it; use a build with the feature of that database";
 
-/// The databases that mirrors can use in this build. All functions block.
+/// The state of the routes of mirrors.
 #[derive(Debug)]
 pub struct Mirrors {
     /// Builds the routes through which a mirror's connectors are managed.
     pub(super) router: fn(RestState) -> Router,
-    sources: Vec<(SourceKind, SurveySource)>,
-    release: Option<ReleaseSource>,
-    targets: Vec<(TargetKind, SurveyTarget)>,
+    pub(super) databases: Databases,
     /// Held while a mirror is created, edited or removed.
     pub(super) changing: Mutex<()>,
 }
 
 impl Mirrors {
-    /// Supports no database yet. `router` is the crate's own, which depends on this module.
-    pub fn new(router: fn(RestState) -> Router) -> Self {
-        Self { router, sources: Vec::new(), release: None, targets: Vec::new(), changing: Mutex::default() }
-    }
-
-    /// Adds a kind of source.
-    #[must_use]
-    pub fn with_source(mut self, kind: SourceKind, survey: SurveySource) -> Self {
-        self.sources.push((kind, survey));
-        self
-    }
-
-    /// Adds the function that drops what a PostgreSQL source keeps on its server.
-    #[must_use]
-    pub fn with_release(self, release: ReleaseSource) -> Self {
-        Self { release: Some(release), ..self }
-    }
-
-    /// Adds a kind of target.
-    #[must_use]
-    pub fn with_target(mut self, kind: TargetKind, survey: SurveyTarget) -> Self {
-        self.targets.push((kind, survey));
-        self
-    }
-
-    pub(super) fn source(&self, kind: SourceKind) -> Result<SurveySource, RestError> {
-        let found = self.sources.iter().find(|(known, _)| *known == kind);
-        let feature = match kind {
-            SourceKind::Postgres => "postgres",
-            SourceKind::MySql => "mysql",
-        };
-        found.map(|(_, survey)| *survey).ok_or_else(|| missing("source", feature))
-    }
-
-    pub(super) fn release(&self) -> Result<ReleaseSource, RestError> {
-        self.release.ok_or_else(|| missing("source", "postgres"))
-    }
-
-    pub(super) fn target(&self, kind: TargetKind) -> Result<SurveyTarget, RestError> {
-        let found = self.targets.iter().find(|(known, _)| *known == kind);
-        let feature = match kind {
-            TargetKind::Postgres => "postgres",
-            TargetKind::Sql => "sql",
-            TargetKind::Iceberg => "iceberg",
-        };
-        found.map(|(_, survey)| *survey).ok_or_else(|| missing("target", feature))
+    /// `router` is the crate's own, which depends on this module.
+    pub fn new(router: fn(RestState) -> Router, databases: Databases) -> Self {
+        Self { router, databases, changing: Mutex::default() }
     }
 }
 
-fn missing(side: &str, feature: &str) -> RestError {
-    RestError::bad_request(format!("{side}: the node does not support it; use a build with the feature `{feature}`"))
+/// The databases that mirrors can use in this build.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Databases {
+    /// Those that they can read.
+    pub sources: &'static [&'static dyn SourceDatabase],
+    /// Those that they can write.
+    pub targets: &'static [&'static dyn TargetDatabase],
+}
+
+impl Databases {
+    /// The database of a source's configuration.
+    pub(super) fn source(self, config: &Config) -> Result<&'static dyn SourceDatabase> {
+        let found = self.sources.iter().find(|source| source.address(config).is_some());
+        found.copied().ok_or_else(|| InvalidMirror::new("source", UNSUPPORTED))
+    }
+
+    /// The database of a sink's configuration.
+    pub(super) fn target(self, config: &Config) -> Result<&'static dyn TargetDatabase> {
+        let found = self.targets.iter().find(|target| target.address(config).is_some());
+        found.copied().ok_or_else(|| InvalidMirror::new("target", UNSUPPORTED))
+    }
+
+    /// The address in a connector's configuration, without credentials and parameters. Users may have edited the configuration.
+    pub(super) fn address(self, config: &Config) -> String {
+        let source = self.sources.iter().find_map(|source| source.address(config));
+        source.or_else(|| self.targets.iter().find_map(|target| target.address(config))).unwrap_or_default()
+    }
+
+    /// The sinks' keys that name the copies.
+    pub(super) fn naming_keys(self) -> impl Iterator<Item = &'static str> {
+        self.targets.iter().flat_map(|target| target.naming_keys()).copied()
+    }
+}
+
+/// The database with the scheme of a URL, and the keys that the URL describes.
+pub(super) fn parse<'a, D: Endpoint + ?Sized>(
+    known: &[&'a D],
+    parser: Parser<'_>,
+    url: &str,
+) -> Result<(&'a D, Config)> {
+    // JDBC and SQLAlchemy name a driver in the scheme.
+    let (scheme, rest) = url.trim().trim_start_matches("jdbc:").split_once(':').unwrap_or_default();
+    let scheme = scheme.split_once('+').map_or(scheme, |(scheme, _)| scheme);
+    match known.iter().find(|database| database.schemes().contains(&scheme)) {
+        Some(database) => Ok((*database, database.keys(parser, scheme, rest)?)),
+        None if known.is_empty() => Err(parser.invalid(UNSUPPORTED)),
+        None => {
+            let forms: Vec<_> = known.iter().map(|database| database.usage()).collect();
+            Err(parser.invalid(format!("write {}", forms.join(", "))))
+        }
+    }
+}
+
+impl From<InvalidMirror> for RestError {
+    fn from(error: InvalidMirror) -> Self {
+        Self::bad_request(error.to_string())
+    }
 }

@@ -4,11 +4,11 @@
 use super::{
     api::Api,
     checks::{self, Concern, SOURCE, TARGET, error},
+    databases::Databases,
     effects::{self, qualified},
-    endpoint::{self, SourceKind, TargetKind},
     lifecycle,
     name::MirrorName,
-    settings::{self, NAMING_KEYS, Patch},
+    settings::{self, Patch},
 };
 use crate::{
     RestState,
@@ -29,16 +29,17 @@ struct Change {
     after: Config,
     /// Only the keys that differ.
     patch: Patch,
+    databases: Databases,
 }
 
 impl Change {
-    fn new(connector: String, before: Config, mut patch: Patch) -> Self {
+    fn new(connector: String, before: Config, mut patch: Patch, databases: Databases) -> Self {
         patch.retain(|key, value| before.get(key) != value.as_ref());
-        Self { connector, after: settings::apply(before.clone(), &patch), before, patch }
+        Self { connector, after: settings::apply(before.clone(), &patch), before, patch, databases }
     }
 
     fn new_address(&self) -> Option<String> {
-        Some(endpoint::address(&self.after)).filter(|address| *address != endpoint::address(&self.before))
+        Some(self.databases.address(&self.after)).filter(|address| *address != self.databases.address(&self.before))
     }
 
     /// It names no value, because one may be a password.
@@ -66,8 +67,10 @@ pub(super) struct Edit {
 impl Edit {
     pub(super) fn new(rest: &RestState, name: MirrorName, wanted: &MirrorSettings) -> Result<Self> {
         let ((source, sink), (of_source, of_sink)) = (lifecycle::complete(rest, &name)?, settings::patches(wanted)?);
-        let (source, sink) = (Change::new(name.source(), source, of_source), Change::new(name.sink(), sink, of_sink));
-        if let Some(key) = NAMING_KEYS.into_iter().find(|key| sink.patch.contains_key(*key)) {
+        let databases = rest.mirrors.databases;
+        let source = Change::new(name.source(), source, of_source, databases);
+        let sink = Change::new(name.sink(), sink, of_sink, databases);
+        if let Some(key) = databases.naming_keys().find(|key| sink.patch.contains_key(*key)) {
             return Err(RestError::bad_request(format!(
                 "target: {key} names the copies, so it can be set only when a mirror is created"
             )));
@@ -103,7 +106,8 @@ impl Edit {
         // The old selection is surveyed with the new credentials, because the old ones may have expired.
         let mut connection = self.source.patch.clone();
         connection.retain(|key, _| !settings::selects(key));
-        let survey = rest.mirrors.source(SourceKind::of(&self.source.after))?;
+        let origin = rest.mirrors.databases.source(&self.source.after)?;
+        let survey = move |config: &Config| origin.survey(config);
         let before = rest.herder.inspect(&settings::apply(self.source.before.clone(), &connection), survey).await?;
         let after = rest.herder.inspect(&self.source.after, survey).await?;
         let mut copies: BTreeSet<_> = lifecycle::copies(rest, &self.name).await?.into_keys().collect();
@@ -115,8 +119,8 @@ impl Edit {
         if !self.is_moved() && after.tables.iter().all(|table| copies.contains(&qualified(table))) {
             return Ok(());
         }
-        let (survey, tables) = (rest.mirrors.target(TargetKind::of(&self.sink.after))?, after.tables.clone());
-        let target = rest.herder.inspect(&self.sink.after, move |config| survey(config, &tables)).await?;
+        let (destination, tables) = (rest.mirrors.databases.target(&self.sink.after)?, after.tables.clone());
+        let target = rest.herder.inspect(&self.sink.after, move |config| destination.survey(config, &tables)).await?;
         plan.findings.extend(checks::target_errors(&after, &target, true));
         for (table, copy) in after.tables.iter().zip(&target.tables) {
             if copy.rows > 0 && !copies.contains(&qualified(table)) {

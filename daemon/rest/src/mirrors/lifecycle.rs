@@ -4,7 +4,6 @@ use super::{
     api::Api,
     checks,
     definition::{Definition, has_preset},
-    endpoint::SourceKind,
     name::MirrorName,
 };
 use crate::{RestState, connectors::not_found, error::RestError, v1::MirrorRemoval};
@@ -122,14 +121,12 @@ pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Re
         api.change(Method::PUT, &format!("/connectors/{connector}/stop"), None).await?;
     }
     let mut leftovers = match &source {
-        Some(config) if SourceKind::of(config) == SourceKind::MySql => Vec::new(),
         Some(config) => release(rest, name, config).await?,
-        None => vec![format!(
-            "connector {} was already deleted, so its database is not known. If it is PostgreSQL and they still exist there, run: \
-             SELECT pg_drop_replication_slot('{slot}'); DROP PUBLICATION {slot};",
-            name.source(),
-            slot = name.slot()
-        )],
+        None => {
+            let unknown = format!("connector {} was already deleted, so its database is not known", name.source());
+            let slots = rest.mirrors.databases.sources.iter().filter_map(|source| source.slot());
+            slots.map(|slot| format!("{unknown}. {}", slot.manual_release(name.as_str()))).collect()
+        }
     };
     // The target may be gone. The next mirror with this name resets the offsets again.
     for connector in connectors.iter().flatten() {
@@ -152,22 +149,23 @@ pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Re
     Ok(MirrorRemoval { name: name.to_string(), leftovers })
 }
 
-/// Drops the slot, and the publication if it is the mirror's own.
+/// Drops what the source keeps on its server.
 async fn release(rest: &RestState, name: &MirrorName, config: &Config) -> Result<Vec<String>> {
-    let (release, view, own) = (rest.mirrors.release()?, rest.herder.view(), name.slot());
-    let publishes =
-        |connector: &str| view.setting(connector, "publication.name").is_some_and(|name| name.trim() == own);
-    let is_beside = |other: &str| view.setting(other, "database.dbname").as_ref() == config.get("database.dbname");
-    let is_shared = view.names().iter().any(|other| *other != name.source() && publishes(other) && is_beside(other));
-    let is_own = publishes(&name.source()) && !is_shared;
-    let mut leftovers = rest.herder.inspect(config, move |config| release(config, is_own)).await.map_err(|cause| {
+    let Some(slot) = rest.mirrors.databases.source(config)?.slot() else { return Ok(Vec::new()) };
+    let view = rest.herder.view();
+    let others: Vec<_> = view
+        .names()
+        .iter()
+        .filter(|other| **other != name.source())
+        .filter_map(|other| Some(view.describe(other)?.config))
+        .collect();
+    let is_exclusive = slot.is_exclusive(name.as_str(), config, &others);
+    rest.herder.inspect(config, move |config| slot.release(config, is_exclusive)).await.map_err(|cause| {
         let text = format!(
             "the replication slot was not dropped: {cause}. The connectors are stopped; run the command again. If the database \
              is gone for good, {}",
             Remedy::levada("first run", "connectors delete", &[&name.source()], &[])
         );
         RestError::new(StatusCode::CONFLICT, text)
-    })?;
-    leftovers.extend((!is_own).then(|| "the publication stays, because other connectors may use it".to_owned()));
-    Ok(leftovers)
+    })
 }

@@ -2,7 +2,7 @@
 //!
 //! A mirror has no state of its own. It is the connectors `NAME-source` and `NAME-sink`.
 //!
-//! `url`, `endpoint`, `settings` and `definition` turn a request into the two configurations, without I/O. `checks` examines the
+//! `databases`, `settings` and `definition` turn a request into the two configurations, without I/O. `checks` examines the
 //! databases, `lifecycle` creates, pauses and removes the connectors, `edit` changes them, and `status` describes them. Those three use
 //! the connectors' own routes through `api`, so that each step runs on the right worker.
 
@@ -12,8 +12,6 @@ mod databases;
 mod definition;
 mod edit;
 mod effects;
-mod endpoint;
-mod libpq;
 mod lifecycle;
 mod name;
 pub(crate) mod routes;
@@ -21,10 +19,8 @@ mod settings;
 mod status;
 #[cfg(test)]
 mod tests;
-mod url;
 
-pub use databases::Mirrors;
+pub use databases::{Databases, Mirrors};
 pub use definition::Definition;
-pub use endpoint::{SourceKind, TargetKind};
+pub use levada_connector_cdc::mirror::url::InvalidMirror;
 pub use name::MirrorName;
-pub use url::InvalidMirror;

@@ -1,7 +1,7 @@
 //! A mirror's name, and the names that follow from it.
 
-use super::url::InvalidMirror;
 use levada_connector_api::Remedy;
+use levada_connector_cdc::mirror::url::InvalidMirror;
 use std::fmt;
 
 /// With its prefix, a slot's name has at most 63 bytes.
@@ -41,9 +41,8 @@ impl MirrorName {
         format!("{self}-sink")
     }
 
-    /// The replication slot and the publication.
-    pub(super) fn slot(&self) -> String {
-        format!("levada_{}", self.0.replace('-', "_"))
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
     }
 
     pub(super) fn topic_prefix(&self) -> String {

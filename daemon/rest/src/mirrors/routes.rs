@@ -1,8 +1,6 @@
 //! The handlers of `/v1/mirrors`.
 
-use super::{
-    api::Api, checks, definition::Definition, edit::Edit, endpoint::SourceKind, lifecycle, name::MirrorName, status,
-};
+use super::{api::Api, checks, definition::Definition, edit::Edit, lifecycle, name::MirrorName, status};
 use crate::{
     RestState, body,
     error::RestError,
@@ -44,7 +42,7 @@ pub(crate) async fn create(
     JsonBody(body): JsonBody,
 ) -> Result<(StatusCode, Json<MirrorPlan>)> {
     let request: MirrorRequest = body::typed(body)?;
-    let mut definition = Definition::new(&request)?;
+    let mut definition = Definition::new(&request, rest.mirrors.databases)?;
     if request.dry_run {
         return Ok((StatusCode::OK, Json(Box::pin(checks::examine(&rest, &mut definition)).await?)));
     }
@@ -148,7 +146,8 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params, headers: 
 pub(crate) async fn source(State(rest): State<RestState>, params: Params) -> Result<Json<MirrorSource>> {
     let name = name(&params)?;
     let config = lifecycle::stored(&rest, &name)?.0.ok_or_else(|| crate::connectors::not_found(&name.source()))?;
-    let survey = rest.herder.inspect(&config, rest.mirrors.source(SourceKind::of(&config))?).await?;
+    let origin = rest.mirrors.databases.source(&config)?;
+    let survey = rest.herder.inspect(&config, move |config| origin.survey(config)).await?;
     Ok(Json(MirrorSource {
         slot_bytes: survey.slot_bytes,
         tables: survey.tables.iter().map(checks::planned).collect(),

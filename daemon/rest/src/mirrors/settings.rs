@@ -1,8 +1,8 @@
 //! Translates a mirror's settings into keys of its connectors, and back. Pure.
 
-use super::url::{InvalidMirror, Result};
 use crate::v1::MirrorSettings;
 use levada_connector_api::Config;
+use levada_connector_cdc::mirror::url::{InvalidMirror, Result};
 use levada_java::regex::split_list;
 use std::collections::BTreeMap;
 
@@ -11,10 +11,6 @@ const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
 const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
 const MASK_KEY: &str = "column.mask.with.8.chars";
 const VERIFY_KEY: &str = "verify.interval.ms";
-pub(super) const JDBC_NAMING_KEY: &str = "collection.name.format";
-pub(super) const ICEBERG_NAMING_KEY: &str = "iceberg.tables.name-template";
-/// The sinks' keys that name the copies.
-pub(super) const NAMING_KEYS: [&str; 4] = [JDBC_NAMING_KEY, "table.name.format", ICEBERG_NAMING_KEY, "iceberg.tables"];
 /// The keys that tie the two connectors, their topics and their slot to the mirror's name.
 const OWN_KEYS: [&str; 8] =
     ["name", "connector.class", "preset", "topic.prefix", "slot.name", "topics", "topics.regex", "mirror.id"];

@@ -1,6 +1,6 @@
 //! Describes a mirror and its tables, from what its connectors report.
 
-use super::{api::Api, endpoint, lifecycle, name::MirrorName, settings::NAMING_KEYS};
+use super::{api::Api, lifecycle, name::MirrorName};
 use crate::{
     RestState,
     error::RestError,
@@ -14,11 +14,10 @@ use serde_json::Value;
 /// The healths from worst to best. In the first [`NOT_RUNNING`], no record moves.
 const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
 const NOT_RUNNING: usize = 4;
-const SLOT_GAUGE: &str = "postgres_slot_retained_bytes";
 
 pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> Result<Mirror, RestError> {
     let (source_config, sink_config) = lifecycle::stored(rest, name)?;
-    let (source, sink) = (name.source(), name.sink());
+    let (source, sink, databases) = (name.source(), name.sink(), rest.mirrors.databases);
     let (of_source, of_sink) = (health(api, &source).await, health(api, &sink).await);
     let rank = |health: &ConnectorHealth| HEALTHS.iter().position(|known| *known == health.health).unwrap_or(0);
     let worst = rank(&of_source).min(rank(&of_sink));
@@ -33,7 +32,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     let verdicts = verification.iter().flat_map(|report| &report.tables);
     let facts = MirrorFacts {
         is_running: worst >= NOT_RUNNING,
-        name_format: NAMING_KEYS.into_iter().find_map(|key| sink_config.as_ref()?.get(key).cloned()),
+        name_format: databases.naming_keys().find_map(|key| sink_config.as_ref()?.get(key).cloned()),
         offsets,
         progress: progress
             .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
@@ -45,7 +44,8 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         freshness: copies.into_iter().filter(|copy| copy.sink == sink).map(|copy| (copy.table.clone(), copy)).collect(),
         verdicts: verdicts.map(|table| (table.table.clone(), table.verdict)).collect(),
     };
-    let slot = facts.progress.gauges.iter().find(|gauge| gauge.name == SLOT_GAUGE);
+    let slot = source_config.as_ref().and_then(|config| databases.source(config).ok()?.slot());
+    let slot = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
     let causes = [&of_source, &of_sink]
         .into_iter()
         .flat_map(|health| health.causes.iter().map(|cause| format!("{}: {cause}", health.name)));
@@ -54,8 +54,8 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.age_ms).collect();
     Ok(Mirror {
         name: name.to_string(),
-        source: source_config.as_ref().map(endpoint::address).unwrap_or_default(),
-        target: sink_config.as_ref().map(endpoint::address).unwrap_or_default(),
+        source: source_config.as_ref().map(|config| databases.address(config)).unwrap_or_default(),
+        target: sink_config.as_ref().map(|config| databases.address(config)).unwrap_or_default(),
         health: HEALTHS[worst].to_owned(),
         causes: causes.collect(),
         problems: causes_of(&of_source).chain(causes_of(&of_sink)).cloned().collect(),

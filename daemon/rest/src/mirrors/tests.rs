@@ -1,165 +1,33 @@
-//! Tests of the pure parts: URLs and checks.
+//! Tests of the pure parts: settings and checks.
 
-use super::{
-    checks::target_errors,
-    definition::{Definition, differing_keys},
-    status::unknown_health,
-};
-use crate::{error::RestError, v1::MirrorRequest};
+use super::{checks::target_errors, definition::differing_keys, settings, status::unknown_health};
+use crate::{error::RestError, v1::MirrorSettings};
 use axum::http::StatusCode;
+use levada_connector_api::Config;
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
 
-const SOURCE: &str = "postgres://app@db/shop";
-
-fn request(source: &str, target: &str) -> MirrorRequest {
-    let directory = Some("/home/me".to_owned());
-    MirrorRequest { source: source.to_owned(), target: target.to_owned(), directory, ..MirrorRequest::default() }
-}
-
-fn define(source: &str, target: &str) -> Definition {
-    Definition::new(&request(source, target)).unwrap()
-}
-
 #[test]
-fn a_source_url_becomes_keys() {
-    let url = "postgresql://a%40b:p@ss%2F+@db:6432/My%20Shop?sslmode=verify-full&sslrootcert=./ca.pem";
-    let expected = json!({
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "preset": "mirror",
-        "database.hostname": "db", "database.port": "6432", "database.dbname": "My Shop", "database.user": "a@b",
-        "database.password": "p@ss/+", "database.sslmode": "verify-full", "database.sslrootcert": "/home/me/ca.pem",
-        "topic.prefix": "mirror-my_shop", "slot.name": "levada_my_shop", "publication.name": "levada_my_shop",
-    });
-    assert_eq!(json!(define(url, "sqlite:a.db").source), expected);
-    for (url, host) in [
-        ("postgres://u@[::1]:5433/d", "[::1]:5433"),
-        ("postgres://u@a:1,b:2/d", "a:1,b:2"),
-        ("postgres://u@/d?host=/run/postgresql&port=5433", "/run/postgresql"),
-    ] {
-        assert_eq!(define(url, "sqlite:a.db").source["database.hostname"], host);
-    }
-}
-
-#[test]
-fn a_mysql_url_selects_one_database() {
-    let mirror = define("mariadb://app:secret@db:3307/my.shop?ssl-ca=ca.pem", "sqlite:a.db");
-    let expected = json!({
-        "connector.class": "levada.MariaDbSource", "preset": "mirror", "database.hostname": "db", "database.port": "3307",
-        "database.include.list": "my\\.shop", "database.user": "app", "database.password": "secret",
-        "database.ssl.mode": "verify_ca", "database.ssl.truststore": "/home/me/ca.pem", "topic.prefix": "mirror-my_shop",
-        "database.server.id": mirror.source["database.server.id"],
-    });
-    assert_eq!(json!(mirror.source), expected);
-    assert_eq!(mirror.plan().source, "mariadb://db:3307/my.shop");
-    assert_eq!(mirror.sink["collection.name.format"], "${source.table}");
-    let id = |target| define("mysql://app@db/shop", target).source["database.server.id"].parse::<i32>().unwrap();
-    assert!(id("sqlite:a.db") == id("sqlite:a.db") && id("sqlite:a.db") != id("sqlite:b.db"));
-}
-
-#[test]
-fn a_target_url_becomes_keys() {
-    for (url, key, value) in [
-        ("postgres://u@h/a%26b?sslkey=k+1", "connection.url", "jdbc:postgresql://h/a%26b?sslkey=/home/me/k%2B1"),
-        ("mysql://u@h:1/d?ssl-ca=/ca", "connection.url", "jdbc:mysql://h:1/d?sslrootcert=/ca&sslMode=VERIFY_CA"),
-        ("sqlite:a b.db", "connection.url", "jdbc:sqlite:/home/me/a b.db"),
-        ("sqlite:///a.db?journal_mode=delete", "connection.url", "jdbc:sqlite:/a.db?journal_mode=delete"),
-        ("iceberg:lake/", "iceberg.catalog.warehouse", "/home/me/lake"),
-        ("iceberg:s3://bucket/a/", "iceberg.catalog.warehouse", "s3://bucket/a"),
-        ("iceberg:s3://id:k%2F@bucket", "iceberg.catalog.s3.secret-access-key", "k/"),
-        ("iceberg:https://id:secret@h/api?warehouse=w", "iceberg.catalog.uri", "https://h/api"),
-        ("iceberg:https://id:secret@h/api?warehouse=w", "iceberg.catalog.credential", "id:secret"),
-    ] {
-        assert_eq!(define(SOURCE, url).sink[key], value, "{url}");
-    }
-}
-
-#[test]
-fn neither_a_plan_nor_an_error_has_a_password() {
-    for target in
-        ["mysql://u:hush@h/d", "iceberg:s3://id:hush@b/p", "iceberg:http://h?token=hush&s3.session-token=hush"]
-    {
-        let plan = json!(define("postgres://u@h/d?password=hush", target).plan()).to_string();
-        assert!(!plan.contains("hush") && plan.contains("${env:LEVADA_SOURCE_PASSWORD}"), "{plan}");
-    }
-    for (url, reason) in [
-        ("postgres://u:1/hush@h/d", "after its host"),
-        ("postgres://u:a?hush@h/d", "after its host"),
-        ("postgres://u:hush/d", "host or port"),
-        ("postgres://u:hush%@h/d", "% escape"),
-        ("postgres://u@h/d?password=a&hush", "no value"),
-        ("postgres://u@h/d?password=a&hush=b", "unknown parameter in position 2"),
-        ("postgres://u:hush@h/d?ssl=true", "unknown parameter ssl; it takes sslmode"),
-        ("postgres://u:hush@h/d?sslmode=require&sslmode=disable", "twice"),
-        ("postgres://u:hush@h", "a database"),
-        ("postgres://u:hush@h/d?sslmode=prefer&sslrootcert=/ca", "would ignore sslrootcert"),
-        ("postgres://u:hush@h/d?sslmode=disable&channel_binding=require", "need TLS"),
-        ("postgres://u@h/d?channel_binding=hush", "takes only: disable, prefer, require"),
-        ("postgres://u:hush@h/d?gssencmode=require", "takes only: disable"),
-        ("postgres://u:hush@h/d?sslcrl=/revoked", "unknown parameter sslcrl"),
-        ("mysql://u:hush@h/d?ssl-mode=REQUIRED&ssl-ca=/ca", "would ignore ssl-ca"),
-        ("oracle://u:hush@h/d", "write postgres://"),
-    ] {
-        for request in [request(url, "sqlite:a.db"), request(SOURCE, url)] {
-            let error = Definition::new(&request).err().unwrap().to_string();
-            assert!(error.contains(reason) && !error.contains("hush"), "{url}: {error}");
-        }
-    }
-    for target in
-        ["sqlite:", "sqlite::memory:", "iceberg:~/lake", "iceberg:gs://b", "iceberg:lake?a=b", "iceberg:s3://id@b"]
-    {
-        assert!(Definition::new(&request(SOURCE, target)).is_err(), "{target}");
-    }
-    assert!(Definition::new(&MirrorRequest { directory: None, ..request(SOURCE, "sqlite:a.db") }).is_err());
-}
-
-#[test]
-fn urls_work_as_providers_and_frameworks_print_them() {
-    let url = "postgresql+psycopg2://u@h/d?sslmode=require&sslrootcert=/ca&channel_binding=require&schema=app&connect_timeout=3\
-               &application_name=copy&pgbouncer=true&target_session_attrs=read-write";
-    let Definition { source, sink, .. } = define(url, url);
-    let keys = ["sslmode", "channelBinding", "connectTimeout", "ApplicationName"];
-    assert_eq!(keys.map(|key| source[&format!("database.{key}")].as_str()), ["verify-ca", "require", "3", "copy"]);
-    assert_eq!([&source["schema.include.list"], &sink["collection.name.format"]], ["app", "app.${source.table}"]);
-    assert_eq!(
-        sink["connection.url"],
-        "jdbc:postgresql://h/d?sslmode=verify-ca&sslrootcert=/ca&channelBinding=require&connectTimeout=3&ApplicationName=copy"
-    );
-    let source = define("jdbc:postgresql://h/d?user=u&sslmode=verify-full", "sqlite:a.db").source;
-    assert_eq!(source["database.sslrootcert"], "system");
-}
-
-#[test]
-fn settings_become_keys_and_survive_a_round_trip() {
-    let define = |mut body: serde_json::Value| {
-        (body["source"], body["target"]) = (json!(SOURCE), json!("iceberg:/lake"));
-        Definition::new(&serde_json::from_value(body).ok()?).ok()
+fn settings_survive_a_round_trip() {
+    let keys = |wanted: &MirrorSettings| {
+        let (source, sink) = settings::patches(wanted).unwrap();
+        (settings::apply(Config::new(), &source), settings::apply(Config::new(), &sink))
     };
-    let mirror =
-        define(json!({ "mask_columns": ["a\\,b", "c{1,2}"], "verify_interval_ms": 5, "schema_prefix": "eu_" }))
-            .unwrap();
-    assert_eq!(mirror.sink["iceberg.tables.name-template"], "eu_${source.schema}.${source.table}");
-    let mut stored = super::settings::stored(&mirror.source, &mirror.sink);
-    assert_eq!((stored.tables.take().as_deref(), stored.verify_interval_ms), (Some(""), Some(5)));
-    assert_eq!(define(json!(stored)).unwrap().source, mirror.source);
-    for invalid in [
-        json!({ "masked_columns": ["a"] }),
-        json!({ "mask_columns": [" "] }),
-        json!({ "schema_prefix": "a.b" }),
-        json!({ "source_config": { "topic.prefix": "a" } }),
-        json!({ "exclude_tables": ["a"], "source_config": { "table.exclude.list": "b" } }),
-    ] {
-        assert!(define(invalid.clone()).is_none(), "{invalid}");
-    }
+    let (source, sink) =
+        keys(&serde_json::from_value(json!({ "mask_columns": ["a\\,b", "c{1,2}"], "verify_interval_ms": 5 })).unwrap());
+    let stored = settings::stored(&source, &sink);
+    assert_eq!((stored.tables.as_deref(), stored.verify_interval_ms), (Some(""), Some(5)));
+    assert_eq!(keys(&stored), (source, sink));
 }
 
 #[test]
 fn a_mirror_with_added_keys_is_the_same_mirror() {
-    let wanted = define(SOURCE, "sqlite:a.db").source;
+    let wanted = Config::from([("database.hostname".to_owned(), "db".to_owned())]);
     let mut stored = wanted.clone();
     stored.insert("heartbeat.interval.ms".to_owned(), "1000".to_owned());
-    assert!(differing_keys(&wanted, &stored).is_empty());
+    assert!(differing_keys(&wanted, &stored, &[]).is_empty());
     stored.insert("table.include.list".to_owned(), "public.a".to_owned());
-    assert_eq!(differing_keys(&wanted, &stored), ["table.include.list"]);
+    assert_eq!(differing_keys(&wanted, &stored, &[]), ["table.include.list"]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::{
         serve,
     },
     config::{Source, keys},
+    node::MIRROR_DATABASES,
 };
 use levada_env::time::{self, Duration};
 use levada_rest::{
@@ -38,7 +39,7 @@ pub(in crate::cli) fn run(arguments: &MirrorArgs) -> Result<(), CliError> {
         return block_on(manage::remove(&rest, &MirrorName::new(name)?.to_string(), format));
     }
     let request = arguments.request()?;
-    let unchecked = Definition::new(&request)?.plan();
+    let unchecked = Definition::new(&request, MIRROR_DATABASES)?.plan();
     match &arguments.print {
         Some(directory) => files::write(directory, &block_on(check(&rest, request))?.unwrap_or(unchecked), format),
         None => block_on(create(&rest, &request, arguments)),
@@ -53,7 +54,8 @@ fn with_own_node(arguments: &MirrorArgs) -> Result<(), CliError> {
         ));
     }
     let request = arguments.request()?;
-    let (name, mut settings) = (Definition::new(&request)?.plan().name, config::settings(&arguments.node)?);
+    let (name, mut settings) =
+        (Definition::new(&request, MIRROR_DATABASES)?.plan().name, config::settings(&arguments.node)?);
     if matches!(settings.source(keys::node::LOG_LEVEL), Source::Default) {
         settings = settings.with(keys::node::LOG_LEVEL, "warn");
     }

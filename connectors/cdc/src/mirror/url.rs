@@ -1,7 +1,6 @@
 //! Splits the URL of a source or target. No error quotes a part that could belong to a password (invariant 12).
 
-use crate::error::RestError;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::path::{Path, PathBuf};
 
 /// Why a request does not describe a mirror.
@@ -13,65 +12,74 @@ pub struct InvalidMirror {
 }
 
 impl InvalidMirror {
-    pub(super) fn new(part: &'static str, reason: impl Into<String>) -> Self {
+    /// An error in this `part` of the request.
+    pub fn new(part: &'static str, reason: impl Into<String>) -> Self {
         Self { part, reason: reason.into() }
     }
 }
 
-impl From<InvalidMirror> for RestError {
-    fn from(error: InvalidMirror) -> Self {
-        Self::bad_request(error.to_string())
-    }
-}
-
-pub(super) type Result<T, E = InvalidMirror> = std::result::Result<T, E>;
+/// The result of parsing a request.
+pub type Result<T, E = InvalidMirror> = std::result::Result<T, E>;
 
 /// Stands for the CA certificates of the operating system.
-pub(super) const SYSTEM_ROOTS: &str = "system";
+pub const SYSTEM_ROOTS: &str = "system";
 const ESCAPING: &str = "in a user or password, write @ / ? # & % as %40 %2F %3F %23 %26 %25";
+
+/// The characters that are escaped in a JDBC URL.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
 /// What a parameter's value is.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
+    /// Any string.
     Text,
     /// A file, which may be relative to the caller's directory.
     File,
     /// A file, or [`SYSTEM_ROOTS`].
     Roots,
+    /// A number up to 65535.
     Number,
     /// One of these values.
     Choice(&'static [&'static str]),
 }
 
 /// A parameter's spellings, of which the first is used from then on, and its kind.
-pub(super) type Parameter = (&'static [&'static str], Kind);
+pub type Parameter = (&'static [&'static str], Kind);
 
 /// The parts of `[USER[:PASSWORD]@]HOSTS[/PATH][?QUERY]`. Only `hosts` and `path` are not decoded.
 #[derive(Default)]
-pub(super) struct Url {
+pub struct Url {
+    /// The user.
     pub user: Option<String>,
+    /// The password.
     pub password: Option<String>,
+    /// The hosts with their ports, separated by commas.
     pub hosts: String,
+    /// The path without its first slash.
     pub path: String,
+    /// The parameters, each under its first spelling.
     pub parameters: Vec<(&'static str, String)>,
 }
 
 impl Url {
     /// Removes a parameter.
-    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+    pub fn take(&mut self, name: &str) -> Option<String> {
         let place = self.parameters.iter().position(|(known, _)| *known == name)?;
         Some(self.parameters.remove(place).1)
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    /// Whether it has a parameter.
+    pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    /// The value of a parameter.
+    pub fn get(&self, name: &str) -> Option<&str> {
         self.parameters.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn set(&mut self, name: &'static str, value: &str) {
+    /// Adds or replaces a parameter.
+    pub fn set(&mut self, name: &'static str, value: &str) {
         match self.parameters.iter_mut().find(|(known, _)| *known == name) {
             Some((_, old)) => value.clone_into(old),
             None => self.parameters.push((name, value.to_owned())),
@@ -81,20 +89,23 @@ impl Url {
 
 /// Parses the URL of one side of a mirror.
 #[derive(Clone, Copy)]
-pub(super) struct Parser<'a> {
+pub struct Parser<'a> {
     /// `source` or `target`.
     pub side: &'static str,
     /// What relative paths refer to.
     pub directory: Option<&'a str>,
+    /// The password that applies if the URL has none.
+    pub password: Option<&'a str>,
 }
 
 impl Parser<'_> {
-    pub(super) fn invalid(self, reason: impl Into<String>) -> InvalidMirror {
+    /// An error in this URL.
+    pub fn invalid(self, reason: impl Into<String>) -> InvalidMirror {
         InvalidMirror::new(self.side, reason)
     }
 
     /// Parses what follows `SCHEME://`.
-    pub(super) fn url(self, text: &str, known: &[Parameter]) -> Result<Url> {
+    pub fn url(self, text: &str, known: &[Parameter]) -> Result<Url> {
         let (authority, rest) = text.split_at(text.find(['/', '?']).unwrap_or(text.len()));
         // Otherwise the end of a password with a slash would become a host's or database's name, which errors quote.
         if rest.contains(['@', '#']) {
@@ -116,8 +127,28 @@ impl Parser<'_> {
         })
     }
 
+    /// Parses what follows `SCHEME:` for a server. The result has a user, decoded hosts with any port, and the database in `path`.
+    pub fn server(self, text: &str, known: &[Parameter]) -> Result<Url> {
+        let mut url = self.url(text.strip_prefix("//").unwrap_or_default(), known)?;
+        url.user = url.take("user").or(url.user);
+        url.password = url.take("password").or(url.password).or_else(|| self.password.map(str::to_owned));
+        url.path = self.decode(&url.path)?;
+        let (written, port) = (self.decode(&url.hosts)?, url.take("port"));
+        url.hosts = url.take("host").unwrap_or(written);
+        if url.hosts.is_empty() || url.hosts.starts_with(':') || url.user.is_none() || url.path.is_empty() {
+            return Err(self.invalid("the URL needs a user, a host and a database, as in USER@HOST:PORT/DATABASE"));
+        }
+        if let Some(port) = port {
+            if port.parse::<u16>().is_err() || url.hosts.contains(',') || split_port(&url.hosts).1.is_some() {
+                return Err(self.invalid("the parameter port must be a number, and needs one host without a port"));
+            }
+            url.hosts = format!("{}:{port}", url.hosts);
+        }
+        Ok(url)
+    }
+
     /// Parses a query, and rejects the parameters that are not `known`.
-    pub(super) fn parameters(self, query: &str, known: &[Parameter]) -> Result<Vec<(&'static str, String)>> {
+    pub fn parameters(self, query: &str, known: &[Parameter]) -> Result<Vec<(&'static str, String)>> {
         let mut parameters = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let Some((name, value)) = pair.split_once('=').filter(|(_, value)| !value.is_empty()) else {
@@ -154,7 +185,8 @@ impl Parser<'_> {
         Ok(parameters)
     }
 
-    pub(super) fn decode(self, text: &str) -> Result<String> {
+    /// Resolves the escapes in a part of a URL.
+    pub fn decode(self, text: &str) -> Result<String> {
         let is_escape = |rest: &str| rest.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
         let decoded = percent_decode_str(text).decode_utf8().ok().filter(|_| text.split('%').skip(1).all(is_escape));
         let decoded = decoded.filter(|text| !text.contains('\0'));
@@ -162,7 +194,7 @@ impl Parser<'_> {
     }
 
     /// A path as the node must be given it.
-    pub(super) fn absolute(self, path: &str) -> Result<String> {
+    pub fn absolute(self, path: &str) -> Result<String> {
         if path.starts_with('~') {
             return Err(self.invalid("~ is not expanded in a path; write the directory's name"));
         }
@@ -175,11 +207,47 @@ impl Parser<'_> {
 }
 
 /// The host and the port of `host[:port]`. An IPv6 address is in brackets.
-pub(super) fn split_port(address: &str) -> (&str, Option<&str>) {
+pub fn split_port(address: &str) -> (&str, Option<&str>) {
     match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
         Some((host, port)) => (host, Some(port)),
         None => (address, None),
     }
+}
+
+/// A pattern for this name.
+pub fn literal(name: &str) -> String {
+    let escaped =
+        |c: char| (c.is_ascii() && !c.is_ascii_alphanumeric() && c != '_').then_some('\\').into_iter().chain([c]);
+    name.chars().flat_map(escaped).collect()
+}
+
+/// A part of a URL with escapes.
+pub fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+/// The query of a URL with its `?`, or nothing.
+pub fn query(parameters: &[(&str, String)]) -> String {
+    let pairs: Vec<_> = parameters.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
+    if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
+}
+
+/// A stored URL or path without credentials and parameters.
+pub fn for_display(url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let rest = rest.split(['?', ';']).next().unwrap_or_default();
+    match scheme {
+        "" => rest.to_owned(),
+        _ => format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default()),
+    }
+}
+
+/// Rejects a TLS mode of MySQL's clients that does not use the CA which the URL names.
+pub fn check_mysql_mode(parser: Parser<'_>, mode: &str, has_roots: bool) -> Result<()> {
+    if has_roots && !mode.to_ascii_lowercase().starts_with("verify") {
+        return Err(parser.invalid("this ssl-mode would ignore ssl-ca; use ssl-mode=VERIFY_IDENTITY or VERIFY_CA"));
+    }
+    Ok(())
 }
 
 fn is_address(address: &str) -> bool {

@@ -2,12 +2,12 @@
 //!
 //! A parameter that concerns security is honoured or rejected. Only those that configure a framework's own pool are dropped.
 
-use super::url::{
+use levada_connector_cdc::mirror::url::{
     Kind::{Choice, File, Number, Roots, Text},
     Parameter, Parser, Result, SYSTEM_ROOTS, Url,
 };
 
-pub(super) const PARAMETERS: &[Parameter] = &[
+pub(crate) const PARAMETERS: &[Parameter] = &[
     (&["sslmode"], Text),
     (&["sslrootcert"], Roots),
     (&["sslcert"], File),
@@ -37,7 +37,7 @@ const JDBC_NAMES: [(&str, &str); 3] = [
 ];
 
 /// Gives the parameters the names and values that mean the same to the connectors.
-pub(super) fn translate(parser: Parser<'_>, mut url: Url) -> Result<Url> {
+pub(crate) fn translate(parser: Parser<'_>, mut url: Url) -> Result<Url> {
     url.parameters.retain(|(name, _)| !WITHOUT_KEY.contains(name));
     for (name, _) in &mut url.parameters {
         *name = JDBC_NAMES.iter().find(|(own, _)| own == name).map_or(*name, |(_, jdbc)| *jdbc);
