@@ -11,6 +11,7 @@ mod config;
 mod connectors;
 mod dlq;
 mod doctor;
+mod duration;
 mod endpoint;
 mod groups;
 mod health;

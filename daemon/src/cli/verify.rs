@@ -52,19 +52,13 @@ pub(super) struct VerifyArgs {
     #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u64).range(1..))]
     pub rows_per_second: Option<u64>,
     /// Time limit, such as 90s or 2h
-    #[arg(long, value_name = "DURATION", value_parser = parse_millis)]
+    #[arg(long, value_name = "DURATION", value_parser = super::duration::timeout_ms)]
     pub timeout: Option<u64>,
     /// Cancel the running verification
     #[arg(long, conflicts_with = "repair")]
     pub cancel: bool,
     #[command(flatten)]
     pub access: Access,
-}
-
-fn parse_millis(text: &str) -> Result<u64, std::io::Error> {
-    let text = if text.bytes().all(|byte| byte.is_ascii_digit()) { format!("{text}s") } else { text.to_owned() };
-    let millis = text.parse::<jiff::SignedDuration>().ok().and_then(|time| u64::try_from(time.as_millis()).ok());
-    millis.filter(|millis| *millis > 0).ok_or_else(|| std::io::Error::other("write a duration such as 90s, 10m or 2h"))
 }
 
 /// Runs `levada verify`.

@@ -1,6 +1,6 @@
 //! The flags that both create and edit a mirror.
 
-use crate::cli::CliError;
+use crate::cli::{CliError, duration::interval_ms};
 use clap::Args;
 use levada_rest::v1::MirrorSettings;
 use std::collections::BTreeMap;
@@ -55,10 +55,4 @@ fn keys(flag: &str, pairs: &[String]) -> Result<BTreeMap<String, Option<String>>
         Some((key.trim().to_owned(), (!value.is_empty()).then(|| value.to_owned())))
     };
     pairs.iter().map(entry).collect::<Option<_>>().ok_or_else(|| CliError::config(format!("write {flag} KEY=VALUE")))
-}
-
-fn interval_ms(text: &str) -> Result<u64, &'static str> {
-    let in_unit = |(unit, ms): (char, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(ms);
-    let interval = [('s', 1000), ('m', 60_000), ('h', 3_600_000), ('d', 86_400_000)].into_iter().find_map(in_unit);
-    interval.or((text == "never").then_some(0)).ok_or("write a whole number with s, m, h or d, or never")
 }
