@@ -1,9 +1,10 @@
-"""A mirror follows its source between two PostgreSQL 18 servers, under writes and without any command."""
+"""A mirror follows its source between two PostgreSQL 18 servers, under writes and without any command of Levada."""
 import concurrent.futures
 import contextlib
 import itertools
 import pathlib
 import shutil
+import socket
 import sqlite3
 import subprocess
 import tempfile
@@ -17,17 +18,16 @@ import postgres
 
 TABLES = """CREATE TABLE orders (id int PRIMARY KEY, total int); CREATE TABLE log (id int); CREATE TABLE quiet (id int PRIMARY KEY);
     INSERT INTO orders VALUES (0, 0); INSERT INTO quiet SELECT generate_series(1, 100)"""
-SETTINGS = {"fsync": "off", "hot_standby_feedback": "on", "sync_replication_slots": "on", "primary_slot_name": "peer", "synchronized_standby_slots": "peer"}
+SETTINGS = {"fsync": "off", "hot_standby_feedback": "on", "sync_replication_slots": "on", "primary_slot_name": "peer"}
 PEER_SLOT = "SELECT pg_create_physical_replication_slot('peer', true)"
 
 
 def follow(standby, primary):
-    """Starts a stopped server as a standby. Like pg_rewind, it discards the server's slots."""
-    for slot in pathlib.Path(standby.data, "pg_replslot").iterdir():
-        shutil.rmtree(slot)
+    """Starts a stopped server as a standby. After a clean shutdown it needs no rewind, and so keeps the mirror's slot."""
     pathlib.Path(standby.data, "standby.signal").touch()
     standby.settings["primary_conninfo"] = f"host=127.0.0.1 port={primary.port} user=postgres dbname=postgres"
     standby.start()
+    standby.sql("SELECT pg_drop_replication_slot('peer')")
 
 
 @pytest.fixture
@@ -39,6 +39,7 @@ def servers():
         with postgres.temporary_server(programs=f"{home}/18/bin", **SETTINGS) as first, \
                 postgres.temporary_server(programs=f"{home}/18/bin", **SETTINGS) as second:
             first.sql(PEER_SLOT)
+            first.sql("ALTER SYSTEM SET synchronized_standby_slots = 'peer'")
             first.sql(TABLES)
             first.stop()
             second.stop()
@@ -86,9 +87,12 @@ def test_a_mirror_fails_over_and_back_and_reads_no_table_again(servers, rest, sc
     def records_of_quiet():
         return next(topic["records"] for topic in node.get("/v1/topics").body if topic["name"] == "mirror-pair.public.quiet")
 
+    def remedies(kind):
+        return [problem["remedies"][0]["action"]["sql"] for problem in node.get("/v1/mirrors/pair").body["problems"] if problem["kind"]["name"] == kind]
+
     def fail_over(old, new, end):
         # A slot is synchronized once it has advanced to a record of the running transactions.
-        until(lambda: old.sql("SELECT pg_log_standby_snapshot()") and new.sql("SELECT synced AND NOT temporary FROM pg_replication_slots") == "t")
+        until(lambda: old.sql("SELECT pg_log_standby_snapshot()") and new.sql("SELECT synced AND NOT temporary FROM pg_replication_slots WHERE failover") == "t")
         end()
         until(lambda: "is a primary at present" in node.get("/v1/mirrors/pair").text)
         new.sql(PEER_SLOT)
@@ -106,10 +110,11 @@ def test_a_mirror_fails_over_and_back_and_reads_no_table_again(servers, rest, sc
         follow(first, second)
         until(has_continued)
         has_continued = fail_over(second, first, second.kill9)
-        # The crashed server does not return, so its primary must stop waiting for it.
-        first.stop()
-        first.settings["synchronized_standby_slots"] = ""
-        first.start()
+        # The crashed server does not return, and the new primary waits for it.
+        until(lambda: remedies("standby_slot_unavailable"))
+        assert node.get("/v1/mirrors/pair").body["health"] == "STALLED"
+        for statement in remedies("standby_slot_unavailable")[0].split("; "):
+            first.sql(statement)
         until(has_continued)
     until(lambda: is_equal() and node.get("/v1/mirrors/pair").body["health"] == "HEALTHY")
     assert records_of_quiet() == records
@@ -117,4 +122,45 @@ def test_a_mirror_fails_over_and_back_and_reads_no_table_again(servers, rest, sc
 
     assert node.call("PATCH", "/v1/mirrors/pair", {"source_config": {"slot.failover": "false"}}).status == 200
     until(lambda: first.sql("SELECT failover FROM pg_replication_slots WHERE slot_name = 'levada_pair'") == "f")
-    assert node.call("DELETE", "/v1/mirrors/pair").body["leftovers"] == []
+    [leftover] = node.call("DELETE", "/v1/mirrors/pair").body["leftovers"]
+    assert f"levada_pair may remain on 127.0.0.1:{second.port}" in leftover
+
+
+@pytest.mark.long
+def test_checks_and_removal_find_the_primary_and_leave_no_slot(servers, rest):
+    (first, second), node, path = servers, connect.Connect(rest), "/v1/mirrors/hosts"
+
+    def until(condition):
+        levada.wait_for(condition, 180, lambda: node.get(path).text)
+
+    def slots():
+        return [server.sql("SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical'") for server in servers]
+
+    first.sql("CREATE DATABASE copy")
+    until(lambda: second.sql("SELECT 1", "copy", check=False))
+    second.sql("SELECT pg_wal_replay_pause()")
+    hosts = f"127.0.0.1:{second.port},127.0.0.1:{first.port}"
+    # It accepts connections, and never responds.
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        url = f"postgres://postgres@127.0.0.1:{frozen.getsockname()[1]},{hosts}"
+        command = [levada.BINARY, "mirror", f"{url}/postgres", "--to", f"{url}/copy", "--name=hosts", "--source-set=slot.failover=false", "--wait", f"--url={rest}"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert node.call("PATCH", path, {"source_config": {"database.hostname": hosts}, "sink_config": {"connection.url": f"jdbc:postgresql://{hosts}/copy"}}).status == 200
+    second.sql("SELECT pg_wal_replay_resume()")
+    with postgres.temporary_server() as other:
+        other.sql(TABLES)
+        moved = node.call("PATCH", path, {"source_config": {"database.hostname": f"127.0.0.1:{other.port}"}})
+        assert moved.status == 400 and "not the database of the mirror's position" in moved.text, moved.text
+
+    first.stop()
+    removal = node.call("DELETE", path)
+    assert removal.status == 409 and f"{second.port} is a standby" in removal.text and f"{first.port} does not respond" in removal.text, removal.text
+    second.sql("SELECT pg_promote()")
+    # A former primary that follows nobody keeps the slot, which is reported.
+    pathlib.Path(first.data, "standby.signal").touch()
+    first.start()
+    node.call("PUT", f"{path}/resume")
+    until(lambda: "abandoned_slot" in node.get(path).text and slots() == ["levada_hosts"] * 2)
+    assert node.call("DELETE", path).body["leftovers"] == []
+    assert slots() == ["", ""]

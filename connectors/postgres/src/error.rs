@@ -58,9 +58,9 @@ pub enum Error {
          database.hostname leads to several servers; name the one that has the replication slot"
     )]
     OtherServer,
-    /// Only standbys respond, and the source cannot stream from them.
-    #[error("no host of database.hostname is a primary at present; the source continues once a standby is promoted")]
-    NoPrimary,
+    /// No primary has accepted a session. It has the reason for each host.
+    #[error("no host of database.hostname is a primary at present and accepts a session: {0}")]
+    NoPrimary(String),
     /// The server requires a password, and none is configured.
     #[error("the session is rejected: password missing; check database.user and database.password")]
     NoPassword,
@@ -147,7 +147,7 @@ impl Error {
             | Self::Protocol(_)
             | Self::Altered(_)
             | Self::MirrorGap
-            | Self::NoPrimary
+            | Self::NoPrimary(_)
             | Self::OtherServer => ErrorKind::Retriable,
             Self::Tls { .. } | Self::Setup(_) | Self::UnresolvedPlaceholder(_) | Self::NoPassword => ErrorKind::Config,
             // It is retried indefinitely, and appears as a stall with its cause.

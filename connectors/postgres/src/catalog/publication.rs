@@ -88,6 +88,15 @@ impl Publication {
         row.as_ref().map(state).transpose()
     }
 
+    /// Whether it exists, and the role may alter it.
+    pub(crate) async fn is_alterable(&self, sql: &Sql) -> Result<bool> {
+        let query = format!(
+            "SELECT 1 FROM pg_publication WHERE pubname = {} AND pg_has_role(pubowner, 'USAGE')",
+            literal(&self.name)
+        );
+        Ok(sql.row("the publication's owner can't be read", &query).await?.is_some())
+    }
+
     /// Whether changes of partitions are published as those of their root table. The setting of an existing publication
     /// overrides `publish.via.partition.root`, unless the connector alters the publication at startup.
     pub(crate) fn shows_roots(&self, version: u32, state: Option<PublicationState>) -> bool {
@@ -138,7 +147,10 @@ impl Publication {
             return self.ensure(sql, version, captured, unwritable).await;
         }
         match self.state(sql, version).await? {
-            Some(state) if self.turns_to_roots(version, state) => self.turn_to_roots(sql, captured).await?,
+            // With another role's publication, the doctor reports the partitioned tables.
+            Some(state) if self.turns_to_roots(version, state) && self.is_alterable(sql).await? => {
+                self.turn_to_roots(sql, captured).await?;
+            }
             Some(_) => {}
             None => {
                 let mut options = vec!["publish = 'insert, update, delete, truncate'"];

@@ -183,6 +183,40 @@ impl Slot {
         sql.execute("the replication slot can't be dropped", &query).await
     }
 
+    /// What follows `FROM` for this slot, if the server is a standby on which it is neither read nor synchronized.
+    fn abandoned(&self) -> String {
+        format!(
+            "pg_replication_slots s WHERE slot_name = {} AND database = current_database() AND pg_is_in_recovery() \
+             AND NOT active AND NOT to_jsonb(s) @> '{{\"synced\": true}}'",
+            literal(&self.name)
+        )
+    }
+
+    /// Whether the server is a standby on which nothing advances this slot.
+    pub(crate) async fn is_abandoned(&self, sql: &Sql) -> Result<bool> {
+        let query = format!("SELECT 1 FROM {}", self.abandoned());
+        Ok(sql.row("the replication slot can't be inspected", &query).await?.is_some())
+    }
+
+    /// Drops such a slot if its server follows a primary, because the switchover may otherwise be undone. Returns whether it has.
+    pub(crate) async fn drop_abandoned(&self, sql: &Sql) -> Result<bool> {
+        let query = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM {} AND EXISTS (SELECT FROM pg_stat_wal_receiver)",
+            self.abandoned()
+        );
+        Ok(sql.row("the replication slot can't be dropped", &query).await?.is_some())
+    }
+
+    /// Drops the slot of this database, unless it is synchronized and so disappears with the primary's.
+    pub(crate) async fn release(&self, sql: &Sql) -> Result<()> {
+        let query = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots s WHERE slot_name = {} \
+             AND database = current_database() AND NOT (pg_is_in_recovery() AND to_jsonb(s) @> '{{\"synced\": true}}')",
+            literal(&self.name)
+        );
+        sql.execute("the replication slot can't be dropped", &query).await
+    }
+
     /// Its name.
     pub(crate) fn name(&self) -> &str {
         &self.name

@@ -48,6 +48,11 @@ pub(crate) fn own_name(config: &Config) -> String {
     format!("levada_changes_{adjusted}_{:08x}", fingerprint::of_text(name) >> 32)
 }
 
+/// The name of the slot and the publication that `levada mirror` chooses.
+pub(crate) fn mirror_slot_name(mirror: &str) -> String {
+    format!("levada_{}", mirror.replace('-', "_"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

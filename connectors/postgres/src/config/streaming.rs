@@ -62,6 +62,10 @@ pub(crate) struct StreamingConfig {
     /// server would reject its updates and deletes, as it does without a replica identity. Specific to Levada.
     #[config(key = "publication.exclude.unwritable.tables", default = "false", group = "Streaming")]
     pub unpublishes: bool,
+    /// Name of the publication that was created for this connector alone. With a preset, tables that are not captured are removed
+    /// from it. `levada mirror` sets it, and leaves it empty if the publication existed. Specific to Levada.
+    #[config(key = "publication.owned", importance = "low", group = "Streaming")]
+    pub owned_publication: Option<String>,
     /// Whether to create the publication with `publish_via_partition_root`, so that changes to partitions are reported
     /// as changes to the root table.
     #[config(key = "publish.via.partition.root", default = "false", group = "Streaming")]

@@ -59,6 +59,8 @@ pub(crate) struct Facts {
     pub usage: SlotFacts,
     /// The slot.
     pub slot: Option<SlotState>,
+    /// Whether the source has a stored position. Only its task knows that.
+    pub has_position: bool,
     /// The publication; `None` when there is none.
     pub publication: Option<PublicationState>,
     /// Partitions whose changes are published under a name that the filters do not select.
@@ -120,9 +122,10 @@ impl Facts {
             may_create: field(3) == "t",
             usage: SlotFacts { slots: number(6), max_slots: number(7), senders: number(8), max_senders: number(9) },
             slot: Slot::new(&config.streaming).state(sql, version).await?,
+            has_position: false,
             publication: state,
             partitions,
-            owns_publication: owns(sql, publication.name()).await?,
+            owns_publication: publication.is_alterable(sql).await?,
             published: publication.tables(sql, version).await?.into_iter().collect(),
             with_row_filter: publication.with_row_filter(sql, version).await?,
             omitted_operations: publication.omitted_operations(sql).await?,
@@ -157,14 +160,6 @@ pub(crate) async fn unlogged(sql: &Sql, config: &SourceConfig, filters: &Filters
 
 fn text(row: &SimpleQueryRow, index: usize) -> &str {
     row.try_get(index).ok().flatten().unwrap_or_default()
-}
-
-async fn owns(sql: &Sql, name: &str) -> Result<bool> {
-    let query = format!(
-        "SELECT pg_has_role(pubowner, 'USAGE') FROM pg_publication WHERE pubname = {}",
-        crate::net::literal(name)
-    );
-    Ok(sql.row("the publication's owner can't be read", &query).await?.is_some_and(|row| text(&row, 0) == "t"))
 }
 
 async fn idle_slots(sql: &Sql) -> Result<Vec<String>> {

@@ -5,6 +5,7 @@
 //! queries the server, and `rules` is pure.
 
 mod access;
+mod awaited_slots;
 mod defaults;
 mod facts;
 mod masks;
@@ -12,6 +13,7 @@ mod partitions;
 mod rules;
 mod standby;
 
+pub(crate) use awaited_slots::awaited_slots;
 pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use masks::ineffective_masks;
 pub(crate) use rules::{dropping_slot, evaluate, shared_topic, too_many};
@@ -156,6 +158,8 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         }
         let standby = synchronous_standby(&sql, config, raw.get("name").map_or("", String::as_str)).await?;
         findings.extend(standby.map(|found| Finding::of("database.hostname", Severity::Warning, found)));
+        let awaited = awaited_slots(&sql, config, facts.version).await?;
+        findings.extend(awaited.map(|found| Finding::of("slot.failover", Severity::Warning, found)));
         if let Some(own) = raw.get("name").filter(|_| config.streams())
             && let Some(holder) = holder(&sql, &config.streaming.slot_name, own).await?
         {

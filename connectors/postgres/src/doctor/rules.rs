@@ -32,13 +32,16 @@ pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     let of_server = findings.0.len();
     reading(config, facts, &mut findings);
     publication(config, facts, &mut findings);
-    if config.enrolls_tables() && facts.slot.is_some() && facts.publication.is_some() {
+    // A failover can lose the slot.
+    let has_run = facts.slot.is_some() || facts.has_position;
+    if config.enrolls_tables() && has_run && facts.publication.is_some() {
         // One table must not stop a source that has run before. The task reports each table that it cannot read or publish.
         for finding in findings.0.iter_mut().skip(of_server).filter(|finding| finding.severity == Error) {
             finding.severity = Warning;
         }
     }
     findings.0.extend(super::partitions::evaluate(config, &facts.partitions, facts.publication.is_some()));
+    partitioned_tables(config, facts, has_run, &mut findings);
     guardrail(config, facts, &mut findings);
     signals(config, facts, &mut findings);
     omissions(config, facts, &mut findings);
@@ -440,10 +443,6 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 
 /// Checks what `preset=mirror` does to the server.
 fn mirror(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
-    if facts.standby {
-        let text = "it is a standby, and preset=mirror has to alter the publication and the tables; name the primary";
-        findings.add("database.hostname", Error, text.to_owned());
-    }
     let keyless = |is_owned: bool| {
         let tables: BTreeSet<_> =
             facts.tables.iter().filter(|table| table.owned == is_owned).map(|table| &table.id).collect();
@@ -457,15 +456,27 @@ fn mirror(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let name = &config.streaming.publication_name;
     let blocked = keyless(false).filter(|one| facts.published.contains(&one.table));
     findings.warn_of_each("publication.name", blocked.map(|one| one.blocked(name)));
+}
+
+/// Finds the partitioned tables that cannot be enrolled, because the source may not change how partitions are published.
+fn partitioned_tables(config: &SourceConfig, facts: &Facts, has_run: bool, findings: &mut Findings) {
     let is_by_partition = facts.publication.is_some_and(|state| !state.via_root) && !facts.owns_publication;
-    if is_by_partition && facts.tables.iter().any(|table| table.is_partitioned) {
-        let text = format!("publication {name} belongs to another role, and publishes partitions individually");
-        let fix = format!("ALTER PUBLICATION {} SET (publish_via_partition_root = true);", identifier(name));
-        findings
-            .add("publication.name", Error, text)
-            .kind(SETUP)
-            .sql("if nothing else reads it, run as its owner", fix);
+    let tables: Vec<_> = facts.tables.iter().filter(|table| table.is_partitioned).map(|table| &table.id).collect();
+    if !config.enrolls_tables() || !is_by_partition || tables.is_empty() {
+        return;
     }
+    let name = &config.streaming.publication_name;
+    let text = format!(
+        "publication {name} belongs to another role, and publishes partitions individually, so {} can't be captured",
+        names(&tables)
+    );
+    let fix = format!("ALTER PUBLICATION {} SET (publish_via_partition_root = true);", identifier(name));
+    let (severity, kind) = if has_run { (Missing, NOT_CAPTURED) } else { (Error, SETUP) };
+    findings
+        .add("publication.name", severity, text)
+        .kind(kind)
+        .tables(&tables)
+        .sql("if nothing else reads it, run as its owner", fix);
 }
 
 /// Finds keys that would be null, which would make the rows of a compacted topic indistinguishable.
@@ -567,6 +578,7 @@ pub(super) mod tests {
             may_create: true,
             usage: SlotFacts { slots: 1, max_slots: 10, senders: 1, max_senders: 10 },
             slot: None,
+            has_position: false,
             partitions: crate::doctor::partitions::Partitions::default(),
             publication: None,
             owns_publication: false,

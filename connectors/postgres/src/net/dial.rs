@@ -9,6 +9,10 @@ use levada_connector_kit::jdbc::split_port;
 use std::{
     io,
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -65,6 +69,8 @@ enum Way {
 #[derive(Clone)]
 pub(crate) struct Dialer {
     hosts: Vec<(String, u16)>,
+    /// The place of the host that is tried first. Clones share it, so that a probe or a cancellation reaches its session's server.
+    first: Arc<AtomicUsize>,
     mode: SslMode,
     keep_alive: bool,
     tls: Option<TlsConnector>,
@@ -84,6 +90,7 @@ impl Dialer {
         let connect_timeout = seconds.map_or(CONNECT_TIMEOUT, Duration::from_secs);
         Ok(Self {
             hosts,
+            first: Arc::default(),
             mode,
             keep_alive,
             tls,
@@ -94,7 +101,20 @@ impl Dialer {
 
     /// A dialer for each of the hosts, in order.
     pub(crate) fn each_host(&self) -> Vec<Self> {
-        self.hosts.iter().map(|host| Self { hosts: vec![host.clone()], ..self.clone() }).collect()
+        self.hosts
+            .iter()
+            .map(|host| Self { hosts: vec![host.clone()], first: Arc::default(), ..self.clone() })
+            .collect()
+    }
+
+    /// Its hosts with their ports.
+    pub(crate) fn address(&self) -> String {
+        self.hosts.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",")
+    }
+
+    /// Lets further sessions begin with the host in this place.
+    pub(super) fn prefer(&self, place: usize) {
+        self.first.store(place, Ordering::Relaxed);
     }
 
     fn ways(&self) -> &'static [Way] {
@@ -111,7 +131,7 @@ impl Dialer {
     /// [`HANDSHAKE_TIMEOUT`], is skipped.
     pub(crate) async fn session<T>(&self, begin: impl AsyncFn(Stream) -> Result<T>) -> Result<T> {
         let mut last = Error::Setup("database.hostname names no host".to_owned());
-        for (host, port) in &self.hosts {
+        for (host, port) in self.hosts.iter().cycle().skip(self.first.load(Ordering::Relaxed)).take(self.hosts.len()) {
             let mut offers_tls = true;
             for way in self.ways() {
                 let handshake = async {
@@ -187,6 +207,8 @@ impl Dialer {
         let tls = timeout(self.connect_timeout, connector.connect(name, tcp)).await;
         match tls {
             Err(_) => Err(failed(io::ErrorKind::TimedOut.into())),
+            // A proxy resets the connection during a failover. The errors of TLS itself are invalid data.
+            Ok(Err(cause)) if way == Way::Tls && cause.kind() != io::ErrorKind::InvalidData => Err(failed(cause)),
             Ok(Err(cause)) => Err(rejected(format!("TLS failed: {cause}"))),
             Ok(Ok(stream)) => Ok(Stream::Tls(Box::new(stream))),
         }
@@ -255,7 +277,7 @@ mod tests {
     use super::*;
     use levada_connector_api::{Config, ConnectorConfig as _, ErrorKind};
     use levada_tls::SslConfig;
-    use std::{fs, sync::Arc};
+    use std::fs;
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
 
@@ -370,6 +392,12 @@ mod tests {
         assert!(matches!(connect(&server, "verify-full").await, Err(Error::Tls { .. })));
         let foreign = mock_server(ServerTls::On("version1-foreign.pem")).await;
         assert!(matches!(connect(&foreign, "verify-ca").await, Err(Error::Tls { .. })));
+    }
+
+    #[tokio::test]
+    async fn a_reset_during_the_tls_handshake_is_retriable() {
+        let server = mock_server(ServerTls::Broken).await;
+        assert_eq!(connect(&server, "require").await.unwrap_err().kind(), ErrorKind::Retriable);
     }
 
     #[tokio::test]

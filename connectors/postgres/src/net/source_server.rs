@@ -4,6 +4,7 @@
 use super::{
     dial::{Dialer, is_local_to_host},
     pooled::setting_of,
+    primary::{Role, find_primary, no_primary},
     replication::Replication,
     session::Credentials,
     sql::Sql,
@@ -28,11 +29,13 @@ const PREPARE: &str = "the session can't be prepared";
 /// One run of one server.
 #[derive(Clone)]
 pub(crate) struct SourceServer {
-    dialer: Dialer,
+    /// Its host.
+    pub dialer: Dialer,
     credentials: Credentials,
     instance: String,
     /// Whether it is a standby without a slot from which this source can stream.
     pub is_bystander: bool,
+    has_slot: bool,
     /// Whether it is a standby that this source can use only after its promotion.
     awaits_promotion: bool,
 }
@@ -40,17 +43,14 @@ pub(crate) struct SourceServer {
 impl SourceServer {
     /// Finds the server, and opens a session with the configured statements run.
     pub(crate) async fn open(config: &SourceConfig) -> Result<(Self, Sql)> {
-        let (server, sql) = Box::pin(Self::find(config)).await?;
-        if server.awaits_promotion {
-            return Err(Error::NoPrimary);
-        }
+        let (server, sql) = Box::pin(Self::find(config, false)).await?;
         Ok((server, prepared(config, sql).await?))
     }
 
     /// Like [`Self::open`], for validation, which must change nothing. Of the configured statements, it runs only those
     /// that change a setting such as the role, and checks the syntax of the others.
     pub(crate) async fn open_to_validate(config: &SourceConfig) -> Result<(Self, Sql)> {
-        let (server, mut sql) = Box::pin(Self::find(config)).await?;
+        let (server, mut sql) = Box::pin(Self::find(config, true)).await?;
         // A semicolon may separate further statements.
         for statement in initial_statements(config).iter().filter(|statement| !statement.contains(';')) {
             let command = statement.split_whitespace().next().unwrap_or_default();
@@ -67,41 +67,64 @@ impl SourceServer {
         Ok((server, sql))
     }
 
-    /// Takes the first host that responds. A standby without the slot yields to a later host that has it, and for a
-    /// source that alters its publication, to any primary.
-    async fn find(config: &SourceConfig) -> Result<(Self, Sql)> {
-        let mut fallback = Err(Error::Setup("database.hostname names no host".to_owned()));
-        for dialer in Dialer::new(&config.connection)?.each_host() {
-            match Self::probe(config, dialer).await {
-                Ok((server, sql, has_slot)) => {
-                    if !server.is_bystander && (has_slot || fallback.is_err() || config.enrolls_tables()) {
+    /// A mirror takes the primary, because it alters its publication. Another source takes the first host that responds. There, a
+    /// standby without the slot yields to a later host that has it, and for a source that enrolls tables, to any primary.
+    async fn find(config: &SourceConfig, only_validates: bool) -> Result<(Self, Sql)> {
+        let hosts = Dialer::new(&config.connection)?;
+        if config.preset.is_mirror() {
+            return find_primary(&hosts, |host| Self::probe(config, host)).await;
+        }
+        let (mut fallback, mut rejected) = (None, Vec::new());
+        for host in hosts.each_host() {
+            let address = host.address();
+            match Self::probe(config, host).await {
+                Ok(((server, sql), role)) => {
+                    if !server.is_bystander && (server.has_slot || fallback.is_none() || config.enrolls_tables()) {
                         return Ok((server, sql));
                     }
-                    fallback = fallback.or(Ok((server, sql)));
+                    rejected.extend((role == Role::Standby).then_some((address, None)));
+                    fallback = fallback.or(Some((server, sql)));
                 }
-                Err(error) if is_local_to_host(&error) => fallback = fallback.or(Err(error)),
-                Err(error) => return fallback.or(Err(error)),
+                Err(error) => {
+                    let is_final = !is_local_to_host(&error);
+                    rejected.push((address, Some(error)));
+                    if is_final {
+                        break;
+                    }
+                }
             }
         }
-        fallback
+        fallback.filter(|(server, _)| only_validates || !server.awaits_promotion).ok_or_else(|| no_primary(rejected))
     }
 
-    async fn probe(config: &SourceConfig, dialer: Dialer) -> Result<(Self, Sql, bool)> {
+    async fn probe(config: &SourceConfig, dialer: Dialer) -> Result<((Self, Sql), Role)> {
         let credentials = Credentials::of(&config.connection);
         let sql = connect(config, &dialer, &credentials).await?;
         // A slot that is synchronized from the primary cannot be streamed. That column exists since PostgreSQL 17.
         let query = format!(
-            "{INSTANCE}, pg_is_in_recovery(), (SELECT pg_is_in_recovery() AND to_jsonb(s) @> '{{\"synced\": true}}' \
+            "{INSTANCE}, {}, (SELECT pg_is_in_recovery() AND to_jsonb(s) @> '{{\"synced\": true}}' \
              FROM pg_replication_slots s WHERE slot_name = {})",
+            Role::SQL,
             literal(&config.streaming.slot_name)
         );
         let row = sql.row(IDENTIFY, &query).await?;
         let field = |index: usize| row.as_ref().and_then(|row| row.get(index)).unwrap_or_default();
-        let (is_standby, has_slot, is_synchronized) = (field(1) == "t", field(2) == "f", field(2) == "t");
-        // A mirror alters its publication, so it cannot use a former primary that still has its slot either.
-        let awaits_promotion = is_standby && (config.preset.is_mirror() || (is_synchronized && config.streams()));
-        let (instance, is_bystander) = (field(0).to_owned(), awaits_promotion || (is_standby && !has_slot));
-        Ok((Self { dialer, credentials, instance, is_bystander, awaits_promotion }, sql, has_slot))
+        let (role, has_slot, is_synchronized) = (Role::parse(Some(field(1))), field(2) == "f", field(2) == "t");
+        let (is_bystander, awaits_promotion) =
+            (role == Role::Standby && !has_slot, is_synchronized && config.streams());
+        let instance = field(0).to_owned();
+        Ok(((Self { dialer, credentials, instance, is_bystander, has_slot, awaits_promotion }, sql), role))
+    }
+
+    /// The other hosts of the configuration.
+    pub(crate) fn peers(&self, config: &SourceConfig) -> Result<Vec<Dialer>> {
+        let hosts = Dialer::new(&config.connection)?.each_host().into_iter();
+        Ok(hosts.filter(|host| host.address() != self.dialer.address()).collect())
+    }
+
+    /// Opens a session on one of them.
+    pub(crate) async fn connect_to_peer(&self, config: &SourceConfig, peer: &Dialer) -> Result<Sql> {
+        connect(config, peer, &self.credentials).await
     }
 
     /// Opens a further SQL session, with the configured statements run.

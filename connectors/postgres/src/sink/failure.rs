@@ -65,7 +65,7 @@ pub(super) fn classify(error: &Error) -> ErrorClass {
         Error::Altered(_) => ErrorClass::Altered,
         // Usually an idle connection that was closed.
         Error::Broken(cause) if cause.kind() != ErrorKind::TimedOut => ErrorClass::Conflict,
-        Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) => ErrorClass::Transient,
+        Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) | Error::NoPrimary(_) => ErrorClass::Transient,
         Error::Data(_) => ErrorClass::Row,
         Error::Server { code, .. } => classify_code(code),
         _ => ErrorClass::Permanent,

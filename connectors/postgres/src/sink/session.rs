@@ -3,7 +3,7 @@
 use super::config::Settings;
 use crate::{
     error::{Error, Result},
-    net::{self, Dialer, Pooled, SESSION},
+    net::{self, Dialer, Pooled, Role, SESSION},
 };
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::Sink as _;
@@ -68,10 +68,15 @@ impl Session {
         let mut config = settings.login.client();
         config.application_name(url.get("ApplicationName").unwrap_or("levada"));
         let (options, any) = (options(settings), matches!(url.get("targetServerType"), Some("any")));
-        let mut session = match Box::pin(Self::open(&Pooled::with_options(&config, &options), dialer, any)).await {
-            Err(error) if Pooled::rejects_options(&error) => Box::pin(Self::open(&config, dialer, any)).await?,
-            other => other?,
+        let (with_options, config) = (&Pooled::with_options(&config, &options), &config);
+        let open = |host: Dialer| async move {
+            let (session, role) = match Box::pin(Self::open(with_options, &host)).await {
+                Err(error) if Pooled::rejects_options(&error) => Box::pin(Self::open(config, &host)).await?,
+                other => other?,
+            };
+            Ok((session, if any { Role::Primary } else { role }))
         };
+        let mut session = net::find_primary(dialer, open).await?;
         if session.rows("the session can't be prepared", Pooled::IS_DIRECT).await?.is_empty() {
             (session.pooled, session.pid) = (Some(Pooled::new(&options)), 0);
         } else if url.get("prepareThreshold") == Some("0") {
@@ -81,27 +86,18 @@ impl Session {
         Ok(session)
     }
 
-    /// Authenticates. Only with `any` is a standby accepted.
-    async fn open(config: &tokio_postgres::Config, dialer: &Dialer, any: bool) -> Result<Self> {
-        let (client, driver, pid) = dialer
-            .session(async move |stream| {
-                let (client, driver) = net::open(config, stream).await?;
-                let standby = client.simple_query("SELECT pg_is_in_recovery(), pg_backend_pid()").await;
-                let standby = standby.map_err(|error| Error::sql("the server's role can't be read", &error))?;
-                let yes = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
-                if !any && standby.iter().any(yes) {
-                    driver.abort();
-                    let text = "it is a standby, which takes no writes";
-                    return Err(Error::server("the session is not used", "57P03", text));
-                }
-                let pid = standby.iter().find_map(|message| match message {
-                    SimpleQueryMessage::Row(row) => row.get(1)?.parse().ok(),
-                    _ => None,
-                });
-                Ok((client, driver, pid.unwrap_or(0)))
-            })
-            .await?;
-        Ok(Self { client, driver, pid, statements: Mutex::default(), pooled: None })
+    /// Authenticates on one host.
+    async fn open(config: &tokio_postgres::Config, host: &Dialer) -> Result<(Self, Role)> {
+        host.session(async move |stream| {
+            let (client, driver) = net::open(config, stream).await?;
+            let mut session = Self { client, driver, pid: 0, statements: Mutex::default(), pooled: None };
+            let query = format!("SELECT {}, pg_backend_pid()", Role::SQL);
+            let rows = session.rows("the server's role can't be read", &query).await?;
+            let field = |index: usize| rows.first().and_then(|row| row.get(index));
+            session.pid = field(1).and_then(|pid| pid.parse().ok()).unwrap_or(0);
+            Ok((session, Role::parse(field(0))))
+        })
+        .await
     }
 
     /// Makes the server check during a statement that the client is still connected, if it supports that.

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    net::{Dialer, LEVADA, Sql, identifier, literal},
+    net::{Dialer, connect_to_primary, identifier, literal},
     paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
     table::length_and_scale,
 };
@@ -64,7 +64,7 @@ impl Verify for Postgres {
     async fn scan(&self, scan: Scan<'_, Table>, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<(), Failure> {
         let (table, dialer) = (scan.table, Dialer::new(&self.settings.connection)?);
         let options = self.settings.url.get("options").unwrap_or_default();
-        let mut sql = Sql::connect_with(&dialer, &self.settings.login, Some(READ_TIMEOUT), LEVADA, options).await?;
+        let mut sql = connect_to_primary(&dialer, &self.settings.login, Some(READ_TIMEOUT), options).await?;
         let action = "the session can't be prepared";
         sql.set(action, &READ_ONLY).await?;
         sql.set(action, &[&format!("timezone = {}", literal(&self.settings.zone))]).await?;

@@ -39,6 +39,11 @@ impl Liveness {
         Ok(Self { target, problems: Arc::clone(&settings.problems), last_query: Instant::now() })
     }
 
+    /// Probes only this host from now on.
+    pub(super) fn pin(&mut self, host: &Dialer) {
+        (self.target.server, self.target.dialer) = (host.address(), host.clone());
+    }
+
     /// Waits for `query`. A stall stays reported until the server responds, even with an error.
     pub(super) async fn watched<T>(&mut self, query: impl Future<Output = Result<T>>) -> Result<T> {
         let result = Box::pin(stall_probe::raised_while(&self.target, &self.problems, query)).await;

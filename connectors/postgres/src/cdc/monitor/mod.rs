@@ -4,6 +4,7 @@
 mod liveness;
 mod locks;
 mod new_tables;
+mod peers;
 mod probe;
 mod set_up;
 mod slot_gauges;

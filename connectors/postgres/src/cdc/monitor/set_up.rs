@@ -1,7 +1,7 @@
 //! Runs the doctor's checks for a task: at each start, and again when the catalog has changed.
 
 use crate::{
-    cdc::settings::Settings,
+    cdc::{machine::Restart, settings::Settings},
     doctor::{self, Facts, Finding, Severity},
     error::Result,
     filter::Filters,
@@ -12,16 +12,17 @@ use levada_connector_api as api;
 /// The part of the task's problems that is about how the server is set up.
 pub(super) const SET_UP: &str = "set-up";
 
-/// Checks the server's setup at a start, and reports all problems at once. A reader that starts `again` does not repeat
+/// Checks the server's setup at a start, and reports all problems at once. A reader that starts again does not repeat
 /// the warnings.
-pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, again: bool) -> Result<()> {
-    let facts = Facts::load(sql, &settings.config, filters).await?;
+pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, restart: &Restart) -> Result<()> {
+    let facts =
+        Facts { has_position: restart.position.is_some(), ..Facts::load(sql, &settings.config, filters).await? };
     let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts, filters).await?;
     settings.problems.set("masks", masks.iter().map(|mask| problem(mask, api::Severity::Note)).collect());
     let mut findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
     findings.extend(doctor::unmatched(sql, &settings.raw, filters, &findings).await?);
     let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
-    for finding in warnings.filter(|_| !again) {
+    for finding in warnings.filter(|_| !restart.again) {
         settings.context.warn(&finding.to_string());
     }
     report(settings, &findings);

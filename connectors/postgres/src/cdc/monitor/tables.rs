@@ -57,6 +57,7 @@ impl Tables {
         self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout / 2).await?;
         let standby = doctor::synchronous_standby(sql, config, settings.context.connector()).await?;
         settings.problems.set("synchronous standby", Vec::from_iter(standby));
+        settings.problems.set("awaited slots", Vec::from_iter(doctor::awaited_slots(sql, config, version).await?));
         let revision = Revision::load(sql, version).await?;
         self.checked
             .take_if(|(known, at)| *known != revision || at.elapsed() >= revision_lifetime(shared.members().len()));

@@ -1,7 +1,7 @@
 //! The monitor's loop. It reports how much WAL the slot retains, and applies the configured policy when that is too
 //! much. It also checks the publication, finds new tables, and scans the catalog for changed ones.
 
-use super::{liveness::Liveness, probe::probe, tables::Tables};
+use super::{liveness::Liveness, peers, probe::probe, tables::Tables};
 use crate::{
     catalog::{self, Slot, SlotState},
     cdc::{settings::Settings, shared::Shared},
@@ -70,6 +70,13 @@ pub(crate) struct Failure {
 
 /// Runs until the reader has to end, as when the slot retains too much.
 pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Failure {
+    tokio::select! {
+        failure = Box::pin(watch_server(settings, shared)) => failure,
+        never = Box::pin(peers::watch(settings, shared)) => match never {},
+    }
+}
+
+async fn watch_server(settings: &Settings, shared: &Shared) -> Failure {
     let config = &settings.config.streaming;
     let slot = Slot::new(config);
     let every = config.status_interval.clamp(REPORT_EVERY, Duration::from_secs(10));
@@ -86,6 +93,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Failure {
             && looked.is_none_or(|looked| looked.elapsed() >= every)
         {
             looked = Some(Instant::now());
+            silence.pin(&server.dialer);
             match silence.watched(check(settings, server, &slot, &mut session)).await {
                 Ok(state) => {
                     departed = None;

@@ -1,7 +1,7 @@
 //! Keeps the captured tables in the publication, but only while the server accepts their updates and deletes (invariant 14).
 //!
-//! A mirror gives a table `REPLICA IDENTITY FULL` before it is published, and as soon as it loses its key, even if it is no longer
-//! captured. A table that stays unwritable is removed from a `filtered` publication, and reported.
+//! A mirror gives a table `REPLICA IDENTITY FULL` before it is published, and as soon as a published one loses its key, even if it is no
+//! longer captured. A table that stays unwritable is removed from a `filtered` publication, and reported.
 
 use super::{database::set_replica_identities, published::Published};
 use crate::{
@@ -45,11 +45,20 @@ pub(crate) struct Enrollment {
     failed: HashMap<u32, Failure>,
     /// Whether a lock has kept a table from being removed, or from getting its configured replica identity.
     was_blocked: bool,
+    /// Whether tables that are not captured are removed. That needs the connector's own publication, because another reader may need them.
+    prunes: bool,
 }
 
 impl Enrollment {
     pub(crate) fn new(settings: &Settings) -> Self {
-        Self { filters: settings.filters.clone(), failed: HashMap::new(), was_blocked: false }
+        let streaming = &settings.config.streaming;
+        let own = streaming.owned_publication.clone().unwrap_or_else(|| own_name(&settings.raw));
+        Self {
+            filters: settings.filters.clone(),
+            failed: HashMap::new(),
+            was_blocked: false,
+            prunes: streaming.publication_name == own,
+        }
     }
 
     /// Whether no table waits for another attempt.
@@ -67,7 +76,8 @@ impl Enrollment {
         captured
             .retain(|oid, id| self.filters.table_with_id(*oid, &id.schema, &id.name) || signals.as_ref() == Some(id));
         let mut unwritable = self.unwritable(settings, sql, version, &captured).await?;
-        let abandoned = unwritable.iter().filter(|one| is_mirror && is_filtered && now.contains(one.oid));
+        let abandoned =
+            unwritable.iter().filter(|one| is_mirror && is_filtered && !self.prunes && now.contains(one.oid));
         captured.extend(abandoned.map(|one| (one.oid, one.table.clone())));
         let max = usize::try_from(config.capture.max_tables).ok();
         let max = max.filter(|max| *max > 0 && config.capture.max_tables_action == GuardrailAction::Fail);
@@ -143,8 +153,7 @@ impl Enrollment {
         if is_outdated { catalog::unwritable(sql, config, version).await } else { Ok(found) }
     }
 
-    /// Removes the tables that stay unwritable. Those that are not captured are removed only from a publication that is named
-    /// after this connector, because another one may need them.
+    /// Removes the tables that stay unwritable, and those that it prunes.
     async fn unpublish(
         &mut self,
         settings: &Settings,
@@ -153,18 +162,20 @@ impl Enrollment {
         unwritable: &[Unwritable],
     ) -> Result<()> {
         let publication = Publication::new(&settings.config.streaming);
-        let (is_own, mut has_gap) = (publication.name() == own_name(&settings.raw), false);
+        let (is_mirror, mut has_gap) = (settings.config.preset.is_mirror(), false);
         for (oid, id) in publication.listed(sql).await? {
             let has_failed = self.failed.get(&oid).is_some_and(|failure| failure.problem.is_some());
             let is_harmed = has_failed && unwritable.iter().any(|one| one.oid == oid);
             let is_captured = self.filters.table(&id.schema, &id.name);
-            let is_unwanted = is_own && !is_captured && !captured.contains_key(&oid);
+            let is_unwanted = self.prunes && !is_captured && !captured.contains_key(&oid);
             if (is_harmed || is_unwanted) && self.tolerating(publication.remove(sql, &id).await)?.is_some() {
                 tracing::info!(connector = settings.context.connector(), "removed table {id} from the publication");
                 has_gap |= is_captured;
             }
         }
-        if has_gap && settings.config.preset.is_mirror() { Err(Error::MirrorGap) } else { Ok(()) }
+        // A mirror prunes only at its start. Between two of its scans, a table that is renamed and renamed back would lose changes unseen.
+        self.prunes &= !is_mirror || self.was_blocked;
+        if has_gap && is_mirror { Err(Error::MirrorGap) } else { Ok(()) }
     }
 
     /// Turns the server's rejection of a statement into `None`. The table is reported for the state in which it stays.

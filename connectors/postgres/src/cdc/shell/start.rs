@@ -42,7 +42,7 @@ async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<
     catalog::observe_names(&database.sql, &settings.filters, None).await?;
     catalog::load_types(&database.sql, &mut capture.planner.types).await?;
     stall_probe::clear(&settings.problems);
-    monitor::examine(settings, &database.sql, capture.planner.filters(), restart.again).await?;
+    monitor::examine(settings, &database.sql, capture.planner.filters(), &restart).await?;
     let mut start = Box::new(Start::new(capture, restart, connector));
     let link = Box::pin(open_stream(around, &mut database, &mut start)).await?;
     let machine = start.into_stream(database.pending_commits().await?, link.is_loopback(), around.now());
