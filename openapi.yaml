@@ -1378,6 +1378,7 @@ paths:
               type: object
               allOf: [{$ref: "#/components/schemas/MirrorSettings"}]
               properties:
+                based_on: {type: object, description: The settings as they were read. The edit is rejected if they have changed since}
                 dry_run: {type: boolean, description: Only check and describe the edit}
               unevaluatedProperties: false
       responses:
@@ -1403,6 +1404,10 @@ paths:
                   findings: {$ref: "#/components/schemas/MirrorFindings"}
         "400": {$ref: "#/components/responses/BadRequest"}
         "404": {$ref: "#/components/responses/NotFound"}
+        "409":
+          description: The settings differ from based_on
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
     delete:
       operationId: removeMirror
       summary: Delete a mirror's connectors, slot, publication and topics, and keep its target

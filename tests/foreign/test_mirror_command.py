@@ -83,7 +83,8 @@ class Shop:
     def levada(self, *words, code=0, **variables):
         """Both outputs of a command."""
         environment = {"LEVADA_URL": self.node.rest_url, "HOME": str(self.directory), "LEVADA_SOURCE_PASSWORD": PASSWORD, **variables}
-        done = subprocess.run([levada.BINARY, *words], cwd=self.directory, env=environment, capture_output=True, text=True, timeout=300, check=False)
+        done = subprocess.run([levada.BINARY, *words], cwd=self.directory, env=environment, stdin=subprocess.DEVNULL, capture_output=True,
+                              text=True, timeout=300, check=False)
         output = done.stdout + done.stderr
         assert done.returncode == code, f"{output}\n{self.node.log_tail()}"
         assert "hush" not in output
@@ -197,10 +198,12 @@ def test_wrong_requests_create_nothing_and_show_no_password(shop, server, keys):
         ([untrusted, "--to", "sqlite:copy.db"], "source: database.sslmode"),
         ([f"postgres://app:hush-wrong@{place}", "--to", "sqlite:copy.db"], "password authentication failed"),
         ([f"postgres://app:{PASSWORD}@{place}", "--to", "sqlite:copy.db"], "%2F"),
-        ([f"{login}{place}?ssl=true", "--to", "sqlite:copy.db"], "unknown parameter ssl"),
+        ([f"{login}{place}?tls=true", "--to", "sqlite:copy.db"], "unknown parameter tls"),
         ([f"postgres://postgres@{place}?channel_binding=require", "--to", "sqlite:copy.db"], "did not use channel binding"),
         ([f"{login}{place}?sslmode=verify-full", "--to", "sqlite:copy.db"], "source: database.sslmode"),
         ([shop.url, "--to", "sqlite:copy.db", "--mask-columns", "orders.item"], "orders.item matches no"),
+        ([shop.url, "--to", "sqlite:copy.db", "--exclude-tables", "audit.log,orders"], "write the qualified name, public.orders"),
+        ([shop.url, "--to", "sqlite:copy.db", "--tables", "public.orders", "--source-set", "column.mask.hsah.SHA-256.with.salt.hush=.*"], "is not hidden"),
         ([shop.url, "--to", "sqlite:copy.db", "--set", "a=b"], "--source-set"),
         ([shop.url, f"{login}{place}"], "--to"),
         (["--remove", f"{login}{place}"], "lowercase letters"),

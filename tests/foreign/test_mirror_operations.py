@@ -63,17 +63,19 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
     assert "not strings" in edit("--mask-columns", "public.orders.id", code=2)
     assert "only when a mirror is created" in edit("--sink-set", "collection.name.format=a", code=2)
     assert "authentication failed" in edit("--source-set", "database.password=hush-wrong", code=2)
-    assert "unchanged" in edit("--verify-interval", "24h")
+    for day in ("24h", "23h60m", "86400", "PT24H"):
+        assert "unchanged" in edit("--verify-interval", day)
     assert status(shop)["settings"] == before
 
-    edit(*changes)
+    edit(*changes, "--yes")
     shop.levada("mirrors", "resume", shop.name)
     until(shop, lambda: copy("SELECT DISTINCT item, buyer, line FROM eu_public.orders, eu_audit.log") == f"{MASK}|{MASK}|a")
     assert "public.orders: the mask of column item changed" in shop.levada("mirrors", "status", shop.name)
     documented, path = Recorder(shop.node.rest_url), f"/v1/mirrors/{shop.name}"
     assert [documented.get(f"{path}/{part}").status for part in ("settings", "migrations")] == [200, 200]
     assert [effect["kind"] for effect in documented.call("PATCH", path, {"mask_columns": [], "dry_run": True}).body["effects"]] == ["reveal", "restart"]
-    shop.levada("mirrors", "remove", shop.name)
+    assert "pass --yes" in shop.levada("mirrors", "remove", shop.name, code=2)
+    shop.levada("mirrors", "remove", shop.name, "--yes")
     assert shop.objects() == []
 
 
@@ -88,7 +90,7 @@ def test_each_edit_does_what_it_has_said(shop):
     until(shop, lambda: shop.sqlite("SELECT card FROM orders WHERE id > 2 ORDER BY id") == [("4111",), (None,)])
     assert shop.sqlite("SELECT id FROM empty") == [(1,)]
 
-    said = shop.levada("mirrors", "edit", shop.name, *(f"--remove-rule={rule}" for rule in rules.values()))
+    said = shop.levada("mirrors", "edit", shop.name, "--yes", *(f"--remove-rule={rule}" for rule in rules.values()))
     assert "values of card in clear" in said and "replaces its earlier copy" in said
     query = "SELECT DISTINCT line, card FROM audit_log, orders, empty WHERE orders.id = 4 AND empty.id = 2"
     until(shop, lambda: shop.sqlite(query) == [("a", "5500")] and status(shop)["health"] == "HEALTHY")
@@ -100,15 +102,26 @@ def test_one_command_serves_a_mirror_and_continues_it(shop):
     assert "names another" in shop.mirror("sqlite:copy.db", *words, code=2)
     assert "absent does not exist" in shop.mirror("sqlite:absent/copy.db", *words, code=2, LEVADA_URL="")
     command, log = [levada.BINARY, "mirror", shop.url, "--to", "sqlite:copy.db", "--wait", *words], shop.directory / "output"
-    for rows, verb in ((4, "was created"), (5, "exists")):
-        shop.sql(f"INSERT INTO orders VALUES ({rows}, 'mate')")
-        with log.open("w") as file, subprocess.Popen(command, cwd=shop.directory, env={"PGPASSWORD": PASSWORD}, stdout=file, stderr=file) as process:
+
+    def serve(last_words, *options, check=lambda: None):
+        with log.open("w") as file, subprocess.Popen([*command, *options], cwd=shop.directory, env={"PGPASSWORD": PASSWORD}, stdout=file, stderr=file) as process:
             try:
-                levada.wait_for(lambda: "until you stop" in log.read_text() or process.poll() is not None, 180, log.read_text)
+                levada.wait_for(lambda: last_words in log.read_text() or process.poll() is not None, 180, log.read_text)
+                check()
             finally:
                 process.terminate()
-        output = log.read_text()
-        assert process.returncode == 0 and f"Mirror {shop.name} {verb}" in output and verified(output)["orders"] == rows, output
+        assert process.returncode == 0, log.read_text()
+        return log.read_text()
+
+    for rows, verb in ((4, "was created"), (5, "exists")):
+        shop.sql(f"INSERT INTO orders VALUES ({rows}, 'mate')")
+        output = serve("until you stop")
+        assert f"Mirror {shop.name} {verb}" in output and verified(output)["orders"] == rows, output
+
+    def is_paused():
+        return "PAUSED" in shop.levada("mirrors", LEVADA_URL=addresses[0].replace("--rest-listen=", "http://"))
+
+    serve("lacks these rules of the command: public.orders.item", "--mask-columns", "public.orders.item", check=lambda: levada.wait_for(is_paused, 120, log.read_text))
 
 
 def check_both_themes(view, picture):
@@ -171,7 +184,7 @@ def test_the_page_leads_from_one_stopped_table_to_its_remedy(server, node, scrat
     view.open("pipeline")
     expect(page.locator(".node.topic", has_text=f"mirror-{name}.")).to_have_text([re.compile(rf"\.\*{tables:,} topics")])
     page.context.close()
-    shop.levada("mirrors", "remove", name)
+    shop.levada("mirrors", "remove", name, "--yes")
 
 
 @pytest.mark.long

@@ -1,14 +1,12 @@
 //! Registers MySQL and MariaDB as sources of `levada mirror`.
 
-use crate::survey::survey_source;
-use levada_connector_api::{self as api, Config};
+use crate::{config::SourceConfig, net::TlsMode, survey::survey_source};
+use levada_connector_api::{self as api, Config, ConnectorConfig};
 use levada_connector_cdc::mirror::{
     database::{Endpoint, SourceDatabase, has_class, keys, source_address},
+    mysql_url,
     survey::SourceSurvey,
-    url::{
-        Kind::{File, Text},
-        Parameter, Parser, Result, check_mysql_mode, literal, split_port,
-    },
+    url::{Parser, Result, literal, split_port, unknown_security},
 };
 
 /// Debezium's names for these may stand for its jars.
@@ -16,14 +14,6 @@ const MYSQL_SOURCE: &str = "levada.MySqlSource";
 const MARIADB_SOURCE: &str = "levada.MariaDbSource";
 /// The key with the pattern of a MySQL source's database.
 const DATABASES: &str = "database.include.list";
-/// The source reads a client's certificate and its key from one file.
-const PARAMETERS: &[Parameter] = &[
-    (&["ssl-mode", "sslMode", "sslmode"], Text),
-    (&["ssl-ca", "sslrootcert"], File),
-    (&["ssl-cert", "sslcert"], File),
-    (&["user"], Text),
-    (&["password"], Text),
-];
 
 /// MySQL or MariaDB as the source of a mirror.
 #[derive(Clone, Copy, Debug)]
@@ -40,16 +30,16 @@ impl Endpoint for MirrorSource {
 
     fn keys(&self, parser: Parser<'_>, scheme: &str, rest: &str) -> Result<Config> {
         let class = if scheme == "mariadb" { MARIADB_SOURCE } else { MYSQL_SOURCE };
-        let mut url = parser.server(rest, PARAMETERS)?;
+        let mut url = mysql_url::parse(parser, scheme, rest)?;
         if url.hosts.contains([',', '/']) {
             return Err(parser.invalid("name one host, and no Unix socket"));
         }
-        // As in MySQL's client, TLS is used if the server offers it, and naming a CA asks for verification.
-        let mode = url
-            .take("ssl-mode")
-            .unwrap_or_else(|| if url.has("ssl-ca") { "verify_ca" } else { "preferred" }.to_owned());
-        check_mysql_mode(parser, &mode, url.has("ssl-ca"))?;
-        let (roots, certificate) = (url.take("ssl-ca"), url.take("ssl-cert"));
+        if url.has("sslkey") {
+            return Err(parser.invalid("a source takes no ssl-key; put the key into the file of ssl-cert"));
+        }
+        // As in MySQL's client, TLS is used if the server offers it.
+        let mode = url.take("sslMode").unwrap_or_else(|| "preferred".to_owned());
+        let [roots, certificate, timeout_ms] = ["sslrootcert", "sslcert", "connectTimeout"].map(|name| url.take(name));
         let (host, port) = split_port(&url.hosts);
         Ok(keys(
             class,
@@ -62,6 +52,7 @@ impl Endpoint for MirrorSource {
                 ("database.ssl.mode", Some(mode.to_ascii_lowercase())),
                 ("database.ssl.truststore", roots),
                 ("database.ssl.keystore", certificate),
+                ("connect.timeout.ms", timeout_ms),
             ],
         ))
     }
@@ -69,6 +60,17 @@ impl Endpoint for MirrorSource {
     fn address(&self, config: &Config) -> Option<String> {
         let scheme = self.schemes().iter().find(|scheme| has_class(config, scheme))?;
         config.contains_key("database.hostname").then(|| source_address(scheme, config, &self.database(config)))
+    }
+
+    fn ignored_security(&self, config: &Config) -> Option<String> {
+        let mode = config.get("database.ssl.mode").map_or(Some(TlsMode::Preferred), |mode| TlsMode::parse(mode));
+        if config.contains_key("database.ssl.truststore")
+            && matches!(mode, Some(TlsMode::Disabled | TlsMode::Preferred | TlsMode::Required))
+        {
+            return Some(mysql_url::IGNORED_CA.to_owned());
+        }
+        let unknown = SourceConfig::config_def().unknown_keys(config, |key| !key.starts_with("database."));
+        unknown_security(unknown.iter().map(|one| one.key.as_str()))
     }
 }
 

@@ -32,14 +32,17 @@ async fn survey(config: &SourceConfig, raw: &Config) -> Result<SourceSurvey> {
         database: listed.first().map(|table| table.name.database.clone()).unwrap_or_default(),
         ..DatabaseIdentity::default()
     };
-    let mut columns = HashMap::<_, BTreeMap<_, _>>::new();
+    let (mut columns, mut hidden_keys) = (HashMap::<_, BTreeMap<_, _>>::new(), BTreeSet::new());
     for database in listed.iter().map(|table| &table.name.database).collect::<BTreeSet<_>>() {
         let sql = format!(
-            "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
+            "SELECT TABLE_NAME, COLUMN_NAME, COLUMN_KEY FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
             quote_text(database)
         );
         for row in session.query(&sql).await.during("listing the columns")? {
             let [table, column] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
+            if row.text(2) == Some("PRI") && !scope.filters.leaves_intact(database, &table, &column) {
+                hidden_keys.insert(TableName { database: database.clone(), table: table.clone() });
+            }
             if scope.filters.column(database, &table, &column) {
                 let mask = scope.filters.mask_fingerprint(database, &table, &column);
                 columns.entry(TableName { database: database.clone(), table }).or_default().insert(column, mask);
@@ -49,6 +52,7 @@ async fn survey(config: &SourceConfig, raw: &Config) -> Result<SourceSurvey> {
     session.close().await;
     let tables = listed.into_iter().map(|it| SourceTable {
         columns: columns.remove(&it.name).unwrap_or_default(),
+        hides_key: hidden_keys.contains(&it.name),
         schema: it.name.database,
         name: it.name.table,
         estimated_rows: it.rows,

@@ -18,6 +18,7 @@ mod fuzz;
 mod jdbc;
 mod libpq;
 mod lsn;
+mod mirror_slot;
 mod net;
 mod offset;
 mod paged_read;
@@ -41,7 +42,7 @@ pub use driver::PostgresDriver;
 #[doc(hidden)]
 pub use fuzz::fuzz_pgoutput;
 pub use registration::{MirrorSource, MirrorTarget};
-pub use survey::{release_source, survey_source, survey_target};
+pub use survey::{survey_source, survey_target};
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,22 +1,22 @@
 //! Registers PostgreSQL as a source and a target of `levada mirror`.
 
-use crate::{libpq, survey};
-use levada_connector_api::{self as api, Config, Diagnostic, Remedy};
+use crate::{
+    config::{SourceConfig, mirror_slot_name},
+    libpq,
+    mirror_slot::{MirrorSlot, OWNED},
+    survey,
+};
+use levada_connector_api::{self as api, Config, ConnectorConfig};
 use levada_connector_cdc::mirror::{
     database::{Endpoint, SourceDatabase, SourceSlot, TargetDatabase, has_class, keys, source_address},
     survey::{SourceSurvey, SourceTable, TargetSurvey},
-    url::{InvalidMirror, Parser, Result, literal, split_port},
+    url::{InvalidMirror, Parser, Result, literal, split_port, unknown_security},
 };
-use levada_connector_kit::jdbc::registration as jdbc;
+use levada_connector_kit::jdbc::{JdbcUrl, registration as jdbc};
 
 const SCHEMES: &[&str] = &["postgres", "postgresql"];
 const USAGE: &str = "postgres://USER@HOST:PORT/DATABASE";
 const POSTGRES_SOURCE: &str = "io.debezium.connector.postgresql.PostgresConnector";
-
-/// The name of a mirror's replication slot and publication.
-fn slot_name(mirror: &str) -> String {
-    format!("levada_{}", mirror.replace('-', "_"))
-}
 
 /// PostgreSQL as the source of a mirror.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +34,7 @@ impl Endpoint for MirrorSource {
     fn keys(&self, parser: Parser<'_>, _scheme: &str, rest: &str) -> Result<Config> {
         let mut url = libpq::translate(parser, parser.server(rest, libpq::PARAMETERS)?)?;
         let schema = url.take("schema");
+        libpq::check_source_options(parser, &url.take("options").unwrap_or_default())?;
         // The key takes a list of hosts with their ports.
         let (host, port) = if url.hosts.contains([',', '[']) { (&*url.hosts, None) } else { split_port(&url.hosts) };
         let mut config = keys(
@@ -55,6 +56,13 @@ impl Endpoint for MirrorSource {
         (has_class(config, "postgres") && config.contains_key("database.hostname"))
             .then(|| source_address("postgres", config, &self.database(config)))
     }
+
+    fn ignored_security(&self, config: &Config) -> Option<String> {
+        let get = |name: &str| config.get(&format!("database.{name}")).map(|value| value.trim());
+        let unknown = SourceConfig::config_def().unknown_keys(config, |key| !key.starts_with("database."));
+        libpq::ignored_security(get("sslmode").unwrap_or("prefer"), get)
+            .or_else(|| unknown_security(unknown.iter().map(|one| one.key.as_str())))
+    }
 }
 
 impl SourceDatabase for MirrorSource {
@@ -67,11 +75,16 @@ impl SourceDatabase for MirrorSource {
     }
 
     fn defaults(&self, mirror: &str, _target: &str) -> Config {
-        ["slot.name", "publication.name"].map(|key| (key.to_owned(), slot_name(mirror))).into()
+        ["slot.name", "publication.name"].map(|key| (key.to_owned(), mirror_slot_name(mirror))).into()
     }
 
     fn server_defaults(&self, survey: &SourceSurvey) -> Config {
-        Config::from_iter(survey.supports_failover.then(|| ("slot.failover".to_owned(), "true".to_owned())))
+        let failover = survey.supports_failover.then(|| ("slot.failover".to_owned(), "true".to_owned()));
+        failover.into_iter().chain([(OWNED.to_owned(), survey.new_publication.clone().unwrap_or_default())]).collect()
+    }
+
+    fn keyless_cost(&self) -> Option<&'static str> {
+        Some("The source's table needs REPLICA IDENTITY FULL, which takes a short exclusive lock, and stays")
     }
 
     fn survey(&self, config: &Config) -> api::Result<SourceSurvey> {
@@ -79,42 +92,7 @@ impl SourceDatabase for MirrorSource {
     }
 
     fn slot(&self) -> Option<&dyn SourceSlot> {
-        Some(self)
-    }
-}
-
-impl SourceSlot for MirrorSource {
-    fn gauge(&self) -> &'static str {
-        "postgres_slot_retained_bytes"
-    }
-
-    fn conflict(&self, mirror: &str) -> Diagnostic {
-        let slot = slot_name(mirror);
-        let text = format!("replication slot {slot} exists, so another mirror may be using it; choose another name");
-        let drop = format!("SELECT pg_drop_replication_slot('{slot}');");
-        Diagnostic::stalled(text).with_remedy(Remedy::sql("If nothing will read it again, run", drop))
-    }
-
-    fn is_exclusive(&self, mirror: &str, config: &Config, others: &[Config]) -> bool {
-        let publishes =
-            |config: &Config| config.get("publication.name").is_some_and(|name| name.trim() == slot_name(mirror));
-        publishes(config)
-            && !others.iter().any(|other| publishes(other) && self.database(other) == self.database(config))
-    }
-
-    fn release(&self, config: &Config, is_exclusive: bool) -> api::Result<Vec<String>> {
-        let mut leftovers = survey::release_source(config, is_exclusive)?;
-        leftovers
-            .extend((!is_exclusive).then(|| "the publication stays, because other connectors may use it".to_owned()));
-        Ok(leftovers)
-    }
-
-    fn manual_release(&self, mirror: &str) -> String {
-        let slot = slot_name(mirror);
-        format!(
-            "If it is PostgreSQL and they still exist there, run: SELECT pg_drop_replication_slot('{slot}'); \
-             DROP PUBLICATION {slot};"
-        )
+        Some(&MirrorSlot)
     }
 }
 
@@ -142,6 +120,10 @@ impl Endpoint for MirrorTarget {
         let address = jdbc::address(config)?;
         let (scheme, rest) = address.split_once(':')?;
         SCHEMES.contains(&scheme).then(|| format!("postgres:{rest}"))
+    }
+
+    fn ignored_security(&self, config: &Config) -> Option<String> {
+        jdbc::ignored_security(config, |url: &JdbcUrl| libpq::ignored_security(url.sslmode(), |name| url.get(name)))
     }
 }
 

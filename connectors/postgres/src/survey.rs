@@ -1,11 +1,12 @@
-//! The calls of `levada mirror`: they describe a source and a target, and drop a source's slot and publication.
+//! The calls of `levada mirror`: they describe a source and a target.
 
 use crate::{
     catalog::{self, Publication, Slot, number, text},
     config::SourceConfig,
     error::{Error, Result},
+    filter::Filters,
     jdbc,
-    net::{Credentials, Dialer, LEVADA, SourceServer, Sql, identifier, literal},
+    net::{Credentials, Dialer, SourceServer, Sql, connect_to_primary, identifier, literal},
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError, Diagnostic, Remedy};
 use levada_connector_cdc::mirror::survey::{
@@ -15,15 +16,12 @@ use levada_connector_kit::jdbc::{
     CHECK_TIMEOUT, TableId, run_check,
     sink::{Dialect, Settings, route::target_name},
 };
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
-/// How often a slot that is still in use is tried again, and at what interval. The server notices late that a session has ended.
-const DROP_ATTEMPTS: u32 = 40;
-const DROP_INTERVAL: Duration = Duration::from_millis(250);
-const OBJECT_IN_USE: &str = "55006";
-const INSUFFICIENT_PRIVILEGE: &str = "42501";
-
-fn run<T>(work: impl Future<Output = Result<T>>) -> api::Result<T> {
+pub(crate) fn run<T>(work: impl Future<Output = Result<T>>) -> api::Result<T> {
     let late = || format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs());
     Ok(run_check(work)?.ok_or_else(|| ConnectorError::retriable(late()))??)
 }
@@ -52,22 +50,32 @@ pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
     run(async {
         let sql = connect(&config).await?;
         let (version, filters) = (catalog::server_version(&sql).await?, config.filters().with_masks(raw));
-        let mut listed = Publication::new(&config.streaming).candidates(&sql, version).await?;
+        catalog::observe_names(&sql, &filters, None).await?;
+        let publication = Publication::new(&config.streaming);
+        let mut listed = publication.candidates(&sql, version).await?;
         listed.retain(|(_, id)| filters.table(&id.schema, &id.name));
         listed.sort_by(|(_, a), (_, b)| a.cmp(b));
         let (rows, mut columns) = (estimates(&sql).await?, column_names(&sql).await?);
+        let hidden_keys = with_hidden_keys(&sql, &filters, &listed).await?;
         let table = |(oid, TableId { schema, name })| {
             let mut columns = columns.remove(&oid).unwrap_or_default();
             columns.retain(|column| filters.column(&schema, &name, column));
             let with_mask = |column: &String| (column.clone(), filters.mask_fingerprint(&schema, &name, column));
             let columns = columns.iter().map(with_mask).collect();
-            SourceTable { schema, name, columns, estimated_rows: rows.get(&oid).copied().unwrap_or(0) }
+            SourceTable {
+                schema,
+                name,
+                columns,
+                hides_key: hidden_keys.contains(&oid),
+                estimated_rows: rows.get(&oid).copied().unwrap_or(0),
+            }
         };
         let slot = Slot::new(&config.streaming).state(&sql, version).await?;
         Ok(SourceSurvey {
             identity: identity(&sql).await?,
             tables: listed.into_iter().map(table).collect(),
             slot_bytes: slot.map(|slot| u64::try_from(slot.retained).unwrap_or(0)),
+            new_publication: publication.state(&sql, version).await?.is_none().then(|| publication.name().to_owned()),
             supports_failover: Slot::can_fail_over(&sql, version).await?,
         })
     })
@@ -96,40 +104,19 @@ async fn column_names(sql: &Sql) -> Result<HashMap<u32, Vec<String>>> {
     Ok(names)
 }
 
-/// Drops the slot of a stopped CDC source, and with `drops_publication` its publication. Returns what the role may not drop, with
-/// the SQL to run.
-pub fn release_source(config: &Config, drops_publication: bool) -> api::Result<Vec<String>> {
-    let config = SourceConfig::parse(config)?;
-    run(async {
-        let (sql, slot) = (connect(&config).await?, Slot::new(&config.streaming));
-        let state = slot.state(&sql, catalog::server_version(&sql).await?).await?;
-        // Slot names are unique on a server, so one of another database is not this source's.
-        if state.is_some_and(|state| state.database == config.connection.dbname) {
-            drop_slot(&sql, &slot).await?;
-        }
-        if !drops_publication {
-            return Ok(Vec::new());
-        }
-        let name = &config.streaming.publication_name;
-        let statement = format!("DROP PUBLICATION IF EXISTS {};", identifier(name));
-        match sql.execute(&format!("publication {name} can't be dropped"), &statement).await {
-            // 25006: the server is a standby.
-            Err(error) if matches!(error.code(), Some(INSUFFICIENT_PRIVILEGE | "25006")) => {
-                Ok(vec![format!("{error}; {}", Remedy::sql("run on the primary, as its owner", statement))])
-            }
-            dropped => dropped.map(|()| Vec::new()),
-        }
-    })
-}
-
-async fn drop_slot(sql: &Sql, slot: &Slot) -> Result<()> {
-    for _ in 1..DROP_ATTEMPTS {
-        match slot.drop(sql).await {
-            Err(error) if error.code() == Some(OBJECT_IN_USE) => tokio::time::sleep(DROP_INTERVAL).await,
-            dropped => return dropped,
-        }
+/// The OIDs of those `tables` whose key has a masked or excluded column.
+async fn with_hidden_keys(sql: &Sql, filters: &Filters, tables: &[(u32, TableId)]) -> Result<HashSet<u32>> {
+    if !filters.redaction.hides_columns() {
+        return Ok(HashSet::new());
     }
-    slot.drop(sql).await
+    let names: HashMap<_, _> = tables.iter().cloned().collect();
+    let mut found = catalog::identifications(sql, names.keys().copied()).await?;
+    found.retain(|table| {
+        let is_intact =
+            |column: &str| names.get(&table.oid).is_none_or(|id| filters.leaves_intact(&id.schema, &id.name, column));
+        table.key(|_| true).is_some() && table.key(is_intact).is_none()
+    });
+    Ok(found.iter().map(|table| table.oid).collect())
 }
 
 /// Describes the tables that a mirroring JDBC sink would write. Nothing is changed.
@@ -140,13 +127,12 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
             .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.username"))?;
     run(async {
         let options = settings.url.get("options").unwrap_or_default();
-        let mut sql = Box::pin(connect_to_primary(&Dialer::new(&connection)?, &login, options)).await?;
+        let mut sql = Box::pin(connect_to_primary(&Dialer::new(&connection)?, &login, None, options)).await?;
         // A policy must not make a table look empty.
         sql.set("the session can't be prepared", &["row_security = off"]).await?;
         let identity = identity(&sql).await?;
         let reserved = JDBC_STATE_TABLES.map(|name| format!("public.{name}")).into();
         let mut survey = TargetSurvey { reserved, ..TargetSurvey::default() };
-        survey.obstacles.extend(identity.is_standby.then(|| Diagnostic::stalled("it is a standby; name the primary")));
         survey.identity = Some(identity);
         let mut copies = Vec::new();
         for table in tables {
@@ -170,18 +156,6 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
         }
         Ok(survey)
     })
-}
-
-/// Opens a session on the host that the sink would write to, or else on a standby.
-async fn connect_to_primary(hosts: &Dialer, login: &Credentials, options: &str) -> Result<Sql> {
-    let mut fallback = Err(Error::Setup("connection.url names no host".to_owned()));
-    for dialer in hosts.each_host() {
-        match Sql::connect_with(&dialer, login, None, LEVADA, options).await {
-            Ok(sql) if !identity(&sql).await?.is_standby => return Ok(sql),
-            other => fallback = fallback.or(other),
-        }
-    }
-    fallback
 }
 
 /// The obstacle for each name of a table or its columns that does not fit. MySQL allows 64 characters.

@@ -1,27 +1,16 @@
 //! Registers MySQL, MariaDB and SQLite as targets of `levada mirror`.
 
-use crate::sink::survey_target;
+use crate::{sink::survey_target, tls};
 use levada_connector_api::{self as api, Config};
 use levada_connector_kit::{
     debezium::mirror::{
         database::{Endpoint, TargetDatabase, keys},
+        mysql_url,
         survey::{SourceTable, TargetSurvey},
-        url::{
-            Kind::{File, Text},
-            Parameter, Parser, Result, check_mysql_mode, encoded, query,
-        },
+        url::{Kind::Text, Parameter, Parser, Result, encoded, query},
     },
     jdbc::registration::{self as jdbc, JDBC_SINK},
 };
-
-const MYSQL: &[Parameter] = &[
-    (&["sslMode", "sslmode", "ssl-mode"], Text),
-    (&["sslrootcert", "ssl-ca"], File),
-    (&["sslcert", "ssl-cert"], File),
-    (&["sslkey", "ssl-key"], File),
-    (&["user"], Text),
-    (&["password"], Text),
-];
 
 const SQLITE: &[Parameter] = &[(&["busy_timeout"], Text), (&["journal_mode"], Text), (&["synchronous"], Text)];
 
@@ -42,18 +31,17 @@ impl Endpoint for MirrorTarget {
         if scheme == "sqlite" {
             return sqlite(parser, rest.strip_prefix("//").unwrap_or(rest));
         }
-        let mut url = parser.server(rest, MYSQL)?;
-        // As in MySQL's client, naming a CA asks for verification.
-        if url.has("sslrootcert") && !url.has("sslMode") {
-            url.parameters.push(("sslMode", "VERIFY_CA".to_owned()));
-        }
-        check_mysql_mode(parser, url.get("sslMode").unwrap_or_default(), url.has("sslrootcert"))?;
+        let url = mysql_url::parse(parser, scheme, rest)?;
         jdbc::server_keys(parser, if scheme == "mariadb" { scheme } else { "mysql" }, url)
     }
 
     fn address(&self, config: &Config) -> Option<String> {
         // A placeholder may hide the scheme, so only the other driver's URLs are ruled out.
         jdbc::address(config).filter(|address| !address.starts_with("postgres"))
+    }
+
+    fn ignored_security(&self, config: &Config) -> Option<String> {
+        jdbc::ignored_security(config, |url| tls::ignores_ca(url).then(|| mysql_url::IGNORED_CA.to_owned()))
     }
 }
 

@@ -59,6 +59,12 @@ pub(crate) fn configure(
     Ok((options.ssl_client_cert_from_pem(pem("CERTIFICATE", &chain)).ssl_client_key_from_pem(pem(label, &[der])), None))
 }
 
+/// Whether the URL names a CA that its mode does not use.
+pub(crate) fn ignores_ca(url: &JdbcUrl) -> bool {
+    TRUST_STORES.iter().any(|(name, _)| url.get(name).is_some())
+        && mode(url).is_ok_and(|mode| !matches!(mode, MySqlSslMode::VerifyCa | MySqlSslMode::VerifyIdentity))
+}
+
 /// The client's certificate chain and key.
 fn identity(url: &JdbcUrl) -> Result<Option<Identity>> {
     let (name, store) = match (key_store(url, &KEY_STORES)?, url.get("sslcert"), url.get("sslkey")) {

@@ -89,7 +89,10 @@ fn neither_a_plan_nor_an_error_has_a_password() {
         ("postgres://u:hush%@h/d", "% escape"),
         ("postgres://u@h/d?password=a&hush", "no value"),
         ("postgres://u@h/d?password=a&hush=b", "unknown parameter in position 2"),
-        ("postgres://u:hush@h/d?ssl=true", "unknown parameter ssl; it takes sslmode"),
+        ("postgres://u:hush@h/d?tls=true", "unknown parameter tls; it takes sslmode"),
+        ("postgres://u:hush@h/d?ssl=true&sslmode=disable", "contradicts"),
+        ("postgres://u:hush@h/d?sslcert=/ca", "write sslrootcert"),
+        ("mysql://u:hush@h/d?ssl-mode=DISABLED&requireSSL=true", "keep only ssl-mode"),
         ("postgres://u:hush@h/d?sslmode=require&sslmode=disable", "twice"),
         ("postgres://u:hush@h", "a database"),
         ("postgres://u:hush@h/d?sslmode=prefer&sslrootcert=/ca", "would ignore sslrootcert"),
@@ -127,6 +130,67 @@ fn urls_work_as_providers_and_frameworks_print_them() {
     );
     let source = define("jdbc:postgresql://h/d?user=u&sslmode=verify-full", "sqlite:a.db").source;
     assert_eq!(source["database.sslrootcert"], "system");
+}
+
+#[test]
+fn other_spellings_of_a_tls_mode_are_honoured() {
+    for (url, mode) in [
+        ("jdbc:postgresql://u@h/d?ssl=true&targetServerType=master", "verify-full"),
+        ("postgres://u@h/d?sslmode=require&sslaccept=strict&socket_timeout=5&statement_cache_size=0", "verify-full"),
+        ("postgres://u@h/d?ssl=require&keepalives=1&keepalives_idle=9&options=-c%20search_path%3Da", "require"),
+        ("mysql://u@h/d?useSSL=true&charset=utf8mb4&connection_limit=5", "required"),
+        ("mysql://u@h/d?useSSL=false&allowPublicKeyRetrieval=true&serverTimezone=UTC", "disabled"),
+        ("mysql://u@h/d?sslaccept=strict", "verify_identity"),
+        ("mariadb://u@h/d?useSsl=true", "verify_identity"),
+    ] {
+        let Definition { source, sink, .. } = define(url, url);
+        assert_eq!(source.get("database.sslmode").or(source.get("database.ssl.mode")).unwrap(), mode, "{url}");
+        assert!(sink["connection.url"].to_lowercase().contains(&format!("sslmode={mode}")), "{url}");
+    }
+    let Definition { source, sink, .. } = define("mysql://u@h/d?connect_timeout=3", "mysql://u@h/e?connect_timeout=4");
+    assert_eq!(
+        [&source["connect.timeout.ms"], &sink["connection.url"]],
+        ["3000", "jdbc:mysql://h/e?connectTimeout=4000"]
+    );
+    assert!(parse(&request("postgres://u@h/d?options=-crole%3Dreader", "sqlite:a.db")).is_err());
+}
+
+/// A mirror with one more key on the side that its prefix implies.
+fn with_key(source: &str, key: &str, value: &str) -> Result<Definition, InvalidMirror> {
+    let mut request = request(source, "postgres://u@h/copy");
+    let settings = &mut request.settings;
+    let keys = if key.starts_with("database.") { &mut settings.source_config } else { &mut settings.sink_config };
+    keys.insert(key.to_owned(), Some(value.to_owned()));
+    parse(&request)
+}
+
+#[test]
+fn no_security_key_is_ignored() {
+    for (source, key, value) in [
+        (SOURCE, "database.sslrootcert", "/ca"),
+        (SOURCE, "database.channel_binding", "require"),
+        ("mysql://u@h/d", "database.ssl.truststore", "/ca"),
+        ("mysql://u@h/d", "database.requireSSL", "true"),
+        (SOURCE, "connection.url", "jdbc:postgresql://h/d?sslmode=require&sslrootcert=/ca"),
+        (SOURCE, "connection.url", "jdbc:postgresql://h/d?gssEncMode=require"),
+        (SOURCE, "connection.url", "jdbc:postgresql://h/d?requireAuth=scram-sha-256"),
+        (SOURCE, "connection.url", "jdbc:mysql://h/d?sslMode=REQUIRED&trustStore=/ca"),
+        (SOURCE, "connection.url", "jdbc:mysql://h/d?ssl-mode=REQUIRED"),
+    ] {
+        assert!(
+            with_key(source, key, value).is_err_and(|error| error.to_string().contains("would ignore")),
+            "{key}={value}"
+        );
+    }
+}
+
+#[test]
+fn a_plan_hides_the_secret_of_any_key() {
+    for (key, value) in
+        [("connection.url", "jdbc:postgresql://h/d?password=hush"), ("value.converter.basic.auth.user.info", "u:hush")]
+    {
+        assert!(!json!(with_key(SOURCE, key, value).unwrap().plan()).to_string().contains("hush"), "{key}");
+    }
 }
 
 #[test]

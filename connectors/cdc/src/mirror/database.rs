@@ -3,10 +3,10 @@
 //! Only the surveys and [`SourceSlot::release`] do I/O, and they block.
 
 use super::{
-    survey::{SourceSurvey, SourceTable, TargetSurvey},
+    survey::{DatabaseIdentity, SourceSurvey, SourceTable, TargetSurvey},
     url::{self, Parser},
 };
-use levada_connector_api::{Config, Diagnostic, Result};
+use levada_connector_api::{Config, Diagnostic, Result, SourceOffset};
 use std::fmt::Debug;
 
 /// The kind under which a source's verification returns a geometry as four bytes of SRID and well-known binary, in hexadecimal digits.
@@ -22,6 +22,10 @@ pub trait Endpoint: Debug + Sync {
     fn keys(&self, parser: Parser<'_>, scheme: &str, rest: &str) -> url::Result<Config>;
     /// The address in a configuration, without credentials and parameters. `None` if it is another connector's configuration.
     fn address(&self, config: &Config) -> Option<String>;
+    /// Why the connector would ignore a security setting of a stored configuration. A mirror rejects that.
+    fn ignored_security(&self, _config: &Config) -> Option<String> {
+        None
+    }
 }
 
 /// A database that a mirror can read.
@@ -35,6 +39,10 @@ pub trait SourceDatabase: Endpoint {
     /// The further defaults that depend on the server.
     fn server_defaults(&self, _survey: &SourceSurvey) -> Config {
         Config::new()
+    }
+    /// A sentence that says what a table without a usable key costs the source, if anything.
+    fn keyless_cost(&self) -> Option<&'static str> {
+        None
     }
     /// Describes the database. Nothing is changed, and no table is read.
     fn survey(&self, config: &Config) -> Result<SourceSurvey>;
@@ -50,10 +58,14 @@ pub trait SourceSlot: Sync {
     fn gauge(&self) -> &'static str;
     /// The error for a new mirror whose slot exists.
     fn conflict(&self, mirror: &str) -> Diagnostic;
-    /// Whether no other connector uses the objects besides the slot. The configurations are stored ones.
-    fn is_exclusive(&self, mirror: &str, config: &Config, others: &[Config]) -> bool;
-    /// Drops the slot of a stopped source, and its other objects if it `is_exclusive`. Returns what it had to leave.
-    fn release(&self, config: &Config, is_exclusive: bool) -> Result<Vec<String>>;
+    /// The error if it cannot share its objects with one of the `others`. The configurations are stored ones.
+    fn sharing_conflict(&self, config: &Config, others: &[Config]) -> Option<Diagnostic>;
+    /// Whether one of the source's offsets is a position in another database.
+    fn is_foreign(&self, offset: &SourceOffset, database: &DatabaseIdentity) -> bool;
+    /// What happens to the objects when the stored configuration changes, and the tables `left_out` are no longer selected.
+    fn after_edit(&self, before: &Config, after: &Config, left_out: &[SourceTable]) -> Vec<Diagnostic>;
+    /// Drops the slot of a stopped source, and what else it has created and none of the `others` uses. Returns what it had to leave.
+    fn release(&self, mirror: &str, config: &Config, others: &[Config]) -> Result<Vec<String>>;
     /// A sentence that says how a user drops them.
     fn manual_release(&self, mirror: &str) -> String;
 }

@@ -13,6 +13,7 @@ pub mod follower;
 mod guard;
 mod layout;
 mod migration;
+pub mod mysql_url;
 mod reload;
 mod remedy;
 pub mod survey;

@@ -49,6 +49,8 @@ pub struct SourceTable {
     pub name: String,
     /// Its selected columns by name, each with the fingerprint of its mask.
     pub columns: BTreeMap<String, Option<u32>>,
+    /// Whether its key has a masked or excluded column, so that its copy has no key.
+    pub hides_key: bool,
     /// Its rows according to the database's statistics.
     pub estimated_rows: u64,
 }
@@ -62,6 +64,8 @@ pub struct SourceSurvey {
     pub tables: Vec<SourceTable>,
     /// The bytes of log that the source's slot retains; `None` if the slot does not exist.
     pub slot_bytes: Option<u64>,
+    /// The publication that the source would create, because it does not exist.
+    pub new_publication: Option<String>,
     /// Whether the server has a standby to which a failover slot could be synchronized.
     pub supports_failover: bool,
 }

@@ -41,10 +41,26 @@ pub enum Kind {
     Number,
     /// One of these values.
     Choice(&'static [&'static str]),
+    /// It means nothing to a mirror. Its spellings may be different parameters.
+    Dropped,
 }
 
 /// A parameter's spellings, of which the first is used from then on, and its kind.
 pub type Parameter = (&'static [&'static str], Kind);
+
+/// What configures the pools and sockets of frameworks.
+pub const POOL: Parameter = (
+    &[
+        "connection_limit",
+        "pool",
+        "pool_timeout",
+        "socket_timeout",
+        "socketTimeout",
+        "statement_cache_size",
+        "tcpKeepAlive",
+    ],
+    Kind::Dropped,
+);
 
 /// The parts of `[USER[:PASSWORD]@]HOSTS[/PATH][?QUERY]`. Only `hosts` and `path` are not decoded.
 #[derive(Default)]
@@ -150,18 +166,19 @@ impl Parser<'_> {
     /// Parses a query, and rejects the parameters that are not `known`.
     pub fn parameters(self, query: &str, known: &[Parameter]) -> Result<Vec<(&'static str, String)>> {
         let mut parameters = Vec::new();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        for (place, pair) in query.split('&').filter(|pair| !pair.is_empty()).enumerate() {
             let Some((name, value)) = pair.split_once('=').filter(|(_, value)| !value.is_empty()) else {
                 return Err(self.invalid(format!("a parameter of the URL has no value; {ESCAPING}")));
             };
             let Some((names, kind)) = known.iter().find(|(names, _)| names.contains(&name)) else {
-                let all: Vec<_> = known.iter().map(|(names, _)| names[0]).collect();
+                let all: Vec<_> =
+                    known.iter().filter(|(_, kind)| *kind != Kind::Dropped).map(|(names, _)| names[0]).collect();
                 let fix = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
                 // After an unescaped &, the name would be the rest of a password.
-                let which = if parameters.is_empty() {
+                let which = if place == 0 {
                     format!("the unknown parameter {name}")
                 } else {
-                    format!("an unknown parameter in position {}", parameters.len() + 1)
+                    format!("an unknown parameter in position {}", place + 1)
                 };
                 return Err(self.invalid(format!("the URL has {which}; it takes {fix}")));
             };
@@ -170,6 +187,7 @@ impl Parser<'_> {
             }
             let value = self.decode(value)?;
             let value = match kind {
+                Kind::Dropped => continue,
                 Kind::Roots if value == SYSTEM_ROOTS => value,
                 Kind::File | Kind::Roots => self.absolute(&value)?,
                 Kind::Number if value.parse::<u16>().is_err() => {
@@ -242,12 +260,11 @@ pub fn for_display(url: &str) -> String {
     }
 }
 
-/// Rejects a TLS mode of MySQL's clients that does not use the CA which the URL names.
-pub fn check_mysql_mode(parser: Parser<'_>, mode: &str, has_roots: bool) -> Result<()> {
-    if has_roots && !mode.to_ascii_lowercase().starts_with("verify") {
-        return Err(parser.invalid("this ssl-mode would ignore ssl-ca; use ssl-mode=VERIFY_IDENTITY or VERIFY_CA"));
-    }
-    Ok(())
+/// The error for the first of these keys or parameters, which a connector does not know, that concerns security.
+pub fn unknown_security<'a>(mut unknown: impl Iterator<Item = &'a str>) -> Option<String> {
+    const WORDS: [&str; 7] = ["ssl", "tls", "cert", "auth", "gss", "binding", "peer"];
+    let name = unknown.find(|name| WORDS.iter().any(|word| name.to_ascii_lowercase().contains(word)))?;
+    Some(format!("the connector would ignore {name}; remove it, or spell it as the connector's reference does"))
 }
 
 fn is_address(address: &str) -> bool {

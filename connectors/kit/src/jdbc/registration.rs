@@ -1,9 +1,10 @@
 //! What the JDBC sink's drivers share in their registrations for `levada mirror`. Pure.
 
+use super::url::JdbcUrl;
 use levada_connector_api::Config;
 use levada_connector_cdc::mirror::{
     database::keys,
-    url::{Parser, Result, Url, encoded, for_display, query},
+    url::{Parser, Result, Url, encoded, for_display, query, unknown_security},
 };
 
 /// The sink's class.
@@ -29,4 +30,10 @@ pub fn server_keys(parser: Parser<'_>, scheme: &str, url: Url) -> Result<Config>
 /// The address in a sink's configuration, with the scheme of its JDBC driver.
 pub fn address(config: &Config) -> Option<String> {
     config.get("connection.url").map(|url| for_display(url.trim().trim_start_matches("jdbc:")))
+}
+
+/// Why the sink would ignore a security parameter of its URL. `of_driver` examines those that it knows.
+pub fn ignored_security(config: &Config, of_driver: impl FnOnce(&JdbcUrl) -> Option<String>) -> Option<String> {
+    let url = JdbcUrl::parse(config.get("connection.url")?).ok()?;
+    of_driver(&url).or_else(|| unknown_security(url.without_effect().into_iter()))
 }

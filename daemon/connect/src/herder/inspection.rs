@@ -15,7 +15,9 @@ impl HerderHandle {
     ) -> Result<T, HerderError> {
         let plugin = self.view.registry().placed(stored, Lifetime::Request);
         let plugin = plugin.map_err(|error| HerderError::BadRequest(error.to_string()))?;
-        let (providers, policy, stored) = (self.options.providers.clone(), self.options.policy.clone(), stored.clone());
+        let (providers, policy, mut stored) =
+            (self.options.providers.clone(), self.options.policy.clone(), stored.clone());
+        stored.extend(self.redaction_state(&stored).await?);
         let body = move || {
             let config = match providers.resolve(&stored) {
                 Ok(resolved) => resolved.config,

@@ -144,7 +144,7 @@ impl GroupAdmin {
         Ok(groups)
     }
 
-    /// The groups that have committed an offset in one of these topics.
+    /// The groups that have committed an offset in one of these topics. Fails unless the offsets of all groups are known.
     pub(crate) async fn readers_of(&self, topics: &[String]) -> Result<Vec<String>> {
         let (listed, metadata) =
             tokio::join!(self.cluster.call(ListGroupsRequest::default()), self.cluster.metadata(None));
@@ -152,7 +152,12 @@ impl GroupAdmin {
         check("list of groups", listed.error_code, None)?;
         for group in listed.groups {
             let committed = offsets::fetch(&*self.cluster.transport, &group.group_id, None, &names, DEADLINE).await;
-            if committed.iter().flatten().any(|found| topics.iter().any(|topic| **topic == *found.topic)) {
+            let committed = match committed.map_err(AdminError::from) {
+                // It was deleted meanwhile, or is no consumer group.
+                Err(AdminError::NotFound(_)) => continue,
+                other => other?,
+            };
+            if committed.iter().any(|found| topics.iter().any(|topic| **topic == *found.topic)) {
                 readers.push(group.group_id);
             }
         }
@@ -321,6 +326,34 @@ fn target(to: MoveTo, before: Option<i64>, start: i64, end: i64, at: i64) -> i64
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_client::{BoxFuture, Transport, TransportError};
+    use levada_wire::{
+        RequestKind, ResponseKind,
+        messages::list_groups::{ListGroupsResponse, ListedGroup},
+    };
+
+    /// Lists a group whose coordinator is unavailable.
+    struct NoCoordinator;
+
+    impl Transport for NoCoordinator {
+        fn call(&self, request: RequestKind) -> BoxFuture<'_, std::result::Result<ResponseKind, TransportError>> {
+            let groups = vec![ListedGroup { group_id: "g".to_owned(), ..Default::default() }];
+            Box::pin(std::future::ready(match request {
+                RequestKind::ListGroups(_) => {
+                    Ok(ResponseKind::ListGroups(ListGroupsResponse { groups, ..Default::default() }))
+                }
+                RequestKind::Metadata(_) => Ok(ResponseKind::Metadata(MetadataResponse::default())),
+                _ => Err(TransportError::Closed),
+            }))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_group_with_unknown_offsets_may_read_any_topic() {
+        let groups = GroupAdmin::new(Arc::new(ClusterAdmin::new(Arc::new(NoCoordinator))));
+        assert_eq!(groups.list().await.unwrap().len(), 1);
+        assert!(groups.readers_of(&["t".to_owned()]).await.is_err());
+    }
 
     #[test]
     fn a_partition_without_an_offset_is_an_error() {

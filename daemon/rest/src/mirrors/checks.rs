@@ -2,7 +2,7 @@
 
 use super::{
     definition::{Definition, differing_keys, has_preset},
-    effects::qualified,
+    effects::{hidden_key, qualified},
     name::MirrorName,
     settings::TABLES_KEY,
 };
@@ -11,7 +11,7 @@ use crate::{
     error::RestError,
     v1::{MirrorFinding, MirrorPlan, PlannedTable},
 };
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, Remedy};
 use levada_connector_cdc::mirror::{
     database::SourceDatabase,
     survey::{SourceSurvey, SourceTable, TargetSurvey},
@@ -33,6 +33,10 @@ fn finding(side: &str, found: Diagnostic) -> MirrorFinding {
 
 pub(super) fn error(side: &str, message: impl Into<String>) -> MirrorFinding {
     finding(side, Diagnostic::stalled(message))
+}
+
+pub(super) fn warning(side: &str, message: String) -> MirrorFinding {
+    MirrorFinding { is_error: false, ..error(side, message) }
 }
 
 fn error_with_remedy(side: &str, message: String, remedy: Remedy) -> MirrorFinding {
@@ -74,7 +78,11 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
     plan.connectors = definition.plan().connectors;
     // The source's own message about an empty selection names keys that the user has not written.
     let is_empty = source.as_ref().is_ok_and(|source| source.tables.is_empty());
-    let concern = Concern { explained: is_empty.then_some(TABLES_KEY), hides_columns: definition.hides_columns };
+    let concern = Concern {
+        explained: is_empty.then_some(TABLES_KEY),
+        required_patterns: &definition.required_patterns,
+        known: &[],
+    };
     let (of_source, of_sink) = tokio::join!(
         doctor(rest, SOURCE, &source_name, &definition.source, concern),
         doctor(rest, TARGET, &sink_name, &definition.sink, Concern::default())
@@ -84,8 +92,9 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
     match &source {
         Err(cause) if is_usable(&of_source) => of_source = vec![error(SOURCE, cause.to_string())],
         Err(_) => {}
-        Ok(source) => of_source.extend(source_errors(definition, origin, source)),
+        Ok(source) => of_source.extend(source_findings(definition, origin, source)),
     }
+    of_source.extend(sharing_error(rest, name, &definition.source));
     if is_usable(&of_sink) {
         let tables = source.as_ref().map(|source| source.tables.clone()).unwrap_or_default();
         match rest.herder.inspect(&definition.sink, move |config| destination.survey(config, &tables)).await {
@@ -108,11 +117,13 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
 
 /// Which findings of a connector matter, and how much.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Concern {
+pub(super) struct Concern<'a> {
     /// Of the findings about this key, only unmatched patterns remain, which have their fix.
     pub explained: Option<&'static str>,
-    /// Whether a rule that hides nothing is an error (invariant 16).
-    pub hides_columns: bool,
+    /// The patterns that must hide something (invariant 16). So must a key that is meant to, such as a misspelled one.
+    pub required_patterns: &'a [String],
+    /// The findings before an edit, whose warnings are not repeated.
+    pub known: &'a [MirrorFinding],
 }
 
 /// The findings of a connector.
@@ -121,7 +132,7 @@ pub(super) async fn doctor(
     side: &str,
     name: &str,
     config: &Config,
-    Concern { explained, hides_columns }: Concern,
+    Concern { explained, required_patterns, known }: Concern<'_>,
 ) -> Result<Vec<MirrorFinding>> {
     let entries = config.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
     let raw = entries.chain([("name".to_owned(), Some(name.to_owned()))]).collect();
@@ -130,21 +141,24 @@ pub(super) async fn doctor(
         explained.is_none() || one.key.as_deref() != explained || one.kind == DiagnosticKind::UNMATCHED_PATTERN
     });
     let lacks_password = |key: &str| PASSWORD_KEYS.contains(&key) && !config.contains_key(key);
-    let found = found.into_iter().map(|one| {
-        let is_error = one.severity == "error" || (hides_columns && one.kind == DiagnosticKind::INEFFECTIVE_MASK);
+    let found = found.into_iter().filter_map(|one| {
+        let is_invalid = one.severity == "error";
         let mut diagnostic = one.diagnostic.unwrap_or_else(|| Diagnostic::note(one.message));
+        let is_required = diagnostic.occurrence.as_ref().is_none_or(|pattern| required_patterns.contains(pattern));
+        let is_error = is_invalid || (is_required && one.kind.impact() == Impact::ExposedData);
         match one.key {
             Some(key) if lacks_password(&key) => {
                 let (summary, variable) = ("the server asks for a password", side.to_ascii_uppercase());
                 let message = format!(
                     "{summary}; give it in the URL, in LEVADA_{variable}_PASSWORD, or with --{side}-password-file"
                 );
-                return MirrorFinding { is_error, message, ..error(side, summary) };
+                return Some(MirrorFinding { is_error, message, ..error(side, summary) });
             }
             Some(key) => diagnostic.message = format!("{key}: {}", diagnostic.message),
             None => {}
         }
-        MirrorFinding { is_error, ..finding(side, diagnostic) }
+        let is_new = known.iter().all(|old| old.summary != diagnostic.message);
+        (is_invalid || is_new).then(|| MirrorFinding { is_error, ..finding(side, diagnostic) })
     });
     Ok(found.collect())
 }
@@ -174,6 +188,19 @@ fn conflicts(rest: &RestState, definition: &Definition) -> Vec<MirrorFinding> {
     found
 }
 
+/// The stored configurations of all connectors but a mirror's source.
+pub(super) fn other_connectors(rest: &RestState, name: &MirrorName) -> Vec<Config> {
+    let view = rest.herder.view();
+    let others = view.names().into_iter().filter(|other| *other != name.source());
+    others.filter_map(|other| Some(view.describe(&other)?.config)).collect()
+}
+
+/// The error if a source and another connector would disturb each other on their server.
+pub(super) fn sharing_error(rest: &RestState, name: &MirrorName, source: &Config) -> Option<MirrorFinding> {
+    let slot = rest.mirrors.databases.source(source).ok()?.slot()?;
+    Some(finding(SOURCE, slot.sharing_conflict(source, &other_connectors(rest, name))?))
+}
+
 /// The topics of a mirror that exist, and the consumer groups other than its sink's that have read them.
 pub(super) async fn topics(rest: &RestState, name: &MirrorName) -> Result<(Vec<String>, Vec<String>)> {
     let all = rest.admin.topics.list().await?.into_iter().map(|topic| topic.name);
@@ -194,9 +221,12 @@ async fn topic_errors(rest: &RestState, name: &MirrorName) -> Result<Vec<MirrorF
     Ok(Vec::from_iter((!readers.is_empty()).then(|| error(SOURCE, text))))
 }
 
-fn source_errors(definition: &Definition, origin: &dyn SourceDatabase, source: &SourceSurvey) -> Vec<MirrorFinding> {
+fn source_findings(definition: &Definition, origin: &dyn SourceDatabase, source: &SourceSurvey) -> Vec<MirrorFinding> {
     let taken = origin.slot().filter(|_| source.slot_bytes.is_some());
     let mut found = Vec::from_iter(taken.map(|slot| finding(SOURCE, slot.conflict(definition.name.as_str()))));
+    for table in source.tables.iter().filter(|table| table.hides_key).take(NAMED_TABLES) {
+        found.push(warning(SOURCE, format!("{}: {}", qualified(table), hidden_key(origin.keyless_cost()))));
+    }
     if source.tables.is_empty() {
         let text = if definition.source.contains_key(TABLES_KEY) {
             let (qualifier, example) = if origin.has_schemas() { ("schema", "public") } else { ("database", "shop") };

@@ -56,6 +56,15 @@ impl Databases {
         source.or_else(|| self.targets.iter().find_map(|target| target.address(config))).unwrap_or_default()
     }
 
+    /// Rejects a security setting that the connector on this side would ignore.
+    pub(super) fn check_security(self, side: &'static str, config: &Config) -> Result<()> {
+        let ignored = match self.source(config) {
+            Ok(source) => source.ignored_security(config),
+            Err(_) => self.target(config).ok().and_then(|target| target.ignored_security(config)),
+        };
+        ignored.map_or(Ok(()), |reason| Err(InvalidMirror::new(side, reason)))
+    }
+
     /// The sinks' keys that name the copies.
     pub(super) fn naming_keys(self) -> impl Iterator<Item = &'static str> {
         self.targets.iter().flat_map(|target| target.naming_keys()).copied()

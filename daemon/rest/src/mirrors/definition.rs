@@ -8,7 +8,7 @@ use super::{
 use crate::v1::{MirrorConnector, MirrorPlan, MirrorRequest};
 use levada_connector_api::{Config, Preset};
 use levada_connector_cdc::mirror::url::{InvalidMirror, Parser};
-use levada_telemetry::credentials::is_literal;
+use levada_telemetry::credentials::{is_hidden, is_literal};
 
 /// The source's key with which its first snapshot replaces the rows of the target's tables.
 const ADOPT_KEY: &str = "snapshot.reload";
@@ -23,8 +23,8 @@ pub struct Definition {
     pub sink: Config,
     /// The keys in which an existing mirror may differ and still be this one.
     pub(super) incidental_keys: Vec<String>,
-    /// Whether a rule that hides no column is an error.
-    pub(super) hides_columns: bool,
+    /// The patterns that must hide something.
+    pub(super) required_patterns: Vec<String>,
 }
 
 fn given(text: Option<&String>) -> Option<&str> {
@@ -53,13 +53,16 @@ impl Definition {
         let incidental_keys = defaults.keys().filter(is_default).cloned().chain(adoption).collect();
         source.extend(defaults);
         source.insert("topic.prefix".to_owned(), name.topic_prefix());
-        sink.insert("topics.regex".to_owned(), format!("{}\\..+", name.topic_prefix()));
+        sink.insert("topics.regex".to_owned(), name.topics_regex());
         if request.adopt {
             source.insert(ADOPT_KEY.to_owned(), "true".to_owned());
             sink.insert(target.adoption_key().to_owned(), "true".to_owned());
         }
         let (of_source, of_sink) = settings::patches(&request.settings)?;
         let (source, mut sink) = (settings::apply(source, &of_source), settings::apply(sink, &of_sink));
+        databases.check_security("source", &source)?;
+        databases.check_security("target", &sink)?;
+        let required_patterns = settings::required_patterns(&Config::new(), &source, &request.settings);
         let prefix = request.schema_prefix.as_deref().unwrap_or_default();
         if !prefix.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_')) {
             return Err(InvalidMirror::new("schema prefix", "use lowercase letters, digits and _"));
@@ -73,22 +76,14 @@ impl Definition {
                 "the target's schema or a key already names the copies; use one of the two",
             ));
         }
-        Ok(Self {
-            name,
-            databases,
-            source,
-            sink,
-            incidental_keys,
-            hides_columns: settings::hides_columns(&request.settings),
-        })
+        Ok(Self { name, databases, source, sink, incidental_keys, required_patterns })
     }
 
-    /// The plan before any check. It has no secret.
+    /// The plan before any check. Its only secrets are the salts in keys, for which there is no placeholder.
     pub fn plan(&self) -> MirrorPlan {
         let file = |name: String, side: &str, config: &Config| {
             let shown = |(key, value): (&String, &String)| {
-                let is_hidden = is_secret(key) && is_literal(value);
-                (key.clone(), if is_hidden { placeholder(side, key) } else { value.clone() })
+                (key.clone(), if is_secret(key, value) { placeholder(side, key) } else { value.clone() })
             };
             MirrorConnector { name, config: config.iter().map(shown).collect() }
         };
@@ -104,14 +99,19 @@ impl Definition {
         }
     }
 
+    /// Its rules to exclude or mask that a `stored` source lacks.
+    pub fn rules_beyond(&self, stored: &Config) -> Vec<String> {
+        settings::rules_beyond(&self.source, stored).iter().map(ToString::to_string).collect()
+    }
+
     pub(super) fn adopts(&self) -> bool {
         self.source.contains_key(ADOPT_KEY)
     }
 }
 
-/// Whether a key that a URL sets holds a secret.
-fn is_secret(key: &str) -> bool {
-    ["password", "token", "credential", "secret-access-key"].iter().any(|end| key.ends_with(end))
+/// Whether a value is or has a secret. Plans are also made without a node, and so without the plugins' declarations.
+fn is_secret(key: &str, value: &str) -> bool {
+    !settings::hides(key) && is_hidden(key, value, key.ends_with("credential"))
 }
 
 /// A placeholder such as `${env:LEVADA_SOURCE_PASSWORD}`.
@@ -126,7 +126,9 @@ fn placeholder(side: &str, key: &str) -> String {
 /// The keys in which a stored configuration is not the `wanted` one. Keys that users have added do not count, unless the request
 /// could have set them.
 pub(super) fn differing_keys(wanted: &Config, stored: &Config, incidental: &[String]) -> Vec<String> {
-    let is_placeholder = |key: &str| stored.get(key).is_some_and(|value| is_secret(key) && !is_literal(value));
+    let is_placeholder = |key: &str| {
+        wanted.get(key).zip(stored.get(key)).is_some_and(|(given, value)| is_secret(key, given) && !is_literal(value))
+    };
     let differs = |key: &&str| {
         !incidental.iter().any(|known| known == key) && !is_placeholder(key) && wanted.get(*key) != stored.get(*key)
     };

@@ -3,7 +3,7 @@
 
 use super::{
     api::Api,
-    checks::{self, Concern, SOURCE, TARGET, error},
+    checks::{self, Concern, SOURCE, TARGET, error, warning},
     databases::Databases,
     effects::{self, qualified},
     lifecycle,
@@ -13,14 +13,20 @@ use super::{
 use crate::{
     RestState,
     error::RestError,
-    v1::{MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding, MirrorSettings},
+    v1::{MirrorEdit, MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding},
 };
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use levada_connector_api::Config;
+use levada_connector_cdc::mirror::{
+    Phase,
+    survey::{SourceSurvey, SourceTable, TargetTable},
+};
 use serde_json::json;
 use std::collections::BTreeSet;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
+
+const RECREATE: &str = "To use another database, remove the mirror, and create it again";
 
 /// The change of one connector.
 struct Change {
@@ -61,12 +67,17 @@ pub(super) struct Edit {
     name: MirrorName,
     source: Change,
     sink: Change,
-    hides_columns: bool,
+    required_patterns: Vec<String>,
 }
 
 impl Edit {
-    pub(super) fn new(rest: &RestState, name: MirrorName, wanted: &MirrorSettings) -> Result<Self> {
+    pub(super) fn new(rest: &RestState, name: MirrorName, request: &MirrorEdit) -> Result<Self> {
+        let wanted = &request.settings;
         let ((source, sink), (of_source, of_sink)) = (lifecycle::complete(rest, &name)?, settings::patches(wanted)?);
+        if request.based_on.as_ref().is_some_and(|seen| *seen != json!(settings::stored(&source, &sink))) {
+            let text = format!("the settings of mirror {name} were changed meanwhile; begin the edit again");
+            return Err(RestError::new(StatusCode::CONFLICT, text));
+        }
         let databases = rest.mirrors.databases;
         let source = Change::new(name.source(), source, of_source, databases);
         let sink = Change::new(name.sink(), sink, of_sink, databases);
@@ -75,25 +86,37 @@ impl Edit {
                 "target: {key} names the copies, so it can be set only when a mirror is created"
             )));
         }
-        Ok(Self { name, source, sink, hides_columns: settings::hides_columns(wanted) })
+        let required_patterns = settings::required_patterns(&source.before, &source.after, wanted);
+        Ok(Self { name, source, sink, required_patterns })
     }
 
     /// Runs the checks, and changes nothing.
     pub(super) async fn examine(&self, rest: &RestState) -> Result<MirrorEditPlan> {
         let mut plan = MirrorEditPlan { name: self.name.to_string(), ..MirrorEditPlan::default() };
-        let concern = Concern { hides_columns: self.hides_columns, explained: None };
         for (side, change) in [(SOURCE, &self.source), (TARGET, &self.sink)] {
             if !change.patch.is_empty() {
-                let found = checks::doctor(rest, side, &change.connector, &change.after, concern).await?;
-                let known = checks::doctor(rest, side, &change.connector, &change.before, concern).await?;
-                plan.findings.extend(found.into_iter().filter(|one| one.is_error || !known.contains(one)));
+                rest.mirrors.databases.check_security(side, &change.after)?;
+                let known = checks::doctor(rest, side, &change.connector, &change.before, Concern::default()).await?;
+                let concern = Concern { explained: None, required_patterns: &self.required_patterns, known: &known };
+                plan.findings.extend(checks::doctor(rest, side, &change.connector, &change.after, concern).await?);
             }
         }
-        let changes_tables = self.source.patch.keys().any(|key| settings::selects(key));
-        if MirrorFinding::errors(&plan.findings).is_none() && (changes_tables || self.is_moved()) {
-            self.compare_tables(rest, &mut plan).await?;
+        let Change { before, after, patch, .. } = &self.source;
+        plan.findings.extend(checks::sharing_error(rest, &self.name, after).filter(|_| !patch.is_empty()));
+        let changes_tables = patch.keys().any(|key| settings::selects(key));
+        let compares = MirrorFinding::errors(&plan.findings).is_none() && (changes_tables || self.is_moved());
+        let left_out = if compares { self.compare_tables(rest, &mut plan).await? } else { Vec::new() };
+        if let Some(slot) = rest.mirrors.databases.source(after).ok().and_then(|origin| origin.slot()) {
+            for note in slot.after_edit(before, after, &left_out) {
+                plan.effects.push(MirrorEffect {
+                    kind: MirrorEffectKind::Remove,
+                    table: None,
+                    message: note.to_string(),
+                });
+            }
         }
         plan.effects.extend(self.source.effect().into_iter().chain(self.sink.effect()));
+        plan.effects.sort_by_key(|effect| effect.kind);
         plan.findings.sort_by_key(|finding| !finding.is_error);
         Ok(plan)
     }
@@ -102,7 +125,8 @@ impl Edit {
         self.source.new_address().is_some() || self.sink.new_address().is_some()
     }
 
-    async fn compare_tables(&self, rest: &RestState, plan: &mut MirrorEditPlan) -> Result<()> {
+    /// Returns the tables that the edit leaves out.
+    async fn compare_tables(&self, rest: &RestState, plan: &mut MirrorEditPlan) -> Result<Vec<SourceTable>> {
         // The old selection is surveyed with the new credentials, because the old ones may have expired.
         let mut connection = self.source.patch.clone();
         connection.retain(|key, _| !settings::selects(key));
@@ -110,24 +134,50 @@ impl Edit {
         let survey = move |config: &Config| origin.survey(config);
         let before = rest.herder.inspect(&settings::apply(self.source.before.clone(), &connection), survey).await?;
         let after = rest.herder.inspect(&self.source.after, survey).await?;
-        let mut copies: BTreeSet<_> = lifecycle::copies(rest, &self.name).await?.into_keys().collect();
-        plan.effects = effects::of_tables(&before.tables, &after.tables, &copies);
+        if let Some((address, slot)) = self.source.new_address().zip(origin.slot()) {
+            let mut offsets =
+                rest.herder.offsets(&self.source.connector).await?.into_iter().filter_map(|(_, offset)| offset);
+            if offsets.any(|offset| slot.is_foreign(&offset, &after.identity)) {
+                plan.findings
+                    .push(error(SOURCE, format!("{address} is not the database of the mirror's position. {RECREATE}")));
+            }
+        }
         if after.tables.is_empty() {
             plan.findings.push(error(SOURCE, "no table would be left; a pattern must match the whole of schema.table"));
         }
-        copies.extend(before.tables.iter().map(qualified));
-        if !self.is_moved() && after.tables.iter().all(|table| copies.contains(&qualified(table))) {
-            return Ok(());
+        let stored = lifecycle::copies(rest, &self.name).await?;
+        let copies: BTreeSet<_> = stored.keys().cloned().collect();
+        let [old, new] = [&before, &after].map(|survey| survey.tables.iter().map(qualified).collect::<BTreeSet<_>>());
+        let abandoned = Vec::from_iter(&(&copies - &old) - &new);
+        plan.effects = effects::of_tables(&before.tables, &after.tables, &copies, origin.keyless_cost());
+        plan.effects.extend(effects::of_rules(&self.source.before, &self.source.after, &plan.effects, &abandoned));
+        let added = &(&new - &old) - &copies;
+        if self.is_moved() || !added.is_empty() {
+            let read =
+                stored.into_iter().filter(|(_, copy)| copy.phase != Phase::Unread).map(|(name, _)| name).collect();
+            plan.findings.extend(self.check_target(rest, &after, &added, &read).await?);
         }
-        let (destination, tables) = (rest.mirrors.databases.target(&self.sink.after)?, after.tables.clone());
+        Ok(before.tables.into_iter().filter(|table| !new.contains(&qualified(table))).collect())
+    }
+
+    /// The copies of the `added` tables must be empty, and a new target must have those that were `read`.
+    async fn check_target(
+        &self,
+        rest: &RestState,
+        source: &SourceSurvey,
+        added: &BTreeSet<String>,
+        read: &BTreeSet<String>,
+    ) -> Result<Vec<MirrorFinding>> {
+        let (destination, tables) = (rest.mirrors.databases.target(&self.sink.after)?, source.tables.clone());
         let target = rest.herder.inspect(&self.sink.after, move |config| destination.survey(config, &tables)).await?;
-        plan.findings.extend(checks::target_errors(&after, &target, true));
-        for (table, copy) in after.tables.iter().zip(&target.tables) {
-            if copy.rows > 0 && !copies.contains(&qualified(table)) {
-                plan.findings.push(error(TARGET, format!("table {} already has rows; empty it first", copy.name)));
-            }
+        let (mut found, pairs) =
+            (checks::target_errors(source, &target, true), source.tables.iter().zip(&target.tables));
+        for (_, copy) in pairs.clone().filter(|(table, copy)| copy.rows > 0 && added.contains(&qualified(table))) {
+            found.push(error(TARGET, format!("table {} already has rows; empty it first", copy.name)));
         }
-        Ok(())
+        let copies: Vec<_> = pairs.filter(|(table, _)| read.contains(&qualified(table))).collect();
+        found.extend(self.sink.new_address().and_then(|address| missing_copies(&address, &copies)));
+        Ok(found)
     }
 
     /// The sink comes first, so that it is ready for what the source will send.
@@ -146,4 +196,18 @@ impl Edit {
         }
         Ok(())
     }
+}
+
+/// A single empty copy proves nothing, because its source's rows are estimates.
+fn missing_copies(address: &str, copies: &[(&SourceTable, &TargetTable)]) -> Option<MirrorFinding> {
+    if !copies.is_empty() && copies.iter().all(|(_, copy)| copy.rows == 0) {
+        return Some(error(
+            TARGET,
+            format!("{address} has no row of the mirror's copies; move them there first. {RECREATE}"),
+        ));
+    }
+    let empty = copies.iter().filter(|(table, copy)| table.estimated_rows > 0 && copy.rows == 0);
+    let names: Vec<_> = empty.map(|(_, copy)| copy.name.as_str()).collect();
+    let text = format!("{address} has no row in {}, unlike the source; verify the mirror afterwards", names.join(", "));
+    (!names.is_empty()).then(|| warning(TARGET, text))
 }

@@ -132,14 +132,19 @@ pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Re
     for connector in connectors.iter().flatten() {
         leftovers.extend(reset_offsets(api, connector).await.err().map(|error| error.message().to_owned()));
     }
-    match checks::topics(rest, name).await? {
-        (topics, readers) if readers.is_empty() => {
+    match checks::topics(rest, name).await {
+        Ok((topics, readers)) if readers.is_empty() => {
             for topic in topics {
                 let deleted = rest.admin.topics.delete(&topic).await;
                 leftovers.extend(deleted.err().map(|error| format!("topic {topic} was not deleted: {error}")));
             }
         }
-        (_, readers) => leftovers.push(format!(
+        Err(cause) => leftovers.push(format!(
+            "the topics {}.* stay, because their readers are not known: {}; `levada topics delete` deletes them",
+            name.topic_prefix(),
+            cause.message()
+        )),
+        Ok((_, readers)) => leftovers.push(format!(
             "the topics {}.* stay, because the consumer groups {} read them; `levada topics delete` deletes them",
             name.topic_prefix(),
             readers.join(", ")
@@ -152,15 +157,8 @@ pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Re
 /// Drops what the source keeps on its server.
 async fn release(rest: &RestState, name: &MirrorName, config: &Config) -> Result<Vec<String>> {
     let Some(slot) = rest.mirrors.databases.source(config)?.slot() else { return Ok(Vec::new()) };
-    let view = rest.herder.view();
-    let others: Vec<_> = view
-        .names()
-        .iter()
-        .filter(|other| **other != name.source())
-        .filter_map(|other| Some(view.describe(other)?.config))
-        .collect();
-    let is_exclusive = slot.is_exclusive(name.as_str(), config, &others);
-    rest.herder.inspect(config, move |config| slot.release(config, is_exclusive)).await.map_err(|cause| {
+    let (mirror, others) = (name.to_string(), checks::other_connectors(rest, name));
+    rest.herder.inspect(config, move |config| slot.release(&mirror, config, &others)).await.map_err(|cause| {
         let text = format!(
             "the replication slot was not dropped: {cause}. The connectors are stopped; run the command again. If the database \
              is gone for good, {}",

@@ -49,6 +49,11 @@ impl MirrorName {
         format!("mirror-{self}")
     }
 
+    /// The sink's `topics.regex`.
+    pub(super) fn topics_regex(&self) -> String {
+        format!("{}\\..+", self.topic_prefix())
+    }
+
     pub(super) fn owns_topic(&self, topic: &str) -> bool {
         topic.strip_prefix(&self.topic_prefix()).is_some_and(|rest| rest.starts_with('.'))
     }

@@ -48,8 +48,16 @@ pub(crate) async fn create(
     }
     uninterrupted(Box::pin(async move {
         let _changing = rest.mirrors.changing.lock().await;
-        let plan = checks::examine(&rest, &mut definition).await?;
+        let mut plan = checks::examine(&rest, &mut definition).await?;
         reject_errors(&plan.findings)?;
+        // Only a dry run's connectors become files, which need the salts in their keys (invariant 12).
+        for connector in &mut plan.connectors {
+            connector.config = connector
+                .config
+                .iter()
+                .map(|(key, value)| (super::settings::shown(key).to_owned(), value.clone()))
+                .collect();
+        }
         if plan.exists {
             return Ok((StatusCode::OK, Json(plan)));
         }
@@ -68,11 +76,11 @@ pub(crate) async fn edit(
 ) -> Result<Json<MirrorEditPlan>> {
     let (name, request) = (name(&params)?, body::typed::<MirrorEdit>(body)?);
     if request.dry_run {
-        return Box::pin(Edit::new(&rest, name, &request.settings)?.examine(&rest)).await.map(Json);
+        return Box::pin(Edit::new(&rest, name, &request)?.examine(&rest)).await.map(Json);
     }
     uninterrupted(Box::pin(async move {
         let _changing = rest.mirrors.changing.lock().await;
-        let edit = Edit::new(&rest, name, &request.settings)?;
+        let edit = Edit::new(&rest, name, &request)?;
         let plan = Box::pin(edit.examine(&rest)).await?;
         reject_errors(&plan.findings)?;
         edit.apply(&Api::new(&rest, &headers)).await?;
@@ -131,7 +139,17 @@ pub(crate) async fn remove(
 /// `GET /v1/mirrors`.
 pub(crate) async fn list(State(rest): State<RestState>, headers: HeaderMap) -> Json<Vec<Mirror>> {
     let (connectors, api, mut mirrors) = (rest.herder.view().names(), Api::new(&rest, &headers), Vec::new());
-    for name in connectors.iter().filter_map(|connector| MirrorName::new(connector.strip_suffix("-source")?).ok()) {
+    let mirror_of = |connector: &String| {
+        if let Some(name) = connector.strip_suffix("-source") {
+            return MirrorName::new(name).ok();
+        }
+        // The sink of a deleted source still has to be removed.
+        let name = MirrorName::new(connector.strip_suffix("-sink")?).ok()?;
+        let is_own = rest.herder.view().setting(connector, "topics.regex") == Some(name.topics_regex());
+        (is_own && !connectors.contains(&name.source())).then_some(name)
+    };
+    let names: Vec<_> = connectors.iter().filter_map(mirror_of).collect();
+    for name in names {
         mirrors.extend(Box::pin(status::describe(&rest, &api, &name)).await.ok());
     }
     Json(mirrors)

@@ -4,12 +4,13 @@ use crate::v1::MirrorSettings;
 use levada_connector_api::Config;
 use levada_connector_cdc::mirror::url::{InvalidMirror, Result};
 use levada_java::regex::split_list;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const TABLES_KEY: &str = "table.include.list";
 const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
 const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
 const MASK_KEY: &str = "column.mask.with.8.chars";
+const EXEMPTIONS_KEY: &str = "masking.exempt.list";
 const VERIFY_KEY: &str = "verify.interval.ms";
 /// The keys that tie the two connectors, their topics and their slot to the mirror's name.
 const OWN_KEYS: [&str; 8] =
@@ -80,14 +81,51 @@ fn patterns(list: &str) -> Vec<String> {
     if split_list(&patterns.join(",")) == patterns { patterns } else { vec![list.to_owned()] }
 }
 
-/// Whether the settings name columns to hide. A rule without effect is then an error, because no sent value can be taken back.
-pub(super) fn hides_columns(settings: &MirrorSettings) -> bool {
-    settings.exclude_columns.iter().chain(&settings.mask_columns).any(|patterns| !patterns.is_empty())
+/// A key that hides data, and one of its patterns. The key may have a salt, so it has no `Debug` (invariant 12).
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rule {
+    pub key: String,
+    pub pattern: String,
+}
+
+impl std::fmt::Display for Rule {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} in {}", self.pattern, shown(&self.key))
+    }
+}
+
+/// Whether a source's key excludes, masks, hashes or truncates what its patterns match.
+pub(super) fn hides(key: &str) -> bool {
+    key.ends_with(".exclude.list") || key.starts_with("column.mask.") || key.starts_with("column.truncate.")
+}
+
+/// The rules that `config` has and `other` lacks.
+pub(super) fn rules_beyond(config: &Config, other: &Config) -> Vec<Rule> {
+    let rules = |config: &Config| {
+        let mut all = BTreeSet::new();
+        for (key, list) in config.iter().filter(|(key, _)| hides(key)) {
+            all.extend(
+                split_list(list).iter().map(|pattern| Rule { key: key.clone(), pattern: pattern.trim().to_owned() }),
+            );
+        }
+        all
+    };
+    let known = rules(other);
+    rules(config).into_iter().filter(|rule| !rule.pattern.is_empty() && !known.contains(rule)).collect()
+}
+
+/// The new patterns that must hide something, because no sent value can be taken back (invariant 16). Setting the key of an option
+/// directly is the way to add a rule before its table or column exists.
+pub(super) fn required_patterns(before: &Config, after: &Config, wanted: &MirrorSettings) -> Vec<String> {
+    let is_ahead = |key: &str| {
+        [EXCLUDED_TABLES_KEY, EXCLUDED_COLUMNS_KEY, MASK_KEY].contains(&key) && wanted.source_config.contains_key(key)
+    };
+    rules_beyond(after, before).into_iter().filter(|rule| !is_ahead(&rule.key)).map(|rule| rule.pattern).collect()
 }
 
 /// Whether a source's key decides which tables, columns and values are sent.
 pub(super) fn selects(key: &str) -> bool {
-    key.starts_with("column.") || key.ends_with(".include.list") || key.ends_with(".exclude.list")
+    key.starts_with("column.") || key.ends_with(".include.list") || hides(key) || key == EXEMPTIONS_KEY
 }
 
 /// A key without the salt that the key of a hash has (invariant 12).

@@ -89,6 +89,9 @@ pub struct MirrorEdit {
     /// What to change.
     #[serde(flatten)]
     pub settings: MirrorSettings,
+    /// The stored settings as the client has read them. If they have changed, its lists could end a rule that it has not seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub based_on: Option<serde_json::Value>,
     /// Whether the edit is only checked and described.
     pub dry_run: bool,
 }
@@ -124,7 +127,7 @@ pub enum MirrorEffectKind {
     Reveal,
     /// A copy's values are masked.
     Mask,
-    /// A table or column is no longer mirrored.
+    /// A table, column or key is no longer mirrored, or an object of the source is no longer used.
     Remove,
     /// A table is read in full.
     Read,

@@ -2,7 +2,7 @@
 
 use super::options::Options;
 use crate::{
-    cli::{CliError, node_args::Inputs, remote::Access},
+    cli::{CliError, node_args::Inputs, output::say, remote::Access},
     input_file,
 };
 use clap::Args;
@@ -76,6 +76,10 @@ impl MirrorArgs {
             )));
         }
         let (source, target) = (self.source.clone().unwrap_or_default(), self.to.clone().unwrap_or_default());
+        let lacks_mode = |url: &&String| password_variable(url) == Some("PGPASSWORD") && !url.contains("sslmode=");
+        if variable("PGSSLMODE").is_some_and(|mode| !mode.is_empty()) && [&source, &target].iter().any(lacks_mode) {
+            say("warning: PGSSLMODE is not read, because the node opens the connections; add sslmode to the URL");
+        }
         Ok(MirrorRequest {
             source_password: password(self.source_password_file.as_deref(), "LEVADA_SOURCE_PASSWORD", &source)?,
             target_password: password(self.target_password_file.as_deref(), "LEVADA_TARGET_PASSWORD", &target)?,
@@ -99,10 +103,13 @@ fn password(file: Option<&Path>, own: &str, url: &str) -> Result<Option<String>,
         let empty = || CliError::config(format!("the first line of {} has no password", file.display()));
         return line.map(|line| Some(line.to_owned())).ok_or_else(empty);
     }
-    let usual = match url.trim().trim_start_matches("jdbc:").split_once([':', '+']) {
+    Ok([own].into_iter().chain(password_variable(url)).filter_map(variable).find(|password| !password.is_empty()))
+}
+
+fn password_variable(url: &str) -> Option<&'static str> {
+    match url.trim().trim_start_matches("jdbc:").split_once([':', '+']) {
         Some(("postgres" | "postgresql", _)) => Some("PGPASSWORD"),
         Some(("mysql" | "mysql2" | "mariadb", _)) => Some("MYSQL_PWD"),
         _ => None,
-    };
-    Ok([own].into_iter().chain(usual).filter_map(variable).find(|password| !password.is_empty()))
+    }
 }

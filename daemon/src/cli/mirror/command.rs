@@ -12,6 +12,7 @@ use crate::{
     config::{Source, keys},
     node::MIRROR_DATABASES,
 };
+use levada_connector_api::Action;
 use levada_env::time::{self, Duration};
 use levada_rest::{
     mirrors::{Definition, MirrorName},
@@ -77,6 +78,9 @@ async fn create_or_continue(
     {
         time::sleep(READINESS_POLL).await;
     }
+    if pause_for_missing_rules(&rest, name, request).await? {
+        return Ok(());
+    }
     if let Err(error) = create(&rest, request, arguments).await {
         if rest.find(&["v1", "mirrors", name]).await?.is_none() {
             return Err(error);
@@ -85,6 +89,26 @@ async fn create_or_continue(
     }
     say(&format!("the mirror runs until you stop this command; its page is {}/ui/#/mirror/{name}", rest.address()));
     Ok(())
+}
+
+/// Pauses a stored mirror that sends what the command hides (invariant 16). Returns whether it has.
+async fn pause_for_missing_rules(rest: &Rest, name: &str, request: &MirrorRequest) -> Result<bool, CliError> {
+    let Some(stored) = rest.find(&["connectors", &MirrorName::new(name)?.source(), "config"]).await? else {
+        return Ok(false);
+    };
+    let missing = Definition::new(request, MIRROR_DATABASES)?.rules_beyond(&decode(&stored)?);
+    if missing.is_empty() {
+        return Ok(false);
+    }
+    rest.put(&["v1", "mirrors", name, "pause"], None).await?;
+    let [edit, resume] =
+        ["mirrors edit", "mirrors resume"].map(|command| Action::levada(command, &[name], &["--url", rest.address()]));
+    say(&format!(
+        "warning: mirror {name} is paused, because it lacks these rules of the command: {}\npass their options to `{edit}`, and then \
+         run `{resume}`. A replication slot retains WAL until then",
+        missing.join("; ")
+    ));
+    Ok(true)
 }
 
 async fn create(rest: &Rest, request: &MirrorRequest, arguments: &MirrorArgs) -> Result<(), CliError> {

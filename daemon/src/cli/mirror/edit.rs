@@ -3,11 +3,11 @@
 use super::{options::Options, show};
 use crate::cli::{
     CliError,
-    output::{Format, Output, clean, confirm, say},
+    output::{Format, Output, clean, confirm_strictly, say},
     remote::{Rest, decode},
 };
 use clap::Args;
-use levada_rest::v1::{MirrorEdit, MirrorEditPlan, MirrorSettings};
+use levada_rest::v1::{MirrorEdit, MirrorEditPlan, MirrorEffectKind, MirrorSettings};
 use reqwest::Method;
 use serde_json::json;
 
@@ -28,9 +28,9 @@ pub(super) struct EditArgs {
 
 pub(super) async fn run(rest: &Rest, name: &str, arguments: &EditArgs, format: Format) -> Result<(), CliError> {
     let (path, names) = (["v1", "mirrors", name], vec![name.to_owned()]);
-    let stored = decode(&rest.get(&["v1", "mirrors", name, "settings"]).await?)?;
-    let edit =
-        MirrorEdit { settings: merged(stored, arguments.options.settings()?, &arguments.remove_rule)?, dry_run: true };
+    let stored = rest.get(&["v1", "mirrors", name, "settings"]).await?;
+    let settings = merged(decode(&stored)?, arguments.options.settings()?, &arguments.remove_rule)?;
+    let edit = MirrorEdit { settings, based_on: Some(stored), dry_run: true };
     let data = rest.call(Method::PATCH, &path, &[], Some(&json!(edit))).await?;
     let plan: MirrorEditPlan = decode(&data)?;
     show::findings(&plan.findings)?;
@@ -42,7 +42,8 @@ pub(super) async fn run(rest: &Rest, name: &str, arguments: &EditArgs, format: F
         return Output { data, names, text }.print(format);
     }
     say(&text);
-    if !arguments.yes && !confirm("Apply?")? {
+    let reveals = plan.effects.iter().any(|effect| effect.kind == MirrorEffectKind::Reveal);
+    if !arguments.yes && !confirm_strictly("Apply?", reveals)? {
         return Err(CliError::runtime("nothing was changed"));
     }
     let data = rest.call(Method::PATCH, &path, &[], Some(&json!(MirrorEdit { dry_run: false, ..edit }))).await?;

@@ -35,10 +35,13 @@ pub(super) fn write(directory: &Path, plan: &MirrorPlan, format: Format) -> Resu
     let variables: Vec<_> = values.filter_map(|value| value.strip_prefix("${env:")?.strip_suffix('}')).collect();
     if !variables.is_empty() {
         say(&format!(
-            "the files have no secret. Start the node with {} in its environment, and with --set config.providers=env --set \
+            "the files have placeholders for the credentials. Start the node with {} in its environment, and with --set config.providers=env --set \
              config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
             variables.join(" and ")
         ));
+    }
+    if plan.connectors.iter().flat_map(|connector| connector.config.keys()).any(|key| key.contains(".with.salt.")) {
+        say("warning: the source's file has the salt of a hash, which is a secret");
     }
     let names: Vec<_> = files.iter().map(|(path, _)| path.display().to_string()).collect();
     Output { data: json!(plan.connectors), text: names.join("\n") + "\n", names }.print(format)

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::cli::{
     CliError, complete,
-    output::{Format, Output, confirm, say},
+    output::{Format, Output, confirm_strictly, say},
     remote::{Access, Rest, block_on, decode},
 };
 use clap::{Args, Subcommand};
@@ -103,11 +103,11 @@ pub(in crate::cli) fn manage(arguments: &MirrorsArgs) -> Result<(), CliError> {
         Some(Command::Edit { mirror, changes }) => block_on(edit::run(rest, mirror.checked()?, changes, format)),
         Some(Command::Remove { mirror, yes }) => {
             let name = mirror.checked()?;
-            if !yes
-                && !confirm(&format!(
-                    "Remove mirror {name} with its topics and its position? The target keeps its rows."
-                ))?
-            {
+            let question = format!(
+                "Remove mirror {name} with its topics, its position, and any replication slot and publication that it has created? \
+                 The target keeps its rows."
+            );
+            if !yes && !confirm_strictly(&question, true)? {
                 return Err(CliError::runtime("nothing was removed"));
             }
             block_on(remove(rest, name, format))

@@ -98,6 +98,16 @@ pub(super) fn confirm(question: &str) -> Result<bool, CliError> {
     Ok(matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
+/// Like [`confirm`], but fails instead of proceeding unasked if the action `is_irreversible`, or if a person has redirected the
+/// question, as to a pager.
+pub(super) fn confirm_strictly(question: &str, is_irreversible: bool) -> Result<bool, CliError> {
+    let needs_flag = if io::stdin().is_terminal() { !io::stderr().is_terminal() } else { is_irreversible };
+    if needs_flag {
+        return Err(CliError::config("nothing was changed, because there is no terminal to ask at; pass --yes"));
+    }
+    confirm(question)
+}
+
 /// Prints a message on standard error.
 pub(super) fn say(text: &str) {
     for line in text.lines() {

@@ -8,7 +8,7 @@ export async function editMirror(name) {
   const tables = h("input", { type: "text", spellcheck: "false", placeholder: "All tables, including future ones", value: stored.tables });
   const settings = settingsFields(stored), errors = h("div", { role: "status" });
   async function review() {
-    const changes = { ...settings.changes(), ...tables.value !== stored.tables && { tables: tables.value } };
+    const changes = { based_on: stored, ...settings.changes(), ...tables.value !== stored.tables && { tables: tables.value } };
     const plan = await patch(at, { ...changes, dry_run: true }), hasErrors = plan.findings.some(one => one.is_error);
     fill(errors, hasErrors ? checkList(plan.findings) : !plan.effects.length && "Nothing has changed.");
     if (hasErrors || !plan.effects.length) return false;
@@ -38,7 +38,7 @@ export async function resyncTable(name, table, { rows, maxDeletes }) {
 }
 
 export async function removeMirror(name) {
-  const text = "Its connectors and topics are deleted, and in PostgreSQL its replication slot and publication. The target keeps its tables and all their rows.";
+  const text = "Its connectors and topics are deleted, and in PostgreSQL its replication slot and the publication that it has created. The target keeps its tables and all their rows.";
   let removal = null;
   const send = async () => { removal = await remove(path`/v1/mirrors/${name}`); };
   if (!await ask(`Remove mirror ${name}?`, h("p", {}, text), "Remove", send, { danger: true })) return;

@@ -1,0 +1,106 @@
+"""What an edit or a removal of a mirror must announce, reject or leave alone."""
+# ruff: noqa: F811
+import os
+import subprocess
+
+import pytest
+
+import levada
+from test_mirror_command import keys, node, server, shop  # noqa: F401
+from test_mirror_operations import MASK, status, until
+
+
+def edit(shop, *words, code=0):
+    return shop.levada("mirrors", "edit", shop.name, *words, code=code)
+
+
+def published(shop):
+    return shop.sql("SELECT tablename FROM pg_publication_tables ORDER BY 1").split()
+
+
+def test_an_edit_reveals_nothing_unannounced(shop):
+    shop.sql("ALTER TABLE orders ADD upper text GENERATED ALWAYS AS (upper(item)) STORED")
+    ahead = ["--source-set", "column.exclude.list=public.orders.later"]
+    shop.mirror("sqlite:copy.db", "--mask-columns", "public.orders.item", "--exclude-tables", "audit.log", *ahead, "--wait")
+    shop.sql("ALTER TABLE orders RENAME item TO drink; ALTER TABLE audit.log RENAME TO journal")
+    said = edit(shop, "--remove-rule", "public.orders.item", code=2)
+    assert "values of drink, upper in clear" in said and "pass --yes" in said, said
+    said = edit(shop, "--remove-rule", "audit.log", code=2)
+    assert "audit.journal: it is added" in said and "pass --yes" in said, said
+    assert "values of upper in clear" in edit(shop, "--source-set", "masking.exempt.list=public.orders.upper", code=2)
+    assert "matches no table" in edit(shop, "--exclude-tables", "empty", code=2)
+    assert "matches no column" in edit(shop, "--source-set", "column.mask.hash.SHA-256.with.salt.hush=drink", code=2)
+    # The rule that is ahead of its column does not block this one.
+    said = edit(shop, "--exclude-columns", "public.orders.id", "--dry-run")
+    assert "REPLICA IDENTITY FULL" in said and "without a limit on deletes" in said and "keeps the old ones" not in said, said
+
+    outdated = status(shop)["settings"] | {"mask_columns": []}
+    assert shop.rest.call("PATCH", f"/v1/mirrors/{shop.name}", {"based_on": outdated, "mask_columns": []}).status == 409
+    # A person pipes the plan into a pager.
+    ends = os.openpty()
+    command = [levada.BINARY, "mirrors", "edit", shop.name, "--verify-interval", "1d", "--url", shop.node.rest_url]
+    piped = subprocess.run(command, stdin=ends[1], capture_output=True, text=True, timeout=120, check=False)
+    for end in ends:
+        os.close(end)
+    assert piped.returncode == 2 and "pass --yes" in piped.stderr
+
+
+def test_an_edit_checks_addresses_and_unpublishes_what_it_leaves_out(shop):
+    shop.mirror("sqlite:copy.db", "--wait")
+    assert "would ignore sslrootcert" in edit(shop, "--source-set", "database.sslrootcert=/ca.pem", code=2)
+    moved = ["--sink-set", f"connection.url=jdbc:sqlite:{shop.directory}/moved.db", "--dry-run"]
+    assert "has no row of the mirror's copies" in edit(shop, *moved, code=2)
+    shop.sqlite(f"VACUUM INTO '{shop.directory}/moved.db'")
+    assert "warning" not in edit(shop, *moved)
+    assert "pg_drop_replication_slot" in edit(shop, "--source-set", "database.hostname=localhost", "--dry-run")
+    shared = ["--name", "second", "--source-set", f"publication.name=levada_{shop.name}"]
+    assert "also reads publication" in shop.mirror("sqlite:second.db", *shared, code=2)
+
+    assert "removes the tables that are left out" in edit(shop, "--exclude-tables", "public.orders")
+    until(shop, lambda: published(shop) == ["empty", "log"])
+    shop.sql("ALTER TABLE orders DROP CONSTRAINT orders_pkey; DELETE FROM orders")
+    assert "no longer mirrored: public.orders" in edit(shop, "--mask-columns", ".*(item|line)", "--dry-run")
+
+    shop.server.sql("CREATE PUBLICATION other FOR TABLE empty, audit.log", shop.name)
+    assert f"publication levada_{shop.name} stays" in edit(shop, "--source-set", "publication.name=other")
+    assert "publication other stays" in shop.levada("mirrors", "remove", shop.name, "--yes")
+    assert shop.objects() == ["other"]
+
+
+def test_a_publication_that_existed_is_neither_pruned_nor_dropped(shop):
+    shop.sql(f"CREATE PUBLICATION levada_{shop.name} FOR TABLE orders, empty")
+    options = ["sqlite:copy.db", "--exclude-tables", "public.empty", "--source-set", "column.mask.hash.SHA-256.with.salt.hush=public.orders.item"]
+    said = shop.mirror(*options, "--print", PGSSLMODE="require")
+    assert "has the salt" in said and "PGSSLMODE is not read" in said
+    shop.mirror(*options, "-o", "json")
+    shop.mirror(*options, "--wait")
+    assert 'DROP TABLE ONLY "audit"."log"' in edit(shop, "--exclude-tables", "audit.log", "--dry-run")
+    assert "not the mirror's own" in shop.levada("mirrors", "remove", shop.name, "--yes")
+    assert published(shop) == ["empty", "log", "orders"]
+
+
+@pytest.mark.long
+def test_a_masked_key_does_what_the_plan_says(shop):
+    shop.sql("CREATE TABLE people (email text PRIMARY KEY); INSERT INTO people VALUES ('a'), ('b')")
+    shop.mirror("sqlite:copy.db", "--wait")
+    assert "its copy has no key" in edit(shop, "--mask-columns", "public.people.email")
+    until(shop, lambda: shop.sqlite("SELECT email FROM people") == [(MASK,)] * 2)
+    assert shop.sql("SELECT relreplident FROM pg_class WHERE relname = 'people'") == "f"
+    shop.levada("connectors", "delete", f"{shop.name}-source", "--yes")
+    assert shop.name in shop.levada("mirrors")
+
+
+@pytest.mark.long
+def test_tables_that_wait_for_the_dba_stop_no_other_after_a_lost_slot(shop, server):
+    name = f"levada_{shop.name}"
+    server.sql(f"CREATE PUBLICATION {name} FOR TABLE orders, empty, audit.log", shop.name)
+    shop.mirror("sqlite:copy.db", "--wait")
+    shop.rest.call("PUT", f"/connectors/{shop.name}-source/stop")
+    until(shop, lambda: shop.sql(f"SELECT active FROM pg_replication_slots WHERE slot_name = '{name}'") == "f")
+    server.sql(f"""SELECT pg_drop_replication_slot('{name}'); CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+        CREATE TABLE all_events PARTITION OF events DEFAULT; INSERT INTO events VALUES (1); INSERT INTO orders VALUES (4, 'mate')""", shop.name)
+    shop.levada("mirrors", "resume", shop.name)
+    until(shop, lambda: shop.sqlite("SELECT count(*) FROM orders") == [(4,)] and "publishes partitions individually" in str(status(shop)["causes"]))
+    server.sql(f"""GRANT SELECT ON events, all_events TO app; ALTER PUBLICATION {name} SET (publish_via_partition_root = true);
+        ALTER PUBLICATION {name} ADD TABLE events""", shop.name)
+    until(shop, lambda: status(shop)["health"] == "HEALTHY" and shop.sqlite("SELECT 1 FROM sqlite_schema WHERE name = 'events'") and shop.sqlite("SELECT id FROM events"))
