@@ -16,6 +16,7 @@ pub mod offset;
 pub mod pattern;
 pub mod progress;
 pub mod queue;
+pub mod record_limit;
 pub mod redaction;
 pub mod repair;
 pub mod row_event;

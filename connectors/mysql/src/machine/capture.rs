@@ -18,6 +18,7 @@ use levada_connector_capture::{
     envelope::SnapshotMark,
     incremental::IncrementalProgress,
     progress::Copying,
+    record_limit::RecordLimits,
     repair::Repairs,
 };
 use std::{
@@ -88,7 +89,7 @@ pub(super) struct Capture {
     pub retries_reads: bool,
     pub repairs: Repairs,
     /// The largest record of each topic that has had a large row.
-    pub record_limits: HashMap<Arc<str>, usize>,
+    pub record_limits: RecordLimits,
     pub emitter: Emitter,
     /// The schema change topic, unless it is disabled.
     pub schema_changes: Option<SchemaChanges>,
@@ -144,7 +145,7 @@ impl Capture {
             history,
             retries_reads: false,
             repairs: Repairs::default(),
-            record_limits: HashMap::new(),
+            record_limits: RecordLimits::new(raw),
             overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),
             is_in_snapshot: Box::new(config.snapshot.includes()),
         }

@@ -6,20 +6,15 @@ use crate::{
     error::{Error, Result},
     event::Moment,
     position::LogPosition,
-    table::{Table, row_bytes},
+    table::Table,
 };
 use levada_connector_api::{Str, Value};
-use levada_connector_capture::{envelope::SnapshotMark, signal::TableRequest};
+use levada_connector_capture::{envelope::SnapshotMark, record_limit::LARGE_ROW_BYTES, signal::TableRequest};
 use levada_connector_cdc::{
     StreamEvent,
     mirror::{Confirmation, Phase, ReadPoint, Reload, Resync, SeenTable, TableCopy},
 };
 use std::sync::Arc;
-
-/// The size from which a row or an event is checked against its topic's limit.
-const LARGE_BYTES: usize = 256 << 10;
-/// The approximate size of a record besides its rows.
-const RECORD_OVERHEAD: usize = 4096;
 
 /// The copies whose tables have to be read.
 pub(super) fn waiting(capture: &Capture) -> impl Iterator<Item = &TableCopy> {
@@ -216,7 +211,7 @@ pub(super) fn check_read(name: &TableName, log: &LogPosition, capture: &mut Capt
 
 /// Whether [`oversized`] can check the rows in these `bytes`. If not, the limit of their topic is requested now.
 pub(super) fn knows_limit(table: &Table, bytes: usize, capture: &mut Capture) -> bool {
-    let is_known = bytes < LARGE_BYTES || table.mirrored.is_none() || capture.record_limits.contains_key(&table.topic);
+    let is_known = table.mirrored.is_none() || !capture.record_limits.is_missing(&table.topic, bytes);
     capture.commands.extend((!is_known).then(|| Command::FindRecordLimit(Arc::clone(&table.topic))));
     is_known
 }
@@ -228,17 +223,17 @@ pub(super) fn oversized<'a>(
     rows: impl IntoIterator<Item = &'a Vec<Value>>,
     capture: &Capture,
 ) -> Option<Error> {
-    if bytes < LARGE_BYTES {
+    if bytes < LARGE_ROW_BYTES || table.mirrored.is_none() {
         return None;
     }
-    let (topic, limit) = capture.record_limits.get_key_value(&table.topic)?;
-    let size = RECORD_OVERHEAD + rows.into_iter().map(|row| row_bytes(&table.fields_of(row.clone()))).sum::<usize>();
-    (size > *limit).then(|| {
-        Error::Data(format!(
-            "a row has about {size} bytes, and topic {topic} has max.message.bytes={limit}; shorten the row, exclude its large \
-             column, or raise that limit and restart the task"
-        ))
-    })
+    // An event may have many small rows, which are not worth a copy of their fields.
+    let limits = &capture.record_limits;
+    let size = |row: &Vec<Value>| match limits.row_size(row) {
+        size @ ..LARGE_ROW_BYTES => size,
+        _ => limits.row_size(&table.fields_of(row.clone())),
+    };
+    let size = rows.into_iter().map(size).sum();
+    limits.check(&table.topic, size).err().map(|error| Error::Data(error.to_string()))
 }
 
 /// Handles a value of a mirrored table that cannot be sent: the table is reloaded, with that column as text if that helps.

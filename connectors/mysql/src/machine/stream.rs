@@ -448,7 +448,7 @@ impl Machine {
     }
 
     pub(crate) fn record_limit_found(&mut self, topic: Arc<str>, bytes: Option<usize>) {
-        self.capture.record_limits.insert(topic, bytes.unwrap_or(usize::MAX));
+        self.capture.record_limits.found(topic, bytes);
     }
 
     pub(crate) fn has_records(&self) -> bool {

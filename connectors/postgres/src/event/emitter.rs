@@ -7,7 +7,10 @@ use levada_connector_api::{
     Bytes, Headers, Str, Value,
     packed::{PolledRecord, RecordTemplate},
 };
-use levada_connector_capture::envelope::{SnapshotMark, context_headers, side_record};
+use levada_connector_capture::{
+    envelope::{SnapshotMark, context_headers, side_record},
+    record_limit::LARGE_ROW_BYTES,
+};
 use std::{collections::VecDeque, sync::Arc};
 
 /// The approximate memory of a record besides its values.
@@ -47,12 +50,15 @@ pub(crate) struct Batch {
     pub records: Vec<PolledRecord>,
     /// Their approximate memory in bytes.
     pub bytes: usize,
+    /// Whether a row may exceed the limit of its topic.
+    pub has_large_row: bool,
 }
 
 impl Batch {
     /// Counts `bytes` more of memory.
     pub(crate) fn grow(&mut self, bytes: usize) {
         self.bytes += bytes;
+        self.has_large_row |= bytes >= LARGE_ROW_BYTES;
     }
 
     pub(super) fn push(&mut self, record: impl Into<PolledRecord>) {

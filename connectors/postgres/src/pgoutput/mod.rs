@@ -3,9 +3,11 @@
 mod message;
 mod reader;
 mod streamed;
+mod transcoder;
 mod tuple;
 
 pub(crate) use message::{Message, Relation, RelationColumn};
 pub(crate) use streamed::Piece;
+pub(crate) use transcoder::Transcoder;
 pub(crate) use tuple::Cell;
 pub(crate) use tuple::Tuple;

@@ -6,7 +6,7 @@ use crate::{
     pgoutput::{Cell, Tuple},
 };
 use levada_connector_api::{Bytes, Value, packed::Row};
-use levada_connector_capture::row_event::ENVELOPE_CELLS;
+use levada_connector_capture::{record_limit::Oversized, row_event::ENVELOPE_CELLS};
 use std::sync::Arc;
 
 /// The maximum number of characters of a key column in an error.
@@ -14,10 +14,6 @@ const MAX_KEY_CHARACTERS: usize = 100;
 
 /// The most bytes that are reserved for the values of a row. Large values are not copied.
 const MAX_RESERVED_BYTES: usize = 2048;
-/// A mirrored row may have this many times `max.value.bytes`, and at least [`MIN_ROW_LIMIT`]. The topics of the preset would
-/// reject a larger one, which would stop all tables.
-const MAX_LARGE_VALUES: usize = 2;
-const MIN_ROW_LIMIT: usize = 95 << 20;
 /// The cells that the block `source` adds to a row of the stream.
 pub(crate) const SOURCE_CELLS: usize = 10;
 
@@ -51,11 +47,9 @@ pub(crate) enum RowError {
         /// The limit.
         max: usize,
     },
-    /// A mirrored row above the limit.
-    #[error(
-        "a row of table {table} has {size} bytes, and the limit is {max}; raise max.value.bytes, with max.message.bytes of the topic"
-    )]
-    RowTooLarge { table: String, size: usize, max: usize },
+    /// A mirrored row above its topic's limit.
+    #[error(transparent)]
+    Oversized(#[from] Oversized),
     /// A row is older than its column's NOT NULL constraint.
     #[error("column {column} of table {table} has a null, although it is NOT NULL now")]
     Null {
@@ -111,7 +105,6 @@ impl Table {
         old: Option<Tuple<'_>>,
         is_complete: bool,
     ) -> Result<DecodedRow, RowError> {
-        self.check_size(owner.len())?;
         let sent = row.len();
         if sent + self.unsent != self.columns.len() {
             return Err(self.misfit());
@@ -149,7 +142,6 @@ impl Table {
 
     /// Decodes a line of COPY's text format.
     pub(crate) fn decode_line(&self, line: &Bytes) -> Result<DecodedRow, RowError> {
-        self.check_size(line.len())?;
         let mut decoded = self.room(line.len(), ENVELOPE_CELLS);
         let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());
         for (index, column) in self.columns.iter().enumerate() {
@@ -211,14 +203,6 @@ impl Table {
     fn room(&self, text_bytes: usize, more_cells: usize) -> DecodedRow {
         let values = Row::with_capacity(self.fields.len() + more_cells, text_bytes.min(MAX_RESERVED_BYTES));
         DecodedRow { values, extra: Vec::new(), unavailable: Vec::new() }
-    }
-
-    fn check_size(&self, size: usize) -> Result<(), RowError> {
-        let max = self.max.saturating_mul(MAX_LARGE_VALUES).max(MIN_ROW_LIMIT);
-        if size > max && self.mirrored.is_some() {
-            return Err(RowError::RowTooLarge { table: self.id.to_string(), size, max });
-        }
-        Ok(())
     }
 
     fn too_large(&self, index: usize, size: usize, text: impl Fn(usize) -> Option<String>) -> RowError {

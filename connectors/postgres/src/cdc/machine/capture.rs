@@ -21,7 +21,7 @@ use crate::{
     table::{Builder, Table},
 };
 use levada_connector_api::Config;
-use levada_connector_capture::config::allows_at_least_once;
+use levada_connector_capture::{config::allows_at_least_once, record_limit::RecordLimits};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The maximum number of tables that may wait for chunks in an initial snapshot. Every offset lists them, and an offset
@@ -42,6 +42,8 @@ pub(crate) struct Capture {
     pub table_schemas: TableSchemas,
     /// Rows of the batch that lack values.
     pub incomplete: IncompleteRows,
+    /// The limits of a mirror's topics.
+    pub record_limits: RecordLimits,
     /// Whether a mirror's topics may have records that its stored offsets do not cover.
     pub(super) is_at_least_once: bool,
 }
@@ -86,6 +88,7 @@ impl Capture {
             config: config.clone(),
             is_at_least_once: allows_at_least_once(raw),
             ledger: Ledger::default(),
+            record_limits: RecordLimits::new(raw),
             table_schemas: TableSchemas::new(config, &naming, &schemas),
             output: Output::new(config, Emitter::new(options, schemas, &naming)),
             planner: Planner::new(config, raw, builder),

@@ -54,6 +54,8 @@ pub(crate) enum Command {
     ForgetSignals(Channel),
     /// Get the publication's captured tables from the monitor: [`Response::Members`].
     ListMembers,
+    /// Find the largest record that a topic accepts, and store it in the capture's `record_limits`.
+    FindRecordLimit(Arc<str>),
     /// Access the spill file of a large transaction.
     Spill(SpillCommand),
     /// Read a part of a table beside the stream.

@@ -9,6 +9,7 @@ use super::{
     division::Division,
     now::WallTime,
     output::Notice,
+    oversized,
     part::{OpenedTable, Part, PartPlan, Parts, Purpose, Selection},
     ranges::Heap,
 };
@@ -207,7 +208,10 @@ impl MirrorReads {
         let (oid, table) = (plan.source.info.oid, &plan.source.table);
         for line in &block.rows {
             match table.decode_line(line) {
-                Ok(row) => capture.output.push_read(table, row, &plan.moment, line.len()),
+                Ok(row) => {
+                    capture.output.push_read(table, row, &plan.moment, line.len());
+                    oversized::check_read(capture, line.len())?;
+                }
                 Err(error) if capture.planner.make_textual(table, &error) => {
                     self.stop(capture, parts, oid);
                     return Ok(());

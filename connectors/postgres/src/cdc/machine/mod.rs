@@ -47,6 +47,7 @@ mod mirror_tables;
 mod now;
 mod output;
 mod overlap;
+mod oversized;
 mod part;
 mod planner;
 mod ranges;

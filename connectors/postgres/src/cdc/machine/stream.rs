@@ -19,6 +19,7 @@ use super::{
     now::{Now, WallTime},
     output::Delivery,
     overlap::Overlap,
+    oversized,
     reads::{self, Reads},
     relations::{Relations, WaitingRow},
     signals::Signals,
@@ -464,7 +465,7 @@ impl Stream {
     pub(crate) fn next_command(&mut self, now: Now) -> Result<Option<Command>> {
         let command = self.due_command(now)?;
         self.follow_reads();
-        let Some(command) = command else { return Ok(None) };
+        let Some(mut command) = command else { return Ok(None) };
         if matches!(command, Command::Deliver | Command::Checkpoint)
             && let Some(mut request) = self.capture.incomplete.next_request()
         {
@@ -473,6 +474,12 @@ impl Stream {
                 .extend(self.commits.streamed().iter().chain(self.transactions.open.as_ref().map(|open| &open.xid)));
             self.commands.push_front(command);
             return Ok(Some(Command::Query(Query::Reselect(request))));
+        }
+        if self.mirror.is_some()
+            && let Some(lookup) = oversized::check_delivery(&mut self.capture, &mut command)
+        {
+            self.commands.push_front(command);
+            return Ok(Some(lookup));
         }
         Ok(Some(command))
     }
@@ -604,7 +611,12 @@ impl Stream {
                 self.has_read = true;
                 self.reads.opened(capture, opening, moment, now)?
             }
-            Response::Arrived(id, arrival) => return self.reads.arrived(capture, id, arrival, now),
+            Response::Arrived(id, arrival) => {
+                let lookup =
+                    self.reads.parts.part_mut(id).and_then(|part| oversized::lookup_for(capture, &part.plan, &arrival));
+                self.reads.arrived(capture, id, arrival, now)?;
+                Vec::from_iter(lookup)
+            }
             Response::Mirror(response) => return self.mirror_responded(response, now),
             Response::Reselected(read) => {
                 let (copies, from) = (&capture.planner.copies, self.delivered_commit);

@@ -11,7 +11,7 @@ use crate::{
     lsn::Lsn,
     net::{self, Lock, Replication, SourceServer, Sql, application, literal},
     pattern::Patterns,
-    pgoutput::Relation,
+    pgoutput::{Relation, Transcoder},
     table::Table,
 };
 use levada_connector_api::ErrorKind;
@@ -43,6 +43,8 @@ pub(crate) struct Database<'a> {
     pub(super) locked_at: HashMap<u32, Instant>,
     /// The server of all sessions.
     pub server: SourceServer,
+    /// Converts the stream's text, unless the server does.
+    pub transcoder: Option<Transcoder>,
 }
 
 impl<'a> Database<'a> {
@@ -60,6 +62,7 @@ impl<'a> Database<'a> {
             publication,
             writers: Writers::default(),
             locked_at: HashMap::new(),
+            transcoder: None,
             server,
         })
     }

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod database;
+mod encoding;
 mod enrollment;
 mod inspect;
 mod part;
@@ -12,6 +13,7 @@ mod writers;
 
 pub(crate) use conditions::{bare, check_plan};
 pub(crate) use database::{Database, set_replica_identities};
+pub(super) use encoding::{choose_encoding, look_up_characters};
 pub(crate) use enrollment::Enrollment;
 pub(super) use inspect::inspect_server;
 pub(crate) use inspect::{publish, timeline_history};

@@ -125,6 +125,7 @@ async fn open_stream<'a>(
                 if settings.raw.contains_key("slot.failover") {
                     database.slot.apply_failover(&mut replication, database.version).await?;
                 }
+                server::choose_encoding(database, &mut replication).await?;
                 let server_timeout = replication.sender_timeout().await?;
                 match database.open_stream(&mut replication, from).await {
                     Ok(()) => return Ok(ReplicationLink::new(around, replication, server_timeout, from)),

@@ -11,10 +11,12 @@ use crate::{
         settings::Settings,
     },
     error::{Error, Result},
+    net::Frame,
 };
 use futures_util::FutureExt as _;
+use levada_connector_api::Bytes;
 use levada_connector_cdc::{Continuity, reader::PartId};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::task::LocalSet;
 
 /// The longest wait of a [`PartCommand::Await`].
@@ -117,7 +119,14 @@ impl Driver<'_> {
         let mut now = self.around.now();
         loop {
             match self.link.next_frame() {
-                Ok(Some(frame)) => self.machine.frame(frame, now)?,
+                Ok(Some(mut frame)) => {
+                    if self.database.transcoder.is_some()
+                        && let Frame::Data { message, .. } = &mut frame
+                    {
+                        self.transcode(message).await?;
+                    }
+                    self.machine.frame(frame, now)?;
+                }
                 Ok(None) => return Ok(false),
                 Err(error) => return Err(self.deliver_before(error).await),
             }
@@ -129,6 +138,18 @@ impl Driver<'_> {
                 return Ok(true);
             }
         }
+    }
+
+    /// Converts a message to UTF-8, and looks up the characters that are new.
+    async fn transcode(&mut self, message: &mut Bytes) -> Result<()> {
+        while let Some(transcoder) = &mut self.database.transcoder {
+            let unknown = transcoder.convert(message)?;
+            if unknown.is_empty() {
+                break;
+            }
+            self.link.keep_alive_during(Box::pin(server::look_up_characters(&mut self.database, unknown))).await?;
+        }
+        Ok(())
     }
 
     /// Executes all pending commands of the machine.
@@ -176,6 +197,12 @@ impl Driver<'_> {
                 self.signal_file.forget().map_err(|error| crate::error::Error::Setup(error.to_string()))?;
             }
             Command::ListMembers => return Ok(Some(Response::Members(shared.members()))),
+            Command::FindRecordLimit(topic) => {
+                let (context, name) = (Arc::clone(context), Arc::clone(&topic));
+                let lookup = tokio::task::spawn_blocking(move || context.max_record_bytes(&name));
+                let limit = self.link.keep_alive_during(lookup.map(Ok)).await?;
+                self.machine.capture.record_limits.found(topic, limit.ok().flatten());
+            }
             Command::Spill(command) => return Ok(self.spill_files.execute(command)?.map(Response::Block)),
             Command::Part(command) => return self.execute_part(command).await,
             Command::Query(query) => {

@@ -483,7 +483,7 @@ impl Shell<'_> {
                 response =
                     Some(Response::Block(Bytes::copy_from_slice(&streaming.files[&xid][at as usize..][..length])));
             }
-            Command::ListMembers => {}
+            Command::ListMembers | Command::FindRecordLimit(_) => {}
             Command::Spill(SpillCommand::Remove(xid)) => drop(streaming.files.remove(&xid).expect("a file")),
             Command::Part(command) => {
                 if matches!(command, PartCommand::Open(_)) {
