@@ -11,6 +11,8 @@ use std::{
 
 /// A source that is paused or blocked for this long ends the transactions of its parts (invariant 14).
 pub const RELEASE_AFTER: Duration = Duration::from_secs(15);
+/// How long the read of a table without a key waits for a stream that is busy, as with a large transaction. It cannot resume.
+pub const KEYLESS_TIMEOUT: Duration = Duration::from_secs(600);
 /// The size that a part should have. No part begins while this much is held.
 pub(super) const PART_BYTES: usize = 8 << 20;
 /// The limits on the rows and on the changed keys that a part holds, and on the parts that only wait (invariant 9).

@@ -18,7 +18,12 @@ pub(crate) enum Job {
     /// Run a query in a short view, if there is one, and then describe the table `database.table`: [`Outcome::Part`].
     Part { table: String, sql: Option<String>, max_bytes: usize },
     /// Start the query for all rows of a table without a key: [`Outcome::Begun`].
-    Whole { table: TableName, sql: String, is_transactional: bool, rows_per_second: u64 },
+    /// If it `is_deferred`, the query only keeps the table from being altered, and its rows are discarded.
+    Whole { table: TableName, sql: String, is_transactional: bool, is_deferred: bool, rows_per_second: u64 },
+    /// Keep the server from closing that deferred view: [`Outcome::Rows`] without rows.
+    KeepAlive,
+    /// Start the query for all rows in it: [`Outcome::Rows`].
+    Select(String),
     /// Fetch more of those rows: [`Outcome::Rows`].
     Fetch,
     /// Open a view for a later search: [`Outcome::Opened`].

@@ -30,7 +30,6 @@ mod identities;
 mod incremental;
 mod job;
 mod key_columns;
-mod keyless;
 mod lookback;
 mod mirror;
 mod parts;

@@ -10,9 +10,8 @@ use super::{
     history::MAX_PROBLEMS,
     incremental,
     job::{Job, JobId, Outcome, Page},
-    keyless::Change,
     mirror,
-    table_read::{Entry, TableRead},
+    table_read::{Change, Entry, TableRead},
     timers::Now,
 };
 use crate::{
@@ -26,7 +25,7 @@ use levada_connector_api::{Diagnostic, Remedy, Value};
 use levada_connector_capture::progress::{Copying, TableProgress};
 use levada_connector_cdc::{
     mirror::{Phase, TableCopy},
-    reader::{Block, Failure, PartId, Reader, Retries},
+    reader::{Block, Failure, KEYLESS_TIMEOUT, PartId, Reader, Retries},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -35,6 +34,8 @@ const BLOCK_ROWS: usize = 1024;
 const BLOCK_BYTES: usize = 256 << 10;
 /// The time that the other reads get after a failure. Otherwise locked tables could take turns to occupy all sessions.
 const TURN: Duration = Duration::from_secs(4);
+/// How long the session of a table without a key may wait for the stream. The server ends one that waits much longer.
+const MAX_IDLE: Duration = Duration::from_secs(3);
 
 /// The part that a read is waiting for.
 struct Part {
@@ -42,6 +43,11 @@ struct Part {
     job: JobId,
     /// Whether its query waits for the next [`Job::Fetch`].
     has_more: bool,
+    /// The job that starts its query once the stream has reached its view.
+    deferred: Option<Job>,
+    begun_at: Duration,
+    /// When its last job ended.
+    idle_since: Duration,
     /// Its table and the result of its query, until the stream has reached them. A statement before that explains an error.
     head: Option<(Option<Box<Definition>>, Result<()>)>,
 }
@@ -57,6 +63,8 @@ pub(super) struct Parts {
     has_unreported_progress: bool,
     /// Until when the reads that have not failed go first.
     yields_until: Duration,
+    /// When the stream was last between two transactions.
+    stepped_at: Duration,
 }
 
 impl Parts {
@@ -69,6 +77,7 @@ impl Parts {
             completed_rows: 0,
             has_unreported_progress: false,
             yields_until: Duration::ZERO,
+            stepped_at: Duration::ZERO,
         }
     }
 
@@ -104,6 +113,7 @@ impl Parts {
 
     /// Does what is due between two transactions.
     pub(super) fn step(&mut self, capture: &mut Capture, now: Now) {
+        self.stepped_at = now.elapsed;
         if std::mem::take(&mut capture.retries_reads) {
             self.retries.retry_all();
         }
@@ -115,7 +125,7 @@ impl Parts {
             self.send(capture, now);
         }
         while let Some(goal) = self.next_goal(capture, now) {
-            if let Err(error) = self.begin_part(goal, capture) {
+            if let Err(error) = self.begin_part(goal, capture, now) {
                 self.failed(goal, &error, capture, now);
             }
         }
@@ -153,14 +163,14 @@ impl Parts {
         (now.elapsed < self.yields_until).then_some(Duration::ZERO).and_then(due_at).or_else(|| due_at(now.elapsed))
     }
 
-    fn begin_part(&mut self, goal: Goal, capture: &mut Capture) -> Result<()> {
+    fn begin_part(&mut self, goal: Goal, capture: &mut Capture, now: Now) -> Result<()> {
         // A copy whose table was dropped waits for the next scan.
         let request = goal.request(capture).ok_or_else(|| Error::Busy("it was dropped".to_owned()))?;
-        let job = self.reads.entry(goal).or_insert_with(|| TableRead::new(goal, request, capture)).next_job(capture)?;
-        self.running.insert(
-            goal,
-            Part { id: self.reader.begin(goal), job: capture.jobs.start(job), has_more: false, head: None },
-        );
+        let read = self.reads.entry(goal).or_insert_with(|| TableRead::new(goal, request, capture));
+        let (job, deferred) = (read.next_job(capture)?, read.deferred_job()?);
+        let (id, job, begun_at) = (self.reader.begin(goal), capture.jobs.start(job), now.elapsed);
+        self.running
+            .insert(goal, Part { id, job, has_more: false, deferred, begun_at, idle_since: begun_at, head: None });
         Ok(())
     }
 
@@ -172,7 +182,7 @@ impl Parts {
             Outcome::Part { definition, page, end } => (page, Some((definition, end))),
             Outcome::Begun { view, page, end } => {
                 if let Some(backlog) = read.backlog() {
-                    backlog.view_opened(view);
+                    backlog.snapshot_taken(view.from..view.until);
                 }
                 (Ok(page), Some((None, end)))
             }
@@ -185,6 +195,7 @@ impl Parts {
             Outcome::Opened(_) | Outcome::Found(_) => return Ok(()),
         };
         part.has_more = read.backlog().is_some() && matches!(page, Ok(Page { is_last: false, .. }));
+        part.idle_since = now.elapsed;
         let mut entries = Vec::new();
         let result = page.and_then(|page| read.entries(page)).map(|found| entries = found);
         if let Some((definition, end)) = head {
@@ -225,7 +236,7 @@ impl Parts {
                 continue;
             }
             let write_key = |goal: &Goal, entry: &Entry, key: &mut Vec<u8>| {
-                key.extend(self.reads.get(goal).and_then(|read| read.identity(entry)).unwrap_or_default().bytes());
+                key.extend(self.reads.get(goal).and_then(|read| read.identity(entry)).unwrap_or_default());
             };
             let block = capture.commands.is_empty().then(|| self.reader.next_block(now.elapsed, write_key)).flatten();
             let Some(block @ Block { part: goal, .. }) = block else { break };
@@ -233,9 +244,31 @@ impl Parts {
                 self.failed(goal, &error, capture, now);
             }
         }
-        for part in self.running.values_mut().filter(|part| part.has_more && self.reader.wants_rows(part.id)) {
+        let waiting = self.running.iter().filter(|(_, part)| part.has_more).map(|(goal, _)| *goal);
+        for goal in waiting.collect::<Vec<_>>() {
+            self.resume(goal, capture, now);
+        }
+    }
+
+    /// Gives the session of a table without a key its next job. A running query cannot wait long for a stream that is behind, so it
+    /// is replaced by a view that waits without one.
+    fn resume(&mut self, goal: Goal, capture: &mut Capture, now: Now) {
+        let Some((read, part)) = self.reads.get_mut(&goal).zip(self.running.get_mut(&goal)) else { return };
+        let (awaits_stream, is_idle) = (part.head.is_some(), now.elapsed > part.idle_since + MAX_IDLE);
+        let job = match part.deferred {
+            Some(_) if !awaits_stream => part.deferred.take(),
+            Some(_) if now.elapsed > part.begun_at + KEYLESS_TIMEOUT => {
+                let error = Error::Busy("it has no key, and the stream is too far behind".to_owned());
+                return self.failed(goal, &error, capture, now);
+            }
+            Some(_) => is_idle.then_some(Job::KeepAlive),
+            None if self.reader.wants_rows(part.id) => Some(Job::Fetch),
+            None if awaits_stream && is_idle && read.defer() => return self.end_part(goal, capture),
+            None => None,
+        };
+        if let Some(job) = job {
             part.has_more = false;
-            capture.jobs.resume(part.job, Job::Fetch);
+            capture.jobs.resume(part.job, job);
         }
     }
 
@@ -244,7 +277,8 @@ impl Parts {
         let Some((read, part)) = self.reads.get_mut(&goal).zip(self.running.get_mut(&goal)) else { return Ok(()) };
         if let Some((definition, result)) = part.head.take() {
             if let Some(backlog) = read.backlog() {
-                return result.map(|()| backlog.begin_rows());
+                return result
+                    .map(|()| backlog.begin_rows(|change| [change.before.as_deref(), change.after.as_deref()]));
             }
             if read.plan(definition.as_deref(), capture)? {
                 return result;
@@ -278,16 +312,11 @@ impl Parts {
         let mut is_read = false;
         for (goal, read) in self.reads.iter_mut().filter(|(_, read)| read.request.table == table.name) {
             is_read = self.running.contains_key(goal) || is_read;
-            if let Some(backlog) = read.backlog() {
+            if read.backlog().is_some() {
                 // Without a part, the next view sees the change.
                 if self.running.contains_key(goal) {
                     let [before, after] = rows.map(|row| row.map(|row| table.visible_values(row)));
-                    backlog.push(Change {
-                        start: capture.offset.position.log.clone(),
-                        before,
-                        after,
-                        moment: moment.clone(),
-                    });
+                    read.postpone(Change { before, after, moment: moment.clone() }, capture);
                 }
                 return;
             }
@@ -299,31 +328,27 @@ impl Parts {
         // A row whose event is skipped stays in its part, unless it no longer exists.
         let gone = old_key.filter(|key| Some(key) != new_key.as_ref());
         for key in gone.into_iter().chain(new_key.filter(|_| capture.emitter.batch.records.len() > count)) {
-            self.reader.changed(key.as_bytes(), |goal| {
-                self.reads.get(goal).is_some_and(|read| read.request.table == table.name)
-            });
+            self.reader.changed(&key, |goal| self.reads.get(goal).is_some_and(|read| read.request.table == table.name));
         }
     }
 
-    /// Makes room if too many changes wait for a read. Returns whether the stream has to wait, even inside a transaction.
+    /// Continues the reads of tables without a key inside a long transaction, or if too many changes wait for one. Returns whether
+    /// the stream has to wait.
     pub(super) fn relieve(&mut self, capture: &mut Capture, now: Now) -> bool {
+        let (mut is_full, mut is_due) = (false, false);
         for (&goal, read) in &mut self.reads {
-            let has_key = read.table.as_ref().is_some_and(|table| table.key.is_some());
-            let Some(backlog) = read.backlog().filter(|backlog| backlog.is_full() && self.running.contains_key(&goal))
-            else {
-                continue;
-            };
-            if !backlog.has_sent_rows() {
+            let Some(backlog) = read.backlog().filter(|_| self.running.contains_key(&goal)) else { continue };
+            if backlog.is_full() && !backlog.has_sent_rows() {
                 self.failed(goal, &Error::Busy("it has no key, and changes too fast".to_owned()), capture, now);
                 return false;
             }
-            let inserts = if has_key { Vec::new() } else { backlog.take_inserts() };
-            let is_full = backlog.is_full();
-            read.emit_changes(inserts, capture);
-            self.send(capture, now);
-            return is_full;
+            is_full |= backlog.is_full();
+            is_due = now.elapsed > self.stepped_at + MAX_IDLE;
         }
-        false
+        if is_full || is_due {
+            self.send(capture, now);
+        }
+        is_full
     }
 
     fn failed(&mut self, goal: Goal, error: &Error, capture: &mut Capture, now: Now) {

@@ -8,27 +8,39 @@ use super::{
     goal::Goal,
     incremental,
     job::{Job, Page},
-    keyless::{Backlog, Change},
     mirror,
 };
 use crate::{
     datatype::{Codec, decode_text_row},
     error::{Error, Result},
+    event::Moment,
     net::Row,
-    table::{Definition, Selection, Table},
+    position::LogPosition,
+    table::{Definition, Selection, Table, row_bytes},
 };
 use levada_connector_api::{Value, packed::PolledRecord};
 use levada_connector_capture::{envelope::SnapshotMark, repair::mark_repair, signal::TableRequest};
 use levada_connector_cdc::{
     Unlogged,
     mirror::{Phase, TableCopy},
-    reader::next_part_size,
+    reader::{self, Effect, next_part_size},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
 /// The bytes after which a part ends early (invariant 9).
 const MAX_PART_BYTES: usize = 16 << 20;
+/// The memory of a waiting change besides its values.
+const CHANGE_OVERHEAD: usize = 512;
+
+/// A streamed change of a table that is read in one view.
+pub(super) struct Change {
+    pub before: Option<Vec<Value>>,
+    pub after: Option<Vec<Value>>,
+    pub moment: Moment,
+}
+
+type Backlog = reader::Backlog<LogPosition, Change>;
 
 /// A row of a part.
 pub(super) enum Entry {
@@ -76,6 +88,8 @@ pub(super) struct TableRead {
     generation: Option<(u64, u64)>,
     plan_epoch: u64,
     is_transactional: bool,
+    /// Whether the query for all rows starts only once the stream has reached its view.
+    is_deferred: bool,
     cursor: Cursor,
     query: Query,
     part_rows: u64,
@@ -92,6 +106,7 @@ impl TableRead {
             generation: None,
             plan_epoch: capture.plan_epoch,
             is_transactional: true,
+            is_deferred: false,
             cursor,
             query: Query::Nothing,
             part_rows,
@@ -114,6 +129,17 @@ impl TableRead {
         if let Query::Whole(backlog) = &mut self.query { Some(backlog) } else { None }
     }
 
+    /// Makes the next view wait for the stream without a running query. Returns false if it does already, or if the table has no views.
+    pub(super) fn defer(&mut self) -> bool {
+        self.is_transactional && !std::mem::replace(&mut self.is_deferred, true)
+    }
+
+    /// The job that starts the query in such a view.
+    pub(super) fn deferred_job(&self) -> Result<Option<Job>> {
+        let table = self.table.as_ref().filter(|_| self.is_deferred);
+        table.map(|table| table.select(&Selection::default()).map(Job::Select)).transpose()
+    }
+
     /// The job of its next part.
     pub(super) fn next_job(&mut self, capture: &Capture) -> Result<Job> {
         let part = |sql, max_bytes| Job::Part { table: self.request.table.clone(), sql, max_bytes };
@@ -122,11 +148,12 @@ impl TableRead {
         let (after, until) = (self.cursor.last.as_deref(), self.cursor.max.as_deref());
         if let Query::Whole(backlog) = &mut self.query {
             **backlog = Backlog::default();
-            let sql = table.select(&Selection::default())?;
+            let sql = table.select(&Selection { limit: self.is_deferred.then_some(1), ..Selection::default() })?;
             return Ok(Job::Whole {
                 table: table.table_name(),
                 sql,
                 is_transactional: self.is_transactional,
+                is_deferred: self.is_deferred,
                 rows_per_second: rate,
             });
         }
@@ -177,7 +204,7 @@ impl TableRead {
     }
 
     /// The key of an entry, as [`Table::identity`] gives it.
-    pub(super) fn identity(&self, entry: &Entry) -> Option<String> {
+    pub(super) fn identity(&self, entry: &Entry) -> Option<Vec<u8>> {
         let table = self.table.as_ref()?;
         match entry {
             Entry::Found(row) => Some(table.identity(&table.decode(row).ok()?)),
@@ -408,7 +435,21 @@ impl TableRead {
         }
     }
 
-    pub(super) fn emit_changes(&self, changes: Vec<Change>, capture: &mut Capture) {
+    /// Keeps a change until the rows of the view are sent, unless it may be sent among them.
+    pub(super) fn postpone(&mut self, change: Change, capture: &mut Capture) {
+        let is_insert = change.before.is_none() && self.table.as_ref().is_some_and(|table| table.key.is_none());
+        let (effect, start) = (if is_insert { Effect::Insert } else { Effect::Replace }, &capture.offset.position.log);
+        match self.backlog().filter(|backlog| !backlog.may_pass(start, effect)) {
+            Some(backlog) => {
+                let rows = change.before.iter().chain(&change.after);
+                let bytes: usize = rows.map(|row| row_bytes(row) + size_of_val(row.as_slice())).sum();
+                backlog.push(start.clone(), effect, change, bytes + CHANGE_OVERHEAD);
+            }
+            None => self.emit_changes(vec![change], capture),
+        }
+    }
+
+    fn emit_changes(&self, changes: Vec<Change>, capture: &mut Capture) {
         let Some(table) = &self.table else { return };
         for Change { before, after, moment, .. } in changes {
             capture.emitter.change(table, before, after, &moment);

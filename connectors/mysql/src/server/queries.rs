@@ -55,12 +55,16 @@ impl Queries<'_> {
     pub(super) async fn run(&mut self, job: Job) -> Result<Outcome> {
         match job {
             Job::Part { table, sql, max_bytes } => self.part(&table, sql.as_deref(), max_bytes).await,
-            Job::Whole { table, sql, is_transactional, rows_per_second } => {
+            Job::Whole { table, sql, is_transactional, is_deferred, rows_per_second } => {
                 // A limit on the rate keeps the server waiting too.
                 let seconds = RELEASE_AFTER.as_secs() + BUFFERED_ROWS.checked_div(rows_per_second).unwrap_or(0);
                 self.session.execute(&format!("SET SESSION net_write_timeout = {seconds}")).await.during(READING)?;
-                self.whole(&table, &sql, is_transactional).await
+                self.whole(&table, &sql, is_transactional, is_deferred).await
             }
+            Job::KeepAlive => {
+                self.session.execute("DO 0").await.during(READING).map(|_| Outcome::Rows(Page::default()))
+            }
+            Job::Select(sql) => self.select(&sql, PAGE_BYTES).await.map(Outcome::Rows),
             Job::Fetch => self.fetch(PAGE_BYTES).await.map(Outcome::Rows),
             Job::OpenView => self.begin().await.map(Outcome::Opened),
             Job::Search(search) => {
@@ -91,12 +95,19 @@ impl Queries<'_> {
         Ok(Outcome::Part { definition, page, end: log_end(&mut self.session).await? })
     }
 
-    async fn whole(&mut self, table: &TableName, sql: &str, is_transactional: bool) -> Result<Outcome> {
+    async fn whole(
+        &mut self,
+        table: &TableName,
+        sql: &str,
+        is_transactional: bool,
+        is_deferred: bool,
+    ) -> Result<Outcome> {
         let view = if is_transactional { Some(self.begin_exactly(table).await?) } else { None };
         // The query occupies its own session.
         let mut other = self.server.session().await?;
         let from = log_end(&mut other).await?;
-        let (page, end) = (self.select(sql, 1).await, log_end(&mut other).await?);
+        let page = if is_deferred { self.discard(sql).await } else { self.select(sql, 1).await };
+        let end = log_end(&mut other).await?;
         other.close().await;
         // Without transactions, a query sees the table as it is when the query locks it.
         let view = view.unwrap_or_else(|| Bounds { from, until: end.clone() });
@@ -108,6 +119,13 @@ impl Queries<'_> {
                 Outcome::Part { definition: None, page: Err(error), end }
             }
         })
+    }
+
+    /// Runs a query for its metadata lock, which lasts as long as the view.
+    async fn discard(&mut self, sql: &str) -> Result<Page> {
+        self.session.start_query(sql).await.during(READING)?;
+        while self.session.next_row().await.during(READING)?.is_some() {}
+        Ok(Page::default())
     }
 
     async fn select(&mut self, sql: &str, max_bytes: usize) -> Result<Page> {

@@ -11,7 +11,7 @@ use levada_connector_api::{
     packed::{self, Part, RecordTemplate},
 };
 use levada_connector_capture::{mask::Mask, redaction::Treatment, row_event::Operation};
-use levada_connector_cdc::mirror::Reload;
+use levada_connector_cdc::{mirror::Reload, reader::row_identity};
 use std::sync::{Arc, OnceLock};
 
 /// The plan of a table. A decoded row has one value for each of its columns.
@@ -148,8 +148,8 @@ impl Table {
     }
 
     /// Identifies a row by the values of its primary key, whether it comes from a query or from the binlog.
-    pub(crate) fn identity(&self, row: &[Value]) -> String {
-        format!("{:?}", pick(row, &self.primary_key))
+    pub(crate) fn identity(&self, row: &[Value]) -> Vec<u8> {
+        row_identity(&pick(row, &self.primary_key))
     }
 
     /// Decodes a row of [`Self::select`].

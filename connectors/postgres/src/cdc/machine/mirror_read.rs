@@ -18,19 +18,16 @@ use crate::{
     event::{Batch, Moment, SnapshotMark},
     table::RowSource,
 };
-use levada_connector_api::Bytes;
+use levada_connector_api::{Bytes, packed::PolledRecord};
 use levada_connector_capture::progress::{Copying, TableProgress};
 use levada_connector_cdc::{
     mirror::{Phase, Reload, SeenTable, TableCopy},
-    reader::{Block, PartId},
+    reader::{Backlog, Block, Effect, PartId},
 };
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
 };
-
-/// Once the changes that wait for a read's end have this size, the stream waits too (invariant 9).
-const MAX_POSTPONED_BYTES: usize = 64 << 20;
 
 /// A table while it is read.
 #[derive(Debug)]
@@ -40,9 +37,8 @@ struct MirrorRead {
     division: Division,
     progress: TableProgress,
     last_part: Option<PartId>,
-    /// The changes of a table without a key that follow its rows, and whether a truncation is among them.
-    postponed: Batch,
-    is_truncated: bool,
+    /// The changes of a table without a key that follow its rows.
+    backlog: Backlog<(), Vec<PolledRecord>>,
 }
 
 /// The running reads.
@@ -159,14 +155,7 @@ impl MirrorReads {
             self.add(
                 capture,
                 oid,
-                MirrorRead {
-                    before,
-                    division,
-                    progress,
-                    last_part: None,
-                    postponed: Batch::default(),
-                    is_truncated: false,
-                },
+                MirrorRead { before, division, progress, last_part: None, backlog: Backlog::exact() },
             );
         }
         self.undoable = is_first.then_some(oid);
@@ -231,11 +220,11 @@ impl MirrorReads {
         }
         // They follow the end, so that their deletes do not count against the reload's limit.
         let mark = Reload::Row.header().key;
-        for mut record in read.postponed.records.drain(..) {
+        output.batch.grow(read.backlog.bytes());
+        for mut record in std::mem::take(&mut read.backlog).into_unseen().into_iter().flatten().flatten() {
             record.to_mut().headers.to_mut().retain(|header| header.key != mark);
             output.batch.records.push(record);
         }
-        output.batch.grow(read.postponed.bytes);
         planner.copies.end_read(&read.before, plan.point.clone(), time.millis());
         // The table may have been renamed since its last part began.
         if let Some((renamed, true)) = planner.mirrored(oid, RowSource::Query, time.millis()) {
@@ -249,13 +238,16 @@ impl MirrorReads {
     /// Takes the events of a change out of the batch, from the index `from` on, if they have to wait for the table's rows.
     pub(super) fn postpone(&mut self, batch: &mut Batch, from: usize, bytes: usize, oid: u32, change: &Change<'_>) {
         let Some(read) = self.by_oid.get_mut(&oid) else { return };
-        read.is_truncated |= matches!(change, Change::Truncate);
-        if read.is_truncated || !matches!(change, Change::Insert(_)) {
-            read.postponed.records.extend(batch.records.drain(from..));
-            read.postponed.grow(bytes);
+        let effect = match change {
+            Change::Insert(_) => Effect::Insert,
+            Change::Update(..) | Change::Delete(_) => Effect::Replace,
+            Change::Truncate => Effect::Truncate,
+        };
+        if !read.backlog.may_pass(&(), effect) {
+            read.backlog.push((), effect, batch.records.drain(from..).collect(), bytes);
             batch.bytes = batch.bytes.saturating_sub(bytes);
         }
-        if read.postponed.bytes > MAX_POSTPONED_BYTES {
+        if read.backlog.is_full() {
             self.overdue = read.last_part;
         }
     }

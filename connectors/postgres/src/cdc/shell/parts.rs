@@ -8,7 +8,7 @@ use crate::{
     error::{Error, Result},
     net::Sql,
 };
-use levada_connector_cdc::reader::{PartId, RELEASE_AFTER};
+use levada_connector_cdc::reader::{KEYLESS_TIMEOUT, PartId, RELEASE_AFTER};
 use std::{
     cell::RefCell, collections::BTreeMap, future::poll_fn, pin::pin, rc::Rc, sync::Arc, task::Poll, time::Duration,
 };
@@ -22,8 +22,6 @@ use tokio::{
 const READ_AHEAD: usize = 4;
 /// How long a session is kept for another part. A new one for each would cost the server more than a small table does.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the read of a table without a key waits for a stream that is busy, as with a large transaction. It cannot resume.
-const KEYLESS_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A part that is being read. Dropping it closes its session.
 struct Running {
