@@ -3,7 +3,7 @@
 //! The catalog shows the present and the stream the past. So a source passes a scan to [`Copies::observe`] only once its stream
 //! has reached the position of that scan, and stores the copies together with its position.
 
-use super::{Announced, Confirmation, DeleteLimit, Layout, Phase, ReadPoint, SeenTable, TableCopy};
+use super::{Announced, Confirmation, DeleteLimit, Layout, Phase, ReadPoint, SeenTable, StreamedDeletes, TableCopy};
 use crate::{
     change::{
         Certainty::{Certain, Notice, Possible},
@@ -62,6 +62,8 @@ pub struct Copies {
     changes: u64,
     /// Whether an earlier run may have sent rows of the tables that are new in the next scan.
     may_have_sent: bool,
+    /// The deletes of the tables whose reloads were requested while their copies had every change.
+    deletes: HashMap<u64, StreamedDeletes>,
 }
 
 impl Copies {
@@ -109,6 +111,11 @@ impl Copies {
         copy.was_complete = was_complete && !matches!(copy.phase, Phase::Unread | Phase::Following | Phase::Vacated);
         if old == Some(&copy) {
             return;
+        }
+        let is_counted =
+            |old: &TableCopy| old.table_id == copy.table_id && copy.phase == Phase::Reloading && !copy.has_gap();
+        if let Some(old) = old.filter(|old| !is_counted(old)) {
+            self.deletes.remove(&old.table_id);
         }
         if let Some(old) = old.filter(|old| self.fed.get(&old.table_id) == Some(&name)) {
             self.fed.remove(&old.table_id);
@@ -221,6 +228,7 @@ impl Copies {
 
     /// Notes that a table's rows may have changed without events. A table without a key is reloaded.
     pub fn unlogged(&mut self, table_id: u64, cause: Unlogged, now_ms: i64) {
+        self.deletes.remove(&table_id);
         self.update(table_id, |copy| copy.has_deferred_change = false);
         self.update(table_id, |copy| match copy.phase {
             // Another read would be no more exact, so the copies are compared first.
@@ -240,6 +248,7 @@ impl Copies {
 
     /// Requests a reload of a table, because one of its events may be wrong.
     pub fn doubt(&mut self, table_id: u64) {
+        self.deletes.remove(&table_id);
         self.update(table_id, TableCopy::doubt);
     }
 
@@ -278,7 +287,10 @@ impl Copies {
         let wants_reload = wants_reload || (is_confirmed && copy.may_be_discarded);
         match copy.phase {
             Phase::Following if !wants_reload && !copy.layout.key.is_empty() => return Resync::InPlace,
-            Phase::Following => (copy.phase, copy.is_limited) = (Phase::Reloading, true),
+            Phase::Following => {
+                (copy.phase, copy.is_limited) = (Phase::Reloading, true);
+                self.deletes.extend((!copy.layout.key.is_empty()).then(|| (copy.table_id, StreamedDeletes::default())));
+            }
             Phase::Held | Phase::Gone if !is_confirmed => return Resync::Rejected,
             Phase::Held | Phase::Gone => copy.phase = Phase::Awaiting,
             _ => {}
@@ -287,6 +299,13 @@ impl Copies {
         copy.abandon_read();
         self.put(name.to_owned(), copy);
         Resync::Reload
+    }
+
+    /// If a table's deletes are counted for its reload, the count. It needs every change, also those that the copy skips, and the
+    /// reload must not end before the stream has passed its snapshots.
+    #[inline]
+    pub fn streamed_deletes(&mut self, table_id: u64) -> Option<&mut StreamedDeletes> {
+        if self.deletes.is_empty() { None } else { self.deletes.get_mut(&table_id) }
     }
 
     /// Begins a part of a read. Returns the table's copy as it was before, but with the present layout. If that has a

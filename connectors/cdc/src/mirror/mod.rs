@@ -16,6 +16,7 @@ mod migration;
 pub mod mysql_url;
 mod reload;
 mod remedy;
+mod streamed_deletes;
 pub mod survey;
 mod table_copy;
 pub mod url;
@@ -28,6 +29,7 @@ pub use layout::{Announced, Layout, LayoutColumn};
 pub use migration::Migration;
 pub use reload::Reload;
 pub use remedy::{resync_remedy, unknown_source};
+pub use streamed_deletes::StreamedDeletes;
 pub use table_copy::{Phase, ReadPoint, SeenTable, TableCopy};
 
 use levada_connector_api::{Header, Headers, Schema, SchemaType, Value};

@@ -233,8 +233,11 @@ impl TableCopy {
     /// The limit of its next reload (invariant 15). No later evidence explains the rows that a gap has removed, and only the worker
     /// knows whether they were repaired. So the default stays until a user has confirmed a reload.
     pub(super) fn delete_limit(&self) -> DeleteLimit {
-        let has_gap = self.history.changes.iter().any(|change| change.subject == GAP);
-        self.confirmed_limit.unwrap_or(DeleteLimit::new(None, !self.is_limited && !has_gap))
+        self.confirmed_limit.unwrap_or(DeleteLimit::new(None, !self.is_limited && !self.has_gap()))
+    }
+
+    pub(super) fn has_gap(&self) -> bool {
+        self.history.changes.iter().any(|change| change.subject == GAP)
     }
 
     /// Requests a reload because of something that the stream or the catalog has shown.

@@ -183,10 +183,25 @@ pub(super) fn advance_read(before: &TableCopy, progress: serde_json::Value, capt
     }
 }
 
+/// Counts a change for the limit of its table's reload.
+pub(super) fn count_change(table: &Table, rows: &[Option<Vec<Value>>; 2], capture: &mut Capture) {
+    if let Some((own, copies)) = table.mirrored.as_ref().zip(capture.history.tracker.copies.as_mut())
+        && let Some(deletes) = copies.streamed_deletes(own.id)
+    {
+        let [old, new] = rows.each_ref().map(|row| row.as_ref().map(|row| table.identity(row)));
+        deletes.changed(old, new);
+    }
+}
+
 /// Ends that read. The plan is then one for ordinary changes.
 pub(super) fn end_read(table: &mut Table, before: &TableCopy, capture: &mut Capture) {
     if let Some(end) = before.end_of_read() {
         capture.emitter.announce(table, Some(end));
+        let deletes =
+            capture.history.tracker.copies.as_mut().and_then(|copies| copies.streamed_deletes(before.table_id));
+        if let Some((record, deletes)) = capture.emitter.batch.records.last_mut().zip(deletes) {
+            record.to_mut().headers.extend(deletes.header());
+        }
     }
     table.set_mark(None);
     capture.plans.remove(&(table.database.clone(), table.short_name.clone()));

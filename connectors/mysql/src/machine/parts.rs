@@ -321,6 +321,9 @@ impl Parts {
                 return;
             }
         }
+        if table.has_cursor() {
+            mirror::count_change(table, &rows, capture);
+        }
         let [old_key, new_key] =
             rows.each_ref().map(|row| row.as_ref().filter(|_| is_read).map(|row| table.identity(row)));
         let ([before, after], count) = (rows, capture.emitter.batch.records.len());

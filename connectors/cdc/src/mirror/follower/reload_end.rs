@@ -1,7 +1,7 @@
 //! Decides whether the rows of a complete reload replace those of the copy (invariant 15).
 
 use super::Standing;
-use crate::mirror::{DeleteLimit, Description, DiscardedReload};
+use crate::mirror::{DeleteLimit, Description, DiscardedReload, follow::Changes};
 
 /// A number that only the target can determine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +31,17 @@ pub struct ReloadEnd {
     limit: DeleteLimit,
     rows: Option<u64>,
     missing: Option<u64>,
+    /// How many of the copy's rows the stream has deleted during the reload.
+    streamed: u64,
 }
 
 impl ReloadEnd {
     pub(super) fn new(offset: i64, limit: DeleteLimit) -> Self {
-        Self { offset, limit, rows: None, missing: None }
+        Self { offset, limit, rows: None, missing: None, streamed: 0 }
+    }
+
+    pub(super) fn with_streamed(self, streamed: u64) -> Self {
+        Self { streamed, ..self }
     }
 
     /// The next count that can affect the outcome. Each one may read the whole table.
@@ -59,7 +65,11 @@ impl ReloadEnd {
     /// the copy from `stored` to `new`. Rows that were not counted are assumed to disappear.
     pub fn conclude(self, standing: &mut Standing, table: &str, stored: &Description, new: &Description) -> Outcome {
         let rows = self.rows.unwrap_or(u64::MAX);
-        let excess = self.limit.check(rows, self.missing.unwrap_or(rows)).err();
+        // The source's count assumes that the copy had the rows of its table.
+        let is_sound = standing.discarded.is_none() && standing.warning.is_none();
+        let is_same = stored.id == new.id && !Changes::between(stored, new).key_changed;
+        let streamed = if is_sound && is_same { self.streamed } else { 0 };
+        let excess = self.limit.check(rows, self.missing.unwrap_or(rows).saturating_sub(streamed)).err();
         standing.last_end_offset = Some(self.offset);
         standing.discarded = excess.map(|cause| DiscardedReload::new(table.to_owned(), cause, stored, new));
         if excess.is_some() {

@@ -4,7 +4,7 @@ use super::{
     ReloadEnd, Standing, TableError, Warning,
     records::{interrupts_reload, is_announcement, is_repair, is_snapshot},
 };
-use crate::mirror::{Description, Reload};
+use crate::mirror::{Description, Reload, StreamedDeletes};
 use levada_connector_api::{Remedy, SinkRecord};
 use serde::{Deserialize, Serialize};
 
@@ -84,7 +84,9 @@ impl<'a> Follower<'a> {
             (Reload::Begin, ..) => Step::Begin,
             // These are replayed records of an earlier reload.
             (.., Some(begin)) if first.offset < begin => Step::Skip,
-            (_, Some(limit), Some(_)) => Step::End(ReloadEnd::new(first.offset, limit)),
+            (_, Some(limit), Some(_)) => {
+                Step::End(ReloadEnd::new(first.offset, limit).with_streamed(StreamedDeletes::of(&first.headers)))
+            }
             (_, Some(_), None) => {
                 let is_new = Some(first.offset) > self.standing.last_end_offset;
                 Step::Reset { standing: self.warned_if(is_new, Warning::UnmatchedEnd), consumes: true }

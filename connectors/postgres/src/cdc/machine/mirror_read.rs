@@ -129,7 +129,8 @@ impl MirrorReads {
         // The copy skips the changes that its first snapshot has seen, so rows as of that snapshot need not wait for them.
         let has_same_snapshot =
             !opened.is_standby && before.read.as_ref().is_some_and(|read| read.snapshot == opened.point.snapshot);
-        let until = if is_first || has_same_snapshot { 0 } else { opened.point.until };
+        let counts_deletes = capture.planner.copies.streamed_deletes(oid.into()).is_some();
+        let until = if (is_first || has_same_snapshot) && !counts_deletes { 0 } else { opened.point.until };
         if is_first {
             self.remove(capture, parts, oid);
         }
@@ -158,7 +159,7 @@ impl MirrorReads {
                 MirrorRead { before, division, progress, last_part: None, backlog: Backlog::exact() },
             );
         }
-        self.undoable = is_first.then_some(oid);
+        self.undoable = (is_first && !counts_deletes).then_some(oid);
         // An update without an event could move its row into a finished page.
         if seen.identity.restriction.is_some()
             || capture.config.events.skip_unchanged
@@ -217,6 +218,11 @@ impl MirrorReads {
         }
         if let Some(end) = read.before.end_of_read() {
             output.emitter.announce(table, Some(end), &mut output.batch);
+            if let Some((record, deletes)) =
+                output.batch.records.last_mut().zip(planner.copies.streamed_deletes(oid.into()))
+            {
+                record.to_mut().headers.extend(deletes.header());
+            }
         }
         // They follow the end, so that their deletes do not count against the reload's limit.
         let mark = Reload::Row.header().key;

@@ -362,6 +362,12 @@ impl Stream {
             let Some(skipped) = self.table(oid)? else { break };
             table = skipped;
         }
+        if let Some(deletes) = self.capture.planner.copies.streamed_deletes(oid.into())
+            && !matches!(change, Change::Update(None, _))
+        {
+            let key = |row| table.tuple_key(row, change.before());
+            deletes.changed(change.before().and_then(key), change.after().and_then(key));
+        }
         let batch = &mut self.capture.output.batch;
         match table.mirrored.as_ref().map(|own| own.source) {
             Some(RowSource::Skipped) => {}
