@@ -982,6 +982,7 @@ paths:
                     current_as_of_ms: {type: [integer, "null"], description: The copy has every change up to this time; null without evidence}
                     age_ms: {type: integer, description: "The age of that time, or else how long there has been no evidence; 0 during the first read"}
                     waits_for: {enum: [upstream, source, read, comparison, sink, null], description: Only beyond the sink's freshness.max.age.ms}
+                    cause: {type: string, description: The change that waits for a comparison}
                   additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
 
@@ -2294,7 +2295,7 @@ components:
               rows_read: {type: [integer, "null"], description: Only while the source copies the table}
               lag: {type: [integer, "null"]}
               current_as_of_ms: {type: [integer, "null"], description: Its copy has every change up to this time; null without evidence}
-              age_ms: {type: [integer, "null"], description: The age of that time}
+              age_ms: {type: [integer, "null"], description: "The age of that time, or else how long an overdue or outdated copy has had no evidence"}
               waits_for: {enum: [upstream, source, read, comparison, sink, null], description: Only beyond the sink's freshness.max.age.ms}
               verdict: {enum: [equal, not_verifiable, inconclusive, different, null]}
     MirrorPlan:

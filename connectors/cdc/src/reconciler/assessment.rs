@@ -35,6 +35,17 @@ pub struct KeyedSink {
     pub review: Review,
     /// The end of the last records that it has skipped in the table's topic, while that gap is open.
     pub gap_end_offset: Option<i64>,
+    /// What its health says about the table.
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why a sink's copy does not become equal by a repair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The sink has stopped the table. A comparison would only wait, and keep other tables from theirs.
+    Stopped,
+    /// The sink has discarded a reload. It reports that until a resynchronization, whatever a user dismisses in the source.
+    DiscardedReload,
 }
 
 /// All that is known of one table.
@@ -87,6 +98,13 @@ impl TableFacts {
                 self.repair_gaps(&mut result);
             }
         }
+        for KeyedSink { name, .. } in self.sinks.iter().filter(|sink| sink.obstacle == Some(Obstacle::Stopped)) {
+            let is_check = |step: &mut Step| step.check.as_ref().is_some_and(|check| check.sink == *name);
+            if result.steps.extract_if(.., is_check).count() > 0 && !result.report.causes.is_empty() {
+                result.report.remarks.push(format!("that waits until sink {name} resumes the table"));
+            }
+        }
+        result.report.needs_resync = self.sinks.iter().any(|sink| sink.obstacle == Some(Obstacle::DiscardedReload));
         result
     }
 

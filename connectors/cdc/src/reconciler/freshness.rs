@@ -69,6 +69,9 @@ pub struct CopyFreshness {
     pub age_ms: u64,
     /// The stage that it waits for, if the age exceeds the sink's limit.
     pub waits_for: Option<Stage>,
+    /// The change that needs the comparison, if that is the stage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 impl CopyFreshness {
@@ -83,9 +86,10 @@ impl CopyFreshness {
     pub fn diagnostics(source: &str, copies: &[Self], limit_ms: u64) -> Vec<Diagnostic> {
         let mut by_stage = BTreeMap::<_, Vec<_>>::new();
         for (stage, copy) in copies.iter().filter_map(|copy| Some((copy.waits_for?, copy))) {
-            by_stage.entry((stage, &copy.sink)).or_default().push(copy.table.as_str());
+            let cause = copy.cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
+            by_stage.entry((stage, &copy.sink)).or_default().push(format!("{}{cause}", copy.table));
         }
-        let report = |((stage, sink), mut tables): ((Stage, &String), Vec<&str>)| {
+        let report = |((stage, sink), mut tables): ((Stage, &String), Vec<String>)| {
             let more = tables.split_off(tables.len().min(NAMED_TABLES)).len();
             let more = if more > 0 { format!(" and {more} more tables") } else { String::new() };
             let text = format!(
@@ -95,10 +99,11 @@ impl CopyFreshness {
                 stage.explanation()
             );
             let connector = if stage == Stage::Sink { sink } else { source };
-            Diagnostic::degraded(text)
-                .with_kind(Self::NOT_CURRENT)
-                .with_occurrence(stage.name())
-                .with_remedy(Remedy::levada("for that connector's state, run", "connectors get", &[connector], &[]))
+            let remedy = match stage {
+                Stage::Comparison => Remedy::levada("to compare them now, run", "verify", &[sink], &[]),
+                _ => Remedy::levada("for that connector's state, run", "connectors get", &[connector], &[]),
+            };
+            Diagnostic::degraded(text).with_kind(Self::NOT_CURRENT).with_occurrence(stage.name()).with_remedy(remedy)
         };
         by_stage.into_iter().map(report).collect()
     }
@@ -118,6 +123,8 @@ pub struct CopySample {
     /// The source has sent the rows again since this revision.
     sent: Revision,
     differs: bool,
+    /// The oldest change that is not settled.
+    cause: Option<String>,
 }
 
 impl CopySample {
@@ -132,6 +139,7 @@ impl CopySample {
             revision: facts.record.revision.saturating_add(facts.record.has_deferred_change.into()),
             settled: facts.settled_revision(sink),
             sent: facts.own.sent,
+            cause: facts.pending(sink).next().map(|change| change.text.clone()),
             // A reload removes the changes whose comparison has found a difference.
             differs: (facts.differs(sink) && facts.pending(sink).next().is_some()) || sink.gap_end_offset.is_some(),
         }
@@ -181,8 +189,8 @@ struct TrackedCopy {
     /// The last sample's `followed_since` and `sent`.
     reads: (Option<u64>, Revision),
     revisions: Probes<i64, Revision>,
-    /// Whether an earlier worker may have reported it, and it has had no evidence since.
-    was_overdue: bool,
+    /// The last sample's `cause`.
+    cause: Option<String>,
     /// The stage after the source that is furthest behind.
     slowest: Option<Stage>,
 }
@@ -195,14 +203,14 @@ pub struct Freshness {
     /// For each partition, the last committed offset and the probes.
     partitions: BTreeMap<TopicPartition, (i64, Probes<i64, i64>)>,
     copies: BTreeMap<String, TrackedCopy>,
-    /// Whether an earlier worker has reported overdue copies. It applies to those of the first sample.
-    was_overdue: bool,
+    /// Since when the copies have been waiting that an earlier worker has reported. It applies to the first sample.
+    inherited: BTreeMap<String, i64>,
 }
 
 impl Freshness {
-    /// Begins without evidence. A restart does not end a report, so with `was_overdue` the copies that have rows are overdue at once.
-    pub fn new(was_overdue: bool) -> Self {
-        Self { was_overdue, ..Self::default() }
+    /// Begins without evidence. A restart does not end a report, so the `inherited` tables have been waiting since these times.
+    pub fn new(inherited: BTreeMap<String, i64>) -> Self {
+        Self { inherited, ..Self::default() }
     }
 
     /// Takes a sample, and positions that were listed after it.
@@ -238,8 +246,9 @@ impl Freshness {
             // A sink that replays its topic has lost its evidence.
             copy.as_of = copy.as_of.max(proven).min(written).filter(|_| !differs);
             let has_rows = seen.followed_since.is_some() || seen.was_complete;
-            copy.waiting_since = copy.as_of.or(copy.waiting_since).or(has_rows.then_some(now_ms));
-            copy.was_overdue = (copy.was_overdue || self.was_overdue) && has_rows && copy.as_of.is_none();
+            let since = self.inherited.remove(&seen.table).unwrap_or(now_ms);
+            copy.waiting_since = copy.as_of.or(copy.waiting_since).or(has_rows.then_some(since));
+            copy.cause.clone_from(&seen.cause);
             copy.slowest = Some(match () {
                 () if seen.followed_since.is_none() => Stage::Read,
                 () if differs || settled < written => Stage::Comparison,
@@ -247,7 +256,7 @@ impl Freshness {
             });
             self.copies.insert(seen.table.clone(), copy);
         }
-        self.was_overdue &= self.copies.is_empty();
+        self.inherited.retain(|_, _| self.copies.is_empty());
     }
 
     /// For each topic, the source's time up to which the sink has committed it.
@@ -272,15 +281,17 @@ impl Freshness {
         let source = if self.upstream_waits { Stage::Upstream } else { Stage::Source };
         let describe = |(table, copy): (&String, &TrackedCopy)| {
             let age_ms = copy.waiting_since.map_or(0, age);
-            let is_overdue = limit_ms > 0 && (age_ms > limit_ms || copy.was_overdue);
+            let is_overdue = limit_ms > 0 && age_ms > limit_ms;
             // The source is named if it accounts for most of the age.
             let is_source = self.source_as_of.is_none_or(|at| age(at) > age_ms.max(limit_ms) / 2);
+            let waits_for = is_overdue.then(|| copy.slowest.filter(|_| !is_source).unwrap_or(source));
             CopyFreshness {
                 sink: sink.to_owned(),
                 table: table.clone(),
                 current_as_of_ms: copy.as_of.map(|at| wall_ms.saturating_sub_unsigned(age(at))),
                 age_ms,
-                waits_for: is_overdue.then(|| copy.slowest.filter(|_| !is_source).unwrap_or(source)),
+                waits_for,
+                cause: copy.cause.clone().filter(|_| waits_for == Some(Stage::Comparison)),
             }
         };
         self.copies.iter().map(describe).collect()
@@ -323,6 +334,7 @@ mod tests {
             settled: 0,
             sent: 0,
             differs: false,
+            cause: None,
         }];
         let partition = TopicPartition { topic: "t".into(), partition: 0 };
         (
@@ -344,7 +356,7 @@ mod tests {
         let partition = serde_json::json!({ "server": "p", "levada_table": "t" });
         let record = TableRecord::parse(partition.as_object().unwrap(), &offset).unwrap();
         let review = Review::settled(record.revision);
-        let sink = KeyedSink { name: "s".to_owned(), is_direct: true, compares: true, review, gap_end_offset: None };
+        let sink = KeyedSink { name: "s".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() };
         let facts = TableFacts { record, is_mirror: true, own: Review::default(), sinks: Vec::new() };
         CopySample::new(&facts, &sink, vec!["t".to_owned()])
     }
@@ -403,13 +415,14 @@ mod tests {
         for (was_overdue, was_complete, expected) in
             [(false, false, None), (true, false, None), (true, true, Some(Stage::Read))]
         {
-            let (mut freshness, (mut sample, _)) = (Freshness::new(was_overdue), idle(900));
+            let inherited = BTreeMap::from_iter(was_overdue.then(|| ("t".to_owned(), 0)));
+            let (mut freshness, (mut sample, _)) = (Freshness::new(inherited), idle(900));
             (sample.copies[0].followed_since, sample.copies[0].was_complete) = (None, was_complete);
             freshness.observe(&sample, &[], |_| CopyCondition::Sound, if was_overdue { 900 } else { 0 });
             sample.copies.push(CopySample { table: "u".to_owned(), ..idle(900).0.copies.remove(0) });
             freshness.observe(&sample, &[], |_| CopyCondition::Sound, 900);
             let stages: Vec<_> = freshness.report("s", LIMIT_MS, 900, 0).iter().map(|copy| copy.waits_for).collect();
-            assert_eq!(stages, [expected, None], "a new table inherits no report");
+            assert_eq!(stages, [expected, None], "another table inherits no report");
         }
     }
 }

@@ -32,6 +32,9 @@ pub struct ChangedTable {
     pub needs_confirmation: bool,
     /// The limit of deletes that its resynchronization needs, if the default is too low for the last comparison's extra rows.
     pub max_deletes: Option<u64>,
+    /// Whether a dismissal would leave a sink DEGRADED, so that none is offered.
+    #[serde(skip)]
+    pub needs_resync: bool,
 }
 
 impl ChangedTable {
@@ -89,9 +92,10 @@ impl ChangedTable {
                     "If the source is the right database, and the copy should lose the {rows} rows that it lacks, run"
                 )
             });
-            about(TABLE_CHANGED, "changed without row events")
-                .with_remedy(resync(caution.as_deref().unwrap_or("Run")))
-                .with_remedy(self.dismissal("To accept this instead, run", source))
+            let mut report = about(TABLE_CHANGED, "changed without row events")
+                .with_remedy(resync(caution.as_deref().unwrap_or("Run")));
+            report.remedies.extend((!self.needs_resync).then(|| self.dismissal("To accept this instead, run", source)));
+            report
         })
     }
 }

@@ -31,7 +31,7 @@ pub struct TableStatus {
     pub lag: Option<u64>,
     /// Its copy has every change up to this time, in milliseconds since the epoch. `None` without evidence.
     pub current_as_of_ms: Option<i64>,
-    /// The age of that time.
+    /// The age of that time. Without one, for how long an overdue or outdated copy has had no evidence.
     pub age_ms: Option<u64>,
     /// The stage that its copy waits for, if that has lasted longer than the sink's limit.
     pub waits_for: Option<Stage>,
@@ -112,11 +112,12 @@ impl MirrorFacts {
         let histories = self.offsets.iter().filter_map(|(partition, history)| {
             Some((partition.get(TABLE_KEY)?.as_str()?, TableCopy::from_offset(history.clone()?)))
         });
-        let mut copies: BTreeMap<_, _> = histories.filter(|(_, copy)| copy.phase != Phase::Vacated).collect();
+        let mut copies: BTreeMap<_, _> = histories.collect();
         let reading = || self.progress.items.iter().filter(|item| !item.finished);
         for item in reading() {
             copies.entry(&item.name).or_default();
         }
+        copies.retain(|_, copy| copy.phase != Phase::Vacated);
         let schemas: BTreeSet<_> = copies.keys().filter_map(|table| table.split('.').next()).collect();
         let describe = |(table, copy): (&&str, &TableCopy)| {
             let topic = Some(copy.topic()).filter(|topic| !topic.is_empty());
@@ -139,17 +140,21 @@ impl MirrorFacts {
             let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
             let lag = topic.and_then(|topic| self.lags.get(topic)).copied();
             let verdict = names.iter().find_map(|name| self.verdicts.get(name)).copied();
+            let freshness = self.freshness.get(*table);
+            let is_reported = change.is_some_and(|change| !change.causes.is_empty());
+            let uncompared = freshness.and_then(|copy| copy.cause.as_ref()).filter(|_| !is_reported);
             let state = match () {
                 () if matches!(copy.phase, Phase::Gone | Phase::Superseded) => TableState::Dropped,
                 () if is_stopped || !self.is_running => TableState::Stopped,
                 () if rows_read.is_some() => TableState::Copying,
-                () if change.is_some_and(|change| !change.causes.is_empty()) => TableState::OutOfDate,
+                () if is_reported || uncompared.is_some() => TableState::OutOfDate,
                 () if of_sink.iter().any(|cause| cause.has_impact()) => TableState::OutOfDate,
                 () if verdict == Some(Verdict::Different) => TableState::OutOfDate,
                 () if lag.is_none() || copy.phase != Phase::Following => TableState::Waiting,
                 () => TableState::Streaming,
             };
-            let freshness = self.freshness.get(*table);
+            let is_late =
+                |copy: &CopyFreshness| copy.waits_for.is_some() || (state == TableState::OutOfDate && copy.age_ms > 0);
             let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices));
             TableStatus {
                 table: (*table).to_owned(),
@@ -159,12 +164,14 @@ impl MirrorFacts {
                     .into_iter()
                     .chain(of_sink)
                     .map(ToString::to_string)
-                    .chain(remarks.cloned())
+                    .chain(uncompared.into_iter().chain(remarks).cloned())
                     .collect(),
                 rows_read,
                 lag,
                 current_as_of_ms: freshness.and_then(|copy| copy.current_as_of_ms),
-                age_ms: freshness.and_then(|copy| copy.current_as_of_ms.and(Some(copy.age_ms))),
+                age_ms: freshness
+                    .filter(|copy| copy.current_as_of_ms.is_some() || is_late(copy))
+                    .map(|copy| copy.age_ms),
                 waits_for: freshness.and_then(|copy| copy.waits_for),
                 verdict,
             }

@@ -132,6 +132,8 @@ pub(crate) struct Notes {
     pub outdated: PerConnector<BTreeMap<String, Vec<OutdatedCopy>>>,
     /// The reports on the copies of a source's tables that are not known to be current, by sink.
     pub overdue: PerConnector<BTreeMap<String, Vec<Diagnostic>>>,
+    /// Since when each of those copies has had no evidence, by sink and table, in milliseconds since the epoch.
+    pub waiting: PerConnector<BTreeMap<String, BTreeMap<String, i64>>>,
     /// The problems of each task, under its id in place of a connector's name.
     pub tasks: PerConnector<TaskNote>,
     /// The requests that have arrived. A slow receiver loses some.
@@ -146,6 +148,7 @@ impl Default for Notes {
             dismissals: PerConnector::new("levada-dismissals-"),
             outdated: PerConnector::new("levada-outdated-"),
             overdue: PerConnector::new("levada-overdue-"),
+            waiting: PerConnector::new("levada-waiting-"),
             tasks: PerConnector::new("levada-problems-"),
             requests: broadcast::Sender::new(64),
         }
@@ -166,6 +169,7 @@ impl Notes {
         self.dismissals.apply(key, value);
         self.outdated.apply(key, value);
         self.overdue.apply(key, value);
+        self.waiting.apply(key, value);
         self.tasks.apply(key, value);
         if key.starts_with(REQUEST)
             && let Some(request) = value.and_then(|value| serde_json::from_slice(value).ok())

@@ -7,6 +7,7 @@
 //! the connectors' own routes through `api`, so that each step runs on the right worker.
 
 mod api;
+mod causes;
 mod checks;
 mod databases;
 mod definition;

@@ -1,6 +1,6 @@
 //! Describes a mirror and its tables, from what its connectors report.
 
-use super::{api::Api, lifecycle, name::MirrorName};
+use super::{api::Api, causes, lifecycle, name::MirrorName};
 use crate::{
     RestState,
     error::RestError,
@@ -46,9 +46,6 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     };
     let slot = source_config.as_ref().and_then(|config| databases.source(config).ok()?.slot());
     let slot = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
-    let causes = [&of_source, &of_sink]
-        .into_iter()
-        .flat_map(|health| health.causes.iter().map(|cause| format!("{}: {cause}", health.name)));
     let tables = facts.tables();
     let ages: Option<Vec<_>> =
         tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.age_ms).collect();
@@ -57,7 +54,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         source: source_config.as_ref().map(|config| databases.address(config)).unwrap_or_default(),
         target: sink_config.as_ref().map(|config| databases.address(config)).unwrap_or_default(),
         health: HEALTHS[worst].to_owned(),
-        causes: causes.collect(),
+        causes: causes::lines(&of_source, &of_sink),
         problems: causes_of(&of_source).chain(causes_of(&of_sink)).cloned().collect(),
         phase: facts.progress.phase.clone(),
         lag: positions.map(|positions| positions.lag()),

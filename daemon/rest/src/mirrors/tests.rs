@@ -1,9 +1,12 @@
 //! Tests of the pure parts: settings and checks.
 
 use super::{checks::target_errors, definition::differing_keys, settings, status::unknown_health};
-use crate::{error::RestError, v1::MirrorSettings};
+use crate::{
+    error::RestError,
+    v1::{ConnectorHealth, MirrorSettings},
+};
 use axum::http::StatusCode;
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
 
@@ -49,4 +52,23 @@ fn only_a_missing_connector_is_a_reason_to_remove_a_mirror() {
     for status in [StatusCode::CONFLICT, StatusCode::INTERNAL_SERVER_ERROR] {
         assert_eq!(health(status).causes, ["its health cannot be read at present: no leader"]);
     }
+}
+
+#[test]
+fn a_command_is_shown_once_and_many_held_tables_share_a_line() {
+    let health = |tables: &str| {
+        let held = |table| {
+            Diagnostic::degraded("it is held")
+                .with_kind(DiagnosticKind::TABLE_HELD)
+                .with_table(table)
+                .with_remedy(Remedy::levada("Run", "resync", &["m", table], &[]))
+        };
+        let reports: Vec<_> = tables.split(' ').map(held).collect();
+        let (causes, problems) =
+            (reports.iter().map(ToString::to_string).collect(), reports.iter().map(Into::into).collect());
+        ConnectorHealth { name: "m".to_owned(), causes, problems, ..ConnectorHealth::default() }
+    };
+    let lines = |tables| super::causes::lines(&health(tables), &health("a"));
+    assert_eq!(lines("a"), ["m: it is held. Run `levada resync m a`", "m: it is held"]);
+    assert!(matches!(&lines("a b c d")[..], [line] if line.ends_with("`levada resync m`")));
 }

@@ -26,7 +26,7 @@ fn action(check: Option<&Check>) -> &'static str {
 }
 
 fn sink(review: Review) -> [KeyedSink; 1] {
-    [KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, gap_end_offset: None }]
+    [KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() }]
 }
 
 fn attempt(revision: i64, is_final: bool) -> FailedAttempt {
@@ -181,4 +181,18 @@ fn a_possible_change_stays_open_if_its_copy_cannot_be_compared() {
     let sinks = sink(Review { undecided: Some(attempt(10, true)), ..Review::default() });
     let Assessment { report, steps, settlement } = assess(&record(Possible, false), &Review::default(), &sinks);
     assert_eq!((report.causes.len(), report.is_automatic, steps.len(), settlement), (1, false, 0, None));
+}
+
+#[test]
+fn a_stopped_table_is_not_checked_and_a_discarded_reload_not_dismissed() {
+    let assess = |review, obstacle| {
+        assess(&record(Likely, false), &Review::sent(10), &sink(review).map(|sink| KeyedSink { obstacle, ..sink }))
+    };
+    assert_eq!(assess(Review::default(), None).steps.len(), 1);
+    let stopped = assess(Review::default(), Some(Obstacle::Stopped));
+    assert!(stopped.steps.is_empty() && stopped.settlement.is_none() && !stopped.report.causes.is_empty());
+    for obstacle in [None, Some(Obstacle::DiscardedReload)] {
+        let failed = assess(Review { failed: Some(attempt(10, false)), ..Review::default() }, obstacle);
+        assert_eq!(messages(&failed, Severity::Degraded)[0].contains("--dismiss"), obstacle.is_none());
+    }
 }

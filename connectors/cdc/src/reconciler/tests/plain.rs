@@ -34,7 +34,7 @@ pub(super) fn shown(assessment: &Assessment) -> &'static str {
 }
 
 fn sink(review: Review) -> KeyedSink {
-    KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, gap_end_offset: None }
+    KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() }
 }
 
 /// For each certainty: what is shown, and `c` if a comparison is due.

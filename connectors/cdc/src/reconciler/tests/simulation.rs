@@ -142,6 +142,7 @@ impl World {
             compares: true,
             review: self.review(sink, table),
             gap_end_offset: self.target(sink, table).gap_end_offset,
+            obstacle: None,
         });
         let (record, own) = (self.record(table), self.review(SOURCE, table));
         let result = TableFacts { record, is_mirror: self.is_mirror, own, sinks: sinks.into() }.assess();

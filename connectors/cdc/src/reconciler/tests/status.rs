@@ -1,6 +1,6 @@
 //! The states of a mirror's tables.
 
-use crate::reconciler::{MirrorFacts, TableState, Verdict};
+use crate::reconciler::{CopyFreshness, MirrorFacts, Stage, TableState, Verdict};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use serde_json::json;
 
@@ -32,6 +32,16 @@ fn each_table_has_its_own_state() {
     let expected =
         [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Stopped, TableState::Waiting];
     assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None, None]).collect::<Vec<_>>());
+    let (waits_for, cause) = (Some(Stage::Comparison), Some("it was rewritten".to_owned()));
+    facts
+        .freshness
+        .insert("public.a".to_owned(), CopyFreshness { age_ms: 9, waits_for, cause, ..CopyFreshness::default() });
+    let overdue = facts.tables().remove(0);
+    assert_eq!(
+        (overdue.state, overdue.age_ms, overdue.details.last().unwrap().as_str()),
+        (TableState::OutOfDate, Some(9), "it was rewritten")
+    );
+    facts.freshness.clear();
     facts.verdicts.insert("a".to_owned(), Verdict::Different);
     assert_eq!(facts.tables()[0].state, TableState::OutOfDate);
     // A source names only some of many held tables.

@@ -80,13 +80,23 @@ impl MirrorReads {
         )
     }
 
-    /// Drops the reads that their copies have abandoned.
+    /// Drops the reads that their copies have abandoned, and follows the renames of the others.
     pub(super) fn drop_abandoned(&mut self, capture: &mut Capture, parts: &mut Parts) {
         let copies = &capture.planner.copies;
         if std::mem::replace(&mut self.checked_changes, copies.change_count()) != copies.change_count() {
             let is_abandoned = |oid: &u32| copies.fed_by((*oid).into()).and_then(TableCopy::read_progress).is_none();
             for oid in self.by_oid.keys().copied().filter(is_abandoned).collect::<Vec<_>>() {
                 self.remove(capture, parts, oid);
+            }
+            let mut is_renamed = false;
+            for (oid, read) in &mut self.by_oid {
+                let name = capture.planner.copies.fed_by((*oid).into()).map(TableCopy::qualified);
+                if let Some(name) = name.filter(|name| *name != read.progress.name) {
+                    (read.progress.name, is_renamed) = (name, true);
+                }
+            }
+            if is_renamed {
+                self.report(capture);
             }
         }
     }

@@ -23,7 +23,13 @@ const PERMIT_POLL: Duration = Duration::from_millis(200);
 
 fn outcome(verdict: Verdict, reason: &str) -> Outcome {
     // Messages of connectors and drivers may quote secrets (invariant 12).
-    Outcome { verdict, reason: secrets::masked(reason).chars().take(MAX_REASON).collect(), max_deletes: None }
+    let mut reason = secrets::masked(reason).into_owned();
+    if let Some((end, _)) = reason.char_indices().nth(MAX_REASON) {
+        // A sentence that is cut short could end in a wrong number or command.
+        let end = reason[..end].rfind(". ").or_else(|| reason[..end].rfind(' ')).unwrap_or(end);
+        reason.replace_range(end.., " [...]");
+    }
+    Outcome { verdict, reason, max_deletes: None }
 }
 
 /// Rows that the pipeline skips or keeps on purpose, and values that it alters, are no sign of a changed table.

@@ -7,7 +7,11 @@ use crate::{
     task::TaskTimes,
 };
 use levada_bus::ConsumerOptions;
-use levada_connector_cdc::reconciler::{KeyedSink, TableFacts, TableRecord};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_cdc::{
+    mirror::DiscardedReload,
+    reconciler::{KeyedSink, Obstacle, TableFacts, TableRecord},
+};
 use std::collections::BTreeMap;
 
 /// The sink's key that allows automatic comparisons.
@@ -22,11 +26,24 @@ struct Sink {
     /// Whether the source has written any of its topics.
     is_fed: bool,
     gaps: BTreeMap<String, i64>,
+    obstacles: BTreeMap<String, Obstacle>,
 }
 
 /// The end offset of the open gap in each of a sink's topics.
 pub(super) fn open_gaps(view: &View, sink: &str) -> BTreeMap<String, i64> {
     view.statuses.read(|all| Gaps::of(all, sink)).end_offsets(&view.dismissals(sink))
+}
+
+/// What a sink's health says about the tables of its topics.
+pub(super) fn obstacles(view: &View, sink: &str) -> BTreeMap<String, Obstacle> {
+    let (health, mut found) = (view.current_health(sink), BTreeMap::new());
+    for (kind, obstacle) in
+        [(DiscardedReload::KIND, Obstacle::DiscardedReload), (DiagnosticKind::TABLE_STOPPED, Obstacle::Stopped)]
+    {
+        let topic = |report: &Diagnostic| report.topic.clone().filter(|_| report.kind == kind);
+        found.extend(health.diagnostics().filter_map(topic).map(|topic| (topic, obstacle)));
+    }
+    found
 }
 
 fn subscribes(subscription: &ConsumerOptions, topic: &str) -> bool {
@@ -61,7 +78,8 @@ impl<'a> Consumers<'a> {
                 continue;
             };
             let is_fed = written.iter().any(|topic| subscribes(&parsed.consumer, topic));
-            sinks.push(Sink { name, subscription: parsed.consumer, is_keyed, compares, is_fed, gaps });
+            let obstacles = if is_fed { obstacles(view, &name) } else { BTreeMap::new() };
+            sinks.push(Sink { name, subscription: parsed.consumer, is_keyed, compares, is_fed, gaps, obstacles });
         }
         let prefix = own.get("topic.prefix").filter(|prefix| !options.providers.has_placeholder(prefix));
         let prefix = prefix.map(|prefix| prefix.trim().to_owned());
@@ -94,12 +112,13 @@ impl<'a> Consumers<'a> {
     /// A table with its reviews, and the sinks that keep it by key.
     pub(super) fn facts(&self, record: &TableRecord) -> TableFacts {
         let (view, is_mirror) = (self.view, self.view.is_mirror(self.source));
-        let keyed = |Sink { name, compares, gaps, .. }: &Sink| KeyedSink {
+        let keyed = |Sink { name, compares, gaps, obstacles, .. }: &Sink| KeyedSink {
             name: name.clone(),
             is_direct: !self.is_routed(record),
             compares: *compares,
             review: view.statuses.reviews.get(name, self.source, &record.review_name(is_mirror)),
             gap_end_offset: gaps.get(&record.topic).copied(),
+            obstacle: obstacles.get(&record.topic).copied(),
         };
         let sinks = self.reading(record).filter(|sink| sink.is_keyed == Some(true)).map(keyed).collect();
         TableFacts { record: record.clone(), is_mirror, own: view.own_review(self.source, record), sinks }

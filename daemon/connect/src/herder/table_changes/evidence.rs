@@ -20,6 +20,8 @@ use levada_env::{
 use std::collections::BTreeMap;
 
 const TICK: Duration = Duration::from_secs(1);
+/// The overdue copies of a sink whose ages outlast a restart. They share one record (invariant 9).
+const MAX_INHERITED: usize = 2000;
 
 /// The state of the loop for one source.
 #[derive(Default)]
@@ -48,6 +50,7 @@ pub(super) async fn run(herder: HerderHandle) {
         }
         let overdue = &view.statuses.notes.overdue;
         for gone in overdue.all().keys().filter(|source| !view.is_mirror(source) && view.workload().is_first()) {
+            view.statuses.share(&view.statuses.notes.waiting, gone, None).await;
             view.statuses.share(overdue, gone, None).await;
         }
         time::sleep(TICK).await;
@@ -106,11 +109,23 @@ impl Sampler {
         let note = &view.statuses.notes.overdue;
         let mut reports = note.get(source).unwrap_or_default();
         reports.retain(|sink, _| self.waiting.contains_key(sink));
+        let mut waiting = view.statuses.notes.waiting.get(source).unwrap_or_default();
         for copies in view.freshness(source).chunk_by(|one, other| one.sink == other.sink) {
             let sink = &copies[0].sink;
-            reports.insert(sink.clone(), CopyFreshness::diagnostics(source, copies, view.max_age_ms(sink)));
+            // A known time is kept unless it has moved by more than the limit, so that the note is rarely written.
+            let (known, limit_ms) = (waiting.remove(sink).unwrap_or_default(), view.max_age_ms(sink));
+            let since = |copy: &CopyFreshness| {
+                let at = RealClock.wall_ms().saturating_sub_unsigned(copy.age_ms);
+                let known = known.get(&copy.table).filter(|known| known.abs_diff(at) <= limit_ms);
+                (copy.table.clone(), known.copied().unwrap_or(at))
+            };
+            let overdue = copies.iter().filter(|copy| copy.waits_for.is_some());
+            waiting.insert(sink.clone(), overdue.take(MAX_INHERITED).map(since).collect());
+            reports.insert(sink.clone(), CopyFreshness::diagnostics(source, copies, limit_ms));
         }
         reports.retain(|_, reports| !reports.is_empty());
+        waiting.retain(|sink, _| reports.contains_key(sink));
+        view.statuses.share(&view.statuses.notes.waiting, source, (!waiting.is_empty()).then_some(waiting)).await;
         view.statuses.share(note, source, (!reports.is_empty()).then_some(reports)).await;
     }
 }
@@ -128,10 +143,22 @@ fn observe(view: &View, source: &str, sink: &str, sample: &Sample, positions: &S
     let condition = |copy: &CopySample| {
         if verified.differs(&copy.table) { CopyCondition::Differs } else { reported(copy, &of_source, &of_sink) }
     };
-    let was_overdue = view.statuses.notes.overdue.get(source).is_some_and(|sinks| sinks.contains_key(sink));
+    let limit_ms = view.max_age_ms(sink);
     let mut all = view.ages.evidence.lock();
     let freshness = all.entry(source.to_owned()).or_default().entry(sink.to_owned());
-    freshness.or_insert_with(|| Freshness::new(was_overdue)).observe(sample, &positions, condition, view.ages.now_ms());
+    freshness.or_insert_with(|| Freshness::new(inherited(view, source, sink, limit_ms))).observe(
+        sample,
+        &positions,
+        condition,
+        view.ages.now_ms(),
+    );
+}
+
+/// Since when the copies that an earlier worker has reported have been waiting. They stay overdue whatever its clock has shown.
+fn inherited(view: &View, source: &str, sink: &str, limit_ms: u64) -> BTreeMap<String, i64> {
+    let tables = view.statuses.notes.waiting.get(source).and_then(|mut sinks| sinks.remove(sink)).unwrap_or_default();
+    let age = |since: i64| RealClock.wall_ms().saturating_sub(since).max(1_i64.saturating_add_unsigned(limit_ms));
+    tables.into_iter().map(|(table, since)| (table, view.ages.now_ms().saturating_sub(age(since)))).collect()
 }
 
 /// What the tasks of both connectors report about a copy.

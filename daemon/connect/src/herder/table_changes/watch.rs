@@ -1,10 +1,13 @@
 //! Runs the [`Reconciler`] and its batches: comparisons, and under `preset=mirror` snapshots and repairs.
 
-use super::{comparison::Comparison, consumers::Consumers};
+use super::{
+    comparison::Comparison,
+    consumers::{Consumers, obstacles},
+};
 use crate::{health::HealthState, herder::handle::HerderHandle, store::StatusKey};
 use levada_connector_cdc::{
     mirror::DeleteLimit,
-    reconciler::{Batch, Check, Outcome, Reconciler},
+    reconciler::{Batch, Check, Obstacle, Outcome, Reconciler},
 };
 use levada_converters::BuiltinRegistry;
 use levada_env::{
@@ -19,10 +22,13 @@ const TICK: Duration = Duration::from_secs(1);
 /// The timeout for the first read of a source's offsets, and the pause before the next attempt.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const LOAD_PAUSE: Duration = Duration::from_secs(20);
+/// A check is cancelled if one of its tables stops within this time. A longer one is worth waiting for that table.
+const SHORT_CHECK: Duration = Duration::from_secs(60);
 
 struct Running {
     batch: Batch,
     comparison: Comparison,
+    started: Instant,
     outcomes: JoinHandle<BTreeMap<String, Outcome>>,
 }
 
@@ -138,7 +144,7 @@ impl Watch {
         };
         let comparison = Comparison::new(&self.herder.view, source, sink, request);
         let outcomes = tokio::spawn(comparison.clone().run(self.herder.clone(), self.schemas.clone()));
-        self.running = Some(Running { batch, comparison, outcomes });
+        self.running = Some(Running { batch, comparison, started: Instant::now(), outcomes });
     }
 
     /// Whether a repair must yield, because a user resynchronizes the source or has to confirm one of its tables.
@@ -153,10 +159,23 @@ impl Watch {
         batch.check.as_ref().is_some_and(|check| check.repairs) && (is_requested || is_held)
     }
 
+    fn has_stopped_table(&self, batch: &Batch) -> bool {
+        let Some(Check { sink, .. }) = &batch.check else { return false };
+        let (obstacles, tables) = (obstacles(&self.herder.view, sink), batch.tables());
+        let stopped = self
+            .herder
+            .offset_store
+            .tables
+            .select(&batch.source, |record| obstacles.get(&record.topic) == Some(&Obstacle::Stopped));
+        stopped.iter().any(|record| tables.contains(&record.table))
+    }
+
     /// Cancels a check that must not continue, and reports the end of one.
     async fn follow_running(&mut self, own: &BTreeSet<String>) {
-        if let Some(Running { batch, comparison, .. }) = &self.running
-            && (!own.contains(&batch.source) || self.must_yield(batch))
+        if let Some(Running { batch, comparison, started, .. }) = &self.running
+            && (!own.contains(&batch.source)
+                || self.must_yield(batch)
+                || (started.elapsed() < SHORT_CHECK && self.has_stopped_table(batch)))
         {
             comparison.control.cancel();
         }
