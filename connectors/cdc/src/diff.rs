@@ -34,10 +34,7 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
         changes.push(Change::new(Certain, "key", text));
     }
     let mut changes: Vec<_> = changes.into_iter().map(|change| change.unless_empty(after.id)).collect();
-    // The omitted changes are still missing after the restriction has ended (invariant 17).
-    if before.restriction.is_some() && before.restriction != after.restriction {
-        changes.push(Change::new(Likely, "restricted", "its publication has omitted some operations or rows"));
-    }
+    changes.extend(republished(before, after));
     if is_rewritten {
         changes.push(Change::new(Possible, "rewrite", "it was rewritten or truncated"));
     }
@@ -50,6 +47,21 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
         changes.push(Change::new(Likely, "attach", "a new partition already had rows").unless_empty(*part));
     }
     changes
+}
+
+/// What the publication may have omitted. Those changes are still missing after the restriction has ended (invariant 17).
+fn republished(before: &Table, after: &Table) -> Option<Change> {
+    let differs = |old: Option<u64>, new: Option<u64>| old.zip(new).is_some_and(|(old, new)| old != new);
+    let (certainty, text) = if before.restriction.is_some() && before.restriction != after.restriction {
+        (Likely, "its publication has omitted some operations or rows")
+    } else if differs(before.entry, after.entry) {
+        (Likely, "it has left its publication for a while, or has another row filter or column list there")
+    } else if differs(before.publication_version, after.publication_version) {
+        (Possible, "its publication was altered, and may have omitted some operations")
+    } else {
+        return None;
+    };
+    Some(Change::new(certainty, "restricted", text))
 }
 
 /// A rewrite that is more than maintenance, or than a truncation with an event, as far as the catalog shows.

@@ -29,6 +29,12 @@ pub struct Table {
     /// Identifies the operations and rows that the database leaves out of the stream, if any.
     #[serde(skip_serializing_if = "is_default")]
     pub restriction: Option<String>,
+    /// The id of its entry in the publication. It gets another one when it is added again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub entry: Option<u64>,
+    /// A value that changes with the publication's operations, also if that is undone.
+    #[serde(skip_serializing_if = "is_default")]
+    pub publication_version: Option<u64>,
 }
 
 /// A column.

@@ -30,6 +30,13 @@ pub(crate) struct TableIdentity {
     pub key: Option<KeyIdentity>,
     /// Identifies the operations and rows that the publication omits, if any.
     pub restriction: Option<String>,
+    /// The OID of its entry in the publication.
+    pub entry: Option<u64>,
+    /// The transaction that last wrote the publication's catalog row.
+    pub publication_version: Option<u64>,
+    /// Whether tables other than partitions inherit from it.
+    #[serde(default)]
+    pub has_children: bool,
     /// What only a mirror asks for.
     pub mirror: Option<MirrorFacts>,
 }
@@ -168,6 +175,8 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
         "SET LOCAL jit = off; \
          SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
          'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
+         'entry', r.oid::int8, 'publication_version', p.xmin::text::int8, \
+         'has_children', c.relkind = 'r' AND EXISTS (SELECT FROM pg_inherits h WHERE h.inhparent = c.oid), \
          'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'restriction', {restriction}, 'mirror', {mirror}) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_publication p ON p.pubname = {} \
          LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid CROSS JOIN LATERAL ({leaves}) leaves \

@@ -28,6 +28,9 @@ use tokio::time::Instant;
 const PAUSE_FACTOR: u32 = 30;
 /// The longest such pause.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
+/// Debezium's snapshots do the same.
+const INHERITED_ROWS: &str = "its snapshots include the rows of the tables that inherit from it, but its topic gets none of \
+                              their changes; capture only those tables, or use preset=mirror";
 
 /// The histories of a task's tables. They outlive its readers.
 pub(crate) struct TableChanges {
@@ -175,6 +178,8 @@ impl TableChanges {
             if scan.reloads_new {
                 captured.omissions.extend(other_key);
                 captured.column_versions = versions;
+                // A table with a new entry is read again.
+                captured.entry = None;
             }
             scan.tables.insert(name, (topic, captured));
         }
@@ -201,9 +206,22 @@ fn other_key(table: &TableIdentity) -> Option<String> {
 impl Scanner {
     /// A table as its events show it.
     fn captured_part(&self, identity: TableIdentity) -> Table {
-        let TableIdentity { oid, schema, name, files, columns, key, restriction, .. } = identity;
+        let TableIdentity {
+            oid,
+            schema,
+            name,
+            files,
+            columns,
+            key,
+            restriction,
+            entry,
+            publication_version,
+            has_children,
+            ..
+        } = identity;
         let configured = self.filters.key_columns(&schema, &name).unwrap_or_default();
-        let mut table = Table { id: oid, files, restriction, ..Table::default() };
+        let mut table = Table { id: oid, files, restriction, entry, publication_version, ..Table::default() };
+        table.omissions.extend(has_children.then(|| INHERITED_ROWS.to_owned()));
         table.key =
             columns.iter().filter(|column| configured.contains(&column.name)).map(|column| column.number).collect();
         if let Some(key) = key.filter(|key| table.key.is_empty() || table.key == key.columns) {

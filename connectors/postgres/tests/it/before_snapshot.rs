@@ -184,3 +184,43 @@ fn a_new_label_of_an_enumeration_is_in_the_schema_of_its_first_row() {
     assert_eq!(change(record), json!(["c", {"id": 2, "m": "ok", "all_of": ["glad, indeed"]}]));
     run.stop();
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn streaming_after_a_snapshot_without_a_slot_is_rejected() {
+    let (server, offsets) = (Server::start(), Offsets::default());
+    server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    let mut run = server.source(&[("snapshot.mode", "initial_only")], &offsets);
+    run.take(1).unwrap();
+    run.commit().unwrap();
+    run.stop();
+    server.sql("DELETE FROM t");
+    for mode in ["initial", "no_data"] {
+        let error = server.source(&[("snapshot.mode", mode)], &offsets).take(1).unwrap_err().to_string();
+        assert!(error.contains("are missing") && error.contains("when_needed"), "{error}");
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_snapshot_waits_for_a_held_commit_that_its_role_cannot_see() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR ALL TABLES;
+         CREATE ROLE reader LOGIN REPLICATION; GRANT SELECT ON t TO reader",
+    );
+    server.sql("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
+    server.hold_commits(true);
+    let mut writer = server.begin("INSERT INTO t VALUES (1)");
+    server.wait_for("SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
+    server.sql("SELECT pg_replication_slot_advance('debezium', pg_current_wal_lsn())");
+    let mut run = server.source(&[("database.user", "reader")], &Offsets::default());
+    crate::server::until("the wait is reported", || {
+        assert!(run.poll().unwrap().is_empty());
+        run.context.problems().iter().any(|problem| problem.text.contains("the snapshot waits for commits"))
+    });
+    server.hold_commits(false);
+    assert!(writer.wait().unwrap().success());
+    assert_eq!(change(&run.take(1).unwrap()[0]), json!(["r", {"id": 1}]));
+    run.stop();
+}

@@ -38,6 +38,8 @@ const MIGRATIONS: &[(&str, &str, &[&str])] = &[
     ("renamed", "ALTER TABLE @ RENAME a TO b", &["certain renamed b"]),
     ("readded", "ALTER TABLE @ DROP a, ADD a text", &["certain added a"]),
     ("retyped", "ALTER TABLE @ ALTER n TYPE bigint USING n * 100", &["likely type n", "possible rewrite"]),
+    ("domained", "CREATE DOMAIN amount AS int; ALTER TABLE @ ALTER n TYPE amount", &["possible type n"]),
+    ("inherited", "CREATE TABLE heir () INHERITS (@)", &["notice omitted"]),
     ("clustered", "CLUSTER @ USING @_pkey", &["possible rewrite"]),
     ("rekeyed", "ALTER TABLE @ DROP CONSTRAINT @_pkey, ADD PRIMARY KEY (id, n) INCLUDE (a)", &["certain key"]),
     ("swapped", "CREATE TABLE x (LIKE @ INCLUDING ALL); DROP TABLE @; ALTER TABLE x RENAME TO @", &["likely swap"]),
@@ -119,5 +121,38 @@ fn a_running_source_finds_truncations_shifted_keys_and_new_tables() {
     let done = json!({ "id": "levada-resync-1", "done": true, "unread": ["public.keyless"] });
     let position = || offsets.get(json!({ "server": "p" }).as_object().unwrap()).unwrap();
     commit_until(&mut run, "the offset confirms the read", || position().get("levada_resync") == Some(&done));
+    run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn what_a_publication_has_omitted_for_a_while_is_found() {
+    let server = Server::newer(&[]);
+    server.sql(
+        "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY);
+         INSERT INTO a VALUES (1); CREATE PUBLICATION dbz_publication FOR TABLE a, b, c",
+    );
+    let (keys, offsets) = ([("publication.autocreate.mode", "disabled")], Offsets::default());
+    let mut run = server.source(&keys, &offsets);
+    run.take(1).unwrap();
+    wait_for_slot(&server, &mut run);
+    run.commit().unwrap();
+    for (table, statements, expected) in [
+        ("a", "@ DROP TABLE a; @ ADD TABLE a", "likely restricted"),
+        ("b", "@ SET TABLE a, b WHERE (id > 5), c", "likely restricted"),
+        (
+            "c",
+            "@ SET (publish = 'insert'); @ SET (publish = 'insert, update, delete, truncate')",
+            "possible restricted",
+        ),
+    ] {
+        run.stop();
+        crate::server::until("the slot is free", || server.streams() == 0);
+        assert!(changes(&offsets, table).is_empty(), "{table}");
+        server.sql(&statements.replace('@', "ALTER PUBLICATION dbz_publication"));
+        run = server.source(&keys, &offsets);
+        commit_until(&mut run, "the scan is stored", || !changes(&offsets, table).is_empty());
+        assert_eq!(changes(&offsets, table), [expected]);
+    }
     run.stop();
 }

@@ -29,9 +29,13 @@ pub(super) fn announced(relation: &Relation) -> Announced {
 impl Planner {
     /// A table in the terms of the copies, and whether its replica identity lets a sink find its rows.
     pub(crate) fn see(&self, table: TableIdentity) -> (SeenTable, bool) {
-        let TableIdentity { oid, schema, name, files, columns, restriction, mirror, .. } = table;
-        let (mut identity, mut layout) =
-            (cdc::Table { id: oid, files, restriction, ..cdc::Table::default() }, Layout::default());
+        let TableIdentity {
+            oid, schema, name, files, columns, restriction, entry, publication_version, mirror, ..
+        } = table;
+        let (mut identity, mut layout) = (
+            cdc::Table { id: oid, files, restriction, entry, publication_version, ..cdc::Table::default() },
+            Layout::default(),
+        );
         let mut is_identified = false;
         if let Some(facts) = mirror {
             let key = facts.identification.key(|column| self.filters().leaves_intact(&schema, &name, column));

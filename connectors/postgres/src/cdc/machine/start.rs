@@ -340,7 +340,8 @@ impl Start {
         held.retain(|xid| listed.contains(xid));
         if has_waited {
             let text = "the snapshot waits for commits that no synchronous standby has confirmed: start the standby, or \
-                        change synchronous_standby_names";
+                        change synchronous_standby_names. Without pg_read_all_stats, it also waits for the open \
+                        transactions of other roles";
             self.capture.output.stall("standby", held.first().map(|_| text.to_owned()));
         }
         if !held.is_empty() {

@@ -249,10 +249,10 @@ impl<'a> Database<'a> {
     }
 
     /// The transactions whose commit is in the log and waits for a synchronous standby. The server shows those of other roles only
-    /// to members of `pg_read_all_stats`.
+    /// to members of `pg_read_all_stats`. For other roles, each hidden transaction may be one.
     pub(crate) async fn held_commits(&self) -> Result<Vec<u32>> {
-        let query =
-            "SELECT backend_xid FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'SyncRep'";
+        let query = "SELECT backend_xid FROM pg_stat_activity WHERE datname = current_database() AND (wait_event = 'SyncRep' \
+                     OR (state IS NULL AND current_setting('synchronous_standby_names') <> ''))";
         let rows = self.sql.rows("the waiting commits can't be read", query).await?;
         Ok(rows.iter().filter_map(|row| row.get(0)?.parse().ok()).collect())
     }
