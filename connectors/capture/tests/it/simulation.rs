@@ -1,8 +1,9 @@
-//! Runs a mirror through writes, migrations, crashes onto workers with other clocks, pauses, retention, lost log positions and
-//! rejected rows. It checks that:
+//! Runs a mirror through writes, migrations, renames, crashes onto workers with other clocks, pauses, retention, lost log
+//! positions and rejected rows. In half of the seeds, one table has no key. It checks that:
 //!
 //! - a copy has every change up to the time as of which it is said to be current (invariant 11);
 //! - the rows that a gap has removed from the source stay in the copy until a user consents (invariant 15);
+//! - a masked column is never sent in clear (invariant 16);
 //! - in the end each copy is equal or reported (invariant 17), and needs no user except after a gap, a rejected row or
 //!   a reload beyond its limit;
 //! - one resynchronization makes a reported copy equal and current, and ends its reports.
@@ -32,8 +33,13 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         let mut database = Database::default();
-        (0..TABLES.len()).for_each(|table| database.swap(table, 0));
-        let (source, targets) = (Source::start(Stored::default(), 1), [Target::new(), Target::new()]);
+        for (table, name) in TABLES.iter().enumerate() {
+            database.swap(table, 0);
+            name[2..].clone_into(&mut database.tables[table].name);
+        }
+        database.tables[1].is_keyless = seed & 8 > 0;
+        let (source, targets) =
+            (Source::start(Stored::default(), 1), [0, 1].map(|table| Target::new(database.see(table).layout.key)));
         let pipeline = Pipeline { database, source, targets, reviews: Default::default() };
         let (worker, protected) = Default::default();
         Self { seed, random: seed, pipeline, worker, paused_until_ms: [0; 2], protected, may_need_user: false }
@@ -76,12 +82,22 @@ impl World {
             3 | 4 => database.rewrite(table, kind == 3),
             5 => database.rename_label(table),
             6 => database.drop_partition(table, key),
-            7 => database.swap(table, key / 2),
+            7 if source
+                .stored
+                .records
+                .get(TABLES[table])
+                .is_none_or(|record| record.table[2..] == database.tables[table].name) =>
+            {
+                database.swap(table, key / 2);
+            }
             8 => database.cascade(table, key),
             9 => source.copies.doubt(database.tables[table].id),
             10 | 11 => self.crash(),
             12..16 => self.paused_until_ms[table] = database.now_ms + key * 400,
             16..100 => database.write(table, key, i64::from(kind % 4 > 0)),
+            100 | 101 if source.knows(database, table) => database.rename(table),
+            102 | 103 if source.knows(database, table) => database.rename_column(table),
+            104 => source.send_again(table, None, true),
             _ => {}
         }
         self.may_need_user |= kind < 3;
@@ -105,6 +121,7 @@ impl World {
                 _ => {}
             }
         }
+        assert!(!source.has_revealed, "seed {seed}: a masked value was sent");
         if !is_source_running {
             source.release();
         }

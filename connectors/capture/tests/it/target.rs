@@ -1,7 +1,7 @@
 //! One topic, and the copy that a sink keeps of it with `Follower`. The target stores its offset with its rows, and rejects
 //! negative values.
 
-use crate::database::{Row, Rows};
+use crate::database::{KEYS, Row, Rows};
 use levada_connector_api::{
     Diagnostic, Header, Schema, SchemaType, SinkRecord, Value, testkit::record, verify::REPAIR_HEADER,
 };
@@ -10,11 +10,25 @@ use levada_connector_cdc::mirror::{
     follower::{Count, Follower, Outcome, Side, Standing, Step, Stop, TableError, TargetCopy},
 };
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) enum Event {
     Announcement,
     Change(Row),
     Repair(Row),
+    /// A change of a table without a key, with the old value.
+    Keyless(Row, Option<i64>),
+    /// The end of a reload, with the count of its streamed deletes.
+    End(Option<Header>),
+}
+
+/// Removes one row with the old value, and adds the new one even if that is a duplicate.
+fn change_keyless(rows: &mut Rows, (key, new): Row, old: Option<i64>) {
+    let places = || (0..).map(|number| key + number * KEYS);
+    let mut values: Vec<_> = places().map_while(|place| rows.remove(&place)).collect();
+    if let Some(index) = values.iter().position(|value| Some(*value) == old) {
+        values.remove(index);
+    }
+    rows.extend(places().zip(values.into_iter().chain(new)));
 }
 
 #[derive(Default)]
@@ -49,8 +63,8 @@ impl TargetCopy for Target {
 }
 
 impl Target {
-    pub(crate) fn new() -> Self {
-        Self { description: Description { key: vec![1], ..Description::default() }, ..Self::default() }
+    pub(crate) fn new(key: Vec<i32>) -> Self {
+        Self { description: Description { key, ..Description::default() }, ..Self::default() }
     }
 
     pub(crate) fn end_offset(&self) -> i64 {
@@ -59,13 +73,14 @@ impl Target {
 
     pub(crate) fn append(&mut self, mark: Option<Reload>, event: Event) {
         let (value, header) = match event {
-            Event::Announcement => (Value::Null, Some(announcement(&Schema::new(SchemaType::Struct)))),
-            Event::Change((key, _)) => (Value::Int64(key), None),
+            Event::Announcement | Event::End(_) => (Value::Null, Some(announcement(&Schema::new(SchemaType::Struct)))),
+            Event::Change((key, _)) | Event::Keyless((key, _), _) => (Value::Int64(key), None),
             Event::Repair((key, _)) => {
                 (Value::Int64(key), Some(Header { key: REPAIR_HEADER.into(), schema: None, value: Value::Null }))
             }
         };
-        let headers = header.into_iter().chain(mark.map(Reload::header)).collect();
+        let deletes = if let Event::End(deletes) = &event { deletes.clone() } else { None };
+        let headers = header.into_iter().chain(deletes).chain(mark.map(Reload::header)).collect();
         self.topic.push((SinkRecord { headers, ..record("t", 0, self.end_offset(), value) }, event));
     }
 
@@ -103,6 +118,7 @@ impl Target {
                     Event::Change((key, Some(value @ 1..))) | Event::Repair((key, Some(value @ 1..))) => {
                         _ = rows.insert(key, value);
                     }
+                    Event::Keyless(row @ (_, None | Some(1..)), old) => change_keyless(rows, row, old),
                     Event::Change((key, None)) => _ = rows.remove(&key),
                     Event::Repair((key, None)) => self.removed.extend(rows.remove(&key)),
                     _ => return Err(TableError::record("rejected")),
@@ -110,7 +126,14 @@ impl Target {
             }
             Step::Begin => (self.reload_offset, self.staging) = (Some(record.offset), Rows::new()),
             Step::End(mut end) => {
-                let missing = self.rows.iter().filter(|(key, _)| !self.staging.contains_key(key));
+                let is_kept = |key, value| {
+                    if self.description.key.is_empty() {
+                        self.staging.values().any(|new| new == value)
+                    } else {
+                        self.staging.contains_key(key)
+                    }
+                };
+                let missing = self.rows.iter().filter(|(key, value)| !is_kept(*key, *value));
                 let missing: Vec<_> = missing.map(|(_, value)| *value).collect();
                 while let Some(count) = end.next_count() {
                     end.counted(count, if count == Count::Rows { self.rows.len() } else { missing.len() } as u64);

@@ -1,7 +1,7 @@
 //! The worker, which carries out the steps of `Reconciler` and feeds `Freshness`. A crash keeps only the reviews.
 
 use crate::{
-    database::{Database, TABLES},
+    database::{Database, TABLES, index_of},
     source::Source,
     target::Target,
 };
@@ -25,9 +25,21 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
+    fn name(&self, table: usize) -> String {
+        self.source.stored.records[TABLES[table]].table.clone()
+    }
+
     pub(crate) fn facts(&self, table: usize) -> Option<TableFacts> {
         let ((own, review), gap_end_offset) = (self.reviews[table].clone(), self.targets[table].gap_end_offset);
-        let sinks = vec![KeyedSink { name: SINK.to_owned(), is_direct: true, compares: true, review, gap_end_offset }];
+        let obstacle = self.targets[table].stop.as_ref().map(|_| Obstacle::Stopped);
+        let sinks = vec![KeyedSink {
+            name: SINK.to_owned(),
+            is_direct: true,
+            compares: true,
+            review,
+            gap_end_offset,
+            obstacle,
+        }];
         Some(TableFacts { record: self.source.stored.records.get(TABLES[table])?.clone(), is_mirror: true, own, sinks })
     }
 }
@@ -93,7 +105,9 @@ impl Job {
             return Some(if is_discarded && self.repairs == Some(true) { Verdict::Different } else { Verdict::Equal });
         }
         let extra = keys.iter().filter(|key| !database.tables[self.table].rows.contains_key(key)).count();
-        if self.limit.take().is_none_or(|limit| limit.check(target.rows.len() as u64, extra as u64).is_err()) {
+        if database.tables[self.table].is_keyless
+            || self.limit.take().is_none_or(|limit| limit.check(target.rows.len() as u64, extra as u64).is_err())
+        {
             return Some(Verdict::Different);
         }
         source.repair(self.table, keys);
@@ -115,7 +129,7 @@ pub(crate) struct Worker {
 impl Worker {
     /// `levada resync` without a limit on deletes.
     pub(crate) fn resync(&mut self, pipeline: &mut Pipeline, table: usize) {
-        let confirmation = Confirmation([(TABLES[table].to_owned(), DeleteLimit::UNLIMITED)].into());
+        let confirmation = Confirmation([(pipeline.name(table), DeleteLimit::UNLIMITED)].into());
         let wants_reload = pipeline.targets[table].diagnostic().as_ref().is_some_and(awaits_reload);
         pipeline.source.send_again(table, Some(&confirmation), wants_reload);
         self.jobs.retain(|job| job.table != table);
@@ -126,7 +140,7 @@ impl Worker {
         let (now, mut steps) = (Duration::from_millis(pipeline.database.now_ms as u64), Vec::new());
         self.jobs.retain_mut(|job| {
             let Some(outcome) = job.advance(pipeline) else { return true };
-            self.outcomes.insert(TABLES[job.table].to_owned(), outcome);
+            self.outcomes.insert(pipeline.name(job.table), outcome);
             false
         });
         if let Some(batch) = self.batch.take_if(|_| self.jobs.is_empty()) {
@@ -141,7 +155,7 @@ impl Worker {
         let Some(batch) = self.reconciler.next(SOURCE, |_| true, now).filter(|_| self.jobs.is_empty()) else { return };
         let check = batch.check.as_ref();
         let limit = DeleteLimit::new(None, check.is_some_and(|check| check.has_lost_rows));
-        for table in (0..TABLES.len()).filter(|table| batch.tables().contains(TABLES[*table])) {
+        for table in batch.tables().iter().map(|name| index_of(name)) {
             if check.is_none() {
                 pipeline.source.send_again(table, None, false);
             }
@@ -160,7 +174,7 @@ impl Worker {
             committed: target.offset,
             end_offset: target.end_offset(),
         };
-        let condition = |copy: &CopySample| match &pipeline.targets[usize::from(copy.table == TABLES[1])] {
+        let condition = |copy: &CopySample| match &pipeline.targets[index_of(&copy.table)] {
             target if target.gap_end_offset.is_some() => CopyCondition::Differs,
             target if target.stop.is_some() => CopyCondition::Stopped,
             target if target.diagnostic().is_some() => CopyCondition::Differs,

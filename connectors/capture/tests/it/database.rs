@@ -6,7 +6,7 @@ use levada_connector_cdc::{
 };
 use std::collections::BTreeMap;
 
-/// The qualified names of the tables, which are also their topics.
+/// The first qualified names of the tables, which remain their topics. A rename adds a suffix.
 pub(crate) const TABLES: [&str; 2] = ["s.a", "s.b"];
 /// The keys are below this. 1 % of a table is less than one row.
 pub(crate) const KEYS: i64 = 24;
@@ -17,10 +17,20 @@ pub(crate) type Rows = BTreeMap<i64, i64>;
 /// A key and its value, unless it has no row.
 pub(crate) type Row = (i64, Option<i64>);
 
+/// The index of the table that has or had a qualified name.
+pub(crate) fn index_of(name: &str) -> usize {
+    usize::from(name.starts_with(TABLES[1]))
+}
+
 /// An entry of the log, with the id of its table.
 #[derive(Clone, Copy)]
 pub(crate) enum Entry {
-    Row(u64, Row),
+    Row {
+        id: u64,
+        row: Row,
+        old: Option<i64>,
+        column_renames: u64,
+    },
     Cascade(u64),
     /// A statement that only the catalog shows.
     Migration,
@@ -29,6 +39,11 @@ pub(crate) enum Entry {
 #[derive(Default)]
 pub(crate) struct SourceTable {
     pub id: u64,
+    pub name: String,
+    /// If so, the keys of `rows` are unknown to the mirror.
+    pub is_keyless: bool,
+    /// How often its masked column was renamed.
+    pub column_renames: u64,
     pub rows: Rows,
     /// The id and the file of each partition.
     partitions: [(u64, u64); PARTITIONS as usize],
@@ -66,8 +81,9 @@ impl Database {
 
     pub(crate) fn write(&mut self, table: usize, key: i64, sign: i64) {
         if sign != 0 || self.tables[table].rows.contains_key(&key) {
-            let row = self.set(table, key, sign);
-            self.log.push(Entry::Row(self.tables[table].id, row));
+            let (old, row) = (self.tables[table].rows.get(&key).copied(), self.set(table, key, sign));
+            let SourceTable { id, column_renames, .. } = self.tables[table];
+            self.log.push(Entry::Row { id, row, old, column_renames });
         }
     }
 
@@ -88,6 +104,16 @@ impl Database {
         if converts {
             self.convert(table);
         }
+        self.log.push(Entry::Migration);
+    }
+
+    pub(crate) fn rename(&mut self, table: usize) {
+        self.tables[table].name = format!("{}{}", &TABLES[table][2..], self.next_id());
+        self.log.push(Entry::Migration);
+    }
+
+    pub(crate) fn rename_column(&mut self, table: usize) {
+        self.tables[table].column_renames += 1;
         self.log.push(Entry::Migration);
     }
 
@@ -117,14 +143,21 @@ impl Database {
     }
 
     pub(crate) fn see(&self, table: usize) -> SeenTable {
-        let SourceTable { id, partitions, label, .. } = self.tables[table];
+        let SourceTable { id, partitions, label, is_keyless, .. } = self.tables[table];
+        let key = if is_keyless { Vec::new() } else { vec![1] };
         let columns = vec![Column { number: 2, labels: [(1, label.to_string())].into(), ..Column::default() }];
         SeenTable {
             schema: "s".to_owned(),
-            name: TABLES[table][2..].to_owned(),
+            name: self.tables[table].name.clone(),
             topic: TABLES[table].to_owned(),
-            identity: Table { id, files: partitions.into(), columns, key: [1].into(), ..Table::default() },
-            layout: Layout { key: vec![1], ..Layout::default() },
+            identity: Table {
+                id,
+                files: partitions.into(),
+                columns,
+                key: key.iter().copied().collect(),
+                ..Table::default()
+            },
+            layout: Layout { key, ..Layout::default() },
         }
     }
 
@@ -135,10 +168,14 @@ impl Database {
         })
     }
 
-    /// The keys whose state in `copy` the table has not had since a time.
+    /// The keys whose state in `copy` the table has not had since a time. Further rows of a key are at multiples of [`KEYS`].
     pub(crate) fn outdated_keys(&self, table: usize, copy: &Rows, since_ms: i64) -> Vec<i64> {
         let SourceTable { rows, replaced_ms, .. } = &self.tables[table];
-        let is_recent = |key: i64| replaced_ms.get(&(key, copy.get(&key).copied())).is_some_and(|at| *at > since_ms);
-        (0..KEYS).filter(|key| rows.get(key) != copy.get(key) && !is_recent(*key)).collect()
+        let is_recent =
+            |key: i64| replaced_ms.get(&(key % KEYS, copy.get(&key).copied())).is_some_and(|at| *at > since_ms);
+        (0..KEYS)
+            .chain(copy.range(KEYS..).map(|(key, _)| *key))
+            .filter(|key| rows.get(&(key % KEYS)) != copy.get(key) && !is_recent(*key))
+            .collect()
     }
 }
