@@ -248,8 +248,15 @@ impl Copies {
 
     /// Requests a reload of a table, because one of its events may be wrong.
     pub fn doubt(&mut self, table_id: u64) {
-        self.deletes.remove(&table_id);
+        self.count_deletes(table_id);
         self.update(table_id, TableCopy::doubt);
+    }
+
+    /// Called before a copy stops taking changes. Even if its reload has no limit now, a user's request may give it one.
+    fn count_deletes(&mut self, table_id: u64) {
+        if self.fed_by(table_id).is_some_and(|copy| copy.phase == Phase::Following && !copy.layout.key.is_empty()) {
+            self.deletes.insert(table_id, StreamedDeletes::default());
+        }
     }
 
     /// Sends a column as text from the next read on, and requests that read. Returns false if it is sent as text already.
@@ -263,6 +270,9 @@ impl Copies {
             }
             is_new
         };
+        if self.fed_by(table_id).is_some_and(|copy| !copy.is_textual(number, type_id)) {
+            self.count_deletes(table_id);
+        }
         self.update(table_id, change).unwrap_or(false)
     }
 
@@ -289,7 +299,7 @@ impl Copies {
             Phase::Following if !wants_reload && !copy.layout.key.is_empty() => return Resync::InPlace,
             Phase::Following => {
                 (copy.phase, copy.is_limited) = (Phase::Reloading, true);
-                self.deletes.extend((!copy.layout.key.is_empty()).then(|| (copy.table_id, StreamedDeletes::default())));
+                self.count_deletes(copy.table_id);
             }
             Phase::Held | Phase::Gone if !is_confirmed => return Resync::Rejected,
             Phase::Held | Phase::Gone => copy.phase = Phase::Awaiting,
@@ -301,8 +311,8 @@ impl Copies {
         Resync::Reload
     }
 
-    /// If a table's deletes are counted for its reload, the count. It needs every change, also those that the copy skips, and the
-    /// reload must not end before the stream has passed its snapshots.
+    /// If a table's deletes are counted for its reload, the count. It needs every change, also those that the copy skips, and a
+    /// reload with a limit must not end before the stream has passed its snapshots.
     #[inline]
     pub fn streamed_deletes(&mut self, table_id: u64) -> Option<&mut StreamedDeletes> {
         if self.deletes.is_empty() { None } else { self.deletes.get_mut(&table_id) }

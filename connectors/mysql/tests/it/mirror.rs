@@ -16,6 +16,8 @@ fn scenarios(server: &Server) {
     reads_resume_while_rows_change(server);
     tables_without_a_key_are_read_while_they_change(server);
     a_lock_or_an_oversized_row_stops_only_its_table(server);
+    a_byte_without_a_character_leaves_the_other_tables_alone(server);
+    a_reload_counts_the_streamed_deletes(server);
     cascades_read_only_the_affected_rows(server);
     a_cascade_into_a_primary_key_is_reported(server);
     a_table_that_is_restored_without_the_binlog_is_reported(server);
@@ -97,6 +99,19 @@ fn reads_resume_while_rows_change(server: &Server) {
     }
 }
 
+fn a_reload_counts_the_streamed_deletes(server: &Server) {
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY) SELECT n AS id FROM numbers WHERE n <= 9");
+    let mut run = Run::start(server, &[MIRROR, ("snapshot.max.rows.per.second", "8")]);
+    await_equal(&mut run, server, "t");
+    run.signal("execute-snapshot", json!({"data-collections": ["d.t"], "type": "blocking"}));
+    let marked = |run: &Run, mark| run.records.iter().find(|record| Reload::of(&record.headers) == Some(mark)).cloned();
+    run.until("the beginning", |run| marked(run, Reload::Begin).is_some());
+    server.run("INSERT INTO t VALUES (0); DELETE FROM t WHERE id <= 3; INSERT INTO t VALUES (3)");
+    await_equal(&mut run, server, "t");
+    let end = marked(&run, Reload::EndWithinLimit).unwrap();
+    assert!(end.headers.iter().any(|header| header.value == Value::string("rows:2")), "{end:?}");
+}
+
 fn tables_without_a_key_are_read_while_they_change(server: &Server) {
     for engine in ["InnoDB", "MyISAM"] {
         server.reset(&format!(
@@ -129,6 +144,49 @@ fn a_lock_or_an_oversized_row_stops_only_its_table(server: &Server) {
     await_equal(&mut run, server, "t");
     run.until("the end of the report", |run| !run.has_problem("stopped"));
     assert_eq!(count(&run, "u t 1|x") + count(&run, "r t 1|x"), 0);
+}
+
+fn a_byte_without_a_character_leaves_the_other_tables_alone(server: &Server) {
+    server.reset(
+        "CREATE TABLE a (id INT PRIMARY KEY); CREATE TABLE t (id INT PRIMARY KEY, v TEXT CHARSET cp1250, w TEXT)",
+    );
+    let mut run = Run::start(server, &[MIRROR]);
+    await_equal(&mut run, server, "t");
+    server.run("INSERT INTO t VALUES (1, x'81', x'EDA080'); INSERT INTO a VALUES (1)");
+    await_equal(&mut run, server, "a");
+    server.run("UPDATE t SET v = 'a', w = 'b'");
+    run.signal("execute-snapshot", json!({"data-collections": ["d.t"]}));
+    await_equal(&mut run, server, "t");
+}
+
+#[test]
+#[ignore = "keeps the stream behind for a minute"]
+fn a_large_table_without_a_key_is_read_while_the_stream_is_behind() {
+    let server = &Server::mariadb(&[]);
+    server.reset(
+        "CREATE TABLE a (id INT AUTO_INCREMENT PRIMARY KEY, v LONGTEXT);
+         CREATE TABLE t (n INT, v LONGTEXT); INSERT INTO t SELECT n, REPEAT('x', 100000) FROM numbers WHERE n <= 600",
+    );
+    let mut run = Run::start(server, &[MIRROR, ("max.batch.size", "1")]);
+    run.until("the first read", |run| run.records.len() > 600 && is_settled(run));
+    let insert = || drop(server.run("INSERT INTO a (v) VALUES (REPEAT('y', 200000))"));
+    (0..100).for_each(|_| insert());
+    run.signal("execute-snapshot", json!({"data-collections": ["d.t"]}));
+    let mut marks = Vec::new();
+    // Each event takes 200 ms, and is replaced by another one.
+    while marks.last().is_none_or(|mark: &Reload| mark.delete_limit().is_none()) {
+        run.records.clear();
+        run.poll().unwrap();
+        for record in &run.records {
+            marks.extend(Reload::of(&record.headers));
+            if &*record.topic == "p.d.a" {
+                insert();
+                std::thread::sleep(std::time::Duration::from_millis(200));
+            }
+        }
+        assert!(marks.iter().filter(|mark| **mark == Reload::Begin).count() <= 1, "the read has begun again");
+    }
+    assert_eq!(marks.iter().filter(|mark| **mark == Reload::Row).count(), 1 + 600, "a truncation and the rows");
 }
 
 fn cascades_read_only_the_affected_rows(server: &Server) {

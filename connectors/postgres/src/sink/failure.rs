@@ -1,7 +1,10 @@
 //! Classifies the sink's errors, mainly by SQLSTATE.
 
-use crate::{error::Error, jdbc::messages};
-use levada_connector_api::{ConnectorError, ErrorKind as Kind};
+use crate::{
+    error::{Error, LOCK_NOT_AVAILABLE},
+    jdbc::messages,
+};
+use levada_connector_api::{ConnectorError, ErrorKind as Kind, Remedy};
 use levada_connector_kit::jdbc::sink::{
     KeyNames, columns::Mismatch, database::SinkError, naming::TableName, retry::ErrorClass,
 };
@@ -11,6 +14,8 @@ use std::io::ErrorKind;
 pub(super) const FOREIGN_KEY_FIX: &str = "; topics are not written in step, so a row can arrive before the row that it references. \
     If the source enforces this foreign key, run ALTER ROLE ... SET session_replication_role = replica for the sink's user as a \
     superuser, and restart the task";
+
+const LOCK_HOLDERS: &str = "SELECT pid, mode, relation::regclass FROM pg_locks WHERE granted AND relation >= 16384;";
 
 /// Why the sink failed to plan or write.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +54,10 @@ impl SinkError for Failure {
 
     fn into_connector_error(self, keys: KeyNames) -> ConnectorError {
         match self {
+            Self::Server(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => {
+                let list = Remedy::sql("another session holds a lock. To find it, run in the target", LOCK_HOLDERS);
+                ConnectorError::retriable(format!("{error}; {list}"))
+            }
             Self::Server(error) if classify(&error).is_transient() => {
                 ConnectorError::retriable(messages::text(&error, keys.user))
             }

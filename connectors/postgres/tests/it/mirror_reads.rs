@@ -73,17 +73,31 @@ fn a_lock_on_a_table_with_large_values_stops_only_that_table() {
     mirror.assert_equal("t");
 }
 
+#[levada_server_test::needs_server]
 #[test]
-#[ignore = "reads a row of 120 MB; part of make test-long"]
 fn a_row_that_exceeds_its_topic_stops_only_its_table() {
-    let mut mirror = Mirror::new(
+    let mut mirror = Mirror::with(
         Server::start(),
-        "CREATE TABLE t (id int PRIMARY KEY, a text, b text, c text, d text); CREATE TABLE other (id int PRIMARY KEY)",
+        "CREATE TABLE t (id int PRIMARY KEY, a text, b text); CREATE TABLE other (id serial PRIMARY KEY)",
+        &[("value.converter", "org.apache.kafka.connect.json.JsonConverter")],
     );
-    mirror.sql("INSERT INTO t SELECT 1, x, x, x, x FROM repeat('x', 30000000) x; INSERT INTO other VALUES (1)");
-    mirror.settle();
-    mirror.assert_equal("other");
-    assert!(mirror.has_problem("table public.t is stopped: a row of table"));
+    mirror.run.as_ref().unwrap().context.set_max_record_bytes(1_000_000);
+    // The last update lacks the value of `a`, which the source adds.
+    for (id, change) in [
+        ("1", "INSERT INTO t VALUES (1, repeat('x', 1100000))"),
+        ("2", r"UPDATE t SET a = repeat(E'\x01', 200000)"),
+        ("3", "UPDATE t SET b = repeat('y', 600000)"),
+    ] {
+        mirror.sql(&format!("{change}; INSERT INTO other DEFAULT VALUES"));
+        mirror.poll_until("the report", |mirror| mirror.has_problem("table public.t is stopped: a row has about"));
+        mirror.settle();
+        mirror.assert_equal("other");
+        assert!(mirror.copy("t").lines().iter().all(|line| line.len() < 700_000 && !line.contains('\x01')));
+        mirror.sql("UPDATE t SET a = repeat('x', 600000), b = NULL");
+        assert_eq!(mirror.resync(id, &["public.t"], true), json!([]));
+        mirror.settle();
+        mirror.assert_equal("t");
+    }
 }
 
 #[test]

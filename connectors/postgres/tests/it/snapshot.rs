@@ -93,6 +93,18 @@ fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
         run.commit().unwrap();
     }
     assert!(seen < 100_000, "it is in the midst of it");
+    // Of the finished ranges, only the rows that are updated below have to be read again.
+    let stored = offsets.get(&partition()).unwrap();
+    let unchanged = |pages: &serde_json::Value| {
+        let query = format!(
+            "SELECT count(*) FROM big WHERE id % 3 > 0 AND (ctid::text::point)[0] BETWEEN {} AND {} - 1",
+            pages[1], pages[2]
+        );
+        server.sql(&query).parse::<usize>().unwrap()
+    };
+    let spared: usize =
+        stored["levada_snapshot"]["current"][0]["pages"].as_array().unwrap().iter().map(unchanged).sum();
+    assert!(spared > 1000, "{stored:?}");
     // What is not committed is lost, as with a crash.
     run.stop();
     server.sql("UPDATE big SET v = 1 WHERE id % 3 = 0; DELETE FROM big WHERE id % 1000 = 0; INSERT INTO big VALUES (1000001, 5, '')");
@@ -100,7 +112,10 @@ fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
     let mut again = 0;
     loop {
         let records = run.poll().unwrap();
-        again += records.iter().filter(|record| json(&record.value)["op"] == "r").count();
+        again += records
+            .iter()
+            .filter(|record| &*record.topic == "p.public.big" && json(&record.value)["op"] == "r")
+            .count();
         apply(&records);
         run.commit().unwrap();
         if records.iter().any(|record| json(&record.key)["id"] == json!(1_000_001) && json(&record.value)["op"] == "c")
@@ -108,7 +123,7 @@ fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
             break;
         }
     }
-    assert!(again < 90_000, "finished ranges are not read again: {again}");
+    assert!(again <= 100_001 - spared, "finished ranges are not read again: {again}");
     let expected = server.sql("SELECT count(*), sum(v), sum(id::bigint * (v + 1)) FROM big");
     let sums = format!(
         "{}|{}|{}",

@@ -139,7 +139,8 @@ impl MirrorReads {
         // The copy skips the changes that its first snapshot has seen, so rows as of that snapshot need not wait for them.
         let has_same_snapshot =
             !opened.is_standby && before.read.as_ref().is_some_and(|read| read.snapshot == opened.point.snapshot);
-        let counts_deletes = capture.planner.copies.streamed_deletes(oid.into()).is_some();
+        let counts_deletes =
+            before.end_of_read() != Some(Reload::End) && capture.planner.copies.streamed_deletes(oid.into()).is_some();
         let until = if (is_first || has_same_snapshot) && !counts_deletes { 0 } else { opened.point.until };
         if is_first {
             self.remove(capture, parts, oid);
