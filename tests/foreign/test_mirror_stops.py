@@ -30,3 +30,36 @@ def test_a_large_value_survives_two_key_changes(pipe):  # noqa: F811
     pipe.source.sql("UPDATE pages SET id = 2; UPDATE pages SET n = 2; UPDATE pages SET id = 3")
     pipe.wait_until_equal()
     pipe.wait_until_settled()
+
+
+SLOW_TRIGGERS = {
+    "postgres": """CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS
+                   'BEGIN WHILE NOT EXISTS (SELECT FROM gate) LOOP PERFORM pg_sleep(0.1); END LOOP; RETURN NEW; END';
+                   CREATE TABLE gate (n int); CREATE TRIGGER slow BEFORE UPDATE ON items FOR EACH ROW EXECUTE FUNCTION slow();
+                   ALTER TABLE items ENABLE ALWAYS TRIGGER slow""",
+    "mariadb": """SET GLOBAL max_connect_errors = 77;\nDELIMITER //
+                  CREATE TRIGGER copy.slow BEFORE UPDATE ON copy.items FOR EACH ROW
+                  WHILE @@GLOBAL.max_connect_errors = 77 DO DO SLEEP(0.1); END WHILE //""",
+}
+# The triggers wait for these statements, which need no lock.
+RELEASES = {"postgres": "INSERT INTO gate VALUES (1)", "mariadb": "SET GLOBAL max_connect_errors = DEFAULT"}
+
+
+def check_slow_table(pipe, keys):  # noqa: F811
+    kind, sql = ("postgres", pipe.target.database.sql) if pipe.target.has_postgres_text else ("mariadb", pipe.target.server.sql)
+    pipe.source.sql(KEYED.format(t="items"), KEYED.format(t="a"), KEYED.format(t="z"))
+    pipe.start(keys, {**keys, "mirror.table.timeout.ms": "1000"})
+    pipe.wait_until_equal()
+    sql(SLOW_TRIGGERS[kind])
+    for number in range(2):
+        pipe.source.sql("; ".join(f"UPDATE {table} SET n = {number}" for table in ("a", "items", "z")))
+        wait_for_cause(pipe, SINK, "public.items is slow")
+        pipe.wait_until_equal(["a", "z"])
+    sql(RELEASES[kind])
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+
+
+@pytest.mark.parametrize("pipe", ["postgres", pytest.param("mariadb", marks=pytest.mark.long)], indirect=True)
+def test_a_slow_table_is_named_and_holds_up_no_other(pipe):  # noqa: F811
+    check_slow_table(pipe, {})

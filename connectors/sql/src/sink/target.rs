@@ -4,6 +4,7 @@ use crate::{
     connection::Connection,
     endpoint::{Access, Endpoint},
     error::{Class, Error, Result},
+    literal,
 };
 use levada_connector_api::{Config, ConnectorError, Diagnostic, SinkTaskContext};
 use levada_connector_kit::{
@@ -17,12 +18,15 @@ use levada_connector_kit::{
     },
     problems::Problems,
 };
-use std::{fmt::Display, sync::Arc};
+use std::{cell::Cell, fmt::Display, sync::Arc, time::Duration};
+use tokio::time::timeout;
 
 /// MySQL's error for the victim of a deadlock.
 const DEADLOCK: u32 = 1213;
 /// While a mirrored table waits for a lock, the task's other tables wait too. Waiting DDL also blocks the table's readers.
 pub(super) const LOCK_TIMEOUT_S: u32 = 5;
+/// The time limit for ending the session of an interrupted batch.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn entry_points() -> EntryPoints {
     EntryPoints::of::<Target>()
@@ -35,7 +39,26 @@ pub(super) struct Target {
     pub placeholder: Placeholder,
 }
 
+pub(super) struct Dialer {
+    pub problems: Arc<Problems>,
+    /// The name of a lock that only the current session holds, as a literal. Unlike a connection id, it cannot mean another
+    /// client's session after a restart or a failover.
+    session_lock: Cell<Option<String>>,
+}
+
 impl Target {
+    /// Ends the session that holds a named lock.
+    async fn kill(&self, lock: &str) -> Result<()> {
+        let (action, mut connection) =
+            ("a session cannot be ended", self.endpoint().connect(Access::Write, None).await?);
+        let holder = connection.rows(action, format!("SELECT IS_USED_LOCK({lock})")).await?;
+        if let Some(id) = holder.first().and_then(|row| row.number(0)) {
+            connection.run(action, format!("KILL {id}")).await?;
+        }
+        connection.close().await;
+        Ok(())
+    }
+
     pub(super) fn endpoint(&self) -> Endpoint<'_> {
         let Settings { url, user, password, keys, .. } = &self.settings;
         Endpoint { url, user: user.as_deref(), user_key: keys.user, password: password.as_ref() }
@@ -44,7 +67,7 @@ impl Target {
 
 impl Database for Target {
     type Error = Error;
-    type Dialer = Arc<Problems>;
+    type Dialer = Dialer;
     type Connection = Connection;
 
     const RETRY_UNIT: &'static str = "times";
@@ -61,11 +84,11 @@ impl Database for Target {
         &self.settings
     }
 
-    fn dialer(&self, problems: Arc<Problems>) -> Result<Arc<Problems>> {
-        Ok(problems)
+    fn dialer(&self, problems: Arc<Problems>) -> Result<Dialer> {
+        Ok(Dialer { problems, session_lock: Cell::default() })
     }
 
-    async fn connect(&self, problems: &Arc<Problems>) -> Result<Connection> {
+    async fn connect(&self, Dialer { problems, session_lock }: &Dialer) -> Result<Connection> {
         let access = if self.settings.create { Access::Create } else { Access::Write };
         let mut connection = self.endpoint().connect(access, Some(problems)).await?;
         // Each mirrored table has its own topic, so a row can arrive before the row that it references.
@@ -76,13 +99,16 @@ impl Database for Target {
                 let sql =
                     format!("SET lock_wait_timeout = {LOCK_TIMEOUT_S}, innodb_lock_wait_timeout = {LOCK_TIMEOUT_S}");
                 connection.run("the lock timeouts cannot be set", sql).await?;
+                let sql = "SET @levada_session = UUID(); SELECT @levada_session, GET_LOCK(@levada_session, 0)";
+                let rows = connection.rows("the session cannot be named", sql).await?;
+                session_lock.set(rows.first().map(|row| literal::string(connection.backend, &row.text(0))));
             }
         }
         Ok(connection)
     }
 
-    fn retries_connect(problems: &Arc<Problems>, error: &Error, _context: &dyn SinkTaskContext) -> bool {
-        problems.set("batch", vec![Diagnostic::stalled(format!("{error}. The task retries"))]);
+    fn retries_connect(dialer: &Dialer, error: &Error, _context: &dyn SinkTaskContext) -> bool {
+        dialer.problems.set("batch", vec![Diagnostic::stalled(format!("{error}. The task retries"))]);
         true
     }
 
@@ -92,6 +118,18 @@ impl Database for Target {
             RetryEvent::Immediate => tracing::info!(%error, "the batch is retried"),
             RetryEvent::Replan => {}
         }
+    }
+
+    async fn supervise(&self, dialer: &Dialer, work: impl Future<Output = Option<Result<()>>>) -> Option<Result<()>> {
+        let result = work.await;
+        // Otherwise the server would keep running the interrupted statement, and hold its locks.
+        if result.is_none()
+            && let Some(lock) = dialer.session_lock.take()
+        {
+            let killed = timeout(KILL_TIMEOUT, Box::pin(self.kill(&lock))).await;
+            tracing::debug!(done = matches!(killed, Ok(Ok(()))), "an interrupted batch is cancelled");
+        }
+        result
     }
 
     async fn close(connection: Connection) {

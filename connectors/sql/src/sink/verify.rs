@@ -1,6 +1,9 @@
 //! Reads the target's rows for a verification, and predicts what a column holds after a write.
 
-use super::{schema::ColumnWriter, target::Target};
+use super::{
+    schema::ColumnWriter,
+    target::{Dialer, Target},
+};
 use crate::{
     catalog::{Column, Table},
     column_type::Kind as Type,
@@ -13,18 +16,14 @@ use levada_connector_api::{
     Value,
     verify::{Cell, Kind, Row},
 };
-use levada_connector_kit::{
-    jdbc::{
-        Backend,
-        sink::{
-            columns::Mismatch,
-            encode::{integer, number},
-            verify::{Scan, Stored, Verify},
-        },
+use levada_connector_kit::jdbc::{
+    Backend,
+    sink::{
+        columns::Mismatch,
+        encode::{integer, number},
+        verify::{Scan, Stored, Verify},
     },
-    problems::Problems,
 };
-use std::sync::Arc;
 
 const ACTION: &str = "the table cannot be read";
 
@@ -129,8 +128,8 @@ impl Verify for Target {
         Ok(())
     }
 
-    async fn connect_to_read(&self, problems: &Arc<Problems>) -> Result<Connection> {
-        self.endpoint().connect(Access::Read, Some(problems)).await
+    async fn connect_to_read(&self, dialer: &Dialer) -> Result<Connection> {
+        self.endpoint().connect(Access::Read, Some(&dialer.problems)).await
     }
 }
 

@@ -73,7 +73,7 @@ pub trait Database: Sized + Send + 'static {
     fn log_retry(event: RetryEvent, error: &dyn Display);
 
     /// Runs one attempt at a batch. A driver can add a time limit, and clean up after an interruption. `work` returns `None` if it
-    /// was interrupted because the task must stop.
+    /// was interrupted, because the task must stop or a table is slow.
     async fn supervise(
         &self,
         _dialer: &Self::Dialer,

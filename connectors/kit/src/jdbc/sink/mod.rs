@@ -42,10 +42,13 @@ mod plan_cache;
 pub mod preview;
 pub mod retry;
 pub mod route;
+mod session;
+mod slow_tables;
 mod srid;
 mod task;
 mod typing;
 pub mod verify;
+mod watchdog;
 
 pub use config::{FieldFilter, InsertMode, MirrorSettings, PkMode, Settings};
 pub(super) use connector::JdbcSink;

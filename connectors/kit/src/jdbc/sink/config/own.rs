@@ -48,6 +48,10 @@ pub(crate) struct OwnConfig {
     /// a reset leaves alone. `levada mirror` sets it. Do not change it.
     #[config(key = "mirror.id", importance = "low", group = "Levada")]
     pub mirror_id: Option<String>,
+    /// With `preset=mirror`, how long one write of a table may hold up the other tables. The table is then reported, and
+    /// continues on a connection of its own, except in SQLite. 0 sets no limit.
+    #[config(key = "mirror.table.timeout.ms", default = "10000", min = 0, importance = "low", group = "Levada")]
+    pub table_timeout_ms: i32,
     /// Delivery guarantee. `transaction` stores the offsets in a database table, in the same transaction as the rows,
     /// so that no record is written twice, even after a crash. `none` gives at-least-once delivery.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]

@@ -2,6 +2,7 @@
 
 use super::Dialect;
 use levada_connector_api::{Config, Preset, config::KeyError};
+use std::time::Duration;
 
 /// The keys that name tables.
 const NAMING_KEYS: [&str; 2] = ["collection.name.format", "table.name.format"];
@@ -15,6 +16,8 @@ pub struct MirrorSettings {
     pub adopts_tables: bool,
     /// Whether a key names the tables, which otherwise keep the source's names.
     pub has_naming_key: bool,
+    /// How long one table may hold up the others; zero for no limit.
+    pub table_timeout: Duration,
 }
 
 fn value<'a>(config: &'a Config, key: &str) -> &'a str {

@@ -328,6 +328,7 @@ impl Settings {
                 drops_columns: given.own.drop_columns,
                 adopts_tables: given.own.adopt_tables,
                 has_naming_key: false,
+                table_timeout: Duration::from_millis(given.own.table_timeout_ms as u64),
             }),
             typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
                 .validating(given.own.validate_schema),

@@ -20,6 +20,7 @@ use crate::{
         database::DriverResult,
         event,
         route::{Route, Translation},
+        watchdog::Watchdog,
     },
 };
 use levada_connector_api::{Diagnostic, Result, Schema, SinkRecord, SinkTaskContext, TopicPartition};
@@ -81,6 +82,17 @@ impl Tables {
         self.has_store = false;
     }
 
+    /// Continues a topic that another session has written.
+    pub(in crate::jdbc::sink) fn take_over(&mut self, other: &Self, topic: &str) {
+        self.forget(topic);
+        for (own, other) in
+            [(&mut self.warnings, &other.warnings), (&mut self.gaps, &other.gaps), (&mut self.notices, &other.notices)]
+        {
+            own.remove(topic);
+            own.extend(other.get(topic).map(|report| (topic.to_owned(), report.clone())));
+        }
+    }
+
     /// Called when the runtime will not deliver the current batch again.
     pub(in crate::jdbc::sink) fn end_batch(&mut self) {
         self.next.clear();
@@ -115,9 +127,11 @@ impl Tables {
         database: &D,
         connection: &mut D::Connection,
         writer: &mut Writer<D>,
+        watchdog: &Watchdog,
         records: &[SinkRecord],
     ) -> DriverResult<(), D> {
         writer.store(connection, &[]).await?;
+        watchdog.enter(records.first().map(SinkRecord::original_topic));
         let records = self.remaining(records);
         let mut rest = &records[records.partition_point(|record| writer.has_stored(record))..];
         while let Some(first) = rest.first() {

@@ -1,0 +1,249 @@
+//! One connection of a task, with the state that belongs to it. It retries after transient errors.
+
+use super::{
+    Dialect,
+    batch::Writer,
+    database::{Database, DriverResult, RetryEvent, SinkError},
+    mirror::{Mirroring, TableError, Tables},
+    retry::{Action, ErrorClass, Retries},
+    watchdog::{Watchdog, cancelled},
+};
+use crate::{jdbc::runtime::runtime, problems::Problems};
+use levada_connector_api::{
+    Config, ConnectorError, Diagnostic, ErrorKind, Result, SinkRecord, SinkTaskContext, TopicPartition,
+};
+use std::{collections::HashMap, sync::Arc};
+use tokio::{runtime::Runtime, time::sleep};
+
+#[derive(Clone, Copy)]
+pub(super) enum Work<'a> {
+    /// Writes records. The map says, by index, why some could not be given a schema.
+    Put(&'a [SinkRecord], &'a HashMap<usize, String>),
+    /// Claims new partitions, and stores consumed offsets.
+    Store(&'a [(TopicPartition, i64)]),
+    /// Claims new partitions, and reads what is stored about mirrored tables.
+    Open,
+    /// Writes the records of one mirrored table.
+    Table(&'a [SinkRecord]),
+}
+
+/// Why a mirrored table was not written, although the others can be.
+pub(super) enum Halt {
+    Failed(TableError),
+    /// Its write was cancelled after `mirror.table.timeout.ms`.
+    Slow,
+}
+
+pub(super) struct Session<D: Mirroring> {
+    connection: Option<D::Connection>,
+    /// Whether the last attempt had a connection. If not, no table has caused its error.
+    has_connected: bool,
+    dialer: D::Dialer,
+    runtime: Runtime,
+    pub database: D,
+    pub writer: Writer<D>,
+    /// Set under `preset=mirror`.
+    pub tables: Option<Tables>,
+    pub watchdog: Watchdog,
+    retries: Retries,
+    context: Arc<dyn SinkTaskContext>,
+    problems: Arc<Problems>,
+}
+
+impl<D: Mirroring> Session<D> {
+    /// Creates a session, which connects when it gets work.
+    pub(super) fn new(
+        dialect: Dialect,
+        config: &Config,
+        context: Arc<dyn SinkTaskContext>,
+        problems: Arc<Problems>,
+    ) -> Result<Self> {
+        let convert = |error: D::Error| error.into_connector_error(dialect.key_names());
+        let database = D::new(dialect, config).map_err(convert)?;
+        let settings = database.settings();
+        Ok(Self {
+            connection: None,
+            has_connected: false,
+            dialer: database.dialer(Arc::clone(&problems)).map_err(convert)?,
+            runtime: runtime()?,
+            writer: Writer::new(settings, Arc::clone(&context))?,
+            tables: settings.mirror.map(|_| Tables::new(settings, Arc::clone(&context))).transpose()?,
+            watchdog: Watchdog::new(settings.mirror.map(|mirror| mirror.table_timeout).unwrap_or_default()),
+            retries: Retries::default(),
+            database,
+            context,
+            problems,
+        })
+    }
+
+    /// Does [`Work::Open`] until it succeeds, because the runtime does not retry `open`.
+    pub(super) fn open(&mut self) -> Result<()> {
+        loop {
+            match self.run(Work::Open) {
+                Err(error) if error.kind == ErrorKind::Retriable => D::log_retry(RetryEvent::Claim, &error),
+                result => return result.map(drop),
+            }
+            self.runtime.block_on(async {
+                tokio::select! {
+                    () = sleep(self.database.settings().retry_backoff) => Ok(()),
+                    () = cancelled(&*self.context) => Err(ConnectorError::cancelled()),
+                }
+            })?;
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            self.runtime.block_on(D::close(connection));
+        }
+    }
+
+    /// The records of one partition that an earlier attempt at the batch has not dealt with.
+    pub(super) fn remaining<'r>(&self, records: &'r [SinkRecord]) -> &'r [SinkRecord] {
+        self.tables.as_ref().map_or(records, |tables| tables.remaining(records))
+    }
+
+    /// Gives up a [`Work::Table`], and returns the index of its first unwritten record.
+    pub(super) fn abandon(&mut self, records: &[SinkRecord]) -> usize {
+        let Some(first) = records.first() else { return 0 };
+        let (offset, done) = (self.writer.abandon(first), records.len() - self.remaining(records).len());
+        self.tables.iter_mut().for_each(|tables| tables.forget(first.original_topic()));
+        (done..records.len()).find(|index| Some(records[*index].offset) >= offset).unwrap_or(0)
+    }
+
+    /// Does the work, with immediate retries where they can help. After a retriable error the runtime calls again.
+    /// Returns the cause if an error stops only the table of a [`Work::Table`].
+    pub(super) fn run(&mut self, work: Work<'_>) -> Result<Option<Halt>> {
+        self.retries.start_call();
+        loop {
+            let was_connected = self.connection.is_some();
+            let Err(error) = self.attempt(work) else {
+                self.retries = Retries::default();
+                self.problems.set("batch", Vec::new());
+                self.problems.set("srid", self.writer.lost_srids.problems());
+                return Ok(None);
+            };
+            if self.watchdog.has_interrupted() {
+                return Ok(Some(Halt::Slow));
+            }
+            let (class, settings) = (error.classify(), self.database.settings());
+            let (max, key) = (settings.max_retries, settings.keys.max_retries);
+            if class == ErrorClass::Altered {
+                D::log_retry(RetryEvent::Replan, &error);
+                self.writer.plans.clear();
+            }
+            let action = self.retries.failed(class, was_connected, max);
+            let is_own = self.has_connected && matches!(work, Work::Table(_));
+            if let Some(kind) = D::table_error_kind(&error).filter(|_| is_own)
+                && !matches!(action, Action::Retry | Action::Reload)
+            {
+                self.retries = Retries::default();
+                let error = error.into_connector_error(settings.keys);
+                return Ok(Some(Halt::Failed(
+                    TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, error.message)),
+                )));
+            }
+            match action {
+                Action::Retry if class == ErrorClass::Altered => {}
+                Action::Retry => D::log_retry(RetryEvent::Immediate, &error),
+                Action::Reload => {
+                    self.writer.plans.clear();
+                    if let Some(connection) = &mut self.connection {
+                        D::reset(connection);
+                    }
+                }
+                Action::BackOff => {
+                    let (error, unit) = (error.into_connector_error(settings.keys), D::RETRY_UNIT);
+                    let text = format!("{}. The batch is retried up to {max} {unit} ({key})", error.message);
+                    self.problems.set("batch", vec![Diagnostic::stalled(text)]);
+                    self.context.set_retry_backoff(settings.retry_backoff);
+                    return Err(error);
+                }
+                Action::GiveUp(failures) => {
+                    let text = format!("a batch failed {failures} times in a row ({key}={max}): {error}");
+                    return Err(ConnectorError::retries_used_up(text, ConnectorError::retriable(error.to_string())));
+                }
+                // The credentials may have been rotated, and only a new task gets them from their config provider.
+                Action::Fail if self.tables.is_some() && !self.has_connected && !self.context.cancelled() => {
+                    let restart = ConnectorError::retriable("a restart of the task reads its credentials again");
+                    return Err(ConnectorError::retries_used_up(
+                        error.into_connector_error(settings.keys).message,
+                        restart,
+                    ));
+                }
+                Action::Fail => return Err(error.into_connector_error(settings.keys)),
+            }
+        }
+    }
+
+    /// Makes one attempt. An interrupted attempt drops its connection, which rolls back the open transaction.
+    fn attempt(&mut self, work: Work<'_>) -> DriverResult<(), D> {
+        let Self {
+            connection: kept,
+            has_connected,
+            dialer,
+            runtime,
+            database,
+            writer,
+            tables,
+            watchdog,
+            context,
+            problems,
+            ..
+        } = self;
+        let (database, dialer, watchdog, context) = (&*database, &*dialer, &*watchdog, &**context);
+        watchdog.enter(None);
+        *has_connected = false;
+        let body = Box::pin(async {
+            let mut connection = if let Some(open) = kept.take().filter(|connection| !D::is_closed(connection)) {
+                open
+            } else {
+                writer.connection_lost();
+                connect(database, dialer, context).await?
+            };
+            *has_connected = true;
+            let result = match (work, tables) {
+                (Work::Table(records), Some(tables)) => {
+                    tables.write(database, &mut connection, writer, watchdog, records).await
+                }
+                (Work::Table(records), None) => writer.write(database, &mut connection, records, &HashMap::new()).await,
+                (Work::Open, tables) => match (writer.store(&mut connection, &[]).await, tables) {
+                    (Ok(()), Some(tables)) => tables.open(database, &mut connection).await,
+                    (claimed, _) => claimed,
+                },
+                (Work::Put(records, untyped), _) => writer.write(database, &mut connection, records, untyped).await,
+                (Work::Store(consumed), _) => writer.store(&mut connection, consumed).await,
+            };
+            if result.as_ref().err().is_none_or(SinkError::keeps_connection) {
+                *kept = Some(connection);
+            }
+            result
+        });
+        let interruptible = async {
+            tokio::select! {
+                result = body => Some(result),
+                () = watchdog.interruption(context, problems) => None,
+            }
+        };
+        let result = runtime.block_on(database.supervise(dialer, interruptible));
+        Watchdog::clear(problems);
+        result.unwrap_or_else(|| Err(ConnectorError::cancelled().into()))
+    }
+}
+
+async fn connect<D: Database>(
+    database: &D,
+    dialer: &D::Dialer,
+    context: &dyn SinkTaskContext,
+) -> DriverResult<D::Connection, D> {
+    let (attempts, backoff) = database.settings().attempts;
+    for _ in 1..attempts {
+        match database.connect(dialer).await {
+            Err(error) if error.classify().is_transient() && D::retries_connect(dialer, &error, context) => {
+                sleep(backoff).await;
+            }
+            result => return result,
+        }
+    }
+    database.connect(dialer).await
+}

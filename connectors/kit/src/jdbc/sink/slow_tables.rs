@@ -1,0 +1,151 @@
+//! Writes the batches of slow mirrored tables in the background, each on a connection of its own.
+//!
+//! The partition's claim moves with the batch. Claiming it again fences the connection whose write was cancelled, and shows
+//! which records that one has committed.
+
+use super::{
+    Dialect,
+    mirror::{Mirroring, TableError, TableErrorKind},
+    session::{Halt, Session, Work},
+};
+use crate::{jdbc::Backend, problems::Problems};
+use levada_connector_api::{Config, ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Further slow tables hold up the others.
+const MAX_CONNECTIONS: usize = 4;
+/// A table stays in the background for this many timeouts after a slow batch, so that its next one holds up no other table.
+const PROBATION: u32 = 3;
+
+/// The offset after a batch, or its first unwritten record and the cause.
+pub(super) type Outcome = Result<i64, Box<(SinkRecord, TableError)>>;
+
+struct Job<D: Mirroring> {
+    thread: JoinHandle<(Session<D>, Outcome, Duration)>,
+    abort: Arc<AtomicBool>,
+}
+
+pub(super) struct SlowTables<D: Mirroring> {
+    dialect: Dialect,
+    config: Config,
+    context: Arc<dyn SinkTaskContext>,
+    jobs: BTreeMap<TopicPartition, Job<D>>,
+    slow_until: BTreeMap<TopicPartition, Instant>,
+}
+
+impl<D: Mirroring> SlowTables<D> {
+    pub(super) fn new(dialect: Dialect, config: Config, context: Arc<dyn SinkTaskContext>) -> Self {
+        Self { dialect, config, context, jobs: BTreeMap::new(), slow_until: BTreeMap::new() }
+    }
+
+    /// Whether moving a table out of `main` is possible, and would help another. SQLite has only one writer, and without the
+    /// offset table a cancelled write could be repeated.
+    pub(super) fn has_room(&self, main: &Session<D>) -> bool {
+        self.jobs.len() < MAX_CONNECTIONS
+            && main.database.settings().url.backend != Backend::Sqlite
+            && main.writer.ledger.as_ref().is_some_and(|ledger| ledger.claims.held.len() > 1)
+    }
+
+    /// The partitions whose batches are being written.
+    pub(super) fn writing(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.jobs.keys()
+    }
+
+    pub(super) fn is_writing(&self, partition: &TopicPartition) -> bool {
+        self.jobs.contains_key(partition)
+    }
+
+    /// The partitions whose last batches were slow and recent.
+    pub(super) fn recent(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.slow_until.iter().filter(|(_, until)| Instant::now() < **until).map(|(partition, _)| partition)
+    }
+
+    /// Takes a partition from `main`, and starts to write its records.
+    pub(super) fn start(
+        &mut self,
+        main: &mut Session<D>,
+        partition: TopicPartition,
+        records: Vec<SinkRecord>,
+    ) -> Result<()> {
+        let mut session =
+            Session::new(self.dialect, &self.config, Arc::clone(&self.context), Arc::new(Problems::new(drop)))?;
+        hand_over(main, &mut session, &partition, true);
+        let (abort, started) = (Arc::clone(&session.watchdog.abort), Instant::now());
+        let thread = thread::Builder::new().name("slow-table".to_owned()).spawn(move || {
+            let outcome = write(&mut session, &records);
+            session.close();
+            (session, outcome, started.elapsed())
+        });
+        let thread = thread.map_err(|error| ConnectorError::fatal("no thread can be started").caused_by(error))?;
+        self.jobs.insert(partition, Job { thread, abort });
+        Ok(())
+    }
+
+    /// Returns the partitions whose batches have ended to `main`.
+    pub(super) fn take_finished(&mut self, main: &mut Session<D>) -> Result<Vec<(TopicPartition, Outcome)>> {
+        let mut finished = Vec::new();
+        for (partition, job) in self.jobs.extract_if(.., |_, job| job.thread.is_finished()) {
+            let (mut session, outcome, took) =
+                job.thread.join().map_err(|_| ConnectorError::fatal("the write of a slow table has panicked"))?;
+            hand_over(&mut session, main, &partition, outcome.is_err());
+            self.slow_until.remove(&partition);
+            if took > main.watchdog.timeout / 2 {
+                self.slow_until.insert(partition.clone(), Instant::now() + main.watchdog.timeout * PROBATION);
+            }
+            finished.push((partition, outcome));
+        }
+        Ok(finished)
+    }
+
+    /// Cancels the batches of revoked partitions. Their next claims show what was written.
+    pub(super) fn abort(&mut self, is_revoked: impl Fn(&TopicPartition) -> bool) {
+        let jobs: Vec<_> = self.jobs.extract_if(.., |partition, _| is_revoked(partition)).collect();
+        for (_, job) in &jobs {
+            job.abort.store(true, Ordering::Relaxed);
+        }
+        for (partition, job) in jobs {
+            if let Ok((session, ..)) = job.thread.join() {
+                self.slow_until.insert(partition, Instant::now() + session.watchdog.timeout * PROBATION);
+            }
+        }
+    }
+}
+
+/// `is_stale` says whether the outcome of the partition's last transaction is unknown.
+fn hand_over<D: Mirroring>(from: &mut Session<D>, to: &mut Session<D>, partition: &TopicPartition, is_stale: bool) {
+    if let (Some(from), Some(to)) = (&mut from.writer.ledger, &mut to.writer.ledger) {
+        to.claims.held.extend(from.claims.held.remove_entry(partition));
+        to.claims.stale |= is_stale;
+    }
+    if let (Some(from), Some(to)) = (&from.tables, &mut to.tables) {
+        to.take_over(from, &partition.topic);
+    }
+}
+
+/// Transactions grow only while they are fast, so that none meets the driver's time limit.
+fn write<D: Mirroring>(session: &mut Session<D>, mut records: &[SinkRecord]) -> Outcome {
+    let (end_offset, mut size) = (records.last().map_or(0, |last| last.offset + 1), 1);
+    while !records.is_empty() {
+        let ((part, rest), started) = (records.split_at(size.min(records.len())), Instant::now());
+        let error = match session.run(Work::Table(part)) {
+            Ok(Some(Halt::Failed(error))) => error,
+            Err(error) => TableError::new(TableErrorKind::Transient, error.message),
+            Ok(Some(Halt::Slow)) => continue,
+            Ok(None) => {
+                size = part.len() * if started.elapsed() < session.watchdog.timeout * 2 { 2 } else { 1 };
+                records = rest;
+                continue;
+            }
+        };
+        return Err(Box::new((part[session.abandon(part)].clone(), error)));
+    }
+    Ok(end_offset)
+}
