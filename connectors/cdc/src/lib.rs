@@ -5,6 +5,7 @@
 //! the worker's [`reconciler`] finds the changes (ADR 17).
 
 mod change;
+pub mod consistency;
 mod diff;
 mod evidence;
 mod history;

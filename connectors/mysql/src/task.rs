@@ -182,7 +182,7 @@ impl Running {
     }
 
     fn accept(&mut self, delivery: Delivery) -> PackedBatch {
-        let Delivery { records, offset, states, is_last } = delivery;
+        let Delivery { records, offset, states, boundary, is_last } = delivery;
         if is_last {
             (self.work, self.reported_at, self.is_done) = (None, None, true);
             self.settings.progress.set_done();
@@ -203,6 +203,7 @@ impl Running {
             remember(&mut self.restart, partition, state);
         }
         checkpoints.extend(checkpoint);
+        checkpoints.extend(boundary.map(|boundary| boundary.checkpoint(records.len())));
         PackedBatch { records, checkpoints }
     }
 

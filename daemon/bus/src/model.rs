@@ -75,6 +75,8 @@ pub struct AckReport {
     pub done: Vec<u64>,
     /// How many records were acknowledged since the last report.
     pub written: u64,
+    /// The topics of those records, each with the offset after some of them. A broker may return none for a resent batch.
+    pub end_offsets: Vec<(Arc<str>, Option<i64>)>,
     /// Batches rejected since the last report.
     pub failures: Vec<ProduceFailure>,
     /// Where the next records in append order were written; `None` for one that was accepted as lost. Empty without

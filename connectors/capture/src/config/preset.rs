@@ -1,6 +1,7 @@
 //! The key `preset`: the defaults that it selects, and the keys that contradict it.
 
 use levada_connector_api::{Config, ConnectorConfig, Preset, config::KeyError};
+use levada_connector_cdc::consistency::config::TRANSACTION;
 
 /// The defaults of both presets, for every source.
 const EXACT: [(&str, &str); 6] = [
@@ -44,9 +45,22 @@ pub struct PresetConfig {
     /// default is `true` if a topic with the source's prefix exists. Specific to Levada.
     #[config(key = "snapshot.reload", default = "false", importance = "low", group = "Preset")]
     pub replaces_targets: bool,
+    /// With `preset=mirror`, `transaction` records where the source's transactions end, so that an SQL sink with the same key
+    /// applies them whole. Specific to Levada.
+    #[config(key = "mirror.consistency", default = "table", one_of("table", "transaction"), group = "Preset")]
+    pub consistency: String,
+    /// With `preset=mirror`, the least time between two commits to the topics. A longer one costs less CPU, and adds latency. The
+    /// default is 100 with `mirror.consistency=transaction`, and otherwise 0. Specific to Levada.
+    #[config(key = "mirror.commit.interval.ms", min = 0, max = 5000, importance = "low", group = "Preset")]
+    pub commit_interval_ms: Option<i32>,
 }
 
 impl PresetConfig {
+    /// Whether the source marks the boundaries between its transactions.
+    pub fn marks_boundaries(&self) -> bool {
+        self.is_mirror() && self.consistency.trim().eq_ignore_ascii_case(TRANSACTION)
+    }
+
     /// Whether it is `mirror`.
     pub fn is_mirror(&self) -> bool {
         self.name.as_deref().and_then(Preset::parse) == Some(Preset::Mirror)

@@ -12,7 +12,7 @@ pub fn counting_rows(table: &str) -> String {
 }
 
 /// The tables in which a JDBC sink keeps its state.
-pub const JDBC_STATE_TABLES: [&str; 2] = ["connect_offsets", "levada_tables"];
+pub const JDBC_STATE_TABLES: [&str; 4] = ["connect_offsets", "levada_tables", "levada_position", "levada_consistency"];
 
 /// An SQL expression that distinguishes a MySQL or MariaDB server. MariaDB has no UUID.
 pub const MYSQL_INSTANCE: &str = "CONCAT_WS(':', @@hostname, @@port, @@datadir, @@server_id)";

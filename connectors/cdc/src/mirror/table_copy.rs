@@ -1,6 +1,6 @@
 //! What a mirroring source knows of one copy: the table that feeds it, what it was last told, and whether it has to be reloaded.
 
-use super::{DeleteLimit, Description, Layout, Migration, Reload, migration};
+use super::{DeleteLimit, Description, Layout, LayoutColumn, Migration, Reload, migration};
 use crate::{
     change::{
         Certainty::{Likely, Possible},
@@ -204,6 +204,28 @@ impl TableCopy {
     /// Whether changes after this log position may be of rows that it never got, because they overlap its read.
     pub fn may_lack_rows(&self, position: u64) -> bool {
         self.read_progress().is_some() || position < self.resumed_until
+    }
+
+    /// A log position after all commits that its rows were read with.
+    pub(crate) fn read_until(&self) -> u64 {
+        self.read.as_ref().map_or(0, |read| read.until).max(self.resumed_until)
+    }
+
+    /// Whether a migration or a cascade is known that the history does not have yet.
+    pub(crate) fn has_unreported_change(&self) -> bool {
+        let is_unscanned = |column: &LayoutColumn| {
+            let known = self.history.identity.as_ref().and_then(|table| table.column(column.number));
+            known.map_or(column.number > self.scanned_highest, |known| {
+                known.type_id == UNKNOWN_TYPE && column.type_id != UNKNOWN_TYPE
+            })
+        };
+        self.awaits_scan || self.has_deferred_change || self.layout.columns.iter().any(is_unscanned)
+    }
+
+    /// The names of the selected columns that the stream lacks.
+    pub(crate) fn reselected_columns(&self) -> Vec<String> {
+        let unsent = self.layout.columns.iter().filter(|column| column.is_unsent);
+        unsent.filter_map(|column| Some(self.history.identity.as_ref()?.column(column.number)?.name.clone())).collect()
     }
 
     /// Whether a column's values are sent as the database's text.

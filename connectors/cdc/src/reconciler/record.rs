@@ -78,6 +78,13 @@ impl TableRecord {
         self.open_changes(own).chain(self.notices(own)).chain(self.holds(own)).next().is_some()
     }
 
+    /// How sure it is that its copies are wrong. Once the rows were sent again, only a comparison is missing.
+    pub(crate) fn doubt(&self, own: &Review) -> Option<Certainty> {
+        let certainty =
+            |change: &Change| if change.revision > own.sent { change.certainty } else { Certainty::Possible };
+        self.open_changes(own).map(certainty).max()
+    }
+
     fn after(&self, revision: Revision) -> impl Iterator<Item = &Change> {
         self.changes.iter().filter(move |change| change.revision > revision)
     }

@@ -21,6 +21,7 @@ use levada_connector_capture::{
     record_limit::RecordLimits,
     repair::Repairs,
 };
+use levada_connector_cdc::consistency::Boundary;
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
@@ -37,6 +38,8 @@ pub(crate) struct Delivery {
     pub offset: Option<SourceOffset>,
     /// The tables' identities and histories that have changed up to that offset.
     pub states: Vec<(SourcePartition, SourceOffset)>,
+    /// Set if that offset lies between two transactions, and the mirror keeps them whole.
+    pub boundary: Option<Boundary>,
     /// Whether all tables are read, and nothing is streamed.
     pub is_last: bool,
 }

@@ -29,6 +29,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, Config, Diagnostic, SourceOffset, SourcePartition, TaskSignal};
 use levada_connector_capture::{config::allows_at_least_once, envelope::SnapshotMark, redaction::is_redaction};
+use levada_connector_cdc::consistency::Boundary;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -68,6 +69,8 @@ pub(crate) struct Machine {
     is_foreign_count: bool,
     /// The tables without a key whose events a failover repeats, until they are reported.
     resent: BTreeSet<String>,
+    /// Whether the transaction that a failover has interrupted has yet to end.
+    is_resending: bool,
     /// The position of the last delivered offset.
     delivered: Option<LogPosition>,
     lag: Duration,
@@ -107,6 +110,7 @@ impl Machine {
             purged: None,
             is_foreign_count: false,
             resent: BTreeSet::new(),
+            is_resending: false,
             delivered: None,
             lag: Duration::ZERO,
             is_done: false,
@@ -170,6 +174,7 @@ impl Machine {
             is_foreign && is_in_transaction && self.flavor == Flavor::MariaDb && config.binlog.include_query;
         self.transactions.counts_annotations = self.is_foreign_count;
         if is_resent {
+            self.is_resending = true;
             let text = "the first events of one transaction are sent again, because the server is another one";
             self.capture.warn(text.to_owned());
             self.capture.notices.push(Notice::Problems("failover", vec![Diagnostic::note(text)]));
@@ -200,6 +205,7 @@ impl Machine {
         self.reads.places_stream = true;
         self.transactions.restart(Position::default(), true);
         self.transactions.interleaved_until = None;
+        self.is_resending = false;
         (self.first_start, self.is_foreign_count) = (None, false);
     }
 
@@ -330,6 +336,7 @@ impl Machine {
                     end.take_if(|end| *end <= position.log);
                 }
                 offset.keyless.clear();
+                self.is_resending = false;
                 (offset.position, offset.emitted) = (position, Emitted::default());
                 (offset.ts_sec, offset.server_id) = (Some(micros.div_euclid(1_000_000)), Some(server_id.into()));
                 (self.first_start, self.is_foreign_count) = (None, false);
@@ -478,7 +485,21 @@ impl Machine {
             }
             states.extend(capture.history.tracker.take_unstored());
         }
-        Delivery { records, offset, states, is_last: self.is_done }
+        let boundary = offset.as_ref().and_then(|_| self.boundary());
+        Delivery { records, offset, states, boundary, is_last: self.is_done }
+    }
+
+    /// The stream's position, if the records so far are exactly the transactions before it.
+    fn boundary(&self) -> Option<Boundary> {
+        let Capture { config, offset, history, .. } = &self.capture;
+        let repeats = self.is_resending || offset.repeats_until.as_ref().is_some_and(|end| offset.position.log < *end);
+        let is_between = !offset.is_in_transaction() && !self.changes.is_open() && !repeats;
+        (is_between && config.preset.marks_boundaries()).then(|| Boundary {
+            position: offset.position.log.to_string(),
+            time_ms: offset.ts_sec.map_or(self.capture.now_ms(), |seconds| seconds.saturating_mul(1000)),
+            reached: None,
+            cascaded: history.tracker.cascades().map(|(_, id, ..)| id).collect(),
+        })
     }
 
     /// The last delivery of a machine that has failed, so that the next one repeats no record.

@@ -17,11 +17,11 @@ const MAX_READS: usize = 64;
 /// specific to Levada: other consumers see null or an empty list there, as with Debezium.
 pub(crate) const UNSENT: &str = levada_connector_kit::jdbc::sink::event::UNSENT;
 
-/// The header [`UNSENT`], when there are such fields.
-fn unsent(names: &[&str]) -> Option<Header> {
+/// A header that lists fields, when there are any.
+pub(crate) fn field_list(key: &'static str, names: &[&str]) -> Option<Header> {
     let list = || Schema::array(Arc::new(Schema::new(SchemaType::String)));
     (!names.is_empty()).then(|| Header {
-        key: Str::from_static(UNSENT),
+        key: Str::from_static(key),
         schema: Some(Arc::new(list())),
         value: Value::Array(names.iter().map(|name| Value::string(*name)).collect()),
     })
@@ -70,7 +70,7 @@ impl Emitter {
         if self.options.skip_unchanged && before.as_ref().is_some_and(|before| before.values == after.values) {
             return;
         }
-        let unsent = unsent(&table.unmarked(&after));
+        let unsent = field_list(UNSENT, &table.unmarked(&after));
         match before {
             Some(before) if !table.has_same_key(&before, &after) => {
                 self.change_key(table, (before, after), unsent, moment, batch);

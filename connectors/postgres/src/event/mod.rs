@@ -6,7 +6,7 @@ mod schema_change;
 mod schemas;
 mod source;
 
-pub(crate) use change::UNSENT;
+pub(crate) use change::{UNSENT, field_list};
 pub(crate) use emitter::{Batch, Emitter, EmitterOptions};
 pub(crate) use levada_connector_capture::envelope::SnapshotMark;
 pub(crate) use schema_change::SchemaChanges;

@@ -6,13 +6,14 @@ use crate::{
     net::{self, Dialer, Pooled, Role, SESSION},
 };
 use bytes::{Buf, Bytes, BytesMut};
-use futures_util::Sink as _;
+use futures_util::{Sink as _, future::maybe_done};
 use std::{
     borrow::Cow,
     collections::HashMap,
     future::poll_fn,
     pin::pin,
     sync::{Mutex, MutexGuard, PoisonError},
+    task::Poll,
 };
 use tokio::task::JoinHandle;
 use tokio_postgres::{
@@ -42,6 +43,13 @@ impl ToSql for Text<'_> {
     }
 
     to_sql_checked!();
+}
+
+/// A statement with text parameters. `action` describes its failure.
+pub(super) struct Request {
+    pub action: String,
+    pub sql: String,
+    pub parameters: Vec<Vec<u8>>,
 }
 
 /// A session, driven by a task of the current runtime.
@@ -183,6 +191,27 @@ impl Session {
         self.client.execute(&statement, &texts).await.map_err(failed)
     }
 
+    /// Runs statements in order, with one round trip to prepare the new ones and one to run all. `awaits` gets the number that
+    /// comes with the statement which the server is working on.
+    pub(super) async fn pipeline(&self, requests: &[(usize, Request)], awaits: impl Fn(usize)) -> Result<()> {
+        for requests in requests.chunks(MAX_STATEMENTS / 2) {
+            let awaits = |index: usize| awaits(requests[index].0);
+            if self.keeps_state() {
+                // A statement that had to be prepared again would be overtaken by the next.
+                if self.statements().len() + requests.len() > MAX_STATEMENTS {
+                    self.statements().retain(|sql, _| requests.iter().any(|(_, request)| request.sql == *sql));
+                }
+                in_order(
+                    requests.iter().map(|(_, it)| self.statement(&it.action, &it.sql, it.parameters.len())),
+                    awaits,
+                )
+                .await?;
+            }
+            in_order(requests.iter().map(|(_, it)| self.execute(&it.action, &it.sql, &it.parameters)), awaits).await?;
+        }
+        Ok(())
+    }
+
     fn statements(&self) -> MutexGuard<'_, HashMap<String, Statement>> {
         self.statements.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -231,6 +260,27 @@ impl Session {
         }
         sink.finish().await.map_err(failed)
     }
+}
+
+/// Sends all requests, which the client does at their first poll, and then waits for each. Returns the first error.
+async fn in_order<T>(
+    requests: impl Iterator<Item = impl Future<Output = Result<T>>>,
+    awaits: impl Fn(usize),
+) -> Result<()> {
+    let mut requests: Vec<_> = requests.map(|request| Box::pin(maybe_done(request))).collect();
+    poll_fn(|context| {
+        for request in &mut requests {
+            let _ = request.as_mut().poll(context);
+        }
+        Poll::Ready(())
+    })
+    .await;
+    for (index, mut request) in requests.into_iter().enumerate() {
+        awaits(index);
+        request.as_mut().await;
+        request.as_mut().take_output().transpose()?;
+    }
+    Ok(())
 }
 
 /// Cancels the statement that an abandoned session may still be running.

@@ -9,7 +9,7 @@ use super::{
     schema::version::Versions,
     session::Session,
     steps::{Planned, Step, run, steps},
-    write::Writer,
+    write::{Writer, is_small},
 };
 use crate::error::Error;
 use levada_connector_api::{ConnectorError, TopicPartition};
@@ -29,37 +29,100 @@ pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 /// While a mirrored table waits for a lock, such as that of an index build, the task's other tables wait too.
 const MIRROR_LOCK_TIMEOUT: &str = "; SET LOCAL lock_timeout = '2s'";
 
+/// Rows that are ready to be sent.
+pub(super) struct Encoded {
+    steps: Vec<Step>,
+    versions: Versions,
+}
+
+/// Encodes the first records of `range`, and reports the invalid ones. Also returns the records, and the index after them.
+async fn encode<'r>(
+    database: &Postgres,
+    connection: &mut Connection,
+    batch: &mut Batch<'_, 'r, Postgres>,
+    range: Range<usize>,
+) -> Result<(Vec<Planned<'r>>, Encoded, usize), Failure> {
+    let range = range.start..range.end.min(range.start + MAX_RECORDS);
+    let mut planned = Vec::with_capacity(range.len());
+    for index in range.clone() {
+        match batch.job(connection, index).await {
+            Ok(Some(job)) => planned.push(Planned { index, record: batch.record(index), job }),
+            Ok(None) => {}
+            Err(Failure::Record(mismatch)) => batch.report(index, &mismatch.0)?,
+            Err(failure) => return Err(failure),
+        }
+    }
+    let versions = Versions::of(planned.iter().map(Planned::table))?;
+    let mut invalid = Vec::new();
+    let (parts, taken) = steps(planned.iter(), MAX_BYTES, database, &mut invalid);
+    if !invalid.is_empty() {
+        versions.verify(&connection.session).await?;
+    }
+    for (index, reason) in invalid {
+        batch.report(index, &reason)?;
+    }
+    let end = planned.get(taken).map_or(range.end, |entry| entry.index);
+    planned.truncate(taken);
+    Ok((planned, Encoded { steps: parts, versions }, end))
+}
+
 impl WritePath for Postgres {
+    type Encoded = Encoded;
+
+    async fn encode(
+        &self,
+        connection: &mut Connection,
+        batch: &mut Batch<'_, '_, Self>,
+        range: Range<usize>,
+    ) -> Result<(Encoded, usize), Failure> {
+        encode(self, connection, batch, range).await.map(|(_, encoded, end)| (encoded, end))
+    }
+
+    async fn begin_rows(&self, connection: &mut Connection) -> Result<(), Failure> {
+        let sql = format!("{BEGIN}{MIRROR_LOCK_TIMEOUT}; SET CONSTRAINTS ALL DEFERRED");
+        Ok(connection.session.run("a transaction can't begin", &sql).await?)
+    }
+
+    /// The statements of small parts are pipelined, so that many tables cost one round trip.
+    async fn send_rows(
+        connection: &mut Connection,
+        parts: Vec<Encoded>,
+        awaits: &dyn Fn(Option<usize>),
+    ) -> Result<(), Failure> {
+        let (Connection { session, stages, loads }, mut queued) = (connection, Vec::new());
+        for (index, Encoded { steps, .. }) in parts.iter().enumerate() {
+            if steps.iter().all(|step| matches!(step, Step::Rows(rows) if is_small(rows))) {
+                let mut requests = Vec::new();
+                run(Writer { session, stages, loads, copy: false, queue: Some(&mut requests) }, steps).await?;
+                queued.extend(requests.into_iter().map(|request| (index, request)));
+            } else {
+                session.pipeline(&std::mem::take(&mut queued), |index| awaits(Some(index))).await?;
+                awaits(Some(index));
+                run(Writer { session, stages, loads, copy: true, queue: None }, steps).await?;
+            }
+        }
+        session.pipeline(&queued, |index| awaits(Some(index))).await?;
+        awaits(None);
+        Ok(Versions::of(parts.iter().flat_map(|part| part.versions.tables()))?.verify(session).await?)
+    }
+
+    async fn commit_rows(connection: &mut Connection, sql: &str) -> Result<(), Failure> {
+        connection.session.run("the transaction can't be committed", &format!("{sql}; COMMIT")).await?;
+        connection.stages.ended(true);
+        Ok(())
+    }
+
     async fn write(
         &self,
         connection: &mut Connection,
         batch: &mut Batch<'_, '_, Self>,
         range: Range<usize>,
     ) -> Result<Outcome, Failure> {
-        let range = range.start..range.end.min(range.start + MAX_RECORDS);
-        let mut planned = Vec::with_capacity(range.len());
-        for index in range.clone() {
-            match batch.job(connection, index).await {
-                Ok(Some(job)) => planned.push(Planned { index, record: batch.record(index), job }),
-                Ok(None) => {}
-                Err(Failure::Record(mismatch)) => batch.report(index, &mismatch.0)?,
-                Err(failure) => return Err(failure),
-            }
-        }
-        let versions = Versions::of(planned.iter().map(Planned::table))?;
-        let mut invalid = Vec::new();
-        let (parts, taken) = steps(planned.iter(), MAX_BYTES, self, &mut invalid);
-        if !invalid.is_empty() {
-            versions.verify(&connection.session).await?;
-        }
-        for (index, reason) in invalid {
-            batch.report(index, &reason)?;
-        }
-        let end = planned.get(taken).map_or(range.end, |entry| entry.index);
+        let (planned, Encoded { steps: parts, versions }, end) = encode(self, connection, batch, range.clone()).await?;
         let offsets = batch.offsets(range.start..end);
         if !parts.is_empty() || !offsets.is_empty() {
             batch.flush_reports()?;
-            let planned = &planned[..taken];
+            let planned = &planned;
             let mut transaction =
                 Transaction { database: self, connection, batch, planned, offsets: &offsets, versions };
             match transaction.write(&parts).await {
@@ -106,7 +169,7 @@ impl Transaction<'_, '_, '_> {
         let body = async {
             self.batch.advance(self.connection, self.offsets).await?;
             let Connection { stages, loads, .. } = &mut *self.connection;
-            let writer = Writer { session, stages, loads, copy: true };
+            let writer = Writer { session, stages, loads, copy: true, queue: None };
             run(writer, steps).await.map_err(Failure::Server)
         };
         // Both are pipelined, and the server responds in order.
@@ -197,7 +260,7 @@ impl Transaction<'_, '_, '_> {
         // Records with invalid values are already reported, and are left out again.
         let (parts, _) = steps(part.iter().map(|at| &self.planned[*at]), usize::MAX, self.database, &mut Vec::new());
         session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
-        let writer = Writer { session, stages, loads, copy: false };
+        let writer = Writer { session, stages, loads, copy: false, queue: None };
         let attempt = match run(writer, &parts).await {
             Err(error) => Attempt::Rejected(error),
             Ok(()) if settings.defer => {

@@ -10,7 +10,7 @@ use super::{
     failure::{classify, ends_session},
     first_load::{self, Load, Loads},
     rows::{CellText, RowAction, Rows},
-    session::Session,
+    session::{Request, Session},
     stages::Stages,
 };
 use crate::{error::Result, net::identifier};
@@ -50,6 +50,13 @@ pub(super) struct Writer<'a> {
     /// Whether COPY may be used. It is not while invalid rows are being isolated, because a staging table would be
     /// rolled back.
     pub copy: bool,
+    /// Collects the statements of rows instead of running them. It needs `copy` to be off.
+    pub queue: Option<&'a mut Vec<Request>>,
+}
+
+/// Whether COPY would save less than its round trips cost.
+pub(super) fn is_small(rows: &Rows) -> bool {
+    rows.len() < STAGE_ROWS && rows.bytes() < COPY_BYTES
 }
 
 /// The columns that one statement writes.
@@ -326,7 +333,11 @@ impl Writer<'_> {
         for piece in group.chunks(max) {
             let arrays: Vec<_> = layout.columns.iter().map(|column| layout.array(*column, piece)).collect();
             for sql in &statements {
-                self.session.execute(&action(layout.rows), sql, &arrays).await?;
+                if let Some(queue) = &mut self.queue {
+                    queue.push(Request { action: action(layout.rows), sql: sql.clone(), parameters: arrays.clone() });
+                } else {
+                    self.session.execute(&action(layout.rows), sql, &arrays).await?;
+                }
             }
         }
         Ok(())

@@ -13,19 +13,26 @@ use std::sync::Arc;
 
 pub(super) type Batch<'w, 'r> = batch::Batch<'w, 'r, Target>;
 
-/// Begins a transaction that stores `offsets`. Its defaults and triggers see the clock that other clients see.
+/// Begins a transaction that stores `offsets`.
 pub(super) async fn begin(
     connection: &mut Connection,
     batch: &Batch<'_, '_>,
     offsets: &[(TopicPartition, i64)],
 ) -> Result<()> {
     batch.flush_reports()?;
-    if connection.is_sqlite() {
-        connection.begin().await?;
-    } else {
-        connection.run("a transaction cannot begin", format!("SET time_zone = {}; BEGIN", connection.zone)).await?;
-    }
+    begin_with(connection, "").await?;
     batch.advance(connection, offsets).await
+}
+
+/// Begins a transaction whose defaults and triggers see the clock that other clients see. `settings` continues MySQL's `SET`.
+pub(super) async fn begin_with(connection: &mut Connection, settings: &str) -> Result<()> {
+    if connection.is_sqlite() {
+        return connection.begin().await;
+    }
+    connection
+        .run("a transaction cannot begin", format!("SET time_zone = {}{settings}; BEGIN", connection.zone))
+        .await
+        .map(drop)
 }
 
 pub(super) async fn run_steps(connection: &mut Connection, steps: Vec<Step>) -> Result<()> {

@@ -5,7 +5,7 @@ use super::{
     script::{Script, Step},
     statement::Values,
     target::Target,
-    transaction::{Batch, begin, finish, roll_back, run_steps, verify},
+    transaction::{Batch, begin, begin_with, finish, roll_back, run_steps, verify},
 };
 use crate::{
     catalog::Table,
@@ -18,9 +18,11 @@ use std::{ops::Range, sync::Arc};
 
 /// A transaction takes no further record once its SQL has this size (invariant 9).
 const MAX_BYTES: usize = 8 << 20;
+/// Ends the session of a task that is frozen inside a cut, so that its locks do not hold up its successor for hours.
+const IDLE_TIMEOUT: &str = ", wait_timeout = 120";
 
 /// A transaction that is ready to run.
-struct Prepared {
+pub(super) struct Prepared {
     steps: Vec<Step>,
     /// The descriptions that it relies on.
     tables: Vec<Arc<Table>>,
@@ -29,6 +31,42 @@ struct Prepared {
 }
 
 impl WritePath for Target {
+    type Encoded = Prepared;
+
+    async fn encode(
+        &self,
+        connection: &mut Connection,
+        batch: &mut Batch<'_, '_>,
+        range: Range<usize>,
+    ) -> Result<(Prepared, usize)> {
+        let prepared = prepare(self, connection, batch, range).await?;
+        let end = prepared.end;
+        Ok((prepared, end))
+    }
+
+    async fn begin_rows(&self, connection: &mut Connection) -> Result<()> {
+        begin_with(connection, IDLE_TIMEOUT).await
+    }
+
+    async fn send_rows(
+        connection: &mut Connection,
+        parts: Vec<Prepared>,
+        awaits: &dyn Fn(Option<usize>),
+    ) -> Result<()> {
+        for (index, Prepared { steps, tables, .. }) in parts.into_iter().enumerate() {
+            awaits(Some(index));
+            run_steps(connection, steps).await?;
+            verify(connection, &tables).await?;
+        }
+        awaits(None);
+        Ok(())
+    }
+
+    async fn commit_rows(connection: &mut Connection, sql: &str) -> Result<()> {
+        connection.run("the applied position cannot be stored", sql).await?;
+        connection.commit().await
+    }
+
     async fn write(
         &self,
         connection: &mut Connection,

@@ -60,6 +60,8 @@ impl NativeProducer {
         for delivery in self.producer.take_deliveries() {
             match delivery.result {
                 Ok(offset) => {
+                    let end_offset = (offset >= 0).then(|| offset + delivery.records as i64);
+                    self.report.end_offsets.push((delivery.topic.clone(), end_offset));
                     if let Some(metadata) = &mut self.metadata {
                         metadata.located(delivery.first, offset, delivery.records);
                         metadata.written(

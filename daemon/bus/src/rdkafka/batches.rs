@@ -203,6 +203,9 @@ impl Batches {
 
     /// Notes the offsets of the next `records` of a batch, before [`Self::delivered`] counts them.
     pub(super) fn located(&mut self, first: u64, offset: i64, records: usize) {
+        if let Some(partition) = self.partition_of(first) {
+            self.report.end_offsets.push((partition.topic, (offset >= 0).then(|| offset + records as i64)));
+        }
         if let Some(metadata) = &mut self.metadata {
             metadata.located(first, offset, records);
         }

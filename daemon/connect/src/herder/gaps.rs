@@ -44,6 +44,12 @@ impl Gaps {
         })
     }
 
+    /// The topic of each gap that no user has dismissed. An empty name stands for all topics.
+    pub(super) fn topics(&self, dismissals: &[String]) -> Vec<String> {
+        let all = self.skipped().map(|(_, gap)| gap).chain(self.reported.iter().cloned());
+        all.filter(|gap| !dismissals.contains(&gap.id())).map(|gap| gap.topic.unwrap_or_default()).collect()
+    }
+
     /// The end offset of the skipped records in each topic, unless a user has dismissed them.
     pub(super) fn end_offsets(&self, dismissals: &[String]) -> BTreeMap<String, i64> {
         let open = self.skipped().filter(|(_, gap)| !dismissals.contains(&gap.id()));

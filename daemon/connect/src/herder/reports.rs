@@ -3,12 +3,14 @@
 //! Task threads call this and must not block. Only the latest report of each task is queued, so the backlog is bounded
 //! by the number of tasks (invariant 9).
 
+use super::gaps::Gaps;
 use crate::{
     store::{State, StatusKey, StatusStore},
     task::{TaskId, TaskStatus, TaskStatusListener},
 };
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::Diagnostic;
+use levada_connector_cdc::reconciler::Review;
 use levada_env::Clock;
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
@@ -78,6 +80,15 @@ impl TaskStatusListener for TaskReports {
             self.statuses.put_lost(&task.connector, lost);
         }
         Box::pin(self.statuses.flush())
+    }
+
+    fn review(&self, task: &TaskId, name: &str) -> Review {
+        self.statuses.reviews.get(&task.connector, &task.connector, name)
+    }
+
+    fn open_gaps(&self, task: &TaskId) -> Vec<String> {
+        let gaps = self.statuses.read(|all| Gaps::of(all, &task.connector));
+        gaps.topics(&self.statuses.notes.dismissals.get(&task.connector).unwrap_or_default())
     }
 
     fn gap_found(&self, task: &TaskId, gap: &Diagnostic) {

@@ -3,6 +3,7 @@
 use super::defaults::{AVRO, Effective, HEADERS, JSON, JSON_SCHEMA, converter, is, is_mirror, transforms_of};
 use crate::plugin::{Placement, Plugin};
 use levada_connector_api::{Config, ConnectorKind, Preset, config::KeyError};
+use levada_connector_cdc::consistency::config as consistency;
 use levada_converters::RecordPart;
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
@@ -22,8 +23,16 @@ pub(crate) fn errors(plugin: &Plugin, stored: &Config, effective: &Effective) ->
         )
     } else if effective.preset.is_none() {
         "only the built-in CDC sources and the JDBC and Iceberg sinks have it; remove the key".to_owned()
+    } else if consistency::is_selected(config) && plugin.info.config_def.key(consistency::KEY).is_none() {
+        return vec![invalid_key(
+            config,
+            consistency::KEY,
+            "only an SQL target can apply whole transactions; use table",
+        )];
     } else {
-        return conflicts(preset, config);
+        let mut errors = conflicts(preset, config);
+        errors.extend(consistency::conflicts(plugin.info.kind, config));
+        return errors;
     };
     vec![invalid_key(config, Preset::KEY, &reason)]
 }

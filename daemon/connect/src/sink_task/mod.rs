@@ -6,6 +6,7 @@
 
 mod commit;
 mod context;
+mod cuts;
 mod dead_letters;
 mod merging;
 mod offsets;

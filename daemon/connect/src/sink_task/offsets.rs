@@ -19,9 +19,15 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Offsets {
     entries: BTreeMap<TopicPartition, Entry>,
+    /// The topic of a mirror's cuts. Its committed offset stays behind, at a cut where a task can begin.
+    cut_topic: Option<String>,
 }
 
 impl Offsets {
+    pub(super) fn new(cut_topic: Option<String>) -> Self {
+        Self { cut_topic, ..Self::default() }
+    }
+
     /// Adds assigned partitions.
     pub(super) fn add(&mut self, added: &[Committed]) {
         for added in added {
@@ -86,9 +92,9 @@ impl Offsets {
 
     /// Whether any records were put but not yet committed.
     pub(super) fn is_dirty(&self) -> bool {
-        self.entries
-            .values()
-            .any(|entry| entry.consumed.is_some() && (entry.consumed != entry.committed || entry.is_rewound))
+        let mut entries =
+            self.entries.iter().filter(|(partition, _)| self.cut_topic.as_deref() != Some(&partition.topic));
+        entries.any(|(_, entry)| entry.consumed.is_some() && (entry.consumed != entry.committed || entry.is_rewound))
     }
 
     /// Filters the result of `pre_commit` to what may be committed: owned partitions, up to the consumed offset

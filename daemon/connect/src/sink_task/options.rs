@@ -3,6 +3,7 @@
 use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
 use levada_bus::{ConsumerOptions, OffsetReset};
 use levada_connector_api::{Config, Preset};
+use levada_connector_cdc::consistency::config::cut_topic_of_sink;
 use levada_java::regex::JavaRegex;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -17,6 +18,8 @@ pub struct SinkTaskOptions {
     pub times: TaskTimes,
     /// The preset of its connector.
     pub preset: Option<Preset>,
+    /// With `mirror.consistency=transaction`, the topic of the cuts. `consumer` does not include it.
+    pub cut_topic: Option<String>,
     /// `errors.*`.
     pub errors: ErrorPolicy,
     /// Topics, group and client defaults with `consumer.override.*` applied.
@@ -92,6 +95,7 @@ impl SinkTaskOptions {
         options.consumer.client_id = client_id;
         options.consumer.group = Self::group(connector, config);
         options.preset = Preset::of(config);
+        options.cut_topic = cut_topic_of_sink(config);
         options.topics(config)?;
         options.dead_letters = DeadLetterOptions::from_config(config)?;
         for (key, value) in config {

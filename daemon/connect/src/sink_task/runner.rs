@@ -6,6 +6,7 @@ use super::{
     SinkTaskSpec,
     commit::{Round, commit},
     context::{Context, Reports},
+    cuts,
     dead_letters::DeadLetters,
     merging::Collected,
     offsets::Offsets,
@@ -54,7 +55,8 @@ fn run(
     if !shared.wait_to_begin() {
         return Ok(Next::Ended);
     }
-    let open = || shared.runtime.bus.consumer(spec.options.consumer.clone(), shared.owner.clone());
+    let subscription = cuts::subscription(&spec.options)?;
+    let open = || shared.runtime.bus.consumer(subscription.clone(), shared.owner.clone());
     let Some(consumer) = shared.open_bus("consumer", open)? else { return Ok(Next::Ended) };
     shared.set_bus_waker(consumer.waker());
     let dead_letters = match &spec.options.dead_letters {
@@ -89,6 +91,7 @@ fn run(
         shared: Arc::clone(shared),
         put_limit: PutLimit::new(&spec.options),
         projection: projection(&spec, &*task),
+        offsets: Offsets::new(spec.options.cut_topic.clone()),
         spec,
         is_movable: task.is_movable(),
         idle_puts: task.idle_put_interval().map(IdlePuts::new),
@@ -97,7 +100,6 @@ fn run(
         polled: None,
         context,
         dead_letters,
-        offsets: Offsets::default(),
         timer,
         waiting: VecDeque::new(),
         merging: None,
@@ -408,7 +410,10 @@ impl Runner {
     }
 
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
-        unrecoverable::report(&self.shared, &[self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat());
+        let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
+        unrecoverable::report(&self.shared, &self.spec.options, lost);
+        let gaps =
+            self.spec.options.cut_topic.as_ref().map(|_| self.shared.runtime.listener.open_gaps(&self.shared.id));
         let started = Instant::now();
         let is_merging = self.is_merging();
         let earlier = self.waiting.pop_back_if(|batch| is_merging && batch.is_continued_by(&fetched));
@@ -421,7 +426,8 @@ impl Runner {
         batch.ends.clear();
         // The records of several partitions are never merged, so they are not measured.
         let (read_before, bytes) = (batch.read, if let [only] = &fetched[..] { record_bytes(only) } else { 0 });
-        for partition in fetched {
+        for mut partition in fetched {
+            let control = gaps.as_ref().map(|gaps| cuts::take_control(&self.spec.options, &mut partition, gaps));
             batch.ends.push((partition.partition.clone(), partition.next_offset));
             let count = partition.records.len() as u64;
             batch.read += count;
@@ -438,6 +444,7 @@ impl Runner {
             )? {
                 return Ok(());
             }
+            batch.records.extend(control.unwrap_or_default());
         }
         TaskMetrics::add(&self.shared.metrics.sink_record_read, batch.read - read_before);
         self.last_conversion = before.conversion + started.elapsed();
@@ -521,17 +528,18 @@ impl Runner {
         let metrics = &self.shared.metrics;
         match result {
             Ok(()) => {
+                let (first, count) = cuts::ordinary(&self.spec.options, &batch.records);
                 TaskMetrics::add(&metrics.sink_put_time_micros, took.as_micros() as u64);
                 TaskMetrics::add(&metrics.batch_count, 1);
-                TaskMetrics::add(&metrics.sink_record_send, batch.records.len() as u64);
-                TaskMetrics::add(&metrics.sink_record_active_count, batch.records.len() as u64);
+                TaskMetrics::add(&metrics.sink_record_send, count);
+                TaskMetrics::add(&metrics.sink_record_active_count, count);
                 self.shared.progressed();
                 self.shared.call_succeeded("put");
                 self.shared.metrics.handled(batch.read);
                 for (partition, next) in &batch.ends {
                     self.offsets.put(partition, *next);
                 }
-                if let Some(first) = batch.records.first() {
+                if let Some(first) = first {
                     self.idle_puts.iter_mut().for_each(IdlePuts::postpone);
                     metrics.sink_batch_put(first.timestamp, self.shared.runtime.clock.wall_ms());
                 }
@@ -625,14 +633,16 @@ impl Runner {
     }
 
     fn note_lag(&mut self) {
-        // A task that has paused partitions and reports why is not stalled by their records.
-        let is_explained = self.context.requests.lock().has_paused() && self.shared.has_problems();
+        // A task that has paused partitions and reports why is not stalled by their records. One that applies
+        // cuts pauses them during every large transaction, and reports a long wait itself.
+        let is_explained = self.context.requests.lock().has_paused()
+            && (self.spec.options.cut_topic.is_some() || self.shared.has_problems());
         self.shared.set_unread(if is_explained { 0 } else { self.consumer.lag() });
         match self.consumer.transient_error() {
             None => self.shared.call_succeeded("fetch"),
             Some(error) => self.shared.call_failed("fetch", &error),
         }
-        unrecoverable::report(&self.shared, &self.consumer.take_lost());
+        unrecoverable::report(&self.shared, &self.spec.options, self.consumer.take_lost());
     }
 
     /// Shuts down gracefully: commits, then closes.

@@ -1,5 +1,6 @@
 //! Reports the records that a sink skips because the log has lost or deleted them (invariant 17).
 
+use super::{SinkTaskOptions, cuts::has_cuts};
 use crate::task::{SharedTaskState, TaskMetrics};
 use levada_bus::LostRecords;
 use levada_env::time::{Duration, timeout};
@@ -8,13 +9,15 @@ use levada_env::time::{Duration, timeout};
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Call this before the records after the loss are put. Once the sink has committed past a loss, it never sees it again.
-pub(super) fn report(shared: &SharedTaskState, lost: &[LostRecords]) {
+pub(super) fn report(shared: &SharedTaskState, options: &SinkTaskOptions, mut lost: Vec<LostRecords>) {
+    // The next full cut makes up for lost ones.
+    lost.retain(|lost| !has_cuts(options, &lost.partition));
     if lost.is_empty() || shared.owner.is_revoked() {
         return;
     }
     let records: i64 = lost.iter().map(|lost| lost.to - lost.from).sum();
     TaskMetrics::add(&shared.metrics.sink_record_lost, u64::try_from(records).unwrap_or(0));
-    let written = shared.runtime.listener.records_lost(&shared.id, lost);
+    let written = shared.runtime.listener.records_lost(&shared.id, &lost);
     if shared.block_on(async { timeout(WRITE_TIMEOUT, written).await }).is_err() {
         tracing::warn!(connector = %shared.id.connector, task = shared.id.task, "the report of lost records is not stored yet");
     }

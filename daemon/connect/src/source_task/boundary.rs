@@ -121,6 +121,12 @@ impl Transaction {
         now.saturating_duration_since(opened) >= checkpoint_timeout
     }
 
+    /// The rest of the interval, if the transaction waits for one.
+    pub(super) fn remaining(&self, now: Instant) -> Option<Duration> {
+        let TransactionBoundary::Interval(interval) = self.boundary else { return None };
+        interval.checked_sub(now.saturating_duration_since(self.since))
+    }
+
     /// Whether the task commits at this position.
     pub(super) fn is_due(&self, position: PollPosition, now: Instant) -> bool {
         let age = now.saturating_duration_since(self.since);

@@ -7,6 +7,7 @@
 mod boundary;
 mod commit;
 mod context;
+mod cuts;
 mod options;
 mod outcomes;
 mod producer;

@@ -7,6 +7,7 @@ use crate::{
 };
 use levada_bus::{NewTopic, ProducerOptions};
 use levada_connector_api::{Config, Preset};
+use levada_connector_cdc::consistency::config as consistency;
 use levada_java::regex::JavaRegex;
 use std::time::Duration;
 
@@ -21,6 +22,10 @@ pub struct SourceTaskOptions {
     pub producer: ProducerOptions,
     /// Where transactions end, if the producer has a transactional id.
     pub boundary: TransactionBoundary,
+    /// Whether batches that are not full wait for the commit (`mirror.commit.interval.ms`).
+    pub groups_commits: bool,
+    /// With `mirror.consistency=transaction`, the `topic.prefix` for which the task writes cuts.
+    pub cut_prefix: Option<String>,
     /// Whether transactions are on only because they are the default. If so, the task falls back to at-least-once
     /// delivery instead of failing or blocking its readers.
     pub may_leave_transactions: bool,
@@ -61,6 +66,13 @@ impl SourceTaskOptions {
             boundary: TransactionBoundary::from_config(config, times.offset_flush_interval)?,
             ..Self::default()
         };
+        options.cut_prefix = config
+            .get("topic.prefix")
+            .filter(|_| consistency::is_selected(config))
+            .map(|prefix| prefix.trim().to_owned());
+        if let (Some(interval), TransactionBoundary::Poll) = (consistency::commit_interval(config), options.boundary) {
+            (options.boundary, options.groups_commits) = (TransactionBoundary::Interval(interval), true);
+        }
         if let TransactionBoundary::Interval(interval) = options.boundary {
             options.producer.transaction_timeout += interval;
         }

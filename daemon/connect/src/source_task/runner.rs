@@ -8,6 +8,7 @@ use super::{
     boundary::{PollPosition, Transaction, TransactionBoundary},
     commit::commit,
     context::Context,
+    cuts::Cuts,
     outcomes::Outcomes,
     producer,
     record::{RecordSender, Sent},
@@ -69,6 +70,10 @@ fn run(
     }
     let Some(mut producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
     super::topics::note_earlier_rows(shared, &spec.options, &mut spec.config);
+    let cuts = match spec.options.cut_prefix.as_ref().map(|prefix| Cuts::open(shared, &spec, prefix)).transpose()? {
+        Some(None) => return Ok(Next::Ended),
+        opened => opened.flatten(),
+    };
     let offsets = spec.offsets.clone();
     shared.writes_last_poll.store(spec.options.writes_last_poll, Ordering::Relaxed);
     let exactly_once = spec.options.producer.transactional_id.is_some();
@@ -104,6 +109,7 @@ fn run(
         shared: Arc::clone(shared),
         timer: CommitTimer::new(spec.options.times, now),
         transaction,
+        cuts,
         outcomes,
         last_flush: now,
         spec,
@@ -146,6 +152,8 @@ struct Runner {
     timer: CommitTimer,
     /// `None` for an at-least-once task.
     transaction: Option<Transaction>,
+    /// `None` unless the task is the source of a mirror that applies whole transactions.
+    cuts: Option<Cuts>,
     /// `None` unless the task has asked for the metadata of its records.
     outcomes: Option<Outcomes>,
     /// When the task was last notified of an offset flush.
@@ -220,6 +228,7 @@ impl Runner {
             }
             self.poll_ahead(records);
             self.send(batch, ends)?;
+            self.cuts.iter_mut().for_each(|cuts| cuts.review(&self.shared));
             self.submit(records)?;
             self.take_acks()?;
             self.notify_acknowledged();
@@ -269,7 +278,7 @@ impl Runner {
     fn submit(&mut self, records: usize) -> Result<(), TaskFailure> {
         // A commit follows. It sends the open batches in one request with the offsets, which saves a sync of the
         // transaction log.
-        if self.is_boundary(PollPosition::Idle) {
+        if (self.spec.options.groups_commits && self.transaction.is_some()) || self.is_boundary(PollPosition::Idle) {
             return Ok(());
         }
         // The source has no more records for now, so open batches have no reason to linger.
@@ -347,6 +356,8 @@ impl Runner {
     /// How long a poll may wait while there is something to submit or commit.
     fn busy_wait(&self) -> Duration {
         let (wait, linger) = (self.spec.options.times.idle_commit_delay / 2, self.spec.options.producer.linger);
+        let remaining = self.transaction.as_ref().and_then(|transaction| transaction.remaining(Instant::now()));
+        let wait = remaining.map_or(wait, |remaining| wait.min(remaining));
         if linger.is_zero() { wait } else { wait.min(linger) }
     }
 
@@ -397,6 +408,7 @@ impl Runner {
             )? {
                 Sent::Appended(batch) => {
                     self.appended += 1;
+                    self.cuts.iter_mut().for_each(|cuts| cuts.cutter.appended());
                     self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(true));
                     match &mut self.transaction {
                         // In a transaction, offsets need not track individual records, because the commit waits for all
@@ -423,15 +435,26 @@ impl Runner {
     }
 
     fn checkpoint(&mut self, checkpoint: Checkpoint) {
+        if self.cuts.as_mut().is_some_and(|cuts| cuts.cutter.checkpoint(&checkpoint)) {
+            return;
+        }
         self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
         if !self.is_task_defined() {
             self.set_covered(true);
         }
     }
 
+    fn acks(&mut self) -> AckReport {
+        let mut report = self.producer.acks();
+        if let Some(cuts) = &mut self.cuts {
+            cuts.acknowledged(&self.spec.options, std::mem::take(&mut report.end_offsets));
+        }
+        report
+    }
+
     fn take_acks(&mut self) -> Result<(), TaskFailure> {
         loop {
-            let AckReport { acknowledged, done, written, failures, metadata } = self.producer.acks();
+            let AckReport { acknowledged, done, written, failures, metadata, .. } = self.acks();
             if let Some(outcomes) = &mut self.outcomes {
                 outcomes.acknowledged(metadata);
             }

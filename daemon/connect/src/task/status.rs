@@ -2,6 +2,7 @@
 
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::Diagnostic;
+use levada_connector_cdc::reconciler::Review;
 use std::{fmt, sync::Arc};
 
 /// A task of a connector.
@@ -45,6 +46,16 @@ pub trait TaskStatusListener: Send + Sync {
 
     /// The task moved a first record from or to `topic` (KIP-558).
     fn topic_active(&self, _task: &TaskId, _topic: &str) {}
+
+    /// What has been done about the changes of one of a source's tables.
+    fn review(&self, _task: &TaskId, _name: &str) -> Review {
+        Review::default()
+    }
+
+    /// The topics of a sink's open gaps. An empty name stands for all topics.
+    fn open_gaps(&self, _task: &TaskId) -> Vec<String> {
+        Vec::new()
+    }
 
     /// A sink task has reported a new gap.
     fn gap_found(&self, _task: &TaskId, _gap: &Diagnostic) {}

@@ -19,6 +19,31 @@ use std::{
 
 /// How a driver writes rows.
 pub trait WritePath: Catalog + OffsetStore {
+    /// Rows that are ready to be sent, with the table descriptions that they rely on.
+    type Encoded;
+
+    /// Encodes a non-empty prefix of `range`, and reports its invalid records. Also returns the index after it.
+    async fn encode(
+        &self,
+        connection: &mut Self::Connection,
+        batch: &mut Batch<'_, '_, Self>,
+        range: Range<usize>,
+    ) -> DriverResult<(Self::Encoded, usize), Self>;
+
+    /// Begins a transaction that spans batches. Closing the connection rolls it back.
+    async fn begin_rows(&self, connection: &mut Self::Connection) -> DriverResult<(), Self>;
+
+    /// Writes rows in that transaction, in order, and verifies their table descriptions. `awaits` gets the index of the part
+    /// whose statement is running, or `None` once all have run.
+    async fn send_rows(
+        connection: &mut Self::Connection,
+        parts: Vec<Self::Encoded>,
+        awaits: &dyn Fn(Option<usize>),
+    ) -> DriverResult<(), Self>;
+
+    /// Runs `sql` in that transaction, and commits it.
+    async fn commit_rows(connection: &mut Self::Connection, sql: &str) -> DriverResult<(), Self>;
+
     /// Writes a non-empty prefix of `range` in one transaction, together with its [`Batch::offsets`].
     ///
     /// Before it commits or reports a record, the driver must verify that the table descriptions it used are current.
@@ -135,6 +160,18 @@ impl<D: WritePath> Writer<D> {
         let Some(ledger) = &mut self.ledger else { return Ok(()) };
         ledger.claim::<D>(connection, &*self.context).await?;
         ledger.store::<D>(connection, &*self.context, consumed).await
+    }
+
+    /// Encodes the first records for a transaction that the caller commits. Also returns their number.
+    pub(super) async fn encode(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        records: &[SinkRecord],
+    ) -> DriverResult<(D::Encoded, usize), D> {
+        self.progress = Progress::default();
+        let mut batch = Batch { database, records, untyped: &HashMap::new(), writer: self };
+        database.encode(connection, &mut batch, 0..records.len()).await
     }
 
     /// Writes a batch. A retry of the batch skips the records that are already committed or reported.

@@ -16,7 +16,7 @@
 //! | [`preview::Preview`] | Example statements |
 //! | [`verify::Verify`] | Reads for `levada verify` |
 //!
-//! Invariants: what `put` has accepted is committed (invariant 7); an invalid record affects no other record; with
+//! Invariants: the offsets that `pre_commit` returns are committed (invariant 7); an invalid record affects no other record; with
 //! `exactly.once.mode=transaction`, a record's rows and its offset are committed atomically; no transaction commits, and no record
 //! is rejected, based on an outdated table description.
 
@@ -28,6 +28,7 @@ mod claims;
 pub mod columns;
 mod config;
 mod connector;
+mod cuts;
 pub mod database;
 mod dialect;
 pub mod encode;

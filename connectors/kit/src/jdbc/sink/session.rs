@@ -4,7 +4,7 @@ use super::{
     Dialect,
     batch::Writer,
     database::{Database, DriverResult, RetryEvent, SinkError},
-    mirror::{Mirroring, TableError, Tables},
+    mirror::{Mirroring, Positions, TableError, Tables, Transaction},
     retry::{Action, ErrorClass, Retries},
     watchdog::{Watchdog, cancelled},
 };
@@ -12,7 +12,12 @@ use crate::{jdbc::runtime::runtime, problems::Problems};
 use levada_connector_api::{
     Config, ConnectorError, Diagnostic, ErrorKind, Result, SinkRecord, SinkTaskContext, TopicPartition,
 };
-use std::{collections::HashMap, sync::Arc};
+use levada_connector_cdc::consistency::{Blame, Slice, Stored};
+use std::{
+    cell::Cell,
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 use tokio::{runtime::Runtime, time::sleep};
 
 #[derive(Clone, Copy)]
@@ -25,6 +30,10 @@ pub(super) enum Work<'a> {
     Open,
     /// Writes the records of one mirrored table.
     Table(&'a [SinkRecord]),
+    /// Reads the last cut into the cell. Without one, the task applies no cuts, so no table stays in step.
+    Position(&'a Positions, Option<&'a Cell<Stored>>),
+    /// Writes in the transaction of a cut.
+    Slice(&'a Slice<SinkRecord>, &'a Positions),
 }
 
 /// Why a mirrored table was not written, although the others can be.
@@ -46,6 +55,8 @@ pub(super) struct Session<D: Mirroring> {
     pub tables: Option<Tables>,
     pub watchdog: Watchdog,
     retries: Retries,
+    /// The topics whose tables have rejected merged rows in a cut.
+    order_sensitive: BTreeSet<Arc<str>>,
     context: Arc<dyn SinkTaskContext>,
     problems: Arc<Problems>,
 }
@@ -70,16 +81,17 @@ impl<D: Mirroring> Session<D> {
             tables: settings.mirror.map(|_| Tables::new(settings, Arc::clone(&context))).transpose()?,
             watchdog: Watchdog::new(settings.mirror.map(|mirror| mirror.table_timeout).unwrap_or_default()),
             retries: Retries::default(),
+            order_sensitive: BTreeSet::new(),
             database,
             context,
             problems,
         })
     }
 
-    /// Does [`Work::Open`] until it succeeds, because the runtime does not retry `open`.
-    pub(super) fn open(&mut self) -> Result<()> {
+    /// Does work until it succeeds, because the runtime does not retry `open`.
+    pub(super) fn open(&mut self, work: Work<'_>) -> Result<()> {
         loop {
-            match self.run(Work::Open) {
+            match self.run(work) {
                 Err(error) if error.kind == ErrorKind::Retriable => D::log_retry(RetryEvent::Claim, &error),
                 result => return result.map(drop),
             }
@@ -118,62 +130,107 @@ impl<D: Mirroring> Session<D> {
         loop {
             let was_connected = self.connection.is_some();
             let Err(error) = self.attempt(work) else {
-                self.retries = Retries::default();
-                self.problems.set("batch", Vec::new());
-                self.problems.set("srid", self.writer.lost_srids.problems());
+                self.succeeded();
                 return Ok(None);
             };
-            if self.watchdog.has_interrupted() {
-                return Ok(Some(Halt::Slow));
-            }
-            let (class, settings) = (error.classify(), self.database.settings());
-            let (max, key) = (settings.max_retries, settings.keys.max_retries);
-            if class == ErrorClass::Altered {
-                D::log_retry(RetryEvent::Replan, &error);
-                self.writer.plans.clear();
-            }
-            let action = self.retries.failed(class, was_connected, max);
-            let is_own = self.has_connected && matches!(work, Work::Table(_));
-            if let Some(kind) = D::table_error_kind(&error).filter(|_| is_own)
-                && !matches!(action, Action::Retry | Action::Reload)
-            {
-                self.retries = Retries::default();
-                let error = error.into_connector_error(settings.keys);
-                return Ok(Some(Halt::Failed(
-                    TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, error.message)),
-                )));
-            }
-            match action {
-                Action::Retry if class == ErrorClass::Altered => {}
-                Action::Retry => D::log_retry(RetryEvent::Immediate, &error),
-                Action::Reload => {
-                    self.writer.plans.clear();
-                    if let Some(connection) = &mut self.connection {
-                        D::reset(connection);
-                    }
-                }
-                Action::BackOff => {
-                    let (error, unit) = (error.into_connector_error(settings.keys), D::RETRY_UNIT);
-                    let text = format!("{}. The batch is retried up to {max} {unit} ({key})", error.message);
-                    self.problems.set("batch", vec![Diagnostic::stalled(text)]);
-                    self.context.set_retry_backoff(settings.retry_backoff);
-                    return Err(error);
-                }
-                Action::GiveUp(failures) => {
-                    let text = format!("a batch failed {failures} times in a row ({key}={max}): {error}");
-                    return Err(ConnectorError::retries_used_up(text, ConnectorError::retriable(error.to_string())));
-                }
-                // The credentials may have been rotated, and only a new task gets them from their config provider.
-                Action::Fail if self.tables.is_some() && !self.has_connected && !self.context.cancelled() => {
-                    let restart = ConnectorError::retriable("a restart of the task reads its credentials again");
-                    return Err(ConnectorError::retries_used_up(
-                        error.into_connector_error(settings.keys).message,
-                        restart,
-                    ));
-                }
-                Action::Fail => return Err(error.into_connector_error(settings.keys)),
+            if let Some(halt) = self.failed(error, was_connected, matches!(work, Work::Table(_)))? {
+                return Ok(Some(halt));
             }
         }
+    }
+
+    /// Makes one attempt at a slice of a cut. Unless that returns `Ok(None)`, the transaction is rolled back.
+    pub(super) fn write_slice(&mut self, slice: &Slice<SinkRecord>, positions: &Positions) -> Result<Option<Blame>> {
+        let was_connected = self.connection.is_some();
+        let Err(error) = self.attempt(Work::Slice(slice, positions)) else {
+            if slice.commit.is_some() {
+                self.succeeded();
+            }
+            return Ok(None);
+        };
+        self.roll_back();
+        let (class, topic) = (error.classify(), self.watchdog.topic());
+        tracing::info!(%error, topic = topic.as_deref(), "the transaction of a cut is rolled back");
+        // Without a table, only a deferred constraint and the check of the descriptions have these errors.
+        let is_own = topic.is_some()
+            || (!slice.records.is_empty() || !slice.is_first) && matches!(class, ErrorClass::Row | ErrorClass::Altered);
+        if let Some((tables, topic)) = self.tables.as_mut().zip(topic.as_ref()) {
+            tables.forget(topic);
+        }
+        if class == ErrorClass::Row && topic.clone().is_some_and(|topic| self.order_sensitive.insert(topic)) {
+            return Ok(Some(Blame::Nobody));
+        }
+        let halt = self.failed(error, was_connected, is_own)?;
+        Ok(Some(halt.map_or(Blame::Nobody, |_| topic.map_or(Blame::Written, Blame::Topic))))
+    }
+
+    /// Rolls back the transaction of a cut. The next connection reads the claims again, which also settles a commit in doubt.
+    pub(super) fn roll_back(&mut self) {
+        self.close();
+        // Lets the runtime close the sockets of dropped connections.
+        self.runtime.block_on(tokio::task::yield_now());
+        self.tables.iter_mut().for_each(|tables| tables.end_cut(false));
+    }
+
+    fn succeeded(&mut self) {
+        self.retries = Retries::default();
+        self.problems.set("batch", Vec::new());
+        self.problems.set("srid", self.writer.lost_srids.problems());
+    }
+
+    /// Returns `None` if the work is retried at once. `may_be_own` says whether a table can have caused the error.
+    fn failed(&mut self, error: D::Error, was_connected: bool, may_be_own: bool) -> Result<Option<Halt>> {
+        if self.watchdog.has_interrupted() {
+            return Ok(Some(Halt::Slow));
+        }
+        let (class, settings) = (error.classify(), self.database.settings());
+        let (max, key) = (settings.max_retries, settings.keys.max_retries);
+        if class == ErrorClass::Altered {
+            D::log_retry(RetryEvent::Replan, &error);
+            self.writer.plans.clear();
+        }
+        let action = self.retries.failed(class, was_connected, max);
+        let is_own = self.has_connected && may_be_own;
+        if let Some(kind) = D::table_error_kind(&error).filter(|_| is_own)
+            && !matches!(action, Action::Retry | Action::Reload)
+        {
+            self.retries = Retries::default();
+            let error = error.into_connector_error(settings.keys);
+            return Ok(Some(Halt::Failed(
+                TableError::within(&error).cloned().unwrap_or_else(|| TableError::new(kind, error.message)),
+            )));
+        }
+        match action {
+            Action::Retry if class == ErrorClass::Altered => {}
+            Action::Retry => D::log_retry(RetryEvent::Immediate, &error),
+            Action::Reload => {
+                self.writer.plans.clear();
+                if let Some(connection) = &mut self.connection {
+                    D::reset(connection);
+                }
+            }
+            Action::BackOff => {
+                let (error, unit) = (error.into_connector_error(settings.keys), D::RETRY_UNIT);
+                let text = format!("{}. The batch is retried up to {max} {unit} ({key})", error.message);
+                self.problems.set("batch", vec![Diagnostic::stalled(text)]);
+                self.context.set_retry_backoff(settings.retry_backoff);
+                return Err(error);
+            }
+            Action::GiveUp(failures) => {
+                let text = format!("a batch failed {failures} times in a row ({key}={max}): {error}");
+                return Err(ConnectorError::retries_used_up(text, ConnectorError::retriable(error.to_string())));
+            }
+            // The credentials may have been rotated, and only a new task gets them from their config provider.
+            Action::Fail if self.tables.is_some() && !self.has_connected && !self.context.cancelled() => {
+                let restart = ConnectorError::retriable("a restart of the task reads its credentials again");
+                return Err(ConnectorError::retries_used_up(
+                    error.into_connector_error(settings.keys).message,
+                    restart,
+                ));
+            }
+            Action::Fail => return Err(error.into_connector_error(settings.keys)),
+        }
+        Ok(None)
     }
 
     /// Makes one attempt. An interrupted attempt drops its connection, which rolls back the open transaction.
@@ -187,6 +244,7 @@ impl<D: Mirroring> Session<D> {
             writer,
             tables,
             watchdog,
+            order_sensitive,
             context,
             problems,
             ..
@@ -194,13 +252,16 @@ impl<D: Mirroring> Session<D> {
         let (database, dialer, watchdog, context) = (&*database, &*dialer, &*watchdog, &**context);
         watchdog.enter(None);
         *has_connected = false;
+        // A new connection would lack the earlier slices. Each failure rolls the cut back, so the old one is still there.
+        let is_in_cut = matches!(work, Work::Slice(slice, _) if !slice.is_first);
         let body = Box::pin(async {
-            let mut connection = if let Some(open) = kept.take().filter(|connection| !D::is_closed(connection)) {
-                open
-            } else {
-                writer.connection_lost();
-                connect(database, dialer, context).await?
-            };
+            let mut connection =
+                if let Some(open) = kept.take().filter(|connection| is_in_cut || !D::is_closed(connection)) {
+                    open
+                } else {
+                    writer.connection_lost();
+                    connect(database, dialer, context).await?
+                };
             *has_connected = true;
             let result = match (work, tables) {
                 (Work::Table(records), Some(tables)) => {
@@ -211,6 +272,22 @@ impl<D: Mirroring> Session<D> {
                     (Ok(()), Some(tables)) => tables.open(database, &mut connection).await,
                     (claimed, _) => claimed,
                 },
+                (Work::Position(positions, Some(cell)), _) => {
+                    positions.open(database, &mut connection).await.map(|stored| cell.set(stored))
+                }
+                (Work::Position(positions, None), _) => positions.clear(database, &mut connection).await,
+                (Work::Slice(slice, positions), Some(tables)) => {
+                    let mut transaction = Transaction {
+                        database,
+                        connection: &mut connection,
+                        writer,
+                        tables,
+                        watchdog,
+                        order_sensitive,
+                    };
+                    Box::pin(transaction.write(slice, positions)).await
+                }
+                (Work::Slice(..), None) => Err(ConnectorError::config("mirror.consistency needs preset=mirror").into()),
                 (Work::Put(records, untyped), _) => writer.write(database, &mut connection, records, untyped).await,
                 (Work::Store(consumed), _) => writer.store(&mut connection, consumed).await,
             };

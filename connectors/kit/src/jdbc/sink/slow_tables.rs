@@ -68,6 +68,11 @@ impl<D: Mirroring> SlowTables<D> {
         self.slow_until.iter().filter(|(_, until)| Instant::now() < **until).map(|(partition, _)| partition)
     }
 
+    /// Has a partition's next batches written in the background.
+    pub(super) fn mark(&mut self, partition: TopicPartition, timeout: Duration) {
+        self.slow_until.insert(partition, Instant::now() + timeout * PROBATION);
+    }
+
     /// Takes a partition from `main`, and starts to write its records.
     pub(super) fn start(
         &mut self,
@@ -113,7 +118,7 @@ impl<D: Mirroring> SlowTables<D> {
         }
         for (partition, job) in jobs {
             if let Ok((session, ..)) = job.thread.join() {
-                self.slow_until.insert(partition, Instant::now() + session.watchdog.timeout * PROBATION);
+                self.mark(partition, session.watchdog.timeout);
             }
         }
     }

@@ -2,8 +2,10 @@
 
 use super::{
     Dialect,
+    cuts::{Cuts, set_flow},
+    event::{self, Change},
     ledger::Ledger,
-    mirror::{Mirroring, Stops, TableError, Tables},
+    mirror::{Mirroring, Positions, Stops, TableError, Tables},
     session::{Halt, Session, Work},
     slow_tables::SlowTables,
     typing::Typings,
@@ -12,9 +14,10 @@ use crate::problems::Problems;
 use levada_connector_api::{
     Committed, Config, ConnectorError, Projection, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
 };
+use levada_connector_cdc::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
 use std::{
+    cell::Cell,
     collections::HashMap,
-    slice,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -35,6 +38,8 @@ pub(super) fn start<D: Mirroring>(
         typings: Typings::new(&session.database.settings().typing)?,
         stops: Stops::default(),
         slow: SlowTables::new(dialect, config.clone(), Arc::clone(&context)),
+        cuts: cut_topic_of_sink(config).map(|topic| Cuts::new(topic, Arc::clone(&context), Arc::clone(&problems))),
+        positions: Positions::new(session.database.settings(), context.connector())?,
         session,
         context,
         problems,
@@ -46,6 +51,9 @@ struct Task<D: Mirroring> {
     typings: Option<Typings>,
     stops: Stops,
     slow: SlowTables<D>,
+    /// Set under `mirror.consistency=transaction`.
+    cuts: Option<Cuts>,
+    positions: Positions,
     context: Arc<dyn SinkTaskContext>,
     problems: Arc<Problems>,
 }
@@ -57,23 +65,38 @@ impl<D: Mirroring> SinkTask for Task<D> {
     }
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
-        self.stops.owned = owned.iter().cloned().collect();
+        let has_rows =
+            |partition: &&TopicPartition| self.cuts.as_ref().is_none_or(|cuts| cuts.partition != **partition);
+        self.stops.owned = owned.iter().filter(has_rows).cloned().collect();
+        let claimed: Vec<_> =
+            added.iter().filter(|added| self.stops.owned.contains(&added.partition)).cloned().collect();
         // A partition stays paused through a rebalance, but `close` has forgotten why its table stopped.
         if self.session.tables.is_some() {
             self.context.resume(&added.iter().map(|added| added.partition.clone()).collect::<Vec<_>>())?;
         }
         match &mut self.session.writer.ledger {
-            Some(ledger) => ledger.claims.opened(added),
+            Some(ledger) => ledger.claims.opened(&claimed),
             None if self.session.tables.is_none() => return Ok(()),
             None => {}
         }
         // Claimed now, so that reading begins at the stored offsets.
-        self.session.open()?;
+        self.session.open(Work::Open)?;
+        let stored = Cell::default();
+        if self.session.tables.is_some() {
+            self.session.open(Work::Position(&self.positions, self.cuts.as_ref().map(|_| &stored)))?;
+        }
+        if let Some(cuts) = &mut self.cuts {
+            let claims = self.session.writer.ledger.iter().flat_map(|ledger| &ledger.claims.held);
+            cuts.assigned(claims.map(|(partition, claim)| (partition, claim.next)).collect(), &stored.take())?;
+        }
         self.report_tables();
         Ok(())
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if self.cuts.is_some() {
+            return self.put_cuts(records);
+        }
         if self.session.tables.is_some() {
             return self.put_tables(records);
         }
@@ -88,25 +111,49 @@ impl<D: Mirroring> SinkTask for Task<D> {
         self.session.run(Work::Put(&typed, &untyped)).map(drop)
     }
 
-    /// Everything that `put` has accepted is already committed.
+    /// Everything that `put` has accepted is already committed, unless its table was set aside or it waits for a cut.
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
-        let consumed: Vec<_> = consumed
-            .iter()
-            .filter(|(partition, _)| !self.stops.contains(partition) && !self.slow.is_writing(partition))
-            .cloned()
-            .collect();
-        let metadata = self.session.writer.ledger.as_ref().map(Ledger::commit_metadata);
-        // A mirroring task is also called while it is idle, and then needs no connection.
-        let is_idle = self.session.tables.is_some()
-            && self.session.writer.ledger.as_ref().is_some_and(|ledger| ledger.claims.behind(&consumed).is_empty());
-        if metadata.is_some() && !is_idle {
-            self.session.run(Work::Store(&consumed))?;
+        if self.cuts.as_ref().is_some_and(Cuts::is_left_open) {
+            self.roll_back();
+            self.cuts.iter_mut().try_for_each(Cuts::flush)?;
         }
-        let metadata = metadata.unwrap_or_default();
-        Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, metadata.clone())).collect())
+        let schedule = self.cuts.as_ref().map(|cuts| &cuts.schedule);
+        let settled = |(partition, offset): &(TopicPartition, i64)| {
+            let settled = schedule.map_or(Some(*offset), |schedule| schedule.settled_offset(&partition.topic))?;
+            (!self.stops.contains(partition) && !self.slow.is_writing(partition))
+                .then(|| (partition.clone(), settled.min(*offset)))
+        };
+        let mut settled: Vec<_> = consumed.iter().filter_map(settled).collect();
+        let metadata = self.session.writer.ledger.as_ref().map(Ledger::commit_metadata).unwrap_or_default();
+        match &self.session.writer.ledger {
+            // Nothing else can be stored while a cut's transaction is open.
+            Some(ledger) if schedule.is_some_and(|schedule| schedule.is_open()) => {
+                for (partition, offset) in &mut settled {
+                    *offset = ledger.claims.held.get(partition).map_or(0, |claim| claim.next).min(*offset);
+                }
+                settled.retain(|(_, offset)| *offset > 0);
+            }
+            // A mirroring task is also called while it is idle, and then needs no connection.
+            Some(ledger) if self.session.tables.is_none() || !ledger.claims.behind(&settled).is_empty() => {
+                self.session.run(Work::Store(&settled))?;
+            }
+            _ => {}
+        }
+        let of_cuts = self
+            .cuts
+            .as_ref()
+            .filter(|cuts| cuts.is_assigned)
+            .and_then(|cuts| Some((cuts.partition.clone(), cuts.schedule.resume_offset()?, String::new())));
+        Ok(settled
+            .into_iter()
+            .map(|(partition, offset)| (partition, offset, metadata.clone()))
+            .chain(of_cuts)
+            .collect())
     }
 
     fn close(&mut self, partitions: &[TopicPartition], _lost: bool) -> Result<()> {
+        self.roll_back();
+        self.cuts.iter_mut().for_each(|cuts| cuts.is_assigned = false);
         self.slow.abort(|partition| partitions.contains(partition));
         if let Some(ledger) = &mut self.session.writer.ledger {
             ledger.claims.closed(partitions);
@@ -139,6 +186,90 @@ impl<D: Mirroring> SinkTask for Task<D> {
 }
 
 impl<D: Mirroring> Task<D> {
+    /// Passes records to the schedule, and carries out its actions.
+    fn put_cuts(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let is_due = |cuts: &&mut Cuts| cuts.is_assigned && (!records.is_empty() || cuts.retry_at <= Instant::now());
+        let Some(cuts) = self.cuts.as_mut().filter(is_due) else { return Ok(()) };
+        if cuts.receive(records) {
+            self.roll_back();
+        }
+        let result = self.follow_schedule().and_then(|()| self.end_put());
+        if let Some(cuts) = &mut self.cuts {
+            if result.is_err() {
+                cuts.retry_at = Instant::now() + self.session.database.settings().retry_backoff;
+            }
+            cuts.flush()?;
+        }
+        result
+    }
+
+    fn follow_schedule(&mut self) -> Result<()> {
+        while !self.context.cancelled() {
+            let obstacles = self.obstacles();
+            match self.cuts.as_mut().and_then(|cuts| cuts.schedule.next_action(&obstacles)) {
+                None => break,
+                Some(Action::Together(slice)) => self.put_slice(slice)?,
+                Some(Action::Alone(topic, records)) => {
+                    let written = self.put_table(&records);
+                    if let Some(first) = records.first().filter(|_| written.is_err()) {
+                        self.continue_at(&TopicPartition { topic, partition: 0 }, first.offset, false)?;
+                    }
+                    self.session.tables.iter_mut().for_each(Tables::end_batch);
+                    written?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn put_slice(&mut self, mut slice: Slice<SinkRecord>) -> Result<()> {
+        let Some(cuts) = &mut self.cuts else { return Ok(()) };
+        for (topic, records) in &mut slice.records {
+            cuts.keep_unchanged_values(topic, records);
+        }
+        // Emptying a large table takes long, and its transaction must still not be split.
+        let truncates = |record: &SinkRecord| {
+            record.key.is_null()
+                && matches!(event::change(record, self.session.database.settings()), Ok(Change::Truncate))
+        };
+        self.session.watchdog.may_interrupt =
+            self.slow.has_room(&self.session) && !slice.records.iter().flat_map(|(_, records)| records).any(truncates);
+        let written = self.session.write_slice(&slice, &self.positions);
+        match (&written, slice.commit) {
+            (Ok(None), None) => {}
+            (Ok(None), Some(commit)) => cuts.committed(commit),
+            (Ok(Some(blame)), _) => cuts.schedule.roll_back(blame),
+            (Err(_), _) => cuts.schedule.roll_back(&Blame::Nobody),
+        }
+        if let Some(Blame::Topic(topic)) = written?
+            && self.session.watchdog.has_interrupted()
+        {
+            self.slow.mark(TopicPartition { topic, partition: 0 }, self.session.watchdog.timeout);
+        }
+        Ok(())
+    }
+
+    /// Rolls back the transaction of a cut, if one is open.
+    fn roll_back(&mut self) {
+        if let Some(cuts) = self.cuts.as_mut().filter(|cuts| cuts.schedule.is_open()) {
+            self.session.roll_back();
+            cuts.schedule.roll_back(&Blame::Nobody);
+        }
+    }
+
+    /// A later reason replaces an earlier one.
+    fn obstacles(&self) -> Obstacles {
+        let doubted =
+            self.session.tables.iter().flat_map(Tables::in_doubt).chain(self.cuts.iter().flat_map(|cuts| &cuts.gaps));
+        let mut obstacles: Obstacles = doubted.map(|topic| (topic.as_str().into(), Reason::Unverified)).collect();
+        if obstacles.contains_key("") {
+            obstacles.extend(self.stops.owned.iter().map(|it| (Arc::clone(&it.topic), Reason::Unverified)));
+        }
+        obstacles.extend(self.slow.recent().chain(self.slow.writing()).map(|it| (Arc::clone(&it.topic), Reason::Slow)));
+        obstacles.extend(self.stops.partitions().map(|it| (Arc::clone(&it.topic), Reason::Stopped)));
+        obstacles
+    }
+
     /// Writes each table on its own.
     fn put_tables(&mut self, records: &[SinkRecord]) -> Result<()> {
         let is_same =
@@ -206,13 +337,10 @@ impl<D: Mirroring> Task<D> {
     }
 
     /// Sets the offset of the next record that [`Self::put_table`] gets, and whether it gets any.
-    fn continue_at(&self, partition: &TopicPartition, offset: i64, is_paused: bool) -> Result<()> {
-        self.context.seek(partition, offset)?;
-        if is_paused {
-            self.context.pause(slice::from_ref(partition))
-        } else {
-            self.context.resume(slice::from_ref(partition))
-        }
+    fn continue_at(&mut self, partition: &TopicPartition, offset: i64, is_paused: bool) -> Result<()> {
+        let Some(cuts) = &mut self.cuts else { return set_flow(&*self.context, partition, Some(offset), is_paused) };
+        cuts.schedule.continue_at(&partition.topic, offset, is_paused);
+        Ok(())
     }
 
     fn report_tables(&self) {

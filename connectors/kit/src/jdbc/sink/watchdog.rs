@@ -38,8 +38,14 @@ impl Watchdog {
 
     /// Notes that the session now waits for the table of this topic, or for none.
     pub(super) fn enter(&self, topic: Option<&Arc<str>>) {
-        self.topic.replace(topic.cloned());
-        self.waited.take();
+        if self.topic.replace(topic.cloned()).as_ref() != topic {
+            self.waited.take();
+        }
+    }
+
+    /// The topic whose table the last work has waited for at its end.
+    pub(super) fn topic(&self) -> Option<Arc<str>> {
+        self.topic.borrow().clone()
     }
 
     fn is_overdue(&self) -> bool {

@@ -199,6 +199,13 @@ impl Capture {
             offset.insert(REPAIRED.to_owned(), id.into());
         }
         let is_empty = batch.records.is_empty() && offset.is_none() && table_schemas.is_empty();
-        (!is_empty).then_some(Delivery { records: batch.records, table_schemas, copies, offset, bytes: batch.bytes })
+        (!is_empty).then_some(Delivery {
+            records: batch.records,
+            table_schemas,
+            copies,
+            offset,
+            boundary: None,
+            bytes: batch.bytes,
+        })
     }
 }

@@ -36,6 +36,7 @@ pub(crate) struct Handover {
     table_schemas: Vec<Checkpoint>,
     /// Whether a position covers all records so far.
     is_covered: bool,
+    marks_boundaries: bool,
     /// Readers that have failed since the last progress.
     failures: i32,
     max_retries: i32,
@@ -51,6 +52,7 @@ impl Handover {
             is_covered: stored.is_some(),
             restart: Restart { position: stored, ..Restart::default() },
             table_schemas: Vec::new(),
+            marks_boundaries: config.preset.marks_boundaries(),
             failures: 0,
             max_retries: config.streaming.max_retries,
         }
@@ -98,6 +100,7 @@ impl Handover {
             checkpoints.extend(self.table_schemas.drain(..).map(|table_schema| Checkpoint { after, ..table_schema }));
             checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
         }
+        checkpoints.extend(delivery.boundary.map(|boundary| boundary.checkpoint(after)));
         Ok(PackedBatch { records: delivery.records, checkpoints })
     }
 
@@ -116,6 +119,10 @@ impl Handover {
         let is_pause = matches!(error, Error::SchemaChange { .. });
         let error = ConnectorError::from(error);
         if error.kind == ErrorKind::Retriable && !is_pause {
+            // The next reader would mark boundaries among records that were handed over already. A restart aborts those.
+            if self.marks_boundaries && !self.is_covered && self.restart.position.is_some() {
+                return ConnectorError::retries_used_up(format!("reading failed within a batch: {error}"), error);
+            }
             self.failures += 1;
             let max = self.max_retries;
             if max >= 0 && self.failures > max {

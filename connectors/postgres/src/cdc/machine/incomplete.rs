@@ -5,12 +5,12 @@ use super::output::{Delivery, Output};
 use crate::{
     config::Reselect,
     error::{Error, Result},
-    event::{Batch, UNSENT},
+    event::{Batch, UNSENT, field_list},
     pgoutput::Tuple,
     table::{DecodedRow, Table},
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
-use levada_connector_cdc::{StreamEvent, Unlogged, mirror::Reload};
+use levada_connector_cdc::{StreamEvent, Unlogged, consistency::RESELECTED_HEADER, mirror::Reload};
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -162,11 +162,13 @@ impl IncompleteRows {
 
     /// Puts the response's values into the batch. If the batch has grown too large, returns its complete part, which
     /// has no offset. `may_lack_rows` says whether the copy of a mirrored table may lack the rows that these events change.
+    /// `keeps_values` says whether it may keep its own unchanged values instead.
     pub(crate) fn handle_response(
         &mut self,
         response: Result<Reselected>,
         output: &mut Output,
         may_lack_rows: impl Fn(u32) -> bool,
+        keeps_values: impl Fn(u32) -> bool,
     ) -> Result<Option<Delivery>> {
         let in_flight = std::mem::take(&mut self.in_flight);
         if let (Ok(read), Some(row)) = (&response, in_flight.first()) {
@@ -183,11 +185,16 @@ impl IncompleteRows {
                     for (_, row) in in_flight.iter().enumerate().filter(|(place, _)| is_gone(place)) {
                         let Some(record) = output.batch.records.get_mut(row.record) else { continue };
                         let headers = &mut record.to_mut().headers;
-                        if may_lack_rows(oid) || headers.iter().any(|header| header.key == *"__debezium.oldkey") {
+                        if may_lack_rows(oid) || has_new_key(headers) {
                             self.with_skipped_inserts.insert(oid);
                         }
                         if self.with_skipped_inserts.contains(&oid) {
                             headers.to_mut().push(Reload::Skip.header());
+                        }
+                    }
+                    if keeps_values(oid) && !self.with_skipped_inserts.contains(&oid) {
+                        for row in filled.iter().filter_map(|place| in_flight.get(*place)) {
+                            list_reselected(row, &mut output.batch);
                         }
                     }
                 }
@@ -226,8 +233,26 @@ impl IncompleteRows {
         }
         let rest = batch.records.split_off(count);
         let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
-        Some(Delivery { records, table_schemas: Vec::new(), copies: Vec::new(), offset: None, bytes })
+        Some(Delivery { records, table_schemas: Vec::new(), copies: Vec::new(), offset: None, boundary: None, bytes })
     }
+}
+
+fn has_new_key(headers: &Headers) -> bool {
+    headers.iter().any(|header| header.key == *"__debezium.oldkey")
+}
+
+/// Lists the unchanged large values that were read for a row, unless its key is new. Generated columns may have changed.
+fn list_reselected(row: &IncompleteRow, batch: &mut Batch) -> Option<()> {
+    let (record, columns) = (batch.records.get_mut(row.record)?.to_mut(), &row.table.mirrored.as_ref()?.columns);
+    let fields = &record.value_schema.as_ref()?.field("after")?.1.schema.fields;
+    let is_stored = |field: &&usize| {
+        !columns.iter().any(|column| column.is_unsent && column.name == row.table.field_column(**field))
+    };
+    let names: Vec<_> =
+        row.fields.iter().filter(is_stored).filter_map(|field| Some(fields.get(*field)?.name.as_str())).collect();
+    let header = field_list(RESELECTED_HEADER, &names).filter(|_| !has_new_key(&record.headers))?;
+    record.headers.push(header);
+    Some(())
 }
 
 /// The fields that any of the rows lacks.

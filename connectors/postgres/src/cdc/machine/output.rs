@@ -9,7 +9,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, SourceOffset, packed::PolledRecord};
 use levada_connector_capture::progress::Copying;
-use levada_connector_cdc::{StreamEvent, reader::Failure};
+use levada_connector_cdc::{StreamEvent, consistency::Boundary, reader::Failure};
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
 /// them.
@@ -28,6 +28,8 @@ pub(crate) struct Delivery {
     pub copies: Vec<(String, SourceOffset)>,
     /// The offset after the last record.
     pub offset: Option<SourceOffset>,
+    /// Set if that offset lies between two transactions, and the mirror keeps them whole.
+    pub boundary: Option<Boundary>,
     /// The approximate memory in bytes.
     pub bytes: usize,
 }
@@ -89,6 +91,11 @@ impl Output {
     pub(crate) fn is_full(&self) -> bool {
         let records = self.batch.records.len();
         records >= self.max_records || (self.batch.bytes >= BATCH_BYTES && records > 0)
+    }
+
+    /// Whether the next transaction is likely to fill the batch.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.batch.records.len() * 4 >= self.max_records * 3 || self.batch.bytes * 4 >= BATCH_BYTES * 3
     }
 
     /// The most rows of a part that are sent together.

@@ -38,7 +38,7 @@ use crate::{
     table::{RowError, RowSource, Table},
 };
 use levada_connector_api::Bytes;
-use levada_connector_cdc::reader::PartId;
+use levada_connector_cdc::{consistency::Boundary, reader::PartId};
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,
@@ -114,6 +114,8 @@ pub(crate) struct Stream {
     wants_xmin: bool,
     /// The position after the last commit that a delivered offset covers.
     delivered_commit: u64,
+    /// Whether the last delivery was not marked as a boundary; `None` unless the mirror keeps transactions whole.
+    owes_boundary: Option<bool>,
     /// Age of the last delivered change; zero once the stream is idle.
     lag: Duration,
     /// Changes received since [`Self::take_change_count`].
@@ -154,6 +156,7 @@ impl Stream {
             rejection: None,
             wants_xmin: false,
             delivered_commit: resume.from,
+            owes_boundary: capture.config.preset.marks_boundaries().then_some(true),
             lag: Duration::ZERO,
             change_count: 0,
             capture,
@@ -226,6 +229,10 @@ impl Stream {
                     self.commits.add(xid);
                 }
                 self.reached(end);
+                // Otherwise the batches of a busy stream would all end inside a transaction.
+                if self.owes_boundary.is_some_and(|owes| owes || self.capture.output.is_nearly_full()) {
+                    self.commands.push_back(Command::Deliver);
+                }
             }
             Message::Origin { lsn, name } => {
                 if let Some(open) = &mut self.transactions.open {
@@ -409,6 +416,10 @@ impl Stream {
         self.reads.parts.reached(end);
     }
 
+    fn is_boundary_due(&self) -> bool {
+        self.owes_boundary == Some(true) && self.transactions.is_between()
+    }
+
     fn is_in_transaction(&self) -> bool {
         self.transactions.open.is_some()
     }
@@ -568,7 +579,7 @@ impl Stream {
                 let query = config.events.heartbeat_query.clone().filter(|query| !query.trim().is_empty());
                 self.commands.extend(query.map(Query::Heartbeat).map(Command::Query));
             }
-            Chore::Deliver if !self.capture.output.batch.records.is_empty() => {
+            Chore::Deliver if !self.capture.output.batch.records.is_empty() || self.is_boundary_due() => {
                 self.commands.push_back(Command::Deliver);
             }
             Chore::IdleCheckpoint if self.has_idle_progress() && self.timers.checkpoint.fire(now) => {
@@ -627,7 +638,11 @@ impl Stream {
             Response::Reselected(read) => {
                 let (copies, from) = (&capture.planner.copies, self.delivered_commit);
                 let may_lack_rows = |oid: u32| copies.fed_by(oid.into()).is_some_and(|copy| copy.may_lack_rows(from));
-                let ahead = capture.incomplete.handle_response(read, &mut capture.output, may_lack_rows)?;
+                // A read relies on complete events for the rows that change meanwhile.
+                let is_read = |oid: u32| self.reads.parts.parts().any(|part| part.plan.source.info.oid == oid);
+                let keeps_values = |oid: u32| self.owes_boundary.is_some() && !may_lack_rows(oid) && !is_read(oid);
+                let ahead =
+                    capture.incomplete.handle_response(read, &mut capture.output, may_lack_rows, keeps_values)?;
                 if let Some(oid) = capture.incomplete.failed.take() {
                     capture.planner.copies.doubt(oid.into());
                 }
@@ -704,17 +719,25 @@ impl Stream {
     ) -> Option<Delivery> {
         let Capture { ledger, output, .. } = &self.capture;
         let mut transaction = None;
-        if matches!(command, Command::Deliver) {
-            if output.batch.records.is_empty() {
+        if matches!(command, Command::Deliver) && output.batch.records.is_empty() {
+            if !self.is_boundary_due() {
                 return None;
             }
+        } else if matches!(command, Command::Deliver) {
             self.lag = Duration::from_micros(now.wall.micros().saturating_sub(ledger.log.micros).max(0).unsigned_abs());
             transaction = output.emitter.transaction().cloned();
         }
         self.timers.checkpoint.restart(now);
         self.delivered_commit = ledger.log.commit.unwrap_or(0);
         let position = ledger.position(transaction, published);
-        self.capture.take_delivery(Some(position))
+        self.owes_boundary = self.owes_boundary.map(|_| !self.transactions.is_between());
+        let boundary = (self.owes_boundary == Some(false)).then(|| Boundary {
+            position: Lsn(self.delivered_commit).to_string(),
+            time_ms: ledger.log.micros / 1000,
+            reached: Some(self.delivered_commit),
+            cascaded: Vec::new(),
+        });
+        self.capture.take_delivery(Some(position)).map(|delivery| Delivery { boundary, ..delivery })
     }
 
     /// Age of the last delivered change; zero once the stream is idle.

@@ -37,6 +37,10 @@ impl Versions {
         Ok(Self(distinct))
     }
 
+    pub(in crate::sink) fn tables(&self) -> &[Arc<Table>] {
+        &self.0
+    }
+
     /// An expression for the index of the first altered table, or -1. Tables are found by name, as the writes find them.
     fn first_altered_sql(&self) -> String {
         let case = |(index, table): (usize, &Arc<Table>)| {

@@ -60,8 +60,11 @@ impl Runner {
 
     /// Whether a transaction ends at this position.
     pub(super) fn is_boundary(&self, position: PollPosition) -> bool {
-        self.transaction.as_ref().is_some_and(|transaction| transaction.is_due(position, Instant::now()))
-            && self.submitted.has_committable()
+        let due = self.transaction.as_ref().filter(|transaction| transaction.is_due(position, Instant::now()));
+        let has_offsets = self.submitted.has_committable();
+        due.is_some_and(|transaction| {
+            self.cuts.as_ref().map_or(has_offsets, |cuts| cuts.wants_commit(has_offsets, transaction.opened))
+        })
     }
 
     pub(super) fn commit_at(&mut self, position: PollPosition) -> Result<(), TaskFailure> {
@@ -97,6 +100,7 @@ impl Runner {
         // The new producer numbers its records from 0.
         (self.producer, self.submitted) = (renewed, SubmittedRecords::default());
         transaction.since = Instant::now();
+        self.cuts.iter_mut().for_each(|cuts| cuts.has_topic = false);
         if self.outcomes.is_some() {
             self.producer.track_metadata();
         }
@@ -116,6 +120,7 @@ impl Runner {
     /// Commits the transaction. A failure ends the task: its source has already moved past the records, and only a new
     /// task reads them again.
     fn commit_transaction(&mut self) -> Result<(), TaskFailure> {
+        self.append_cut().inspect_err(|_| self.set_covered(false))?;
         let offsets = self.submitted.take();
         if let Err(error) = self.write_and_commit(&offsets) {
             TaskMetrics::add(&self.shared.metrics.offset_commit_failure, 1);
@@ -126,7 +131,7 @@ impl Runner {
             });
         }
         // Take only the metadata from the producer's report, because its counts include the offset records.
-        let metadata = self.producer.acks().metadata;
+        let metadata = self.acks().metadata;
         TaskMetrics::add(&self.shared.metrics.source_record_write, self.appended - self.settled);
         self.settled = self.appended;
         if let Some(transaction) = &mut self.transaction {
@@ -145,6 +150,18 @@ impl Runner {
         }
         self.report_flush();
         self.take_acks()
+    }
+
+    /// Adds a cut to a transaction that ends between two of the source's.
+    fn append_cut(&mut self) -> Result<(), TaskFailure> {
+        if !self.cuts.as_ref().is_some_and(|cuts| cuts.cutter.is_between()) {
+            return Ok(());
+        }
+        self.drain()?;
+        match (self.is_idle(), &mut self.cuts) {
+            (true, Some(cuts)) => cuts.append(&self.shared, &self.spec.options, &mut *self.producer),
+            _ => Ok(()),
+        }
     }
 
     fn write_and_commit(&mut self, offsets: &[Committable]) -> levada_bus::Result<()> {

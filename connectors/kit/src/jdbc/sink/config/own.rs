@@ -48,6 +48,16 @@ pub(crate) struct OwnConfig {
     /// a reset leaves alone. `levada mirror` sets it. Do not change it.
     #[config(key = "mirror.id", importance = "low", group = "Levada")]
     pub mirror_id: Option<String>,
+    /// With `preset=mirror`, `transaction` applies the source's transactions whole, across all tables that are in step. The source
+    /// needs the same key. `table` writes each table on its own.
+    #[config(key = "mirror.consistency", default = "table", one_of("table", "transaction"), group = "Levada")]
+    #[expect(dead_code, reason = "the worker and the task read it with one shared function")]
+    pub consistency: String,
+    /// With `mirror.consistency=transaction`, the source's `topic.prefix`. The default is the part of `topics.regex` or `topics`
+    /// before the first dot.
+    #[config(key = "mirror.topic.prefix", importance = "low", group = "Levada")]
+    #[expect(dead_code, reason = "the worker and the task read it with one shared function")]
+    pub topic_prefix: Option<String>,
     /// With `preset=mirror`, how long one write of a table may hold up the other tables. The table is then reported, and
     /// continues on a connection of its own, except in SQLite. 0 sets no limit.
     #[config(key = "mirror.table.timeout.ms", default = "10000", min = 0, importance = "low", group = "Levada")]

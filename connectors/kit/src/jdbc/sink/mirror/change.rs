@@ -30,6 +30,11 @@ const COLUMNS_KEPT: DiagnosticKind = DiagnosticKind::new("columns_kept", Impact:
 /// PostgreSQL's own type for points.
 const PLAIN_POINT: &str = "point";
 
+/// Makes a table leave the open cut, so that it is then altered on its own.
+pub(super) fn reject_in_cut<D: Mirroring>(is_in_cut: bool) -> DriverResult<(), D> {
+    if is_in_cut { Err(D::Error::stop(TableError::table("the table has to be altered"))) } else { Ok(()) }
+}
+
 /// One change of a topic's tables.
 pub(super) struct Change<'a, D: Mirroring> {
     pub database: &'a D,
@@ -41,6 +46,8 @@ pub(super) struct Change<'a, D: Mirroring> {
     /// The offset of the first record.
     pub offset: i64,
     pub state: State,
+    /// Whether a cut's transaction is open. DDL would commit it in MySQL.
+    pub is_in_cut: bool,
     /// Set if the records cannot be written completely.
     pub gap: Option<Diagnostic>,
     /// Set if the table keeps columns that the source has lost.
@@ -271,6 +278,7 @@ impl<D: Mirroring> Change<'_, D> {
 
     /// The state comes first, so that it never names a table that is gone.
     async fn drop_staging(&mut self) -> DriverResult<(), D> {
+        reject_in_cut::<D>(self.is_in_cut)?;
         self.state.staging = None;
         self.save().await?;
         let name = self.store.staging(self.topic);
@@ -380,6 +388,7 @@ impl<D: Mirroring> Change<'_, D> {
         after: &Tracked,
         mapping: &[(String, String)],
     ) -> DriverResult<(), D> {
+        reject_in_cut::<D>(self.is_in_cut)?;
         let (backend, settings) = (self.backend(), self.database.settings());
         let (is_transactional, sql) = (ddl::is_transactional(backend), quoted(backend, name));
         if !is_transactional && let Some(columns) = ddl::names_after(step, &self.column_names(name).await?) {

@@ -2,7 +2,7 @@
 //!
 //! `tables` asks the shared follower for the step of each run of records. `change` carries it out, with the DDL that the pure
 //! planner `ddl` decides, and stores the result in `state`. `refill` has the SQL that ends a reload, and `stops` schedules the
-//! attempts of stopped tables.
+//! attempts of stopped tables. `transaction` applies a cut, and stores it in `position`.
 //!
 //! Invariants: the stored description is true of the table whenever rows are written, also after a crash between two DDL
 //! statements; a stopped table's offset passes its first unwritten record only if a complete reload supersedes that.
@@ -10,14 +10,18 @@
 mod change;
 mod ddl;
 mod driver;
+mod position;
 mod refill;
 mod state;
 mod stops;
 mod tables;
+mod transaction;
 
 pub use crate::debezium::mirror::follower::{TableError, TableErrorKind};
 pub use ddl::{Actual, ActualColumn, Alteration, Definition};
 pub use driver::{Mirroring, blocking_views};
+pub(super) use position::Positions;
 pub(super) use state::alter_offsets;
 pub(super) use stops::Stops;
 pub(super) use tables::Tables;
+pub(super) use transaction::Transaction;

@@ -1,6 +1,6 @@
 //! The table `levada_tables`, which has a row for each connector and topic. It lies beside the offset table.
 
-use super::{ddl::Tracked, driver::Mirroring};
+use super::{ddl::Tracked, driver::Mirroring, position::Positions};
 use crate::jdbc::{
     Backend, TableId,
     sink::{
@@ -101,6 +101,7 @@ pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
         let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
         if let Some(store) = &store {
             store.check_owner(&database, &mut connection).await?;
+            Positions::new(database.settings(), connector)?.clear(&database, &mut connection).await?;
         }
         ledger::alter(&database, &mut connection, connector, changes).await?;
         if let Some(store) = store.as_ref().filter(|_| changes.is_empty()) {
@@ -135,7 +136,12 @@ impl Store {
     /// Whether a name may mean one of the sink's own tables.
     pub(super) fn is_own(&self, name: &TableName) -> bool {
         let schema = |name: &TableName| name.schema.clone().unwrap_or_else(|| "public".to_owned());
-        self.offsets.iter().chain([&self.name]).any(|own| own.name == name.name && schema(own) == schema(name))
+        let positions = Positions::names(self.name.schema.as_ref());
+        self.offsets
+            .iter()
+            .chain([&self.name])
+            .chain(&positions)
+            .any(|own| own.name == name.name && schema(own) == schema(name))
     }
 
     pub(super) async fn exists<D: Mirroring>(

@@ -49,6 +49,10 @@ impl Stops {
         self.stopped.contains_key(partition)
     }
 
+    pub(in crate::jdbc::sink) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.stopped.keys()
+    }
+
     /// The stop of a table that waits for its next attempt.
     pub(in crate::jdbc::sink) fn waiting(&mut self, partition: &TopicPartition) -> Option<&mut Stop> {
         self.stopped.get_mut(partition).filter(|table| table.retry_at.is_some()).map(|table| &mut table.stop)

@@ -1,7 +1,7 @@
 //! Splits a topic's records into runs with one row schema and one table, and prepares the table before each run is written.
 
 use super::{
-    change::Change,
+    change::{Change, reject_in_cut},
     driver::Mirroring,
     state::{State, Store},
 };
@@ -25,7 +25,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Result, Schema, SinkRecord, SinkTaskContext, TopicPartition};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -54,6 +54,8 @@ pub(in crate::jdbc::sink) struct Tables {
     has_store: bool,
     context: Arc<dyn SinkTaskContext>,
     prepared: HashMap<Arc<str>, Prepared>,
+    /// The topics that were prepared in the open cut's transaction.
+    prepared_in_cut: HashSet<Arc<str>>,
     /// The first offset of each topic that the current batch has not dealt with.
     next: HashMap<Arc<str>, i64>,
     /// The stored warning of each topic that has one.
@@ -68,12 +70,27 @@ impl Tables {
     pub(in crate::jdbc::sink) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
         let (store, (prepared, next, warnings, gaps, notices)) =
             (Store::new(settings, context.connector())?, Default::default());
-        Ok(Self { store, has_store: false, context, prepared, next, warnings, gaps, notices })
+        Ok(Self {
+            store,
+            has_store: false,
+            context,
+            prepared,
+            prepared_in_cut: HashSet::new(),
+            next,
+            warnings,
+            gaps,
+            notices,
+        })
     }
 
     /// The warnings about tables that run, each with its topic.
     pub(in crate::jdbc::sink) fn warnings(&self) -> impl Iterator<Item = (&String, &Diagnostic)> {
         self.warnings.iter().chain(&self.gaps)
+    }
+
+    /// The topics whose copies may differ until the source sends their rows again.
+    pub(in crate::jdbc::sink) fn in_doubt(&self) -> impl Iterator<Item = &String> {
+        self.warnings.keys()
     }
 
     /// Forgets what is known about a topic's table, which a user or another task may have changed.
@@ -138,7 +155,7 @@ impl Tables {
             let topic = first.original_topic();
             let run;
             (run, rest) = rest.split_at(run_length(rest));
-            let mode = Box::pin(self.prepare(database, connection, writer, run)).await?;
+            let mode = Box::pin(self.prepare(database, connection, writer, run, false)).await?;
             if !matches!(mode, WriteMode::Skipped) {
                 writer.plans.route = if let WriteMode::Routed(route) = mode { Some(route) } else { None };
                 let written = writer.write(database, connection, run, &HashMap::new()).await;
@@ -157,6 +174,30 @@ impl Tables {
         Ok(())
     }
 
+    /// Routes the writer to the table of a run, inside a cut's transaction. Returns false if the run is skipped, and fails if the
+    /// table would have to be altered.
+    pub(super) async fn route_in_cut<D: Mirroring>(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        writer: &mut Writer<D>,
+        run: &[SinkRecord],
+    ) -> DriverResult<bool, D> {
+        reject_in_cut::<D>(run.first().is_some_and(is_announcement))?;
+        let mode = Box::pin(self.prepare(database, connection, writer, run, true)).await?;
+        reject_in_cut::<D>(matches!(mode, WriteMode::Plain))?;
+        let WriteMode::Routed(route) = mode else { return Ok(false) };
+        writer.plans.route = Some(route);
+        Ok(true)
+    }
+
+    /// Called when a cut's transaction has ended.
+    pub(in crate::jdbc::sink) fn end_cut(&mut self, is_committed: bool) {
+        for topic in self.prepared_in_cut.drain().filter(|_| !is_committed) {
+            self.prepared.remove(&topic);
+        }
+    }
+
     /// Prepares the table of a run.
     async fn prepare<D: Mirroring>(
         &mut self,
@@ -164,6 +205,7 @@ impl Tables {
         connection: &mut D::Connection,
         writer: &mut Writer<D>,
         run: &[SinkRecord],
+        is_in_cut: bool,
     ) -> DriverResult<WriteMode, D> {
         let Some(first) = run.first().filter(|first| !is_ignored(first)) else { return Ok(WriteMode::Skipped) };
         let topic = first.original_topic();
@@ -195,6 +237,7 @@ impl Tables {
             return Err(Mismatch(text.to_owned()).into());
         }
         if !self.has_store && !self.store.exists(database, connection).await? {
+            reject_in_cut::<D>(is_in_cut)?;
             self.store.create::<D>(connection).await?;
         }
         self.has_store = true;
@@ -210,14 +253,21 @@ impl Tables {
             source_table,
             offset,
             state: State::default(),
+            is_in_cut,
             gap: None,
             notice: None,
         };
         let (mut step, mut mode) = (Step::Skip, WriteMode::Skipped);
-        D::begin_change(change.connection, &lock).await?;
+        if is_in_cut {
+            self.prepared_in_cut.insert(Arc::clone(topic));
+        } else {
+            D::begin_change(change.connection, &lock).await?;
+        }
         let result = Box::pin(async {
             let partition = TopicPartition { topic: Arc::clone(topic), partition: first.partition };
-            writer.fence(change.connection, partition).await?;
+            if !is_in_cut {
+                writer.fence(change.connection, partition).await?;
+            }
             change.load(self.context.topic_id(topic)).await?;
             step = change.next_step(run).await?;
             let has_values = run.iter().any(|record| !record.value.is_null());
@@ -240,8 +290,12 @@ impl Tables {
             Ok(())
         })
         .await;
-        D::finish_change(change.connection, &lock, result).await?;
-        D::reset(change.connection);
+        if is_in_cut {
+            result?;
+        } else {
+            D::finish_change(change.connection, &lock, result).await?;
+            D::reset(change.connection);
+        }
 
         let Change { state, source_table, notice, gap, .. } = change;
         self.keep_reports(topic, &source_table, &state, (notice, gap));

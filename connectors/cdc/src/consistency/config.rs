@@ -1,0 +1,86 @@
+//! The keys that select whole transactions, and those that contradict them.
+
+use levada_connector_api::{Config, ConnectorKind, Preset, config::KeyError};
+use std::time::Duration;
+
+/// The key that both connectors need.
+pub const KEY: &str = "mirror.consistency";
+/// Its value for whole transactions.
+pub const TRANSACTION: &str = "transaction";
+/// Its default, with which each table is written on its own.
+pub const TABLE: &str = "table";
+/// The sink's key for its source's `topic.prefix`.
+pub const PREFIX_KEY: &str = "mirror.topic.prefix";
+const DEFAULT_COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+
+fn value<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
+    config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+}
+
+fn is_requested(config: &Config) -> bool {
+    value(config, KEY).is_some_and(|value| value.eq_ignore_ascii_case(TRANSACTION))
+}
+
+/// Whether a connector is part of a mirror that applies whole transactions.
+pub fn is_selected(config: &Config) -> bool {
+    Preset::Mirror.is_selected(config) && is_requested(config)
+}
+
+/// The time for which a mirror's source collects transactions for one commit, if it does.
+pub fn commit_interval(config: &Config) -> Option<Duration> {
+    let given = value(config, "mirror.commit.interval.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+    let interval = given.or(is_requested(config).then_some(DEFAULT_COMMIT_INTERVAL))?;
+    (Preset::Mirror.is_selected(config) && !interval.is_zero()).then_some(interval)
+}
+
+/// The topic of a source's cuts. It lies outside the prefix, so no table can take it, and no consumer of the tables reads it.
+pub fn cut_topic(prefix: &str) -> String {
+    format!("__levada-cuts.{prefix}")
+}
+
+/// The topic of the cuts that a sink applies, if it applies any.
+pub fn cut_topic_of_sink(config: &Config) -> Option<String> {
+    let subscription = value(config, "topics.regex").or_else(|| value(config, "topics"))?;
+    let (start, rest) = subscription
+        .split_at(subscription.find(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_').unwrap_or(0));
+    let derived = (!start.is_empty() && rest.trim_start_matches('\\').starts_with('.')).then_some(start);
+    value(config, PREFIX_KEY).or(derived).filter(|_| is_selected(config)).map(cut_topic)
+}
+
+/// The keys with which a connector could not keep transactions whole, if it is asked to.
+pub fn conflicts(kind: ConnectorKind, config: &Config) -> Vec<KeyError> {
+    if !is_selected(config) {
+        return Vec::new();
+    }
+    let required: &[_] = match kind {
+        ConnectorKind::Source => &[("exactly.once.support", "required"), ("errors.tolerance", "none")],
+        ConnectorKind::Sink => &[
+            ("tasks.max", "1"),
+            ("exactly.once.mode", "transaction"),
+            ("errors.tolerance", "none"),
+            ("consumer.override.isolation.level", "read_committed"),
+            ("consumer.override.auto.offset.reset", "earliest"),
+        ],
+    };
+    let invalid = |key: &str, need: &str| {
+        let reason =
+            format!("{KEY}={TRANSACTION} needs {need}; change this key, or set {KEY}={TABLE} on both connectors");
+        KeyError::invalid(key, value(config, key).unwrap_or_default(), &reason)
+    };
+    let differing = required
+        .iter()
+        .filter(|(key, wanted)| value(config, key).is_some_and(|given| !given.eq_ignore_ascii_case(wanted)));
+    let mut errors: Vec<_> = differing.map(|(key, wanted)| invalid(key, &format!("{key}={wanted}"))).collect();
+    for alias in value(config, "transforms").unwrap_or_default().split(',') {
+        let [class, field] = ["type", "route.by.field"].map(|key| format!("transforms.{}.{key}", alias.trim()));
+        let routes =
+            value(config, &class).is_some_and(|class| class.contains("Route") || class.contains("ExtractTopic"));
+        if routes || value(config, &field).is_some() {
+            errors.push(invalid(if routes { &class } else { &field }, "each record to keep its table's topic"));
+        }
+    }
+    if kind == ConnectorKind::Sink && cut_topic_of_sink(config).is_none() {
+        errors.push(invalid(PREFIX_KEY, "the source's topic.prefix"));
+    }
+    errors
+}

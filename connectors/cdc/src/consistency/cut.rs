@@ -1,0 +1,131 @@
+//! What a source tells the worker about its transactions, and what the worker tells the sinks.
+
+use crate::identity::is_default;
+use levada_connector_api::{Checkpoint, SourcePartition};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
+
+/// The header that lists the unchanged large values which the source has read from the live table. They may be newer than
+/// the event, so a copy that is in step keeps its own.
+pub const RESELECTED_HEADER: &str = "__levada.reselected";
+
+/// The partition of the checkpoints that are boundaries. The worker does not store them.
+static BOUNDARY: LazyLock<Arc<SourcePartition>> =
+    LazyLock::new(|| Arc::new(SourcePartition::from_iter([("levada_boundary".to_owned(), true.into())])));
+
+/// A place in a source's records that lies between two transactions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Boundary {
+    /// The position in the database's log, in its own notation.
+    pub position: String,
+    /// The time of the last commit, in milliseconds since the epoch.
+    pub time_ms: i64,
+    /// The position as a number, if the source's reads can be ahead of its stream.
+    pub reached: Option<u64>,
+    /// The ids of the tables whose rows a foreign key can change without events.
+    pub cascaded: Vec<u64>,
+}
+
+impl Boundary {
+    /// The checkpoint that marks it. It must follow the other checkpoints at that place.
+    pub fn checkpoint(&self, after: usize) -> Checkpoint {
+        let offset =
+            if let Ok(Value::Object(offset)) = serde_json::to_value(self) { offset } else { serde_json::Map::new() };
+        Checkpoint::new(after, Arc::clone(&BOUNDARY), offset)
+    }
+
+    pub(super) fn of(checkpoint: &Checkpoint) -> Option<Self> {
+        (checkpoint.partition == *BOUNDARY).then(|| Self::deserialize(&checkpoint.offset).ok())?
+    }
+}
+
+/// Why a table is out of step. Targets store the names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    /// The source reads its rows, or the stream has not passed that read.
+    Copying,
+    /// The source has lost its table, or holds it.
+    Detached,
+    /// It may have changed without events, and no comparison has found it equal yet.
+    Unverified,
+    /// A foreign key can change its rows without events.
+    Cascade,
+    /// The target has rejected its records.
+    Stopped,
+    /// The target takes too long to write it.
+    Slow,
+    /// The sink is altering it, or is writing its backlog.
+    CatchingUp,
+    /// It has changed without events, and the source has yet to send its rows again. A reason of a later release counts as this.
+    #[serde(other)]
+    Changed,
+}
+
+impl Reason {
+    /// The stored name.
+    pub fn name(self) -> String {
+        serde_json::to_value(self).ok().and_then(|name| name.as_str().map(str::to_owned)).unwrap_or_default()
+    }
+
+    /// The reason with a stored name; `None` for an empty one.
+    pub fn named(name: &str) -> Option<Self> {
+        serde_json::from_value(name.into()).ok().filter(|_| !name.is_empty())
+    }
+
+    /// Whether the table is written outside the cuts' transactions. A mere doubt is no reason to split its transactions.
+    pub(super) fn excludes(self) -> bool {
+        !matches!(self, Self::Unverified | Self::Cascade)
+    }
+}
+
+/// Whether the table of a topic is in step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Membership {
+    /// Its qualified name in the source.
+    pub table: String,
+    /// `None` if it is in step.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reason: Option<Reason>,
+    /// The generated columns that the source reads from the live table, so that they can be newer than their rows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub exceptions: Vec<String>,
+}
+
+/// The end of each topic at a [`Boundary`]. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Cut {
+    /// One more than that of the previous cut. Each run of a task begins with its time in microseconds.
+    pub sequence: i64,
+    /// Whether it lists all topics and tables. Otherwise it lists those that have changed since the previous cut.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_full: bool,
+    /// See [`Boundary::position`].
+    pub position: String,
+    /// See [`Boundary::time_ms`].
+    pub time_ms: i64,
+    /// The end offset of each topic.
+    pub offsets: BTreeMap<String, i64>,
+    /// The table of each topic that has one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tables: BTreeMap<String, Membership>,
+}
+
+impl Cut {
+    /// Adds the next cut.
+    pub(super) fn merge(&mut self, next: Self) {
+        if next.is_full {
+            *self = next;
+        } else {
+            (self.sequence, self.position, self.time_ms) = (next.sequence, next.position, next.time_ms);
+            self.offsets.extend(next.offsets);
+            self.tables.extend(next.tables);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The source's side: decides when a cut is due, and what it says. Times are those of a monotonic clock.
+
+use super::{Boundary, Cut, Membership, Reason};
+use crate::{
+    change::Certainty,
+    mirror::{Phase, TableCopy},
+    reconciler::{Review, TableRecord},
+};
+use levada_connector_api::{Checkpoint, SourceOffset, SourcePartition};
+use std::{collections::BTreeMap, time::Duration};
+
+/// The intervals of full cuts, where a sink can begin, while topics move and while none does.
+const BUSY_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the tables that are out of step are checked.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Follows a source task's checkpoints and acknowledgements.
+#[derive(Debug, Default)]
+pub struct Cutter {
+    prefix: String,
+    sequence: i64,
+    boundary: Boundary,
+    is_between: bool,
+    /// The copies by their tables' names.
+    copies: BTreeMap<String, (TableRecord, TableCopy)>,
+    tables: BTreeMap<String, Membership>,
+    offsets: BTreeMap<String, i64>,
+    /// What has changed since the last cut.
+    delta: Cut,
+    review_at: Duration,
+    full_at: Duration,
+}
+
+impl Cutter {
+    /// The cutter of a task that starts with these offsets. Its first cut is full, because earlier commits may have ended inside a
+    /// transaction.
+    pub fn new(prefix: String, stored: &[(SourcePartition, SourceOffset)], wall_ms: i64) -> Self {
+        let mut cutter = Self { prefix, sequence: wall_ms.saturating_mul(1000), ..Self::default() };
+        for (partition, offset) in stored {
+            cutter.note_copy(partition, offset);
+        }
+        cutter
+    }
+
+    fn note_copy(&mut self, partition: &SourcePartition, offset: &SourceOffset) {
+        if let Some(record) = TableRecord::parse(partition, offset).filter(|record| record.server == self.prefix) {
+            self.copies.insert(record.table.clone(), (record, TableCopy::from_offset(offset.clone())));
+            self.review_at = Duration::ZERO;
+        }
+    }
+
+    /// Takes a checkpoint, and returns whether it only marks a boundary.
+    pub fn checkpoint(&mut self, checkpoint: &Checkpoint) -> bool {
+        let Some(boundary) = Boundary::of(checkpoint) else {
+            self.note_copy(&checkpoint.partition, &checkpoint.offset);
+            return false;
+        };
+        if boundary.cascaded != self.boundary.cascaded {
+            self.review_at = Duration::ZERO;
+        }
+        (self.boundary, self.is_between) = (boundary, true);
+        true
+    }
+
+    /// Notes that a record follows the last boundary.
+    #[inline]
+    pub fn appended(&mut self) {
+        self.is_between = false;
+    }
+
+    /// Notes the end of an acknowledged batch. A broker may not return it for a batch that was resent.
+    pub fn acknowledged(&mut self, topic: &str, end_offset: Option<i64>) {
+        let known = self.delta.offsets.entry(topic.to_owned()).or_default();
+        match end_offset {
+            Some(end_offset) => *known = end_offset.max(*known),
+            None => self.full_at = Duration::ZERO,
+        }
+    }
+
+    /// Whether the records so far end with a transaction.
+    pub fn is_between(&self) -> bool {
+        self.is_between
+    }
+
+    /// Updates which tables are in step. Call it before each cut. `own` returns the source's review of a table.
+    pub fn review(&mut self, now: Duration, own: impl Fn(&TableRecord) -> Review) {
+        if !self.is_between || now < self.review_at {
+            return;
+        }
+        let mut tables = BTreeMap::new();
+        for (record, copy) in self.copies.values().filter(|(_, copy)| copy.phase != Phase::Vacated) {
+            let reason = self.reason(record, copy, &own);
+            if reason != Some(Reason::Detached) || !tables.contains_key(&record.topic) {
+                let table = Membership { table: record.table.clone(), reason, exceptions: copy.reselected_columns() };
+                tables.insert(record.topic.clone(), table);
+            }
+        }
+        let may_rejoin = |table: &Membership| !matches!(table.reason, None | Some(Reason::Detached | Reason::Cascade));
+        self.review_at = if tables.values().any(may_rejoin) { now + REVIEW_INTERVAL } else { Duration::MAX };
+        if self.tables.keys().any(|topic| !tables.contains_key(topic)) {
+            self.full_at = Duration::ZERO;
+        }
+        let changed = tables.iter().filter(|(topic, table)| self.tables.get(*topic) != Some(*table));
+        self.delta.tables.extend(changed.map(|(topic, table)| (topic.clone(), table.clone())));
+        self.tables = tables;
+    }
+
+    fn reason(&self, record: &TableRecord, copy: &TableCopy, own: impl Fn(&TableRecord) -> Review) -> Option<Reason> {
+        match copy.phase {
+            Phase::Following if self.boundary.reached.is_none_or(|reached| reached >= copy.read_until()) => {}
+            Phase::Following | Phase::Unread | Phase::Reloading | Phase::Awaiting => return Some(Reason::Copying),
+            _ => return Some(Reason::Detached),
+        }
+        match record.has_changes().then(|| record.doubt(&own(record))).flatten() {
+            Some(certainty) if certainty > Certainty::Possible => Some(Reason::Changed),
+            _ if self.boundary.cascaded.contains(&copy.table_id) => Some(Reason::Cascade),
+            doubt => (doubt.is_some() || copy.has_unreported_change()).then_some(Reason::Unverified),
+        }
+    }
+
+    /// Whether the next commit has to include a cut.
+    pub fn is_due(&self, now: Duration) -> bool {
+        self.is_between && (self.wants_ends(now) || !self.delta.offsets.is_empty() || !self.delta.tables.is_empty())
+    }
+
+    /// Whether the next cut is full, and so needs the end offsets of [`Self::topics`].
+    pub fn wants_ends(&self, now: Duration) -> bool {
+        now >= self.full_at
+    }
+
+    /// The topics that the source may have written, given the `existing` ones. Those may lack the newest.
+    pub fn topics(&self, mut existing: Vec<String>) -> Vec<String> {
+        let is_below = |topic: &str| topic.strip_prefix(&self.prefix).is_some_and(|rest| rest.starts_with('.'));
+        existing.retain(|topic| {
+            (is_below(topic) || self.tables.contains_key(topic)) && !self.delta.offsets.contains_key(topic)
+        });
+        existing.extend(self.delta.offsets.keys().cloned());
+        existing
+    }
+
+    /// The cut at the last boundary. All records must be acknowledged, and `ends` read afterwards.
+    pub fn cut(&mut self, ends: Option<Vec<(String, i64)>>, now: Duration) -> Cut {
+        let mut cut = std::mem::take(&mut self.delta);
+        let interval = if cut.offsets.is_empty() { IDLE_INTERVAL } else { BUSY_INTERVAL };
+        self.offsets.extend(cut.offsets.clone());
+        if let Some(ends) = ends {
+            self.offsets.extend(ends);
+            (cut.is_full, cut.offsets, cut.tables) = (true, self.offsets.clone(), self.tables.clone());
+            self.full_at = Duration::MAX;
+        }
+        self.full_at = self.full_at.min(now + interval);
+        self.sequence += 1;
+        Cut { sequence: self.sequence, position: self.boundary.position.clone(), time_ms: self.boundary.time_ms, ..cut }
+    }
+}

@@ -1,0 +1,51 @@
+//! Tests of the configuration and the report.
+
+use crate::consistency::{Applied, Report, config::*};
+use levada_connector_api::{
+    Config,
+    ConnectorKind::{Sink, Source},
+};
+use std::time::Duration;
+
+fn config(entries: &[(&str, &str)]) -> Config {
+    let base = [("preset", "mirror"), (KEY, TRANSACTION), ("topics.regex", r"mirror-shop\..+")];
+    base.iter().chain(entries).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+#[test]
+fn rejects_what_would_split_a_transaction() {
+    let rejected =
+        |kind, entries: &[_]| conflicts(kind, &config(entries)).into_iter().map(|error| error.key).collect::<Vec<_>>();
+    for (kind, entry) in [
+        (Sink, ("tasks.max", "2")),
+        (Sink, ("errors.tolerance", "all")),
+        (Sink, ("exactly.once.mode", "none")),
+        (Sink, ("transforms.t.route.by.field", "region")),
+        (Source, ("exactly.once.support", "requested")),
+        (Source, ("transforms.t.type", "RegexRouter")),
+    ] {
+        assert_eq!(rejected(kind, &[("transforms", "t"), entry]), [entry.0]);
+        assert!(rejected(kind, &[("transforms", "t"), entry, (KEY, TABLE)]).is_empty());
+    }
+    assert_eq!(rejected(Sink, &[("topics.regex", r"(a|b)\..+")]), [PREFIX_KEY]);
+}
+
+#[test]
+fn only_whole_transactions_change_the_defaults() {
+    assert_eq!(cut_topic_of_sink(&config(&[])), Some(cut_topic("mirror-shop")));
+    assert_eq!(cut_topic_of_sink(&config(&[(PREFIX_KEY, "a.b")])), Some(cut_topic("a.b")));
+    assert_eq!(commit_interval(&config(&[])), Some(Duration::from_millis(100)));
+    assert_eq!(commit_interval(&config(&[("mirror.commit.interval.ms", "0")])), None);
+    let by_table = config(&[(KEY, TABLE)]);
+    assert_eq!((cut_topic_of_sink(&by_table), commit_interval(&by_table)), (None, None));
+}
+
+#[test]
+fn a_truncated_report_calls_no_table_in_step_that_is_not() {
+    let topics: Vec<_> = (0..1500).map(|number| number.to_string()).collect();
+    for (in_step, reported) in [(1400, 1400), (100, 0)] {
+        let progress = Report::progress(&Applied::default(), topics.iter().zip((0..).map(|number| number < in_step)));
+        let report = Report::of(&progress.bounded()).unwrap();
+        assert!(topics.iter().filter(|topic| report.is_in_step(topic)).eq(&topics[..reported]));
+    }
+}

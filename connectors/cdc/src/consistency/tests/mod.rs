@@ -1,0 +1,4 @@
+//! Tests of whole transactions.
+
+mod keys;
+mod simulation;

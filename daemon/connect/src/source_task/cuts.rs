@@ -1,0 +1,109 @@
+//! Writes a mirror's cuts, each in the transaction of the last records that it covers (ADR 24).
+
+use super::{SourceTaskOptions, SourceTaskSpec, topics};
+use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
+use levada_bus::{BusProducer, ProducerRecord};
+use levada_connector_api::TopicPartition;
+use levada_connector_cdc::consistency::{Cutter, config::cut_topic};
+use levada_env::Instant;
+use std::{sync::Arc, time::Duration};
+
+/// How long records wait for the end of their source transaction. They are then committed without a cut, so that a
+/// large one meets no timeout.
+const MAX_BOUNDARY_WAIT: Duration = Duration::from_secs(1);
+/// The name of the call in the task's health.
+const LOOKUP: &str = "lookup of end offsets";
+
+pub(super) struct Cuts {
+    pub cutter: Cutter,
+    topic: Arc<str>,
+    /// Whether the current producer has loaded that topic.
+    pub has_topic: bool,
+    started: Instant,
+}
+
+impl Cuts {
+    /// Call it after the task's earlier instances are fenced. Returns `None` if the task must stop first.
+    pub(super) fn open(
+        shared: &SharedTaskState,
+        spec: &SourceTaskSpec,
+        prefix: &str,
+    ) -> Result<Option<Self>, TaskFailure> {
+        let stored = shared.open_bus("offset store", || spec.offsets.list(&shared.id.connector))?;
+        Ok(stored.map(|stored| Self {
+            cutter: Cutter::new(prefix.to_owned(), &stored, shared.runtime.clock.wall_ms()),
+            topic: cut_topic(prefix).into(),
+            has_topic: false,
+            started: Instant::now(),
+        }))
+    }
+
+    pub(super) fn acknowledged(&mut self, options: &SourceTaskOptions, end_offsets: Vec<(Arc<str>, Option<i64>)>) {
+        for (topic, end_offset) in end_offsets {
+            if topic != self.topic && !options.reserved_topics.iter().any(|reserved| **reserved == *topic) {
+                self.cutter.acknowledged(&topic, end_offset);
+            }
+        }
+    }
+
+    /// Updates which tables are in step.
+    pub(super) fn review(&mut self, shared: &SharedTaskState) {
+        self.cutter.review(self.started.elapsed(), |record| {
+            shared.runtime.listener.review(&shared.id, &record.review_name(true))
+        });
+    }
+
+    /// Whether the task should commit. `opened` is when its transaction got the first record.
+    pub(super) fn wants_commit(&self, has_offsets: bool, opened: Option<Instant>) -> bool {
+        let may_end = self.cutter.is_between() || opened.is_none_or(|opened| opened.elapsed() >= MAX_BOUNDARY_WAIT);
+        (has_offsets && may_end) || self.cutter.is_due(self.started.elapsed())
+    }
+
+    /// Appends the cut that is due. All records must be acknowledged. A cut that cannot be written now stays due.
+    pub(super) fn append(
+        &mut self,
+        shared: &SharedTaskState,
+        options: &SourceTaskOptions,
+        producer: &mut dyn BusProducer,
+    ) -> Result<(), TaskFailure> {
+        self.review(shared);
+        let now = self.started.elapsed();
+        self.has_topic = self.has_topic || topics::ensure(shared, options, producer, &self.topic)?;
+        if !self.has_topic || !self.cutter.is_due(now) {
+            return Ok(());
+        }
+        let ends = match self.cutter.wants_ends(now).then(|| shared.wait_or_stop(self.end_offsets(shared))) {
+            None => None,
+            Some(None) => return Ok(()),
+            Some(Some(Ok(ends))) => {
+                shared.call_succeeded(LOOKUP);
+                Some(ends)
+            }
+            Some(Some(Err(error))) if error.is_retriable() => {
+                shared.call_failed(LOOKUP, &error.to_string());
+                shared.wait_stop(BUS_RETRY);
+                return Ok(());
+            }
+            Some(Some(Err(error))) => return Err(TaskFailure::bus("could not read the topics' end offsets", &error)),
+        };
+        let value = serde_json::to_vec(&self.cutter.cut(ends, now)).unwrap_or_default();
+        let record = ProducerRecord {
+            topic: &self.topic,
+            partition: Some(0),
+            key: None,
+            value: Some(&value),
+            timestamp: None,
+            headers: &[],
+        };
+        producer.append(record).map(drop).map_err(|error| TaskFailure::bus("could not write a cut", &error))
+    }
+
+    async fn end_offsets(&self, shared: &SharedTaskState) -> levada_bus::Result<Vec<(String, i64)>> {
+        let bus = &shared.runtime.bus;
+        let topics = self.cutter.topics(bus.list_topics().await?);
+        let partitions: Vec<_> =
+            topics.iter().map(|topic| TopicPartition { topic: topic.as_str().into(), partition: 0 }).collect();
+        let ends = if partitions.is_empty() { Vec::new() } else { bus.end_offsets(&partitions).await? };
+        Ok(topics.into_iter().zip(ends).collect())
+    }
+}

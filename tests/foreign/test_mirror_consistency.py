@@ -1,0 +1,266 @@
+"""With `mirror.consistency=transaction`, a reader of the target sees only states that the source had (invariant 19)."""
+import contextlib
+import os
+import select
+import signal
+import socket
+import socketserver
+import threading
+
+import pytest
+from confluent_kafka import OFFSET_END, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
+
+import bank
+import cluster
+import connect
+import levada
+import mirror
+import mirror_mysql
+from bank import Bank, query, repeating
+from mirror import KEYED, SINK, SOURCE
+from test_mirror_preset import run, wait_for_cause
+from test_mirror_random import TARGETS
+from test_mirror_safety import pipe, server  # noqa: F401
+from test_mirror_stops import check_slow_table
+
+# ruff: noqa: F811
+LONG = pytest.mark.long
+WHOLE = {"mirror.consistency": "transaction"}
+CUTS = f"__levada-cuts.{mirror.PREFIX}"
+OTHER_TARGETS = ["sqlite", "mariadb", "mysql"]
+
+
+def wait_for_reasons(pipe, **expected):
+    """Until these tables are out of step for these reasons, and all others are in step."""
+    def reasons():
+        table = pipe.target.read("public", "levada_consistency")
+        return {row[2].split(".")[1]: row[4] for row in table.rows} if table else {}
+
+    wanted = {name: expected.get(name) for _, name in pipe.source.tables()}
+    levada.wait_for(lambda: reasons() == wanted, 120, lambda: pipe.describe(reasons()))
+
+
+def started(pipe, *setup, sink=None):
+    pipe.source.sql(*setup)
+    pipe.start(WHOLE, {**WHOLE, **(sink or {})})
+    wait_for_reasons(pipe)
+
+
+@contextlib.contextmanager
+def watching(pipe, text, last):
+    """Collects the results of a query until it returns `last`."""
+    def read():
+        seen.add(tuple(int(value) for value in query(pipe.target, text)[0]))
+
+    seen = set()
+    read()
+    with repeating(read):
+        yield seen
+        levada.wait_for(lambda: last in seen, 900, lambda: pipe.describe({"seen": seen}))
+
+
+@pytest.mark.parametrize("pipe", ["postgres", *(pytest.param(kind, marks=LONG) for kind in OTHER_TARGETS)], indirect=True)
+def test_no_read_has_a_wrong_total_even_through_a_crash(pipe):
+    started(pipe, *bank.SETUP, KEYED.format(t="idle"))
+    with Bank(pipe).busy() as busy:
+        busy.wait_for_cuts(10)
+        pipe.crash()
+    pipe.verify()
+
+
+@LONG
+@pytest.mark.parametrize(("source", "target"), [("mariadb", "postgres"), ("mariadb", "sqlite"), ("mysql", "mariadb"), ("mysql", "mysql")])
+def test_the_bank_in_mysql(server, daemons, unique, tmp_path, source, target):
+    name = unique("db").replace("-", "_")
+    with mirror_mysql.running_server(source, tmp_path / "source") as database, TARGETS[target](server, name, tmp_path) as copy:
+        pipe, read = mirror_mysql.MySqlMirror(database, daemons(), name, copy), copy.read
+        copy.read = lambda _schema, table: read("public", table)
+        pipe.source.sql(*bank.SETUP, mirror_mysql.CHILD.format(t="child"))
+        pipe.start(WHOLE, {**WHOLE, "table.name.format": "${source.table}"})
+        wait_for_reasons(pipe, child="cascade")
+        with Bank(pipe).busy():
+            pipe.crash()
+
+
+@LONG
+def test_a_mirror_splits_transactions_until_it_is_switched_and_needs_no_new_copy(pipe):
+    pipe.source.sql(*bank.SETUP, KEYED.format(t="idle"))
+    pipe.start()
+    pipe.wait_until_equal()
+    versions, totals = query(pipe.target, "SELECT xmin::text FROM idle"), set()
+    with repeating(Bank(pipe).transfer, lambda: totals.update(query(pipe.target, f"SELECT {bank.SUM}")[0])):
+        levada.wait_for(lambda: totals - {bank.TOTAL}, 120, "a wrong total")
+        pipe.start(sink=WHOLE)
+        wait_for_cause(pipe, SINK, "runs with mirror.consistency=transaction")
+        pipe.start(WHOLE, WHOLE)
+        wait_for_reasons(pipe)
+    with Bank(pipe).busy():
+        pipe.wait_until_settled()
+    assert query(pipe.target, "SELECT xmin::text FROM idle") == versions
+    pipe.start()
+    levada.wait_for(lambda: not query(pipe.target, "SELECT 1 FROM levada_consistency"), 60, "no table is called in step")
+
+
+class Relay(socketserver.BaseRequestHandler):
+    """Forwards to PostgreSQL. While the server's `losses` last, it closes a connection instead of confirming a commit."""
+
+    def handle(self):
+        with socket.create_connection(("127.0.0.1", self.server.port)) as database, contextlib.suppress(OSError):
+            while data := (ready := select.select([self.request, database], [], [])[0][0]).recv(65536):
+                if ready is database and b"COMMIT\0" in data and self.server.losses:
+                    self.server.losses -= 1
+                    return
+                (self.request if ready is database else database).sendall(data)
+
+
+@LONG
+def test_a_lost_reply_to_a_commit_repeats_nothing(pipe, server):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        relay.port, relay.losses, relay.daemon_threads = server.port, 0, True
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        started(pipe, *bank.SETUP, sink={"connection.url": f"jdbc:postgresql://127.0.0.1:{relay.server_address[1]}/{pipe.target.database.name}"})
+        with Bank(pipe).busy() as busy:
+            for relay.losses in (1, 2, 3):
+                busy.wait_for_cuts()
+                assert relay.losses == 0
+        relay.shutdown()
+
+
+@LONG
+def test_the_bank_survives_a_new_leader_and_a_frozen_task(server, unique, tmp_path):
+    name, nodes = unique("db").replace("-", "_"), cluster.Cluster.of_three(tmp_path)
+    try:
+        nodes.wait_until_whole()
+        pipe = mirror.Mirror(server, nodes.nodes[1], name, mirror.PostgresTarget(server, f"{name}_copy"))
+        # The server ends the transaction of the frozen task sooner than by default.
+        url = pipe.target.config()["connection.url"] + "?options=-c%20idle_in_transaction_session_timeout=10000"
+        started(pipe, *bank.SETUP, sink={"connection.url": url})
+        with Bank(pipe).busy() as busy:
+            leader = nodes.nodes[nodes.leader(CUTS)]
+            leader.kill9()
+            busy.wait_for_cuts()
+            leader.start()
+            nodes.wait_until_whole()
+            busy.wait_for_cuts()
+            worker = pipe.rest.get(f"/connectors/{SINK}/status").body["tasks"][0]["worker_id"]
+            [frozen] = [node for node in nodes.nodes.values() if node.rest_url.endswith(worker.rsplit(":", 1)[1])]
+            pipe.rest = connect.Connect(next(node for node in nodes.nodes.values() if node is not frozen).rest_url)
+            os.kill(frozen.pid, signal.SIGSTOP)
+            try:
+                busy.wait_for_cuts()
+            finally:
+                os.kill(frozen.pid, signal.SIGCONT)
+            nodes.wait_until_whole()
+    finally:
+        nodes.end()
+
+
+@LONG
+def test_a_huge_transaction_appears_at_once_through_restarts_and_in_bounded_memory(pipe):
+    def crash_when(condition, what):
+        levada.wait_for(condition, 600, what)
+        assert pipe.node.peak_memory_mb() < 300
+        pipe.crash()
+
+    rows = int(os.environ.get("LEVADA_TRANSACTION_ROWS", "2000000"))
+    started(pipe, KEYED.format(t="big"), KEYED.format(t="small"))
+    admin, big = AdminClient({"bootstrap.servers": pipe.node.bootstrap}), TopicPartition(f"{mirror.PREFIX}.public.big", 0)
+    with watching(pipe, "SELECT (SELECT count(*) FROM small), (SELECT count(*) FROM big WHERE id IN (9, -1))", (0, 2)) as seen:
+        pipe.source.sql(f"DELETE FROM small; INSERT INTO big SELECT g, 'x', g FROM generate_series(9, {rows - 1}) g; INSERT INTO big VALUES (-1)")
+        crash_when(lambda: admin.list_offsets({big: OffsetSpec.latest()})[big].result().offset > rows // 2, "the topic has a part")
+        crash_when(lambda: query(pipe.target, "SELECT pg_relation_size('big')")[0][0] > rows * 4, "the target has a part")
+    assert seen == {(8, 0), (0, 2)} and query(pipe.target, "SELECT count(*) FROM big") == [[rows]]
+    assert pipe.node.peak_memory_mb() < 300
+
+
+@LONG
+@pytest.mark.parametrize("pipe", ["postgres", "mariadb"], indirect=True)
+def test_a_truncation_and_its_refill_are_one_step(pipe):
+    fill = "INSERT INTO items SELECT g, {} FROM generate_series(1, 10000) g"
+    started(pipe, "CREATE TABLE items (id int PRIMARY KEY, n int)", fill.format(0))
+    for number in (1, 2):
+        with watching(pipe, "SELECT count(*), coalesce(sum(n), 0) FROM items", (10000, 10000 * number)) as seen:
+            pipe.source.sql("TRUNCATE items; " + fill.format(number))
+        assert len(seen) == 2, seen
+    wait_for_reasons(pipe)
+
+
+@LONG
+def test_tables_leave_and_rejoin_under_load(pipe):
+    started(pipe, *bank.SETUP)
+    with Bank(pipe).busy() as busy:
+        pipe.source.sql(KEYED.format(t="items"))
+        wait_for_reasons(pipe)
+        pipe.target.database.sql("ALTER TABLE items ADD CONSTRAINT good CHECK (a <> 'bad')")
+        pipe.source.sql("UPDATE items SET a = 'bad'")
+        wait_for_reasons(pipe, items="stopped")
+        busy.wait_for_cuts()
+        pipe.target.database.sql("ALTER TABLE items DROP CONSTRAINT good")
+        wait_for_reasons(pipe)
+        with pipe.target.database.connect() as locker:
+            locker.run("BEGIN; LOCK items")
+            pipe.source.sql("UPDATE items SET a = 'locked'")
+            wait_for_reasons(pipe, items="stopped")
+            busy.wait_for_cuts()
+    with Bank(pipe).busy(may_leave=True) as busy:
+        for table in ("savings", "cash"):
+            pipe.source.sql(f"ALTER TABLE {table} ADD note int DEFAULT 7")
+            levada.wait_for(lambda table=table: {tuple(row[2:]) for row in pipe.target.read("public", table).rows} == {("7",)}, 120, "the new column")
+            busy.wait_for_cuts()
+        run(pipe, 0, "resync", SOURCE, "checking")
+    wait_for_reasons(pipe)
+
+
+@LONG
+@pytest.mark.parametrize("pipe", ["postgres", "mariadb"], indirect=True)
+def test_a_slow_table_leaves_and_rejoins(pipe):
+    check_slow_table(pipe, WHOLE)
+    wait_for_reasons(pipe)
+
+
+def test_a_large_value_never_appears_early_and_unique_values_can_swap(pipe):
+    large = "(SELECT '{}' || string_agg(md5(g::text), '') FROM generate_series(1, 300) g)"
+    started(pipe, "CREATE TABLE pages (id int PRIMARY KEY, n int, body text NOT NULL, twice int GENERATED ALWAYS AS (2 * n) STORED)",
+            f"INSERT INTO pages VALUES (1, 0, {large.format('old')})", KEYED.format(t="items"))
+    pipe.target.database.sql("""CREATE UNIQUE INDEX ON items (n); CREATE TABLE seen (state text);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO seen VALUES (NEW.n || left(NEW.body, 3)); RETURN NEW; END';
+        CREATE TRIGGER note AFTER UPDATE ON pages FOR EACH ROW EXECUTE FUNCTION note(); ALTER TABLE pages ENABLE ALWAYS TRIGGER note;
+        ALTER TABLE levada_consistency ADD CHECK (in_step)""")
+    assert query(pipe.target, "SELECT exceptions FROM levada_consistency WHERE exceptions IS NOT NULL") == [["twice"]]
+    with pipe.stopped(SOURCE):
+        # The rows in between keep the two updates out of one statement.
+        pipe.source.sql("UPDATE pages SET n = 1", "INSERT INTO pages SELECT -g, g, repeat('x', 100000) FROM generate_series(1, 60) g",
+                        f"UPDATE pages SET n = 2, body = {large.format('new')} WHERE id = 1",
+                        "UPDATE items SET n = 0 WHERE id = 1; UPDATE items SET n = 1 WHERE id = 2; UPDATE items SET n = 2 WHERE id = 1")
+    pipe.wait_until_equal()
+    assert query(pipe.target, "SELECT state FROM seen ORDER BY 1") == [["1old"], ["2new"]]
+
+
+@LONG
+def test_the_sink_recovers_from_expired_cuts_a_restored_target_and_a_reset(pipe, server):
+    def change():
+        pipe.source.sql("UPDATE a SET n = n + 1; UPDATE b SET n = n - 1")
+
+    def recovered():
+        change()
+        pipe.wait_until_equal()
+        wait_for_reasons(pipe)
+        pipe.wait_until_settled()
+
+    started(pipe, KEYED.format(t="a"), KEYED.format(t="b"))
+    admin, name = AdminClient({"bootstrap.servers": pipe.node.bootstrap}), pipe.target.database.name
+    with pipe.stopped(SINK):
+        server.sql(f"CREATE DATABASE {name}_backup TEMPLATE {name} OWNER writer")
+        change()
+        for deletion in admin.delete_records([TopicPartition(CUTS, 0, OFFSET_END)]).values():
+            deletion.result()
+    recovered()
+    with pipe.stopped(SINK):
+        server.sql(f"DROP DATABASE {name} WITH (FORCE)")
+        server.sql(f"ALTER DATABASE {name}_backup RENAME TO {name}")
+    recovered()
+    with pipe.stopped(SINK):
+        assert pipe.rest.call("DELETE", f"/connectors/{SINK}/offsets").status == 200
+        assert not query(pipe.target, "SELECT 1 FROM levada_consistency")
+    recovered()
