@@ -2277,6 +2277,12 @@ components:
         lag: {type: [integer, "null"], description: The records that the sink has yet to write}
         age_ms: {type: [integer, "null"], description: The greatest age of a table; null unless all are known}
         slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless a PostgreSQL source runs}
+        applied:
+          type: [object, "null"]
+          description: The moment of the source that the tables show which are in step; null unless a running sink applies whole transactions
+          properties:
+            position: {type: string, examples: [0/16B3748]}
+            time_ms: {type: integer}
         verification:
           type: [object, "null"]
           properties:
@@ -2292,6 +2298,7 @@ components:
               topic: {type: [string, "null"]}
               state: {enum: [waiting, copying, streaming, out_of_date, stopped, dropped]}
               details: {type: array, items: {type: string}}
+              in_step: {type: [boolean, "null"], description: Whether its copy shows the applied position; null without one}
               rows_read: {type: [integer, "null"], description: Only while the source copies the table}
               lag: {type: [integer, "null"]}
               current_as_of_ms: {type: [integer, "null"], description: Its copy has every change up to this time; null without evidence}
@@ -2335,6 +2342,7 @@ components:
         exclude_columns: {type: array, items: {type: string}}
         mask_columns: {type: array, items: {type: string}, description: Their values become asterisks}
         verify_interval_ms: {type: integer, description: The interval of scheduled verifications; 0 for none}
+        consistency: {enum: [transaction, table], description: A new mirror gets transaction if its target and its keys allow that}
         source_config: {type: object, additionalProperties: {type: [string, "null"]}, description: Further keys of the source; null removes one}
         sink_config: {type: object, additionalProperties: {type: [string, "null"]}, description: The same for the sink}
     PlannedTable:

@@ -374,3 +374,17 @@ def test_a_table_that_a_view_blocks_stops_alone_and_ends_the_wait(server, node, 
     levada.wait_for(lambda: shop.rest.get("/v1/mirrors/store").body["health"] == "DEGRADED", 120, "the table is reported")
     assert "public.of_another_role is not mirrored" in shop.mirror(target, "--wait", code=1)
     shop.levada("mirror", "--remove", "store")
+
+
+def test_a_new_mirror_applies_whole_transactions_and_can_switch(shop):
+    def wait_for_in_step(value):
+        levada.wait_for(lambda: {table["in_step"] for table in shop.rest.get(f"/v1/mirrors/{shop.name}").body["tables"]} == {value}, 90, f"in_step is {value}")
+
+    assert "tasks.max=1" in shop.mirror("sqlite:copy.db", "--consistency", "transaction", "--sink-set", "tasks.max=2", code=2)
+    shop.mirror("sqlite:copy.db")
+    wait_for_in_step(True)
+    assert re.search(r"In step +3 of 3 at \w+/\w+", shop.levada("mirrors", "status", shop.name))
+    for mode, value, rows in [("table", None, 0), ("transaction", True, 3)]:
+        shop.levada("mirrors", "edit", shop.name, "--consistency", mode)
+        wait_for_in_step(value)
+        levada.wait_for(lambda rows=rows: len(shop.sqlite("SELECT 1 FROM levada_consistency WHERE in_step")) == rows, 90, "the target agrees")

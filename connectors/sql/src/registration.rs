@@ -46,6 +46,10 @@ impl Endpoint for MirrorTarget {
 }
 
 impl TargetDatabase for MirrorTarget {
+    fn has_transactions(&self) -> bool {
+        true
+    }
+
     fn adoption_key(&self) -> &'static str {
         jdbc::ADOPTION_KEY
     }

@@ -74,6 +74,10 @@ pub trait SourceSlot: Sync {
 pub trait TargetDatabase: Endpoint {
     /// The key with which the sink takes over tables that have rows.
     fn adoption_key(&self) -> &'static str;
+    /// Whether the sink can write several tables in one transaction.
+    fn has_transactions(&self) -> bool {
+        false
+    }
     /// The keys that name the copies. The first one takes the result of [`Self::name_format`].
     fn naming_keys(&self) -> &'static [&'static str];
     /// The format of the copies' names, unless the sink's default is right. `prefix` may be empty.

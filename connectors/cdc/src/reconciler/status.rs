@@ -37,6 +37,8 @@ pub struct TableStatus {
     pub waits_for: Option<Stage>,
     /// The result of its last verification.
     pub verdict: Option<Verdict>,
+    /// Whether its copy shows the applied position. `None` unless a running sink applies whole transactions.
+    pub in_step: Option<bool>,
 }
 
 /// What is happening to a mirror's table.
@@ -174,6 +176,7 @@ impl MirrorFacts {
                     .map(|copy| copy.age_ms),
                 waits_for: freshness.and_then(|copy| copy.waits_for),
                 verdict,
+                in_step: None,
             }
         };
         copies.iter().map(describe).collect()

@@ -7,7 +7,10 @@ use super::{
 };
 use crate::v1::{MirrorConnector, MirrorPlan, MirrorRequest};
 use levada_connector_api::{Config, Preset};
-use levada_connector_cdc::mirror::url::{InvalidMirror, Parser};
+use levada_connector_cdc::{
+    consistency,
+    mirror::url::{InvalidMirror, Parser},
+};
 use levada_telemetry::credentials::{is_hidden, is_literal};
 
 /// The source's key with which its first snapshot replaces the rows of the target's tables.
@@ -50,7 +53,7 @@ impl Definition {
         let defaults = origin.defaults(name.as_str(), &databases.address(&sink));
         let is_default = |key: &&String| !request.settings.source_config.contains_key(*key);
         let adoption = [ADOPT_KEY, target.adoption_key()].map(str::to_owned);
-        let incidental_keys = defaults.keys().filter(is_default).cloned().chain(adoption).collect();
+        let mut incidental_keys: Vec<_> = defaults.keys().filter(is_default).cloned().chain(adoption).collect();
         source.extend(defaults);
         source.insert("topic.prefix".to_owned(), name.topic_prefix());
         sink.insert("topics.regex".to_owned(), name.topics_regex());
@@ -59,7 +62,10 @@ impl Definition {
             sink.insert(target.adoption_key().to_owned(), "true".to_owned());
         }
         let (of_source, of_sink) = settings::patches(&request.settings)?;
-        let (source, mut sink) = (settings::apply(source, &of_source), settings::apply(sink, &of_sink));
+        let (mut source, mut sink) = (settings::apply(source, &of_source), settings::apply(sink, &of_sink));
+        if target.has_transactions() && settings::default_to_transactions(&mut source, &mut sink) {
+            incidental_keys.push(consistency::config::KEY.to_owned());
+        }
         databases.check_security("source", &source)?;
         databases.check_security("target", &sink)?;
         let required_patterns = settings::required_patterns(&Config::new(), &source, &request.settings);

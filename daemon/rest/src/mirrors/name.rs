@@ -1,7 +1,7 @@
 //! A mirror's name, and the names that follow from it.
 
 use levada_connector_api::Remedy;
-use levada_connector_cdc::mirror::url::InvalidMirror;
+use levada_connector_cdc::{consistency::config::cut_topic, mirror::url::InvalidMirror};
 use std::fmt;
 
 /// With its prefix, a slot's name has at most 63 bytes.
@@ -56,6 +56,7 @@ impl MirrorName {
 
     pub(super) fn owns_topic(&self, topic: &str) -> bool {
         topic.strip_prefix(&self.topic_prefix()).is_some_and(|rest| rest.starts_with('.'))
+            || topic == cut_topic(&self.topic_prefix())
     }
 
     /// The command that removes the mirror.

@@ -1,8 +1,11 @@
 //! Translates a mirror's settings into keys of its connectors, and back. Pure.
 
 use crate::v1::MirrorSettings;
-use levada_connector_api::Config;
-use levada_connector_cdc::mirror::url::{InvalidMirror, Result};
+use levada_connector_api::{Config, ConnectorKind};
+use levada_connector_cdc::{
+    consistency::config::{self as consistency, TRANSACTION},
+    mirror::url::{InvalidMirror, Result},
+};
 use levada_java::regex::split_list;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +30,7 @@ pub(super) fn patches(settings: &MirrorSettings) -> Result<(Patch, Patch)> {
         (EXCLUDED_TABLES_KEY, list(&settings.exclude_tables)),
         (EXCLUDED_COLUMNS_KEY, list(&settings.exclude_columns)),
         (MASK_KEY, list(&settings.mask_columns)),
+        (consistency::KEY, settings.consistency.clone()),
     ];
     // An unset shell variable must not leave a column in clear.
     let lists = [&settings.exclude_tables, &settings.exclude_columns, &settings.mask_columns];
@@ -36,7 +40,11 @@ pub(super) fn patches(settings: &MirrorSettings) -> Result<(Patch, Patch)> {
     let interval = settings.verify_interval_ms.map(|ms| if ms == 0 { String::new() } else { ms.to_string() });
     Ok((
         patch("source", &settings.source_config, &of_source)?,
-        patch("target", &settings.sink_config, &[(VERIFY_KEY, interval)])?,
+        patch(
+            "target",
+            &settings.sink_config,
+            &[(VERIFY_KEY, interval), (consistency::KEY, settings.consistency.clone())],
+        )?,
     ))
 }
 
@@ -62,6 +70,20 @@ pub(super) fn apply(mut config: Config, patch: &Patch) -> Config {
     config
 }
 
+/// Gives a new mirror whole transactions, unless its request has chosen or has keys that contradict them. Returns whether it has.
+pub(super) fn default_to_transactions(source: &mut Config, sink: &mut Config) -> bool {
+    let patch = Patch::from([(consistency::KEY.to_owned(), Some(TRANSACTION.to_owned()))]);
+    let with_key = |kind, config: &Config| {
+        let changed = apply(config.clone(), &patch);
+        (!config.contains_key(consistency::KEY) && consistency::conflicts(kind, &changed).is_empty()).then_some(changed)
+    };
+    let Some(both) = with_key(ConnectorKind::Source, source).zip(with_key(ConnectorKind::Sink, sink)) else {
+        return false;
+    };
+    (*source, *sink) = both;
+    true
+}
+
 /// The settings in stored configurations, without any further key.
 pub(super) fn stored(source: &Config, sink: &Config) -> MirrorSettings {
     let list = |key: &str| Some(source.get(key).map(|list| patterns(list)).unwrap_or_default());
@@ -71,6 +93,7 @@ pub(super) fn stored(source: &Config, sink: &Config) -> MirrorSettings {
         exclude_columns: list(EXCLUDED_COLUMNS_KEY),
         mask_columns: list(MASK_KEY),
         verify_interval_ms: Some(sink.get(VERIFY_KEY).and_then(|ms| ms.trim().parse().ok()).unwrap_or(0)),
+        consistency: sink.get(consistency::KEY).map(|value| value.trim().to_lowercase()),
         ..MirrorSettings::default()
     }
 }

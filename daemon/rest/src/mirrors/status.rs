@@ -8,7 +8,7 @@ use crate::{
 };
 use axum::http::StatusCode;
 use levada_connector_api::Progress;
-use levada_connector_cdc::reconciler::MirrorFacts;
+use levada_connector_cdc::{consistency::Report, reconciler::MirrorFacts};
 use serde_json::Value;
 
 /// The healths from worst to best. In the first [`NOT_RUNNING`], no record moves.
@@ -21,7 +21,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     let (of_source, of_sink) = (health(api, &source).await, health(api, &sink).await);
     let rank = |health: &ConnectorHealth| HEALTHS.iter().position(|known| *known == health.health).unwrap_or(0);
     let worst = rank(&of_source).min(rank(&of_sink));
-    let progress: Option<Value> = api.get(&format!("/v1/connectors/{source}/progress")).await.ok();
+    let (progress, cuts) = (progress(api, &source).await, Report::of(&progress(api, &sink).await));
     let offsets = rest.herder.offsets(&source).await.unwrap_or_default();
     let changes = api.get(&format!("/v1/connectors/{source}/table-changes")).await.unwrap_or_default();
     let copies: Vec<CopyFreshness> = api.get(&format!("/v1/connectors/{source}/freshness")).await.unwrap_or_default();
@@ -34,9 +34,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         is_running: worst >= NOT_RUNNING,
         name_format: databases.naming_keys().find_map(|key| sink_config.as_ref()?.get(key).cloned()),
         offsets,
-        progress: progress
-            .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
-            .unwrap_or_default(),
+        progress,
         changes,
         source_causes: causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect(),
         sink_causes: causes_of(&of_sink).map(|cause| cause.diagnostic.clone()).collect(),
@@ -46,7 +44,10 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     };
     let slot = source_config.as_ref().and_then(|config| databases.source(config).ok()?.slot());
     let slot = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
-    let tables = facts.tables();
+    let mut tables = facts.tables();
+    for table in &mut tables {
+        table.in_step = cuts.as_ref().map(|cuts| table.topic.as_ref().is_some_and(|topic| cuts.is_in_step(topic)));
+    }
     let ages: Option<Vec<_>> =
         tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.age_ms).collect();
     Ok(Mirror {
@@ -60,12 +61,18 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         lag: positions.map(|positions| positions.lag()),
         age_ms: ages.into_iter().flatten().max(),
         slot_bytes: slot.and_then(|gauge| u64::try_from(gauge.value).ok()),
+        applied: cuts.map(|cuts| cuts.applied),
         verification: verification.map(|report| VerificationSummary {
             verdict: report.verdict.unwrap_or_default(),
             finished_ms: report.finished_ms.unwrap_or_default(),
         }),
         tables,
     })
+}
+
+async fn progress(api: &Api, connector: &str) -> Progress {
+    let body: Value = api.get(&format!("/v1/connectors/{connector}/progress")).await.unwrap_or_default();
+    body["tasks"][0]["progress"].as_object().map(Progress::from_json).unwrap_or_default()
 }
 
 async fn health(api: &Api, connector: &str) -> ConnectorHealth {

@@ -2,6 +2,7 @@
 
 use super::{Problem, VerificationSummary};
 use levada_connector_api::{Config, Remedy};
+use levada_connector_cdc::consistency::Applied;
 use levada_connector_cdc::reconciler::TableStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -26,6 +27,9 @@ pub struct MirrorSettings {
     /// The interval of scheduled verifications; 0 for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verify_interval_ms: Option<u64>,
+    /// `transaction` or `table`. A new mirror gets `transaction` if its target and its keys allow that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<String>,
     /// Further keys of the source. Null removes a key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub source_config: BTreeMap<String, Option<String>>,
@@ -229,6 +233,8 @@ pub struct Mirror {
     pub age_ms: Option<u64>,
     /// The WAL that the slot retains, while the source runs.
     pub slot_bytes: Option<u64>,
+    /// The moment of the source that the tables show which are in step, while the sink applies whole transactions.
+    pub applied: Option<Applied>,
     /// The last verification.
     pub verification: Option<VerificationSummary>,
     /// The tables that the source has reported.

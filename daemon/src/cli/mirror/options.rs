@@ -22,6 +22,9 @@ pub(in crate::cli) struct Options {
     /// Compare the copy with its source on a schedule, such as 30m, 12h or 7d, or `never`
     #[arg(long, value_name = "INTERVAL", value_parser = interval_ms)]
     verify_interval: Option<u64>,
+    /// Apply whole transactions, which is the default for a new SQL target, or let each table advance on its own
+    #[arg(long, value_name = "MODE", value_parser = ["transaction", "table"])]
+    consistency: Option<String>,
     /// Set any key of the source connector, or remove it with `KEY=`; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     source_set: Vec<String>,
@@ -42,6 +45,7 @@ impl Options {
             exclude_columns: given(&self.exclude_columns),
             mask_columns: given(&self.mask_columns),
             verify_interval_ms: self.verify_interval,
+            consistency: self.consistency.clone(),
             source_config: keys("--source-set", &self.source_set)?,
             sink_config: keys("--sink-set", &self.sink_set)?,
         })

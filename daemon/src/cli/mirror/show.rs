@@ -96,6 +96,12 @@ fn labelled(label: &str, value: &str) -> String {
     format!("{label:19}{value}")
 }
 
+fn in_step(mirror: &Mirror) -> Option<String> {
+    let (applied, count) =
+        (mirror.applied.as_ref()?, mirror.tables.iter().filter(|table| table.in_step == Some(true)).count());
+    Some(format!("{count} of {} at {}, {}", mirror.tables.len(), applied.position, units::timestamp(applied.time_ms)))
+}
+
 /// A line for each fact that applies.
 fn facts(mirror: &Mirror, settings: MirrorSettings) -> Vec<String> {
     let list = |patterns: Option<Vec<String>>| patterns.map(|patterns| patterns.join("  "));
@@ -103,6 +109,8 @@ fn facts(mirror: &Mirror, settings: MirrorSettings) -> Vec<String> {
         ("Source", Some(mirror.source.clone())),
         ("Target", Some(mirror.target.clone())),
         ("Tables", Some(states(mirror))),
+        ("Consistency", settings.consistency),
+        ("In step", in_step(mirror)),
         ("WAL in the slot", mirror.slot_bytes.map(|bytes| units::bytes(bytes as i64))),
         ("Selected tables", settings.tables),
         ("Excluded tables", list(settings.exclude_tables)),
@@ -133,7 +141,11 @@ fn tables(tables: &[TableStatus]) -> Table {
             number(table.lag),
             age(table.age_ms).into(),
             table.verdict.map_or("-", Verdict::name).into(),
-            detail.or_else(|| cause.cloned()).unwrap_or_default().into(),
+            detail
+                .or_else(|| cause.cloned())
+                .or_else(|| (table.in_step == Some(false)).then(|| "out of step".to_owned()))
+                .unwrap_or_default()
+                .into(),
         ]);
     }
     rows

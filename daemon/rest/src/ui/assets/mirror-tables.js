@@ -21,6 +21,7 @@ function tableRow(name, { button, resync }) {
     say(age, duration(now.age_ms));
     fill(verdict, now.verdict ? label(now.verdict) : "–");
     details.title = now.details.map(text => text.replace(/^task \d+: /, "")).join("; ") || (now.waits_for ? `waits for the ${now.waits_for}` : "");
+    details.title ||= now.in_step === false ? "out of step" : "";
     say(details, details.title);
     action.hidden = now.state === "dropped";
   } };

@@ -16,9 +16,10 @@ const optional = (to, signal) => get(to, signal).catch(() => null);
 const hasSlot = mirror => mirror.source.startsWith("postgres:");
 
 function figuresOf(mirror, database) {
-  const { verification } = mirror;
+  const { verification, applied } = mirror;
   return [
     figure("Tables", count(mirror.tables.length)), figure("Age of the oldest copy", duration(mirror.age_ms)),
+    applied && figure("In step", [count(mirror.tables.filter(table => table.in_step).length), h("small", {}, ` at ${applied.position}, ${ago(applied.time_ms)} ago`)]),
     hasSlot(mirror) && figure("WAL in the slot", bytes(mirror.slot_bytes ?? database?.slot_bytes)),
     figure("Last verification", verification ? [verification.verdict.replace("_", " "), h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"),
   ];
