@@ -13,6 +13,8 @@ pub(super) struct Options {
     pub is_external: bool,
     pub strategy: Strategy,
     pub choice: Choice,
+    /// `use.latest.version`, which for a reader does not depend on `auto.register.schemas`.
+    pub reads_latest: bool,
     /// `normalize.schemas`.
     pub normalize: bool,
     /// `relax.compatibility`. It never applies to a subject that several topics share.
@@ -122,6 +124,7 @@ impl Options {
             normalize: flag(config, "normalize.schemas", false)?,
             relaxes: flag(config, "relax.compatibility", false)? && strategy != Strategy::Record,
             placement,
+            reads_latest: flag(config, "use.latest.version", false)?,
             rules: Rules::from_config(config)?,
             cache_size: usize::try_from(number("max.schemas.per.subject", 1000)?).unwrap_or(1),
             latest_life: u64::try_from(life).ok().map(Duration::from_secs).filter(|_| latest),

@@ -11,6 +11,8 @@ use std::collections::HashMap;
 pub(super) enum Direction {
     Write,
     Read,
+    /// It reads with `use.latest.version`, for which Confluent's converter would upgrade earlier versions to this one.
+    Upgrade,
 }
 
 /// The keys `rule.executors.SELECTOR.disabled`, by their selector: a rule's name, `_TYPE_` or `_default_`.
@@ -31,20 +33,19 @@ impl Rules {
     /// Rejects a schema with an enabled transformation, such as field encryption, and logs each enabled condition.
     pub(super) fn check(&self, known: &Known, direction: Direction) -> Result<(), ConvertError> {
         let Some(rule_set) = &known.content.rule_set else { return Ok(()) };
-        let (own_mode, verb) = match direction {
-            Direction::Write => ("WRITE", "write"),
-            Direction::Read => ("READ", "read"),
+        let (phases, modes, verb): (&[&str], _, _) = match direction {
+            Direction::Write => (&["domainRules", "encodingRules"], ["", "WRITEREAD", "WRITE"], "write"),
+            Direction::Read => (&["domainRules", "encodingRules"], ["", "WRITEREAD", "READ"], "read"),
+            Direction::Upgrade => (&["migrationRules"], ["", "UPDOWN", "UPGRADE"], "read"),
         };
-        for rule in
-            ["domainRules", "encodingRules"].into_iter().filter_map(|phase| rule_set[phase].as_array()).flatten()
-        {
+        for rule in phases.iter().filter_map(|phase| rule_set[*phase].as_array()).flatten() {
             let text = |key: &str| rule[key].as_str().unwrap_or_default();
             let (name, kind) = (text("name"), text("type"));
             let configured = [name, &format!("_{kind}_"), "_default_"]
                 .into_iter()
                 .find_map(|selector| self.0.get(selector).copied());
             let is_disabled = configured.unwrap_or(rule["disabled"] == Json::Bool(true));
-            if is_disabled || !["", "WRITEREAD", own_mode].contains(&text("mode")) {
+            if is_disabled || !modes.contains(&text("mode")) {
                 continue;
             }
             if text("kind") == "CONDITION" {
