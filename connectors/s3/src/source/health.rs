@@ -1,13 +1,16 @@
 //! What a source task reports in the connector's health.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, SourceTaskContext};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SourceTaskContext};
 use levada_s3::Observer;
 use std::sync::{Arc, Mutex, PoisonError};
+
+/// A restore has sent the records of a partition in another order than they had.
+const REORDERED: DiagnosticKind = DiagnosticKind::new("restore_reordered", Impact::WrongData);
 
 /// The task's current problems. The context takes them only as a whole.
 pub(super) struct Health {
     context: Arc<dyn SourceTaskContext>,
-    problems: Mutex<[Option<Diagnostic>; 3]>,
+    problems: Mutex<[Option<Diagnostic>; 4]>,
 }
 
 impl Health {
@@ -34,6 +37,15 @@ impl Health {
         ));
         let gap = gap.with_kind(DiagnosticKind::GAP).with_occurrence(format!("{task}/{missed}"));
         self.set(2, (missed > 0).then_some(gap));
+    }
+
+    /// Reports that a restore has read an object whose records may belong between those of earlier ones.
+    pub(super) fn set_reordered(&self, topic: &str, key: &str) {
+        let report = Diagnostic::note(format!(
+            "topic {topic} may be restored out of order, because the sink wrote a partition to several objects at once, such as \
+             {key}. A delete or an old value can then follow a newer value; check the topic if its keys matter"
+        ));
+        self.set(3, Some(report.with_kind(REORDERED).with_topic(topic)));
     }
 
     fn set(&self, slot: usize, problem: Option<Diagnostic>) {

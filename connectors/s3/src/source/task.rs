@@ -6,12 +6,16 @@ use super::{
     health::Health,
     reading::Reading,
 };
-use crate::config::{Dialect, SourceSettings};
+use crate::{
+    config::{Dialect, SourceSettings},
+    selection::Selection,
+};
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, ErrorKind, Result, SourceBatch, SourceTask, SourceTaskContext,
 };
 use levada_formats::ValueSize;
 use std::{
+    collections::HashMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -31,6 +35,8 @@ struct Running {
     bucket: Bucket,
     discovery: Discovery,
     reading: Option<Reading>,
+    /// For each lane of a restore, a lower bound of the end offset of its finished objects.
+    restored_ends: HashMap<String, i64>,
     /// When the bucket is listed again.
     next_listing: Instant,
 }
@@ -47,7 +53,15 @@ impl SourceTask for S3SourceTask {
         let settings = Arc::new(SourceSettings::read(self.dialect, &config)?);
         let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
         let (discovery, next_listing) = (Discovery::default(), Instant::now());
-        self.running = Some(Running { settings, context, bucket, discovery, reading: None, next_listing });
+        self.running = Some(Running {
+            settings,
+            context,
+            bucket,
+            discovery,
+            reading: None,
+            restored_ends: HashMap::new(),
+            next_listing,
+        });
         Ok(())
     }
 
@@ -143,6 +157,7 @@ impl Running {
                     batch.records.push(record);
                 }
                 Ok(None) => {
+                    self.check_order(&reading);
                     let end = self.finished(&reading.candidate)?;
                     let after = batch.records.len();
                     batch.checkpoints.extend(end.checkpoints.into_iter().map(|end| Checkpoint { after, ..end }));
@@ -173,6 +188,20 @@ impl Running {
             self.reading = Some(reading);
         }
         Ok(Some(batch))
+    }
+
+    /// Reports a restored object that overlaps earlier ones. Objects have no offsets but their first, so they cannot be merged.
+    fn check_order(&mut self, finished: &Reading) {
+        let Candidate { object, selected } = &finished.candidate;
+        if !matches!(self.settings.selection, Selection::Restore { .. }) {
+            return;
+        }
+        let end = self.restored_ends.entry(selected.lane.clone()).or_default();
+        // Transaction markers and compaction can hide an overlap, and nulls are always written beside the values.
+        if selected.tombstones || selected.order < *end {
+            self.bucket.health.set_reordered(&selected.topic, &object.key);
+        }
+        *end = selected.order.saturating_add_unsigned(finished.current.records).max(*end);
     }
 
     /// Marks an object as finished, and returns the checkpoint.

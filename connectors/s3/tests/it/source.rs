@@ -212,3 +212,21 @@ fn a_restore_reads_late_and_overwritten_objects() {
     run.stop();
     start().expect_nothing();
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_restore_reports_objects_whose_records_were_interleaved() {
+    let overlaps = |second: &str, body: &str| {
+        let bucket = Bucket::new();
+        for (name, body) in [("p/t_0_0.txt", "a\nb\n"), (second, body)] {
+            assert_eq!(bucket.request("PUT", &format!("/topics/t/{name}"), body.as_bytes()).0, 200);
+        }
+        let keys = [("format.class", "StringFormat"), ("file.delim", "_")];
+        let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
+        read(&mut run, 3);
+        run.context.problems().iter().any(|problem| problem.text.contains("out of order"))
+    };
+    assert!(!overlaps("p/t_0_2.txt", "c\n"));
+    assert!(overlaps("q/t_0_1.txt", "c\n"));
+    assert!(overlaps("tombstone/t_0_2.keys.json", "\"key\"\n"));
+}
