@@ -107,7 +107,7 @@ def test_a_topic_is_served_from_a_bucket_through_a_kill_and_an_outage(daemons, t
 
         client = admin.client(node.bootstrap)
         client.delete_topics(["orders"])["orders"].result(60)
-        levada.wait_for(lambda: keys() == ["create-only-probe", "ready"], 120, lambda: f"the prefix is empty: {keys()}")
+        levada.wait_for(lambda: keys() == ["1-2", "create-only-probe", "ready"], 120, lambda: f"the prefix is empty: {keys()}")
 
 
 def test_the_cli_and_the_web_ui_show_the_size_of_each_tier(daemons, tmp_path, browser):  # noqa: F811

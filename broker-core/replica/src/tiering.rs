@@ -8,7 +8,9 @@ use bytes::Bytes;
 use levada_backoff::Backoff;
 use levada_broker_log::{LogError, TierMode, TieredLog};
 use levada_broker_quorum::{BoxFuture, MetadataImage, QuorumError, change, store_ownership, tiering};
-use levada_broker_tier::{Leader, Publisher, RemoteLog, Subject, Tier, TierError, UploadedEnd, Work, offload};
+use levada_broker_tier::{
+    CloneWatch, Leader, Publisher, RemoteLog, Subject, Tier, TierError, UploadedEnd, Work, offload,
+};
 use levada_env::Instant;
 use levada_env::time::{Duration, sleep, timeout};
 use tokio::task::AbortHandle;
@@ -36,6 +38,7 @@ pub fn start(manager: &Arc<ReplicaManager>) {
             biased;
             () = tier.stopped() => {}
             () = record_location(&tier, &context) => {}
+            () = watch_for_clones(&tier, &context) => {}
             () = supervise(&tier, manager) => {}
             () = purge_deleted(&tier, &context) => {}
         }
@@ -53,6 +56,25 @@ async fn record_location(tier: &Tier, context: &ReplicaContext) {
             let _ = change(&*context.quorum, |image| Ok::<_, QuorumError>((records(image), ()))).await;
         }
         sleep(TICK).await;
+    }
+}
+
+/// Runs the [`CloneWatch`] from the cluster's first use of the store on. It never returns.
+async fn watch_for_clones(tier: &Tier, context: &ReplicaContext) {
+    if tier.config.location.is_none() {
+        return std::future::pending().await;
+    }
+    while tiering::store_id(&context.quorum.image()).is_none() || !owns_store(context) || is_rehearsal(context) {
+        sleep(TICK.min(tier.config.task_interval)).await;
+    }
+    tier.expect_store(tiering::store_id(&context.quorum.image()));
+    let mut watch = CloneWatch::new(&context.quorum.image().cluster_id, context.me);
+    loop {
+        // The partitions and the checkpoints report an outage.
+        if let Err(error) = Box::pin(watch.poll(tier)).await {
+            tracing::debug!(%error, "cannot check whether this node has a clone");
+        }
+        sleep(tier.config.task_interval).await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! Requests to the store, with timeouts, limits on their number and rate, and counters.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -74,6 +75,7 @@ impl Lane {
 pub struct Bucket {
     /// Whether checkpoints may need objects that the manifests no longer list. Their expiry then deletes those.
     pub(crate) has_checkpoints: bool,
+    may_delete: AtomicBool,
     store: Arc<dyn ObjectStore>,
     downloads: Lane,
     other: Lane,
@@ -90,6 +92,7 @@ impl Bucket {
     pub(crate) fn new(config: &TieredStorage, cluster_id: &str) -> Self {
         Self {
             has_checkpoints: config.checkpoints.is_some(),
+            may_delete: config.location.is_none().into(),
             store: Arc::clone(&config.store),
             downloads: Lane::new(DOWNLOADS, config.fetch_rate),
             other: Lane::new(OTHER_REQUESTS, config.copy_rate),
@@ -196,6 +199,15 @@ impl Bucket {
             return Err(StoreError::failed(format!("the store's listing of {prefix} is invalid or not sorted")).into());
         }
         Ok(page)
+    }
+
+    /// Whether garbage may be deleted. It stays while this node may be a clone, or may have one.
+    pub fn may_delete(&self) -> bool {
+        self.may_delete.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn allow_deletions(&self, is_allowed: bool) {
+        self.may_delete.store(is_allowed, Ordering::Release);
     }
 
     /// Deletes an object, if it exists.

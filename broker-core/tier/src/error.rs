@@ -8,6 +8,14 @@ use levada_object_store::StoreError;
 /// Why an upload or a remote read has failed. Clients get a retriable error for each.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TierError {
+    /// Two processes have run as the same node.
+    #[error(
+        "a node has run twice at once, as from a clone of its disk, so nothing is deleted while the object {key} exists"
+    )]
+    Cloned {
+        /// The object that records this.
+        key: String,
+    },
     /// The partition is tiered, and this node has no store.
     #[error("this node runs without tiered storage")]
     NoStore,
@@ -176,6 +184,10 @@ impl TierError {
             Self::Fenced { .. } | Self::Conflict => {
                 "A copy of a data directory needs a prefix of its own. If this node was restored from a backup and the original is \
                  gone, restart it with --set remote.min.leader.epoch=N, where N is well above both epochs."
+            }
+            Self::Cloned { .. } => {
+                "Stop the clone, and give it a prefix of its own. If it has deleted records that you need, copy their objects. \
+                 Then restart the original, and delete the named object."
             }
             Self::Copied { .. } => {
                 "If the original is gone, or this node has its own copy of the objects, restart it with \

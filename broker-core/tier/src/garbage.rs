@@ -89,6 +89,9 @@ impl Garbage {
             self.sweep_at = Instant::now() + SWEEP_INTERVAL;
             self.sweep(archive, manifest, delay).await.inspect_err(|_| self.suspect())?;
         }
+        if !archive.bucket.may_delete() {
+            return Ok(false);
+        }
         let now = Instant::now();
         let due: Vec<String> =
             self.waiting.iter().filter(|(_, at)| **at <= now).map(|(key, _)| key.clone()).take(DELETIONS).collect();

@@ -11,6 +11,7 @@
 //! | `remote_log` | a replica's view of its manifest, after a comparison with its log |
 //! | `offload` | deletes local segments after a check of their objects |
 //! | `upload`, `audit`, `rebuild`, `garbage`, `publisher` | the leader's work |
+//! | `clones` | stops deletions while a node runs twice |
 //! | `pinned` | the manifests that checkpoints keep |
 //!
 //! No start, election, append or local read waits for this crate.
@@ -20,6 +21,7 @@ mod archive;
 mod audit;
 mod bucket;
 mod cache;
+mod clones;
 mod codec;
 mod error;
 mod garbage;
@@ -45,6 +47,7 @@ mod upload;
 pub use archive::stored_offsets;
 pub use bucket::{Bucket, Transfers};
 pub use cache::{Consumer, Pending};
+pub use clones::CloneWatch;
 pub use error::TierError;
 pub use offload::offload;
 pub use pinned::{PinnedManifest, StoredPartition};

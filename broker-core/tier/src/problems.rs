@@ -24,6 +24,8 @@ pub enum Subject {
     Partition(TopicPartition),
     /// A deleted topic, whose name is no longer known.
     DeletedTopic(Uuid),
+    /// All objects of the cluster.
+    Store,
 }
 
 impl From<&TopicPartition> for Subject {
@@ -36,6 +38,7 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Partition(partition) => partition.fmt(f),
+            Self::Store => f.write_str("the cleanup of the store"),
             Self::DeletedTopic(id) => write!(f, "deleted topic {}", encode_uuid(*id)),
         }
     }

@@ -208,6 +208,9 @@ impl Tier {
                     _ => {}
                 }
             }
+            if !self.bucket.may_delete() {
+                return Ok(true);
+            }
             for keys in page.keys.chunks(DELETIONS) {
                 let mut deletions = JoinSet::new();
                 for key in keys {

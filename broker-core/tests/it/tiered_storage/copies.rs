@@ -1,5 +1,7 @@
 //! A copy of a node changes nothing in the store of its original.
 
+use levada_broker::object_store::ObjectStore;
+
 use super::*;
 
 /// The original has uploaded records since the copy was made. The store is down at the copy's first start.
@@ -70,4 +72,38 @@ async fn a_copy_of_an_idle_node_changes_nothing_until_it_gets_a_new_epoch() {
     assert_eq!((node.keys(""), node.reports("are kept").await), (keys, true));
     start_at(&mut node, 2, 200).await;
     assert_eq!((node.count_keys("/0/"), node.problem().await), (0, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clone_of_a_running_node_deletes_nothing_and_both_report_it() {
+    let mut original = Node::start(48, &[TIERED, ROLLS, OFFLOADS, ("file.delete.delay.ms", "0")]).await;
+    let (store, topic) = (original.store.clone(), original.topic);
+    let at_same_location = || {
+        let mut config = node_config(&store);
+        config.tiered_storage.as_mut().unwrap().location = Some(1);
+        config
+    };
+    original.stop().await;
+    original.reopen_with(at_same_location()).await;
+    original.write(0..5, "v").await;
+    settle().await;
+    let (keys, sim) = (original.keys("/0/data/"), SimEnv::new(49));
+    for (path, bytes) in original.files() {
+        sim.disk.create_dir_all(path.parent().unwrap()).unwrap();
+        sim.disk.write_file_atomic(&path, &bytes).unwrap();
+    }
+    let broker = Broker::start_in_process(sim.env(), at_same_location()).await.unwrap();
+    let mut clone = Node { sim, store: store.clone(), transport: broker.transport("test"), broker, topic };
+    clone.delete_records(5).await;
+    settle().await;
+    clone.delete_topic().await;
+    settle().await;
+    assert!(original.reports("has run twice").await && clone.reports("has run twice").await);
+    assert_eq!((original.keys("/0/data/"), keys.is_empty()), (keys.clone(), false));
+    assert_eq!(original.read_from(0).await, values(0..5, "v"));
+
+    clone.stop().await;
+    store.delete(&original.keys("/conflict")[0]).await.unwrap();
+    settle().await;
+    assert!(!original.reports("has run twice").await);
 }
