@@ -105,6 +105,10 @@ impl FollowedPartition {
         let log = self.partition.log();
         let records = data.records.as_ref().and_then(levada_wire::RecordSet::to_bytes).unwrap_or_default();
         let mut records = trim_marker(records, log.log_end_offset());
+        if self.partition.missed_deletes.are_possible(log, &records, data.high_watermark).await? {
+            tracing::warn!(partition = %log.topic_partition(), "this replica is older than delete.retention.ms, and may have missed tombstones");
+            return self.restart_at(data.log_start_offset).await;
+        }
         if let Some(marker) = BatchHeader::parse(&records).ok().filter(BatchHeader::is_loss_marker) {
             // The next fetch gets the rest of the response again.
             records = Box::pin(log.salvage(marker)).await?.unwrap_or(records);
@@ -223,7 +227,7 @@ impl FollowedPartition {
         }
     }
 
-    /// Restarts the log at the leader's log start offset, because the leader does not have the next offset.
+    /// Restarts the log at the leader's log start offset. Records from there on are set aside first.
     async fn restart_at(&self, offset: i64) -> Result<(), ReplicaError> {
         let _role_change = self.partition.roles.role_change.lock().await;
         if !self.is_current() {

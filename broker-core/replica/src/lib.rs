@@ -21,6 +21,7 @@ mod isr;
 mod joining;
 mod local_start;
 mod manager;
+mod missed_deletes;
 mod partition;
 mod repair;
 mod resume;

@@ -21,6 +21,7 @@ use crate::follower_reads::FollowerReads;
 use crate::holes;
 use crate::isr::FollowerId;
 use crate::joining::JoiningFollowers;
+use crate::missed_deletes::MissedDeletes;
 use crate::roles::Roles;
 use crate::state::Limits;
 
@@ -37,6 +38,7 @@ pub struct Partition {
     /// Where the leader of an epoch has asked this follower to continue its log: see `tiering`.
     pub(super) continue_at: watch::Sender<Option<(i32, UploadedEnd)>>,
     pub(super) joining: JoiningFollowers,
+    pub(super) missed_deletes: MissedDeletes,
     /// The last leader epochs in which a search for uploaded records has begun and ended: see `resume`.
     pub(super) resumes_in: AtomicI32,
     pub(super) resumed_in: AtomicI32,
@@ -140,6 +142,7 @@ impl Partition {
             remote,
             continue_at,
             joining: JoiningFollowers::default(),
+            missed_deletes: MissedDeletes::default(),
             resumes_in: (-1).into(),
             resumed_in: (-1).into(),
         })
