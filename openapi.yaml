@@ -1963,7 +1963,9 @@ paths:
     post:
       operationId: resumeRestoredCluster
       summary: Resume the connectors and the retention that a restore or a recovery has suspended
-      description: Returns the resumed connectors. A rehearsal rejects this, and every change of a connector or a mirror, with 403.
+      description: >-
+        Returns the resumed connectors. Fails with 400 while a stopped connector lacks a change that a later checkpoint has.
+        A rehearsal rejects this, and every change of a connector or a mirror, with 403.
       responses:
         "200":
           description: OK

@@ -24,15 +24,13 @@ use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
 use levada_broker_coordinator::group::{GroupCoordinator, GroupCoordinatorOptions, OFFSETS_TOPIC, ProtectedGroups};
 use levada_broker_coordinator::transaction::{TRANSACTIONS_TOPIC, TransactionCoordinator, TransactionOptions};
-use levada_broker_log::{
-    LogConfig, LogError, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition,
-};
+use levada_broker_log::{LogError, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
 use levada_broker_quorum::node_level;
 use levada_broker_quorum::raft::{RaftError, RaftOptions, RaftQuorum, Start};
 use levada_broker_quorum::tiering::tiered_topics;
 use levada_broker_quorum::{
     METADATA_TOPIC, METADATA_TOPIC_ID, MetadataImage, MetadataQuorum, ProducerIdAllocator, QuorumHandle,
-    QuorumOpenError, QuorumOptions, SingleNodeQuorum, restore_metadata_log,
+    QuorumOpenError, QuorumOptions, SingleNodeQuorum, metadata_log_config, restore_metadata_log,
 };
 use levada_broker_quorum::{QuorumError, change, recovered};
 use levada_broker_replica::{ReplicaManager, tiering};
@@ -163,6 +161,7 @@ impl Broker {
             }
             tokio::join!(cluster.ready(), cluster.report_catch_up(&progress));
             check_tiered_storage(&broker.inner.services)?;
+            check_takeover(&broker.inner.services).await?;
             if let Some(size) = initial_nodes {
                 progress.send_replace(format!("this node waits until {size} nodes have joined the new cluster"));
                 cluster.reach_size(size).await;
@@ -490,6 +489,16 @@ fn check_tiered_storage(services: &Services) -> Result<(), StartError> {
     )))
 }
 
+/// A node that was taken over must not start its connectors, which would advance the slots of its successor.
+async fn check_takeover(services: &Services) -> Result<(), StartError> {
+    match services.cluster.checkpoints().checkpointer() {
+        Ok(checkpointer) if checkpointer.is_taken_over().await => {
+            Err(StartError::Fenced(record_fence(&services.env, &services.config.log_dir).await))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn open_groups(config: &BrokerConfig, offsets: CoordinatorTopic) -> GroupCoordinator {
     let (env, quorum) = (offsets.env.clone(), offsets.quorum.clone());
     let options = GroupCoordinatorOptions::from_config(config);
@@ -638,19 +647,4 @@ async fn open_quorum(
         on_disk: logs.partitions().iter().filter_map(PartitionLog::topic_id).collect(),
     };
     Ok(SingleNodeQuorum::open(env, log, options).await?)
-}
-
-/// Retention never applies to the metadata log. Its segments are small, because only a snapshot deletes them.
-fn metadata_log_config() -> LogConfig {
-    LogConfig {
-        retention_ms: -1,
-        retention_bytes: -1,
-        segment_bytes: 1 << 20,
-        segment_ms: i64::MAX,
-        max_message_bytes: 64 << 20,
-        timestamp_after_max_ms: i64::MAX,
-        internal: true,
-        metadata: true,
-        ..LogConfig::default()
-    }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, OffsetChange, OutputRecord,
-    OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
+    OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord, verify::Written,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -59,6 +59,13 @@ pub trait SinkConnector: Send + Sync {
 
     /// Connects to the target for a verification; `None` if the connector cannot be verified. Called without `start`.
     fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn crate::verify::TargetCheck>>> {
+        Ok(None)
+    }
+
+    /// Reads how far the target has each topic partition; `None` if it does not show that. A partition may appear several times.
+    /// Called without `start` after the worker's cluster was restored, and only in a connector that is compiled into the node. It
+    /// must not change the target.
+    fn written_offsets(&self, _config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
         Ok(None)
     }
 

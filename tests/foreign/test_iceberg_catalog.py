@@ -519,6 +519,7 @@ def test_rows_after_a_restore_of_the_node_are_not_skipped(daemons, scratch):
     assert node.stop() == 0
     shutil.rmtree(node.data_dir)
     shutil.copytree(scratch / "backup", node.data_dir)
+    (node.data_dir / "log/last-run").unlink()  # As after the rollback of a volume, the node cannot know that its files are old.
     node.start()
     admin.client.cache_clear()
     sink.produce(rows(range(30, 35)))

@@ -43,6 +43,11 @@ def cli(node, *words, **options):
     return run(*words, "--url", node.rest_url, **options)
 
 
+def checked(node):
+    """What `levada why` prints once it has read all sources and targets."""
+    return levada.wait_for(lambda: "is still running" not in (why := cli(node, "why")) and why, 120, node.log_tail)
+
+
 def read(node, topic):
     """The committed values."""
     consumer = Consumer({"bootstrap.servers": node.bootstrap, "group.id": "reader", "enable.auto.commit": False, "enable.partition.eof": True})
@@ -160,13 +165,12 @@ def test_a_node_is_rehearsed_and_then_taken_over(site):
     assert rehearsal.stop() == 0 and site.objects() == objects
 
     assert "levada backup resume" in site.restore(successor, "--takeover")
-    original.start()
-    assert "taken over" in cli(original, "backup", "create", code=1)
-    assert original.stop() == 0 and site.objects() > objects
+    assert "is fenced" in run(*original.command()[1:], code=None)
+    assert site.objects() > objects
     successor.start()
     connect.Connect(successor.rest_url).wait_for_states("table", "STOPPED")
-    why = cli(successor, "why")
-    assert "hidden-source" in why and "moment: table" in why and read(successor, "lines") == site.lines[:10], why
+    why = checked(successor)
+    assert "hidden-source" in why and "sink table is ahead" in why and read(successor, "lines") == site.lines[:10], why
     assert register(successor, "Kept") == kept_id and register(successor, "New") > lost_id
     assert Recorder(successor.rest_url).call("POST", "/v1/backups/resume").body == ["hidden-source", "table"]
     wait_for_values(successor, "lines", site.lines)
@@ -320,10 +324,10 @@ def test_a_mirror_corrects_a_table_that_is_newer_than_the_checkpoint(site):
         server.sql("DELETE FROM notes WHERE id = 1", "shop")
 
         site.restore(restored, "--takeover")
-        cli(restored.start(), "backup", "resume")
-        levada.wait_for(lambda: "deleted and recreated" in cli(restored, "why", code=None), 120, restored.log_tail)
-        cli(restored, "offsets", "set", "shop-sink", "mirror-shop.public.notes/0=0", "--stop")
+        assert "mirror-shop.public.notes" in checked(restored.start())
+        cli(restored, "backup", "resume")
         wait_until_equal(restored, rows)
+        levada.wait_for(lambda: "Nothing is wrong" in cli(restored, "why"), 120, lambda: cli(restored, "why"))
 
 
 @pytest.mark.long

@@ -99,7 +99,7 @@ def main(name):
                 daemon.stop()
             else:
                 daemon.kill9()
-            subprocess.run(["tar", "--sparse", "-cJf", folder / f"data-{end}.tar.xz", "-C", scratch, "data", "files"], check=True)
+            subprocess.run(["tar", "--sparse", "--exclude=last-run", "-cJf", folder / f"data-{end}.tar.xz", "-C", scratch, "data", "files"], check=True)
     for source in ("examples/c-connector/connector.c", "connector-api/connector.h", "examples/rust-connector/numbers.rs"):
         shutil.copy(levada.ROOT / source, folder)
 

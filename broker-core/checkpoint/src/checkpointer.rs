@@ -1,6 +1,7 @@
 //! Coordinates checkpoints: on the controller at an interval, and on any node on request.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
@@ -12,7 +13,7 @@ use levada_broker_quorum::{
 use levada_broker_replica::ReplicaManager;
 use levada_broker_replica::tiering::bind_to_store;
 use levada_env::Instant;
-use levada_env::time::{Duration, sleep};
+use levada_env::time::{Duration, sleep, timeout};
 use parking_lot::Mutex;
 
 use crate::cipher::key_id;
@@ -21,6 +22,7 @@ use crate::expiry::Expiry;
 use crate::format::{Head, Index, Lineage, Partitions, Summary};
 use crate::participant::{MAX_PAUSE, Participant, Request, Response, Step};
 use crate::repository::Repository;
+use crate::scrubber::Scrubber;
 
 const TICK: Duration = Duration::from_millis(250);
 /// The longest time until a failed checkpoint is repeated, or until a node looks for the controller's again.
@@ -33,6 +35,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(80);
 const CUTS: u32 = 20;
 /// A checkpoint is overdue after two intervals and this time.
 const GRACE: Duration = Duration::from_secs(60);
+/// How long the question whether the cluster was taken over may take. A start waits for it.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The cluster, as a checkpoint needs it.
 pub trait Nodes: Send + Sync {
@@ -40,6 +44,8 @@ pub trait Nodes: Send + Sync {
     fn call(&self, node: i32, request: Request) -> BoxFuture<'_, Response>;
     /// What a takeover needs to stop the nodes.
     fn lineage(&self) -> Lineage;
+    /// Stops this node for good, because a restored cluster has replaced its own.
+    fn fence(&self);
 }
 
 /// What a node knows of its cluster's checkpoints.
@@ -53,6 +59,8 @@ pub struct CheckpointStatus {
     pub max_age: Duration,
     /// Why this node's last scheduled work has failed.
     pub failure: Option<Arc<CheckpointError>>,
+    /// The checkpoints that this node has found a damaged chunk of, until they expire.
+    pub damaged: Option<RangeInclusive<i64>>,
 }
 
 /// A node's work on checkpoints.
@@ -65,6 +73,9 @@ pub struct Checkpointer {
     started: Instant,
     last: Mutex<Option<Summary>>,
     failure: Mutex<Option<Arc<CheckpointError>>>,
+    /// The last damage, and when it was found.
+    damaged: Mutex<Option<(RangeInclusive<i64>, Instant)>>,
+    scrubber: tokio::sync::Mutex<Scrubber>,
     /// Locked for a whole checkpoint.
     expiry: tokio::sync::Mutex<Expiry>,
 }
@@ -96,6 +107,8 @@ impl Checkpointer {
             started: Instant::now(),
             last: Mutex::default(),
             failure: Mutex::default(),
+            damaged: Mutex::default(),
+            scrubber: tokio::sync::Mutex::default(),
             expiry: tokio::sync::Mutex::default(),
         });
         tokio::spawn(Arc::clone(&checkpointer).run());
@@ -131,21 +144,49 @@ impl Checkpointer {
             .as_ref()
             .map_or_else(|| self.started.elapsed(), |last| Duration::from_millis(now_ms.abs_diff(last.time_ms)));
         let (max_age, failure) = (2 * self.repository.settings.interval + GRACE, self.failure.lock().clone());
-        recovered::rehearsal(&self.quorum.image()).is_none().then_some(CheckpointStatus { last, age, max_age, failure })
+        let damaged = self.damaged.lock().clone();
+        let damaged = damaged.filter(|(_, found)| found.elapsed() < self.repository.settings.retention).map(|it| it.0);
+        recovered::rehearsal(&self.quorum.image()).is_none().then_some(CheckpointStatus {
+            last,
+            age,
+            max_age,
+            failure,
+            damaged,
+        })
+    }
+
+    /// Whether the store shows that a restored cluster has replaced this one. False during an outage.
+    pub fn is_taken_over(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async {
+            self.status().is_some()
+                && matches!(timeout(TAKEOVER_TIMEOUT, self.check_takeover()).await, Ok(Err(CheckpointError::TakenOver)))
+        })
+    }
+
+    async fn check_takeover(&self) -> Result<()> {
+        let image = self.quorum.image();
+        // A node that joins has yet to learn of its cluster's recoveries.
+        if image.is_active(self.node_id) && self.repository.is_taken_over(recovered::recoveries(&image)).await? {
+            return Err(CheckpointError::TakenOver);
+        }
+        Ok(())
     }
 
     async fn run(self: Arc<Self>) {
-        let abandon_idle = async {
+        let watch = async {
             loop {
                 sleep(RETRY).await;
                 self.participant.abandon(false);
+                if self.is_taken_over().await {
+                    self.nodes.fence();
+                }
             }
         };
         tokio::select! {
             biased;
             () = self.repository.tier.stopped() => {}
             () = Box::pin(self.schedule()) => {}
-            () = abandon_idle => {}
+            () = watch => {}
         }
         self.participant.abandon(true);
     }
@@ -185,12 +226,8 @@ impl Checkpointer {
     /// The highest number, and its head if that is readable. Fails if the cluster was taken over.
     async fn newest(&self) -> Result<(i64, Option<Head>)> {
         let (number, head) = self.repository.newest().await?;
-        let image = self.quorum.image();
-        let recoveries = recovered::recoveries(&image);
-        // A node that joins has yet to learn of its cluster's recoveries.
-        if image.is_active(self.node_id) && self.repository.is_taken_over(recoveries).await? {
-            return Err(CheckpointError::TakenOver);
-        }
+        self.check_takeover().await?;
+        let recoveries = recovered::recoveries(&self.quorum.image());
         // A recovered cluster needs a checkpoint of its own at once.
         if let Some(head) = head.as_ref().filter(|head| head.recoveries == recoveries) {
             *self.last.lock() = Some(head.summary.clone());
@@ -203,7 +240,7 @@ impl Checkpointer {
         let head = Box::pin(self.write()).await?;
         tracing::debug!(number = head.summary.number, new_bytes = head.summary.new_bytes, "checkpoint complete");
         *self.last.lock() = Some(head.summary.clone());
-        let is_suspended = recovered::is_suspended(&self.quorum.image());
+        let is_suspended = recovered::is_suspended(&self.quorum.image()) || !self.repository.tier.bucket().may_delete();
         self.report(if is_suspended { None } else { Box::pin(expiry.run(&self.repository, &head)).await.err() });
         Ok(head.summary)
     }
@@ -222,6 +259,13 @@ impl Checkpointer {
             Some(head) => unless_lost(self.repository.index(head.index).await)?.map(|index| (head.index, index)),
             None => None,
         };
+        let damaged = match &base {
+            Some((_, index)) => Box::pin(self.scrubber.lock().await.run(&self.repository, index)).await,
+            None => BTreeSet::new(),
+        };
+        if let Some(oldest) = damaged.first() {
+            *self.damaged.lock() = Some((oldest.0..=previous_number, Instant::now()));
+        }
         let (number, cut) = (previous_number + 1, self.cut().await?);
         let (recoveries, metadata_offset) = (recovered::recoveries(&cut.image), cut.image.offset);
         let is_behind =
@@ -231,7 +275,7 @@ impl Checkpointer {
         } else {
             let request = Request {
                 attempt: cut.attempt,
-                step: Step::Upload { number, base: base.as_ref().map(|(name, _)| *name) },
+                step: Step::Upload { number, base: base.as_ref().map(|(name, _)| *name), damaged },
             };
             try_join_all(cut.nodes.iter().map(|node| self.uploaded(*node, &request))).await
         };

@@ -60,6 +60,9 @@ pub enum CheckpointError {
     /// A partition cannot be read.
     #[error("partition {0} cannot be read: {1}")]
     Read(TopicPartition, #[source] ReplicaError),
+    /// A chunk of a partition cannot be downloaded.
+    #[error("partition {0} cannot be restored: {1}")]
+    Download(TopicPartition, #[source] Box<Self>),
     /// The store has no checkpoint.
     #[error("the store has no complete checkpoint; check the bucket and the prefix")]
     Empty,

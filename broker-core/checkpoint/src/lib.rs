@@ -8,6 +8,7 @@
 //! | `guard` | keeps a rehearsal, or a cluster that was taken over, from changing the store |
 //! | `upload`, `participant` | a node's part: its high watermarks, and the records below them |
 //! | `expiry`, `checkpointer` | coordinates the nodes, commits a checkpoint, and deletes old ones |
+//! | `scrubber` | finds damaged chunks, so that they are not reused |
 //! | `restore` | fills logs from a checkpoint |
 
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
@@ -21,6 +22,7 @@ mod guard;
 mod participant;
 mod repository;
 mod restore;
+mod scrubber;
 mod upload;
 
 pub use checkpointer::{CheckpointStatus, Checkpointer, Nodes};

@@ -3,7 +3,7 @@
 //! No node reads its high watermarks before all have paused their appends. So a record in the checkpoint arrived before that
 //! moment, and whatever its writer had seen committed is in the checkpoint too (invariant 18).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
@@ -44,8 +44,14 @@ pub(crate) enum Step {
     Pause(Duration),
     /// Reads the high watermarks, and ends the pause.
     Cut,
-    /// Starts the upload, or asks for its result. `base` is the index of the previous checkpoint.
-    Upload { number: i64, base: Option<Name> },
+    /// Starts the upload, or asks for its result. `base` is the index of the previous checkpoint, whose `damaged` chunks are
+    /// not reused.
+    Upload {
+        number: i64,
+        base: Option<Name>,
+        #[serde(default)]
+        damaged: BTreeSet<Name>,
+    },
     /// Forgets the attempt.
     End,
 }
@@ -137,7 +143,7 @@ impl Participant {
                 let has_held = gate.open(id);
                 return cut.map(|()| if has_held { Response::Accepted } else { Response::TooSlow });
             }
-            Step::Upload { number, base } => {
+            Step::Upload { number, base, damaged } => {
                 let attempt = attempts.get_mut(&id).ok_or(CheckpointError::Abandoned)?;
                 attempt.asked_at = Instant::now();
                 if attempt.upload.is_empty() {
@@ -145,6 +151,7 @@ impl Participant {
                         std::mem::take(&mut attempt.partitions),
                         number,
                         base,
+                        damaged,
                     ));
                 } else if let Some(ended) = attempt.upload.try_join_next() {
                     attempts.remove(&id);
@@ -213,12 +220,14 @@ impl Participant {
         mut partitions: Vec<Led>,
         number: i64,
         base: Option<Name>,
+        damaged: BTreeSet<Name>,
     ) -> Result<Partitions> {
         let mut base = match base {
             Some(name) => self.repository.index(name).await?.partitions,
             None => Partitions::new(),
         };
-        let stored = self.repository.stored().await?;
+        let mut stored = self.repository.stored().await?;
+        stored.retain(|name, _| !damaged.contains(name));
         let is_stored =
             |chunk: &Chunk| stored.get(&chunk.name).is_some_and(|size| size.is_none_or(|size| size == chunk.bytes));
         self.progress.lock().retain(|(of, _), _| *of == number);

@@ -99,7 +99,11 @@ impl Checkpoint {
         let log = logs.create(name, Some(part.topic.id), offline_config()).await?;
         let missing = part.stored.attach(&log, entry.start_offset).await?;
         for chunk in &entry.chunks {
-            let content = self.repository.get(chunk.name).await?;
+            let content = self
+                .repository
+                .get(chunk.name)
+                .await
+                .map_err(|error| CheckpointError::Download(log.topic_partition().clone(), Box::new(error)))?;
             let batches = content.slice(bytes_up_to(&content, entry.chunks_from())..);
             // The log may start inside a batch.
             let first = BatchHeader::parse(&batches).map_or(0, |first| first.base_offset).min(entry.start_offset);
@@ -148,6 +152,26 @@ impl Checkpoint {
             }
         }
         Ok(newer.into_values().collect())
+    }
+
+    /// The batches of an untiered topic's first partition in the last checkpoint that can be read, if they go beyond `end_offset`.
+    pub async fn later_chunks(repository: Repository, topic: &str, end_offset: i64) -> Result<Option<Vec<Bytes>>> {
+        for number in repository.numbers().await?.into_iter().rev() {
+            let read = async {
+                let last = Self::open(repository.clone(), Some(number)).await?;
+                let entry = last.image.topic(topic).and_then(|it| last.index.partitions.get(&partition_key(it.id, 0)));
+                let Some(entry) = entry.filter(|entry| entry.end_offset > end_offset) else { return Ok(None) };
+                let mut chunks = Vec::new();
+                for chunk in &entry.chunks {
+                    chunks.push(repository.get(chunk.name).await?);
+                }
+                Ok(Some(chunks))
+            };
+            if let Some(chunks) = unless_lost(read.await)? {
+                return Ok(chunks);
+            }
+        }
+        Ok(None)
     }
 
     /// The prefixes in the store of the topics that were created or tiered after this checkpoint.

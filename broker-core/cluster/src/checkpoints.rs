@@ -56,16 +56,26 @@ impl Checkpoints {
         self.checkpointer().map_or_else(|error| Response::Failed(error.to_string()), |own| own.respond(request))
     }
 
-    pub(super) fn failure(&self) -> Option<Problem> {
-        let message =
-            format!("Node {} cannot write or expire checkpoints: {}.", self.link.node.id(), self.status()?.failure?);
-        Some(ProblemKind::Checkpoint.with(message, "Fix the cause. The node tries again by itself."))
+    pub(super) fn problems(&self) -> Vec<Problem> {
+        let Some(CheckpointStatus { failure, damaged, .. }) = self.status() else { return Vec::new() };
+        let failure = failure.map(|error| {
+            let message = format!("Node {} cannot write or expire checkpoints: {error}.", self.link.node.id());
+            ProblemKind::Checkpoint.with(message, "Fix the cause. The node tries again by itself.")
+        });
+        let damage = damaged.map(|numbers| {
+            let (first, last) = numbers.into_inner();
+            let message =
+                format!("Checkpoints {first} to {last} cannot be restored: the store has damaged or lost an object.");
+            ProblemKind::Checkpoint
+                .with(message, "Later checkpoints do not use it. Check the store; the node's log names the object.")
+        });
+        failure.into_iter().chain(damage).collect()
     }
 
     pub(super) fn add_to(&self, mut health: ClusterHealth) -> ClusterHealth {
         let Some(CheckpointStatus { last, age, max_age, .. }) = self.status() else { return health };
         health.checkpoint_age_seconds = last.map(|_| age.as_secs());
-        health.problems.extend(self.failure());
+        health.problems.extend(self.problems());
         if age > max_age {
             let message = format!(
                 "The cluster has completed no checkpoint for {} s. A restore would lose everything since.",
@@ -100,6 +110,10 @@ impl Nodes for Link {
                 Err(error) => Response::Failed(error.to_string()),
             }
         })
+    }
+
+    fn fence(&self) {
+        self.node.links.set_superseded();
     }
 
     fn lineage(&self) -> Lineage {

@@ -36,7 +36,13 @@ pub fn fence_of(env: &Env, log_dir: &Path) -> Option<String> {
 
 /// Records that the node in `log_dir` is fenced, and returns a message for the operator.
 pub async fn record_fence(env: &Env, log_dir: &Path) -> String {
-    if let Err(error) = on_disk(env, &marker(log_dir), |disk, path| disk.write_file_atomic(path, &[])).await {
+    let raft_dir = log_dir.join(RAFT_DIR);
+    let written = on_disk(env, &raft_dir, |disk, dir| {
+        // A single node has no such directory.
+        disk.create_dir_all(dir)?;
+        disk.write_file_atomic(&dir.join(MARKER), &[])
+    });
+    if let Err(error) = written.await {
         tracing::warn!(%error, "cannot record that this node is fenced");
     }
     advice(log_dir)
@@ -54,9 +60,9 @@ pub(super) async fn lift_fence(env: &Env, log_dir: &Path) -> io::Result<()> {
 
 fn advice(log_dir: &Path) -> String {
     format!(
-        "this node is fenced: `levada cluster recover` has started a new generation of its cluster without it. Move the data directory \
+        "this node is fenced: `levada cluster recover` or a takeover has started a new generation of its cluster without it. Move the data directory \
          aside, and start with --join HOST:PORT of a node of the recovered cluster. If the recovery was a mistake, stop the recovered \
-         nodes and remove {}",
+         nodes and remove {}. With checkpoints, run `levada cluster recover` on this node instead",
         marker(log_dir).display()
     )
 }

@@ -61,7 +61,7 @@ pub use metrics::ClusterMetrics;
 pub use node::Cluster;
 pub use node::ClusterOptions;
 pub use recovery::{
-    PartitionAtRisk, Recovery, RecoveryError, RecoveryReport, RestoreOptions, RestoreReport, Risk,
+    LastRun, PartitionAtRisk, Recovery, RecoveryError, RecoveryReport, RestoreOptions, RestoreReport, Risk,
     UndecidedTransaction, WorkerState, staging_dir,
 };
 pub use rules::ConfiguredRules;

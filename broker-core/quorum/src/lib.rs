@@ -50,7 +50,7 @@ pub use record::MetadataRecord;
 pub use replay::{QuorumOpenError, read_metadata_log};
 pub use set_aside::restore_metadata_log;
 pub use shared_map::SharedMap;
-pub use single_node::{QuorumOptions, SingleNodeQuorum};
+pub use single_node::{QuorumOptions, SingleNodeQuorum, metadata_log_config};
 pub use topic_name::{TopicNameError, check_topic_name};
 
 /// The metadata log's topic, as Apache's tools know it.

@@ -3,19 +3,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
 /// The level is the number of the cluster's last recovery.
 const RECOVERIES: &str = "levada.recoveries";
-/// The level is the highest reserved schema id, in units of [`SCHEMA_ID_GAP`].
+/// In earlier builds, the level is the highest reserved schema id, in units of [`SCHEMA_ID_GAP`].
 const SCHEMA_IDS: &str = "levada.schema.ids";
+/// With a schema id up to which all are reserved.
+const SCHEMA_ID: &str = "levada.schema.id.";
+/// With the sum of the offset gaps so far.
+const SKIPPED_OFFSETS: &str = "levada.skipped.offsets.";
+/// With a pattern of the topics that a sink read at a recovery.
+const SUBSCRIPTION: &str = "levada.subscription.";
 /// With the number of the checkpoint that this cluster is a rehearsal of.
 const REHEARSAL: &str = "levada.rehearsal.";
-/// Set until the operator resumes the cluster. It is also the prefix of the next two.
+/// Set until the operator resumes the cluster. It is also the prefix of the fields of a [`Suspension`].
 const SUSPENDED: &str = "levada.suspended";
 const CONNECTOR: &str = "levada.suspended.connector.";
 const TOPIC_AHEAD: &str = "levada.suspended.topic.";
+const CHANGE: &str = "levada.suspended.change.";
+const END_OFFSET: &str = "levada.suspended.end.";
+const COPY: &str = "levada.suspended.copy";
 /// The level of a connector that was paused.
 const PAUSED: i16 = 2;
 /// A recovery skips at least this many schema ids, because the lost nodes may have assigned them.
@@ -28,6 +40,12 @@ pub struct Suspension {
     pub connectors: BTreeMap<String, bool>,
     /// The topics that may have records which the offsets of sources do not cover.
     pub topics_ahead: BTreeSet<String>,
+    /// The connectors that differ in a later checkpoint, with the keys that differ. One that was deleted has none.
+    pub lost_changes: BTreeMap<String, Vec<String>>,
+    /// Where the partitions of the stopped sinks ended before their gap, by topic and index.
+    pub end_offsets: BTreeMap<(String, i32), i64>,
+    /// Whether the node was started from a copy of its files without a recovery, which leaves its connectors running.
+    pub is_copy: bool,
 }
 
 impl Suspension {
@@ -36,6 +54,9 @@ impl Suspension {
         is_suspended(image).then(|| Self {
             connectors: below(image, CONNECTOR).map(|(name, level)| (name.to_owned(), level == PAUSED)).collect(),
             topics_ahead: below(image, TOPIC_AHEAD).map(|(name, _)| name.to_owned()).collect(),
+            lost_changes: parsed(image, CHANGE).collect(),
+            end_offsets: parsed(image, END_OFFSET).collect(),
+            is_copy: image.features.contains_key(COPY),
         })
     }
 
@@ -46,7 +67,10 @@ impl Suspension {
             .iter()
             .map(|(name, is_paused)| set(format!("{CONNECTOR}{name}"), if *is_paused { PAUSED } else { 1 }));
         let topics = self.topics_ahead.iter().map(|name| set(format!("{TOPIC_AHEAD}{name}"), 1));
-        connectors.chain(topics).chain([set(SUSPENDED, 1)]).collect()
+        let changes = self.lost_changes.iter().map(|change| set(format!("{CHANGE}{}", json!(change)), 1));
+        let ends = self.end_offsets.iter().map(|end| set(format!("{END_OFFSET}{}", json!(end)), 1));
+        let flags = [set(SUSPENDED, 1), set(COPY, self.is_copy.into())];
+        connectors.chain(topics).chain(changes).chain(ends).chain(flags).collect()
     }
 }
 
@@ -56,6 +80,10 @@ fn set(name: impl Into<String>, level: i16) -> MetadataRecord {
 
 fn below<'a>(image: &'a MetadataImage, prefix: &'a str) -> impl Iterator<Item = (&'a str, i16)> {
     image.features.range(prefix.to_owned()..).map_while(move |(name, level)| Some((name.strip_prefix(prefix)?, *level)))
+}
+
+fn parsed<'a, T: DeserializeOwned>(image: &'a MetadataImage, prefix: &'a str) -> impl Iterator<Item = T> {
+    below(image, prefix).filter_map(|(json, _)| serde_json::from_str(json).ok())
 }
 
 /// Whether retention is suspended, because the recovered settings may be outdated.
@@ -75,13 +103,36 @@ pub fn recoveries(image: &MetadataImage) -> i16 {
 
 /// New schemas get ids above this one.
 pub fn reserved_schema_ids(image: &MetadataImage) -> i32 {
-    image.features.get(SCHEMA_IDS).map_or(0, |level| i32::from(*level).saturating_mul(SCHEMA_ID_GAP))
+    let earlier = image.features.get(SCHEMA_IDS).map_or(0, |level| i32::from(*level).saturating_mul(SCHEMA_ID_GAP));
+    parsed(image, SCHEMA_ID).fold(earlier, i32::max)
 }
 
-/// The records that count one more recovery, and skip the schema ids after `last_schema_id`.
-pub fn count_recovery(image: &MetadataImage, last_schema_id: i32) -> [MetadataRecord; 2] {
+/// The record that counts one more recovery.
+pub fn count_recovery(image: &MetadataImage) -> MetadataRecord {
+    set(RECOVERIES, recoveries(image).saturating_add(1))
+}
+
+/// The record that skips the schema ids after `last_schema_id`, and `extra` more.
+pub fn skip_schema_ids(image: &MetadataImage, last_schema_id: i32, extra: i32) -> MetadataRecord {
     let blocks = last_schema_id.max(reserved_schema_ids(image)) / SCHEMA_ID_GAP + 2;
-    [set(RECOVERIES, recoveries(image).saturating_add(1)), set(SCHEMA_IDS, blocks.min(i32::MAX / SCHEMA_ID_GAP) as i16)]
+    let reserved = blocks.saturating_mul(SCHEMA_ID_GAP).saturating_add(extra).min(i32::MAX - SCHEMA_ID_GAP);
+    set(format!("{SCHEMA_ID}{reserved}"), 1)
+}
+
+/// The offset at which a new topic begins if one of the [`subscriptions`] matches it.
+pub fn skipped_offsets(image: &MetadataImage) -> i64 {
+    parsed(image, SKIPPED_OFFSETS).fold(0, i64::max)
+}
+
+/// The Java patterns of the topics that sinks read at the recoveries.
+pub fn subscriptions(image: &MetadataImage) -> impl Iterator<Item = &str> {
+    below(image, SUBSCRIPTION).map(|(pattern, _)| pattern)
+}
+
+/// The records that let the future topics of these subscriptions begin `gap` offsets later.
+pub fn skip_offsets(image: &MetadataImage, subscriptions: &BTreeSet<String>, gap: i64) -> Vec<MetadataRecord> {
+    let patterns = subscriptions.iter().map(|pattern| format!("{SUBSCRIPTION}{pattern}"));
+    patterns.chain([format!("{SKIPPED_OFFSETS}{}", skipped_offsets(image) + gap)]).map(|name| set(name, 1)).collect()
 }
 
 /// The checkpoint that this cluster is a rehearsal of.

@@ -32,6 +32,21 @@ const MAX_LOST_STARTS: usize = 1000;
 /// The capacity of the queue of changes.
 const QUEUE: usize = 1024;
 
+/// Retention never applies to the metadata log. Its segments are small, because only a snapshot deletes them.
+pub fn metadata_log_config() -> LogConfig {
+    LogConfig {
+        retention_ms: -1,
+        retention_bytes: -1,
+        segment_bytes: 1 << 20,
+        segment_ms: i64::MAX,
+        max_message_bytes: 64 << 20,
+        timestamp_after_max_ms: i64::MAX,
+        internal: true,
+        metadata: true,
+        ..LogConfig::default()
+    }
+}
+
 /// The registration details of this node.
 #[derive(Debug, Clone)]
 pub struct QuorumOptions {

@@ -263,6 +263,10 @@ impl ReplicaManager {
             }
             None => self.logs.create(name, Some(topic_image.id), self.log_config(&image, slot)).await?,
         };
+        let first_offset = levada_topic_id::first_offset(topic);
+        if first_offset > 0 && log.log_end_offset() == 0 {
+            log.truncate_fully_and_start_at(first_offset).await?;
+        }
         // Set this before the configuration enables compaction. From then on the partition manages the flag.
         log.retain_deletes(partition_image.replicas.len() > 1);
         log.update_config(self.log_config(&image, slot));

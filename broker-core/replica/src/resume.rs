@@ -39,7 +39,8 @@ async fn resume_and_lead(partition: Arc<Partition>, remote: Arc<RemoteLog>, new:
         && let Err(error) = resume(roles, &remote, &mut rebuild, epoch).await
     {
         // An empty log would set every uploaded record aside, so it waits for as long as the outage lasts.
-        let is_empty = roles.log.log_end_offset() == 0 && roles.log.config().tier_mode != TierMode::Disabled;
+        let is_empty = roles.log.log_end_offset() <= levada_topic_id::first_offset(roles.topic_id)
+            && roles.log.config().tier_mode != TierMode::Disabled;
         if error.is_loss() || (!is_empty && began.elapsed() >= remote.tier().config.task_interval) {
             tracing::error!(partition = %roles.log.topic_partition(), %error, "leading without the uploaded records that this replica may lack");
             break;

@@ -129,7 +129,7 @@ fn to_domain(services: &Services, topic: CreatableTopic) -> Result<NewTopic, (St
         };
     }
     let mut new = NewTopic {
-        id: services.topics.new_id(),
+        id: services.topics.new_id(&topic.name),
         partitions: if topic.num_partitions == -1 {
             services.topics.default_partitions()
         } else {

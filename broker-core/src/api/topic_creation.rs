@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_env::Env;
+use levada_java::regex::JavaRegex;
 use uuid::Uuid;
 
 use levada_broker_config::{BrokerConfig, ConfigLayers};
@@ -11,7 +12,7 @@ use levada_broker_coordinator::group::OFFSETS_TOPIC;
 use levada_broker_coordinator::transaction::TRANSACTIONS_TOPIC;
 use levada_broker_quorum::cluster::{Replication, SAFE_FACTOR};
 use levada_broker_quorum::topics::{self, NewTopic, TopicChangeError};
-use levada_broker_quorum::{ConfigResource, MetadataQuorum, TopicImage, change};
+use levada_broker_quorum::{ConfigResource, MetadataQuorum, TopicImage, change, recovered};
 
 /// Creates topics with the broker's defaults.
 #[derive(Clone)]
@@ -28,12 +29,24 @@ impl TopicCreator {
     }
 
     /// A random topic id, never one of the two that Kafka reserves.
-    pub(crate) fn new_id(&self) -> Uuid {
+    pub(crate) fn new_id(&self, name: &str) -> Uuid {
         loop {
             let id = Uuid::from_bytes(self.env.rng.uuid_bytes());
             if id.as_u128() > 1 {
-                return id;
+                return levada_topic_id::with_first_offset(id, self.first_offset(name));
             }
+        }
+    }
+
+    /// A topic that a recovered sink reads begins after the gap, because the lost nodes may have had one of that name.
+    fn first_offset(&self, name: &str) -> i64 {
+        let image = self.quorum.image();
+        let is_internal = name.starts_with("__") || name == "_schemas" || self.config.worker_topics.contains(name);
+        let matches = |pattern: &str| JavaRegex::new(pattern).is_ok_and(|regex| regex.matches(name).unwrap_or(true));
+        if !is_internal && recovered::subscriptions(&image).any(matches) {
+            recovered::skipped_offsets(&image)
+        } else {
+            0
         }
     }
 
@@ -97,7 +110,7 @@ impl TopicCreator {
         let config = &self.config;
         let mut new = NewTopic {
             name: name.to_owned(),
-            id: self.new_id(),
+            id: self.new_id(name),
             partitions: self.default_partitions(),
             replication_factor: self.default_replication(),
             has_chosen_replication: self.has_chosen_replication(),

@@ -8,8 +8,8 @@ mod source;
 mod target;
 
 pub use row::{Cell, Column, Kind, Row};
-pub use source::{REPAIR_HEADER, SourceCheck, SourceTable, StoredOffsets};
-pub use target::{Effect, Layout, TargetCheck};
+pub use source::{LostPosition, REPAIR_HEADER, SourceCheck, SourceTable, StoredOffsets};
+pub use target::{Effect, Layout, TargetCheck, Written};
 
 /// A kind of difference, for which a connector can name the settings that cause it.
 #[derive(Clone, Debug, PartialEq, Eq)]

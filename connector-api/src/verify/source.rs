@@ -1,7 +1,7 @@
 //! What a verification needs from a CDC source.
 
 use super::{Column, Row, Symptom};
-use crate::{Result, SourceOffset, SourcePartition, SourceRecord};
+use crate::{ConnectorError, Result, Setting, SourceOffset, SourcePartition, SourceRecord};
 use serde_json::Value as Json;
 
 /// The header of the events that a repair produces.
@@ -30,6 +30,15 @@ pub struct SourceTable {
     pub version: String,
     /// Why the table cannot be verified, if it cannot.
     pub obstacle: Option<String>,
+}
+
+/// A stored position at which a source cannot continue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostPosition {
+    /// What the database lacks.
+    pub reason: String,
+    /// The settings with which the source reads its tables again. Empty if it does so anyway.
+    pub settings: Vec<Setting>,
 }
 
 /// Reads the database of a CDC source whose events have Debezium's envelope. A key is the text of each column of
@@ -67,6 +76,11 @@ pub trait SourceCheck: Send {
 
     /// Whether `offsets` cover the events of the repair signal `id`, which is the latest one.
     fn has_repaired(&self, id: &str, offsets: &StoredOffsets) -> bool;
+
+    /// Why the database's log no longer continues at `offsets`, as after the worker's cluster was restored. `None` if it does.
+    fn lost_position(&mut self, _offsets: &StoredOffsets) -> Result<Option<LostPosition>> {
+        Err(ConnectorError::fatal("the connector cannot check its position"))
+    }
 
     /// The settings of this source that can cause `symptom`, each in a sentence with its fix.
     fn causes(&self, _symptom: &Symptom) -> Vec<String> {

@@ -39,6 +39,15 @@ pub enum Effect {
     NotVerifiable(String, String),
 }
 
+/// How far a sink's target has the records of a topic partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Written {
+    /// It has those below this offset.
+    Below(i64),
+    /// Its last file begins at this offset.
+    LastFileAt(i64),
+}
+
 /// Reads the target of a sink. It keeps each table's description from its first use.
 pub trait TargetCheck: Send {
     /// The effects of `records`, in order and each with the index of its record. Nothing is written. A record that the sink

@@ -5,6 +5,7 @@
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange, PlannedWrite,
     PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord, SourceTask,
+    TopicPartition, verify::Written,
 };
 use std::marker::PhantomData;
 
@@ -123,6 +124,11 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
 
     /// A library is called through the C interface, which has no calls for a verification.
     fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
+        Ok(None)
+    }
+
+    /// The C interface lacks this call too.
+    fn written_offsets(&self, _config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
         Ok(None)
     }
 

@@ -7,7 +7,7 @@ use crate::{
 };
 use levada_connector_api::{SinkRecord, TopicPartition, Value};
 use levada_formats::{FormatError, Result};
-use std::fmt::Write;
+use std::{collections::BTreeSet, fmt::Write};
 
 /// A template of file names.
 #[derive(Clone, Debug)]
@@ -124,6 +124,31 @@ impl NameTemplate {
             }
         }
         Some(NameRange(pieces))
+    }
+
+    /// The text with which all names begin.
+    pub(crate) fn prefix(&self) -> &str {
+        if let Some(Part::Text(text)) = self.0.first() { text } else { "" }
+    }
+
+    /// A regular expression for the names, with the groups `topic`, `partition` and `start`. `None` if they lack one of these.
+    pub(crate) fn pattern(&self) -> Option<String> {
+        let mut named = BTreeSet::new();
+        let mut group = |name: &'static str, body: &str| {
+            if named.insert(name) { format!("(?<{name}>{body})") } else { body.to_owned() }
+        };
+        let of_part = |part: &Part| match part {
+            Part::Text(text) => regex::escape(text),
+            Part::Topic => group("topic", "[a-zA-Z0-9._-]+"),
+            Part::Partition { .. } => group("partition", "[0-9]+"),
+            Part::StartOffset { .. } => group("start", "[0-9]+"),
+            Part::Timestamp(date) | Part::UtcDate(date) | Part::LocalDate(date) => {
+                regex::escape(&date.format(0, 0)).replace(|letter: char| letter.is_ascii_digit(), "[0-9]")
+            }
+            Part::Key => ".*".to_owned(),
+        };
+        let pattern: String = self.0.iter().map(of_part).collect();
+        (named.len() == 3).then_some(pattern)
     }
 
     /// The name of a file.

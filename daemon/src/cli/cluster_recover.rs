@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     config::Settings,
-    node::{own_tls, tiered_storage, worker_state},
+    node::{Origin, own_tls, tiered_storage, worker_state},
 };
 use levada_broker::{
     checkpoint::{Repository, Summary},
@@ -38,7 +38,7 @@ pub(super) fn run(settings: &Settings, log_dir: PathBuf, is_confirmed: bool, for
         let confirmed = async {
             recovery.read_manifests(storage.clone()).await.map_err(failed)?;
             let report = recovery.report();
-            let worker = worker_state(&recovery, settings, Some(&report)).await.map_err(failed)?;
+            let worker = worker_state(&recovery, settings, Origin::Recovery(&report)).await.map_err(failed)?;
             let names = report.at_risk.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
             let mut text = render(&report) + &consequences(&worker) + warning;
             if let Some(last) = Box::pin(last_checkpoint(storage, &report.cluster_id)).await {
@@ -94,6 +94,10 @@ pub(super) fn consequences(worker: &WorkerState) -> String {
         }
     };
     list("Connectors that are stopped until then", worker.suspension.connectors.keys().collect());
+    list(
+        "WARNING: later changes of these connectors are lost, perhaps masks",
+        worker.suspension.lost_changes.keys().collect(),
+    );
     list(
         "Stopped connectors in other config topics; resume those of separate workers with `levada connectors resume`",
         worker.foreign_connectors.iter().collect(),

@@ -9,7 +9,7 @@ use super::{
     output::{Output, units::timestamp},
     remote::block_on,
 };
-use crate::node::{NodeError, restore_target, tiered_storage, worker_state};
+use crate::node::{NodeError, Origin, restore_target, tiered_storage, worker_state};
 use levada_broker::{
     checkpoint::Repository,
     cluster::{Recovery, RestoreOptions, RestoreReport},
@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &RestoreArgs) -> Result<(), CliError> {
         let (log_dir, node_id) = restore_target(&settings).map_err(unusable)?;
         let options = RestoreOptions { checkpoint: arguments.checkpoint, node_id, takeover: arguments.takeover };
         let (mut recovery, report) = Recovery::restore(env, log_dir, repository, options).await.map_err(failed)?;
-        let prepared = worker_state(&recovery, &settings, None).await.map_err(failed).map(|worker| {
+        let prepared = worker_state(&recovery, &settings, Origin::Checkpoint).await.map_err(failed).map(|worker| {
             let text = if arguments.takeover { consequences(&worker) } else { REHEARSAL.to_owned() };
             recovery.include(worker);
             text

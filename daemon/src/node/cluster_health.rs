@@ -1,5 +1,6 @@
 //! The body of `GET /v1/cluster/health`, during the node's start and after it.
 
+use super::suspension::Reports;
 use levada_broker::{
     Broker,
     cluster::{ClusterHealth, ProblemKind},
@@ -16,13 +17,11 @@ pub(super) fn report(
     progress: Option<watch::Receiver<String>>,
     herder: Option<HerderHandle>,
 ) -> Report<serde_json::Value> {
+    let reports = herder.map(Reports::new);
     Arc::new(move || {
         let broker = broker.borrow().clone();
         let step = progress.as_ref().map(|progress| progress.borrow().clone());
-        let restored = broker
-            .as_ref()
-            .zip(herder.as_ref())
-            .map(|(broker, herder)| super::backups::problems(&broker.image(), herder.view()));
+        let restored = reports.clone().zip(broker.as_ref().map(Broker::image));
         Box::pin(async move {
             let mut health = match broker {
                 Some(broker) => broker.cluster_health().await,
@@ -34,7 +33,9 @@ pub(super) fn report(
                     .problems
                     .push(ProblemKind::Starting.with(message, "It continues by itself. Its log has details."));
             }
-            health.problems.extend(restored.into_iter().flatten());
+            if let Some((reports, image)) = restored {
+                health.problems.extend(reports.problems(&image).await);
+            }
             health.problems.sort_by_key(|problem| problem.kind);
             serde_json::json!(health)
         })

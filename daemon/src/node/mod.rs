@@ -15,6 +15,7 @@ mod group;
 mod hosts;
 mod jaas_file;
 mod jwks;
+mod last_run;
 mod local_files;
 mod log;
 mod metrics;
@@ -25,6 +26,7 @@ mod s3_store;
 mod security;
 mod startup_connectors;
 mod status;
+mod suspension;
 mod tiering;
 mod worker;
 
@@ -52,7 +54,7 @@ use levada_telemetry::LogControl;
 use log::Log;
 pub use plugins::MIRROR_DATABASES;
 pub(crate) use plugins::builtin;
-pub(crate) use recovery::{restore_target, worker_state};
+pub(crate) use recovery::{Origin, restore_target, worker_state};
 pub(crate) use security::{client_tls, offline_broker, own_address, own_tls};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 pub(crate) use tiering::tiered_storage;
@@ -84,7 +86,7 @@ pub struct Node {
     /// The schema registry's own listener.
     registry: Option<ServerStop>,
     crash_watch: crash_loop::CrashWatch,
-    /// Applies the connector files, and writes a checkpoint after a connector has changed.
+    /// Applies the connector files, writes a checkpoint after a connector has changed, and records the time of this run.
     background: JoinSet<()>,
 }
 
@@ -238,6 +240,10 @@ impl Node {
         );
         let mut background = startup_connectors::apply(connectors, &herder, broker.as_ref());
         background.spawn(backups::checkpoint_connector_changes(broker.clone(), herder.clone()));
+        if broker.is_some() {
+            background
+                .spawn(last_run::renew(env.clone(), PathBuf::from(settings.get(keys::node::DATA_DIR)).join("log")));
+        }
         // A certificate is issued for the advertised name.
         let rest_url = if address.is_https {
             format!("https://{advertised}")
@@ -321,12 +327,16 @@ async fn start_broker(
     config.initial_nodes = settings.get(keys::node::INITIAL_NODES).and_then(|count| usize::try_from(count).ok());
     config.join_secret = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);
     config.secondary_join_secret = settings.get(keys::node::JOIN_SECONDARY_SECRET).map(str::to_owned);
-    Broker::start_with_progress(env.clone(), config, progress, opened).await.map_err(|error| match error {
-        StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) | StartError::Join(JoinError::NoSecret) => {
-            NodeError::Config(one_line(&error.to_string()))
-        }
-        _ => NodeError::Environment(one_line(&error.to_string())),
-    })
+    last_run::check_copy(env, settings, &log_dir).await;
+    let broker =
+        Broker::start_with_progress(env.clone(), config, progress, opened).await.map_err(|error| match error {
+            StartError::Conflict(_)
+            | StartError::Secret(SecretError::TooShort)
+            | StartError::Join(JoinError::NoSecret) => NodeError::Config(one_line(&error.to_string())),
+            _ => NodeError::Environment(one_line(&error.to_string())),
+        })?;
+    last_run::record(env, &log_dir).await;
+    Ok(broker)
 }
 
 /// The broker's configuration from the keys in `given`.

@@ -11,6 +11,7 @@ use levada_connect::{
     schemas,
     store::{StoredConnector, TargetState, highest_schema_id},
 };
+use levada_wire::records::Record;
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// Creates the log directory for a restore. Returns it with the node's id, if that is configured.
@@ -22,11 +23,22 @@ pub(crate) fn restore_target(settings: &Settings) -> Result<(PathBuf, Option<i32
     Ok((config.log_dir, node_id))
 }
 
-/// A restore stops all connectors. A recovery, which has a `report`, stops them if topics may be ahead of the sources' offsets.
+/// Where the node's data comes from, which decides whether its connectors are stopped.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    /// They always are.
+    Checkpoint,
+    /// They are if topics may be ahead of the sources' offsets, or if a checkpoint has later configurations.
+    Recovery(&'a RecoveryReport),
+    /// They are not, because the node may just have been moved.
+    Copy,
+}
+
+/// What `recovery` must do for the worker.
 pub(crate) async fn worker_state(
     recovery: &Recovery,
     settings: &Settings,
-    report: Option<&RecoveryReport>,
+    origin: Origin<'_>,
 ) -> Result<WorkerState, RecoveryError> {
     let config_topic = settings.get(keys::worker::CONFIG_STORAGE_TOPIC);
     let groups = worker_groups(recovery, config_topic).await?;
@@ -41,8 +53,17 @@ pub(crate) async fn worker_state(
     state.sink_topics =
         groups.values().flatten().flat_map(|connector| connector.consumed(&topics)).map(str::to_owned).collect();
 
+    state.subscriptions = groups.values().flatten().flat_map(StoredConnector::subscriptions).collect();
+    for (topic, connectors) in &groups {
+        let Some(later) = recovery.later_records(topic).await? else { continue };
+        let later = StoredConnector::all(&keyed(later));
+        let changes = connectors.iter().filter_map(|it| Some((it.name.clone(), it.change_in(&later)?)));
+        state.suspension.lost_changes.extend(changes);
+    }
+
+    let at_risk = if let Origin::Recovery(report) = origin { &report.at_risk[..] } else { &[] };
     let ahead = &mut state.suspension.topics_ahead;
-    for partition in report.into_iter().flat_map(|report| &report.at_risk) {
+    for partition in at_risk {
         if partition.topic == settings.get(keys::worker::OFFSET_STORAGE_TOPIC) {
             ahead.extend(topics.iter().copied().map(str::to_owned));
         } else if partition.uploaded_end_offset.is_some() {
@@ -50,7 +71,7 @@ pub(crate) async fn worker_state(
         }
     }
     // All of them, because the lost nodes knew which sources have written those topics.
-    if report.is_none() || !ahead.is_empty() {
+    if matches!(origin, Origin::Checkpoint) || !ahead.is_empty() || !state.suspension.lost_changes.is_empty() {
         // Otherwise the command may lack the node's configuration.
         let knows_own = groups.contains_key(config_topic);
         for (topic, connectors) in groups {
@@ -88,10 +109,9 @@ async fn worker_groups(
 }
 
 async fn records(recovery: &Recovery, topic: &str) -> Result<Vec<(Bytes, Option<Bytes>)>, RecoveryError> {
-    Ok(recovery
-        .latest_records(topic)
-        .await?
-        .into_iter()
-        .filter_map(|record| Some((record.key?, record.value)))
-        .collect())
+    recovery.latest_records(topic).await.map(keyed)
+}
+
+fn keyed(records: Vec<Record>) -> Vec<(Bytes, Option<Bytes>)> {
+    records.into_iter().filter_map(|record| Some((record.key?, record.value))).collect()
 }

@@ -9,7 +9,7 @@ use crate::{
     connector_files::{self, Definition, EmptyFiles, LoadError},
 };
 use levada_backoff::Backoff;
-use levada_broker::{Broker, quorum::recovered};
+use levada_broker::{Broker, quorum::recovered::Suspension};
 use levada_connect::{
     herder::{HerderError, HerderHandle},
     store::TargetState,
@@ -50,7 +50,8 @@ async fn apply_until_accepted(definition: Definition, herder: HerderHandle, brok
     let (connector, file) = (&definition.name, &definition.origin);
     let first = stored(&herder, connector);
     // The file could start a connector that a recovery has stopped. The suspension of a rehearsal never ends.
-    let is_suspended = || broker.as_ref().is_some_and(|broker| recovered::is_suspended(&broker.image()));
+    let is_suspended =
+        || broker.as_ref().and_then(|broker| Suspension::of(&broker.image())).is_some_and(|it| !it.is_copy);
     if is_suspended() {
         tracing::warn!(connector, file, "the connector file waits for `levada backup resume`");
     }

@@ -95,7 +95,7 @@ impl RequestHandler {
             NodeRequest::Nodes => NodeResponse::Nodes(nodes(&image)),
             NodeRequest::Status => self.reporter.current_status().await,
             NodeRequest::StorageProblems => NodeResponse::StorageProblems(
-                self.health.storage_problems().into_iter().chain(self.checkpoints.failure()).collect(),
+                self.health.storage_problems().into_iter().chain(self.checkpoints.problems()).collect(),
             ),
             NodeRequest::Checkpoint(request) => NodeResponse::Checkpoint(self.checkpoints.respond(request)),
             NodeRequest::LogEnds(partitions) => NodeResponse::LogEnds(self.reporter.log_ends(&partitions)),

@@ -1,6 +1,5 @@
 //! Reads and extends the logs of a stopped node.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,10 +13,9 @@ use levada_wire::records::control::{ControlType, EndTxnMarker};
 use levada_wire::records::{Batch, BatchHeader, BatchIter, Record, RecordBatchBuilder};
 
 use super::error::RecoveryError;
+use super::latest::{Latest, MAX_BATCH_BYTES};
 use super::report::UndecidedTransaction;
 
-/// The maximum size of a decompressed batch (invariant 9).
-const MAX_BATCH_BYTES: usize = 64 << 20;
 /// The offsets that one empty batch covers at most.
 const MAX_SKIP: i64 = 1 << 30;
 /// So many keys show what a topic is for.
@@ -72,7 +70,7 @@ impl Logs<'_> {
         Ok(self.manager.create(name, Some(topic.id), offline_config()).await?)
     }
 
-    fn of_topic(self, topic: &str) -> Vec<PartitionLog> {
+    pub(super) fn of_topic(self, topic: &str) -> Vec<PartitionLog> {
         let count = self.image.topic(topic).map_or(0, |topic| topic.partitions.len());
         (0..count as i32).filter_map(|index| self.get(topic, index)).collect()
     }
@@ -109,41 +107,15 @@ impl Logs<'_> {
     /// count as [`Self::end_transactions`] will end them.
     pub(super) async fn latest_records(self, topic: &str) -> Result<Vec<Record>> {
         let Some(log) = self.get(topic, 0) else { return Ok(Vec::new()) };
-        let (mut latest, mut open) = (BTreeMap::<Option<Bytes>, Record>::new(), BTreeMap::<i64, Vec<Record>>::new());
-        let mut keep = |record: Record| {
-            if latest.get(&record.key).is_none_or(|known| known.offset < record.offset) {
-                latest.insert(record.key.clone(), record);
-            }
-        };
-        let collect = |batch: Batch| {
-            for record in batch.records(MAX_BATCH_BYTES)? {
-                let (record, header) = (record?, &batch.header);
-                if !header.is_control() {
-                    if header.is_transactional() {
-                        open.entry(header.producer_id).or_default().push(record);
-                    } else {
-                        keep(record);
-                    }
-                } else if let Some(records) = open.remove(&header.producer_id) {
-                    let marker =
-                        EndTxnMarker::parse(record.key.as_deref().unwrap_or_default(), record.value.as_deref())?;
-                    if marker.is_some_and(|marker| marker.control_type == ControlType::Commit) {
-                        records.into_iter().for_each(&mut keep);
-                    }
-                }
-            }
-            Ok(true)
-        };
-        scan(&log, collect).await?;
-        let outcomes = if open.is_empty() { Outcomes::default() } else { self.outcomes().await? };
+        let mut latest = Latest::default();
+        scan(&log, |batch| latest.add(&batch).map(|()| true)).await?;
+        let outcomes = if latest.has_open_transactions() { self.outcomes().await? } else { Outcomes::default() };
         for known in log.producers().await? {
             if outcomes.of(Producer { id: known.id, epoch: known.epoch }, topic, 0) == Outcome::Commit {
-                open.remove(&known.id).into_iter().flatten().for_each(&mut keep);
+                latest.commit(known.id);
             }
         }
-        let mut records: Vec<Record> = latest.into_values().collect();
-        records.sort_by_key(|record| record.offset);
-        Ok(records)
+        Ok(latest.into_records())
     }
 
     /// Ends every open transaction, and empties the transaction log. Each transactional id then gets a new producer id, so that

@@ -4,7 +4,11 @@
 //! Invariants 1 and 4 do not hold for records that the node lacks. So recovery has two steps: [`Recovery::prepare`] or
 //! [`Recovery::restore`] reports the possible loss, and [`Recovery::commit`] performs the recovery.
 
+mod copied;
 mod error;
+mod gaps;
+mod last_run;
+mod latest;
 mod logs;
 mod other_nodes;
 mod report;
@@ -12,6 +16,7 @@ mod restored;
 mod steps;
 
 pub use error::RecoveryError;
+pub use last_run::LastRun;
 pub use report::{PartitionAtRisk, RecoveryReport, RestoreReport, Risk, UndecidedTransaction};
 pub use restored::{RestoreOptions, staging_dir};
 pub use steps::{Recovery, WorkerState};

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_broker_checkpoint::{Repository, claim_store};
+use levada_broker_checkpoint::{Checkpoint, Repository, claim_store};
 use levada_broker_config::TieredStorage;
 use levada_broker_config::listeners::Endpoint;
-use levada_broker_log::{LogManager, RAFT_DIR, TopicPartition, stored_node_id};
-use levada_broker_quorum::cluster::take_over_all;
+use levada_broker_log::{LogManager, PartitionLog, RAFT_DIR, TopicPartition, stored_node_id};
 use levada_broker_quorum::raft::{Member, Survivor};
 use levada_broker_quorum::recovered::{self, Suspension};
 use levada_broker_quorum::store_ownership::forget_owners;
@@ -20,11 +19,15 @@ use levada_broker_quorum::{
 use levada_broker_replica::incomplete_replicas;
 use levada_broker_tier::{Resumption, Tier};
 use levada_env::Env;
-use levada_wire::records::Record;
+use levada_wire::records::{BatchIter, Record};
 use rustls::ClientConfig;
 use uuid::Uuid;
 
+use super::copied;
 use super::error::RecoveryError;
+use super::gaps::Gaps;
+use super::last_run::LastRun;
+use super::latest::Latest;
 use super::logs::{Logs, open_logs};
 use super::other_nodes::{check_stopped, other_nodes};
 use super::report::{PartitionAtRisk, RecoveryReport, RestoreReport, Risk, UndecidedTransaction};
@@ -35,10 +38,6 @@ use crate::founding::FIRST;
 use crate::generation::{FormerNodes, Generation};
 use crate::identity::Identity;
 use crate::secret::JoinSecret;
-
-/// The offsets that a recovery skips in the topics of sinks. A target may have stored offsets that the lost nodes have assigned,
-/// and would skip or overwrite the records that got them again.
-const OFFSET_GAP: i64 = 1_000_000_000;
 
 /// What a recovery must do for the Connect worker and the schema registry, whose formats the broker does not know.
 #[derive(Debug, Default)]
@@ -51,6 +50,8 @@ pub struct WorkerState {
     pub foreign_connectors: Vec<String>,
     /// The topics that sinks read.
     pub sink_topics: BTreeSet<String>,
+    /// The Java patterns of those topics, and of the ones that the sinks would read if they existed.
+    pub subscriptions: BTreeSet<String>,
     /// The highest known schema id.
     pub last_schema_id: i32,
     /// Shows the skipped schema ids to the registries of workers without a broker, which cannot read the metadata.
@@ -75,6 +76,8 @@ pub struct Recovery {
     /// The store that the node takes over.
     tier: Option<Arc<Tier>>,
     restored: Option<Restored>,
+    /// Whether this is only the start of a [copy](copied).
+    is_copy: bool,
     worker: WorkerState,
 }
 
@@ -92,6 +95,7 @@ impl Recovery {
             resumptions: BTreeMap::new(),
             tier: None,
             restored: None,
+            is_copy: false,
             worker: WorkerState::default(),
         }
     }
@@ -103,21 +107,28 @@ impl Recovery {
         tls: Option<Arc<ClientConfig>>,
     ) -> BoxFuture<'static, Result<Self, RecoveryError>> {
         Box::pin(async move {
-            let identity = Identity::read(&env, &log_dir).await?;
-            let (node_id, cluster_id) =
-                identity.as_ref().map(|it| (it.place.broker_id, it.place.cluster_id.clone())).unzip();
-            let node_id = node_id
-                .or_else(|| stored_node_id(&env, &log_dir))
-                .ok_or_else(|| RecoveryError::NotAMember(log_dir.clone()))?;
-            let logs = open_logs(&env, &log_dir, node_id, cluster_id, true).await?;
-            let mut recovery = Self::new(env, log_dir, node_id, logs);
-            match Box::pin(recovery.inspect(identity, tls)).await {
-                Ok(()) => Ok(recovery),
-                Err(error) => {
-                    recovery.cancel().await;
-                    Err(error)
+            let recovery = Self::open(env, log_dir).await?;
+            let Self { env, log_dir, identity, image, .. } = &recovery;
+            let checked = Box::pin(check_stopped(env, log_dir, identity, image, tls)).await;
+            if checked.is_err() {
+                recovery.logs.shutdown().await;
+            }
+            Ok(Self { unverified_addresses: checked?, ..recovery })
+        })
+    }
+
+    /// Opens a copy of a node's files before its start. [`Self::commit`] then applies only the rules that do not harm a node which
+    /// was merely moved. `None` for a rehearsal, and if the cluster has other nodes, from which this one fetches what it lacks.
+    pub fn of_copy(env: Env, log_dir: PathBuf) -> BoxFuture<'static, Result<Option<Self>, RecoveryError>> {
+        Box::pin(async move {
+            // Before the logs are opened, because closing them would hide an unclean shutdown from the other nodes.
+            if Identity::read(&env, &log_dir).await?.is_some() {
+                let image = Survivor::open(&env, &log_dir.join(RAFT_DIR)).await?.image();
+                if image.brokers.len() != 1 || recovered::rehearsal(&image).is_some() {
+                    return Ok(None);
                 }
             }
+            Ok(Some(Self { is_copy: true, ..Self::open(env, log_dir).await? }))
         })
     }
 
@@ -145,12 +156,23 @@ impl Recovery {
         })
     }
 
-    /// Reads the metadata, and asks the nodes in it whether a recovery is needed.
-    async fn inspect(
-        &mut self,
-        identity: Option<Identity>,
-        tls: Option<Arc<ClientConfig>>,
-    ) -> Result<(), RecoveryError> {
+    async fn open(env: Env, log_dir: PathBuf) -> Result<Self, RecoveryError> {
+        let identity = Identity::read(&env, &log_dir).await?;
+        let (node_id, cluster_id) =
+            identity.as_ref().map(|it| (it.place.broker_id, it.place.cluster_id.clone())).unzip();
+        let node_id = node_id
+            .or_else(|| stored_node_id(&env, &log_dir))
+            .ok_or_else(|| RecoveryError::NotAMember(log_dir.clone()))?;
+        let logs = open_logs(&env, &log_dir, node_id, cluster_id, true).await?;
+        let mut recovery = Self::new(env, log_dir, node_id, logs);
+        let read = Box::pin(recovery.read_metadata(identity)).await;
+        if read.is_err() {
+            recovery.logs.shutdown().await;
+        }
+        read.map(|()| recovery)
+    }
+
+    async fn read_metadata(&mut self, identity: Option<Identity>) -> Result<(), RecoveryError> {
         let me = self.identity.place.broker_id;
         if let Some(identity) = identity {
             let survivor = Survivor::open(&self.env, &self.log_dir.join(RAFT_DIR)).await?;
@@ -165,7 +187,6 @@ impl Recovery {
         if recovered::rehearsal(&self.image).is_some() {
             return Err(RecoveryError::Rehearsal);
         }
-        self.unverified_addresses = check_stopped(&self.env, &self.log_dir, &self.identity, &self.image, tls).await?;
         Ok(())
     }
 
@@ -247,6 +268,22 @@ impl Recovery {
         Box::pin(self.local().latest_records(topic))
     }
 
+    /// Like [`Self::latest_records`], from the store's last checkpoint. `None` unless that has more of the topic than this node.
+    pub fn later_records<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Option<Vec<Record>>, RecoveryError>> {
+        Box::pin(async move {
+            let cluster_id = &self.identity.place.cluster_id;
+            let repository = self.tier.clone().and_then(|tier| Repository::new(self.env.clone(), tier, cluster_id));
+            let Some(repository) = repository else { return Ok(None) };
+            let end_offset = self.local().get(topic, 0).map_or(0, |log| log.log_end_offset());
+            let Some(chunks) = Checkpoint::later_chunks(repository, topic, end_offset).await? else { return Ok(None) };
+            let mut latest = Latest::default();
+            for batch in chunks.into_iter().flat_map(BatchIter::new) {
+                latest.add(&batch?)?;
+            }
+            Ok(Some(latest.into_records()))
+        })
+    }
+
     /// Makes [`Self::commit`] also do what the worker needs.
     pub fn include(&mut self, worker: WorkerState) {
         self.worker = worker;
@@ -255,9 +292,14 @@ impl Recovery {
     /// Carries the recovery out. If it is interrupted, it can be run again.
     pub fn commit(mut self) -> BoxFuture<'static, Result<Vec<UndecidedTransaction>, RecoveryError>> {
         Box::pin(async move {
-            let written = Box::pin(self.write()).await;
+            let written = if self.is_copy {
+                Box::pin(self.write_copy()).await.map(|()| Vec::new())
+            } else {
+                Box::pin(self.write()).await
+            };
             self.logs.shutdown().await;
             let undecided = written?;
+            LastRun::clear(&self.env, &self.log_dir).await?;
             if let Some(restored) = self.restored {
                 restored.publish(&self.env).await?;
             }
@@ -280,15 +322,17 @@ impl Recovery {
 
     async fn write(&mut self) -> Result<Vec<UndecidedTransaction>, RecoveryError> {
         let known = recovered::recoveries(&self.image);
-        // Recoveries that this node does not know of have used the ids after the first gaps.
         let gaps = match &self.tier {
-            Some(tier) => claim_store(&self.env, tier, &self.identity.place.cluster_id, known).await? - known,
-            None => 1,
+            Some(tier) => {
+                Gaps::counted(claim_store(&self.env, tier, &self.identity.place.cluster_id, known).await? - known)
+            }
+            None => self.timed_gaps(),
         };
         for ((topic_id, index), resumption) in std::mem::take(&mut self.resumptions) {
             let Some(topic) = self.image.topic_by_id(topic_id) else { continue };
             resumption.apply(&self.local().get_or_create(topic, index).await?).await?;
         }
+        self.note_end_offsets();
         let image = self.recovered_image(gaps);
         let logs = Logs { manager: &self.logs, image: &image };
         if let Some(Restored { checkpoint, takeover, .. }) = &self.restored {
@@ -308,21 +352,59 @@ impl Recovery {
             }
         }
         let undecided = logs.end_transactions().await?;
-        let mut appends = std::mem::take(&mut self.worker.config_records);
-        let reservation = self.worker.reservation.map(|record| record(recovered::reserved_schema_ids(&image)));
+        self.extend_logs(logs, gaps).await?;
+        Box::pin(self.begin_generation(&image)).await.map(|()| undecided)
+    }
+
+    async fn write_copy(&mut self) -> Result<(), RecoveryError> {
+        // A suspension that has stopped connectors stays what it is.
+        self.worker.suspension.is_copy = Suspension::of(&self.image).is_none_or(|earlier| earlier.is_copy);
+        let gaps = self.timed_gaps();
+        let mut records = self.worker.suspension.records();
+        records.extend(self.gap_records(&self.image, gaps));
+        records.retain(|record| copied::applies(&self.image, record));
+        let image = self.image.apply(&records);
+        // The metadata comes first, so that no log has a later epoch after a failure.
+        match self.survivor.take() {
+            Some(mut survivor) => survivor.become_only_voter(self.member(&image), &image).await?,
+            None => copied::append_metadata(&self.logs, self.identity.place.broker_id, records).await?,
+        }
+        self.extend_logs(Logs { manager: &self.logs, image: &image }, gaps).await
+    }
+
+    fn timed_gaps(&self) -> Gaps {
+        let last_run = LastRun::read(&self.env, &self.log_dir);
+        Gaps::timed(last_run.map_or(0, |last| self.env.clock.wall_ms().saturating_sub(last.time_ms)))
+    }
+
+    /// Lets the node compare the targets of the stopped sinks with the recovered moment. An earlier suspension keeps its own.
+    fn note_end_offsets(&mut self) {
+        if self.worker.suspension.connectors.is_empty()
+            || Suspension::of(&self.image).is_some_and(|it| !it.end_offsets.is_empty())
+        {
+            return;
+        }
+        let logs = self.worker.sink_topics.iter().flat_map(|name| self.local().of_topic(name));
+        let end = |log: PartitionLog| {
+            ((log.topic_partition().topic().to_string(), log.topic_partition().partition()), log.log_end_offset())
+        };
+        self.worker.suspension.end_offsets = logs.map(end).collect();
+    }
+
+    /// Appends the worker's records, and the gaps of the sinks' topics.
+    async fn extend_logs(&self, logs: Logs<'_>, gaps: Gaps) -> Result<(), RecoveryError> {
+        let mut appends = self.worker.config_records.clone();
+        let reservation = self.worker.reservation.map(|record| record(recovered::reserved_schema_ids(logs.image)));
         appends.extend(reservation.map(|(topic, key, value)| (topic.to_owned(), vec![(key, value)])));
         for (name, records) in appends {
             if let Some(topic) = self.image.topic(&name) {
                 logs.append_records(&logs.get_or_create(topic, 0).await?, &records).await?;
             }
         }
-        if self.rehearsal().is_none() {
-            self.skip_offsets(logs, gaps).await?;
-        }
-        Box::pin(self.begin_generation(&image)).await.map(|()| undecided)
+        if self.rehearsal().is_none() { self.skip_offsets(logs, gaps).await } else { Ok(()) }
     }
 
-    fn recovered_image(&self, gaps: i16) -> MetadataImage {
+    fn recovered_image(&self, gaps: Gaps) -> MetadataImage {
         let (me, mut records) = (self.identity.place.broker_id, self.worker.suspension.records());
         records.extend(forget_owners(&self.image));
         records.extend(self.rehearsal().map(recovered::rehearse));
@@ -338,24 +420,36 @@ impl Recovery {
                 endpoints: Vec::new(),
             });
         }
-        let last_epoch = |topic: &str, index| Some(self.local().get(topic, index)?.latest_epoch()?.epoch);
-        (0..gaps).fold(self.image.apply(&records), |image, _| {
-            image
-                .apply(&take_over_all(&image, me, last_epoch))
-                .apply(&recovered::count_recovery(&image, self.worker.last_schema_id))
-        })
+        let image = self.image.apply(&records);
+        image.apply(&self.gap_records(&image, gaps))
     }
 
-    async fn skip_offsets(&self, logs: Logs<'_>, gaps: i16) -> Result<(), RecoveryError> {
+    fn gap_records(&self, image: &MetadataImage, gaps: Gaps) -> Vec<MetadataRecord> {
+        let last_epoch = |topic: &str, index| Some(self.local().get(topic, index)?.latest_epoch()?.epoch);
+        let mut records = gaps.records(image, self.identity.place.broker_id, self.worker.last_schema_id, last_epoch);
+        if self.rehearsal().is_none() {
+            records.extend(recovered::skip_offsets(image, &self.worker.subscriptions, gaps.offsets()));
+        }
+        records
+    }
+
+    fn member(&self, image: &MetadataImage) -> Member {
+        let MemberIds { broker_id, raft_id, .. } = self.identity.place;
+        let endpoint = image.brokers.get(&broker_id).and_then(|broker| broker.endpoints.first());
+        Member { id: raft_id, broker_id, address: endpoint.map(Endpoint::address).unwrap_or_default() }
+    }
+
+    async fn skip_offsets(&self, logs: Logs<'_>, gaps: Gaps) -> Result<(), RecoveryError> {
         let newer = self.restored.as_ref().map_or(&[][..], |restored| &restored.report.newer_records);
         for name in &self.worker.sink_topics {
-            let Some(topic) = self.image.topic(name) else { continue };
+            let topic =
+                self.image.topic(name).filter(|topic| !(self.is_copy && self.image.has_remote_prefix(topic.id)));
+            let Some(topic) = topic else { continue };
             for index in 0..topic.partitions.len() as i32 {
                 let log = logs.get_or_create(topic, index).await?;
                 let stored_end =
                     newer.iter().filter(|it| it.topic == *name && it.partition == index).map(|it| it.end_offset).max();
-                logs.skip_to(&log, log.log_end_offset().max(stored_end.unwrap_or(0)) + OFFSET_GAP * i64::from(gaps))
-                    .await?;
+                logs.skip_to(&log, log.log_end_offset().max(stored_end.unwrap_or(0)) + gaps.offsets()).await?;
             }
         }
         Ok(())
@@ -387,13 +481,7 @@ impl Recovery {
                 Survivor::open(&self.env, &self.log_dir.join(RAFT_DIR)).await?
             }
         };
-        let endpoint = image.brokers.get(&place.broker_id).and_then(|broker| broker.endpoints.first());
-        let member = Member {
-            id: place.raft_id,
-            broker_id: place.broker_id,
-            address: endpoint.map(Endpoint::address).unwrap_or_default(),
-        };
-        survivor.become_only_voter(member, image).await?;
+        survivor.become_only_voter(self.member(image), image).await?;
         // A single node becomes a member only now that its quorum has the metadata.
         self.identity.write(&self.env, &self.log_dir).await?;
         Ok(lift_fence(&self.env, &self.log_dir).await?)

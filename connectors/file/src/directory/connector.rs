@@ -6,11 +6,12 @@ use super::{
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, PlannedWrite, PreviewLimits,
-    Result, SinkConnector, SinkRecord, SinkTask,
+    Result, SinkConnector, SinkRecord, SinkTask, TopicPartition,
     config::{KeyError, Rule},
+    verify::Written,
 };
 use levada_connector_kit::sink::{
-    self, FilesTask, Target,
+    self, FilesTask, Target, WrittenFiles,
     keys::{TASKS, preset},
 };
 
@@ -71,6 +72,12 @@ impl SinkConnector for DirectorySink {
             Ok((settings, target))
         };
         Box::new(FilesTask::new(crate::VERSION, Box::new(begin)))
+    }
+
+    fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
+        let (root, settings) = config::read(config)?;
+        let Some(mut files) = WrittenFiles::new(&settings.layout) else { return Ok(None) };
+        root.list(&mut files).map(|()| Some(files.into_offsets()))
     }
 
     fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {

@@ -2,9 +2,10 @@
 
 use super::file::{OpenFile, create_directory};
 use crate::hash::hash;
+use levada_connector_api::ConnectorError;
 use levada_connector_kit::{
     local_files,
-    sink::{NameRange, Origin, Output, Target},
+    sink::{NameRange, Origin, Output, Target, WrittenFiles},
 };
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -54,6 +55,26 @@ impl Root {
         let mut checked = path.ancestors().map(check);
         let decisive = checked.find(|result| !(self.may_create && matches!(result, Err(DirectoryError::Missing))));
         decisive.unwrap_or(Err(DirectoryError::Missing))
+    }
+
+    /// Passes the names below the directory to `files`. It follows no symbolic link.
+    pub(super) fn list(&self, files: &mut WrittenFiles) -> Result<(), ConnectorError> {
+        let unreadable =
+            |error: io::Error| ConnectorError::fatal(format!("{} can't be listed: {error}", self.path.display()));
+        local_files::check(&self.path).map_err(unreadable)?;
+        let mut directories = vec![String::new()];
+        while let Some(directory) = directories.pop() {
+            for entry in fs::read_dir(self.path.join(&directory)).map_err(unreadable)? {
+                let entry = entry.map_err(unreadable)?;
+                let name = format!("{directory}{}", entry.file_name().to_string_lossy());
+                files.add(&name)?;
+                let matters = name.starts_with(files.prefix()) || files.prefix().starts_with(&name);
+                if matters && entry.file_type().map_err(unreadable)?.is_dir() {
+                    directories.push(name + "/");
+                }
+            }
+        }
+        Ok(())
     }
 
     fn absolute(&self) -> Result<PathBuf, DirectoryError> {

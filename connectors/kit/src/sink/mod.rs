@@ -36,6 +36,7 @@ mod spill;
 mod target;
 mod task;
 mod writers;
+mod written;
 
 pub use crate::{name_range::NameRange, native::NativeTypes};
 pub use compatibility::Compatibility;
@@ -45,3 +46,4 @@ pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
 pub use target::{Origin, Output, Range, RetryPolicy, Target};
 pub use task::{FilesTask, preview::preview};
+pub use written::WrittenFiles;

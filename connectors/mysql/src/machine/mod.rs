@@ -52,6 +52,6 @@ pub(crate) use command::{CatalogScan, Channel, Command, Listed, ReadCommand, Rea
 pub(crate) use history::{UNSETTLED, covered_position};
 pub(crate) use job::{Bounds, Job, JobId, Outcome, Page};
 pub(crate) use prepared::PreparedSearch;
-pub(crate) use start::ServerFacts;
+pub(crate) use start::{Resume, ServerFacts};
 pub(crate) use stream::{Machine, Restart};
 pub(crate) use timers::Now;

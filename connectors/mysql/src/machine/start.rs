@@ -40,7 +40,7 @@ pub(crate) struct ServerFacts {
 
 /// How the stream continues from a stored position.
 #[derive(Debug)]
-pub(super) enum Resume {
+pub(crate) enum Resume {
     At(DumpStart),
     /// Changes are missing, for this reason.
     Gap(String),
@@ -96,7 +96,7 @@ impl ServerFacts {
     }
 
     /// The same server resumes by file and position. Another one, or a purged file, needs GTIDs.
-    pub(super) fn resume(&self, position: &Position, config: &SourceConfig) -> Result<Resume> {
+    pub(crate) fn resume(&self, position: &Position, config: &SourceConfig) -> Result<Resume> {
         let log = &position.log;
         let is_same = position.server.as_ref() == Some(&self.identity);
         let file_end = self.files.iter().find(|end| end.file == log.file);

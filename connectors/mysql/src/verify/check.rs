@@ -8,7 +8,7 @@ use crate::{
     event::{Emitter, Moment, Origin},
     flavor::Flavor,
     history::Tracker,
-    machine::UNSETTLED,
+    machine::{Resume, UNSETTLED},
     net::{self, Session},
     offset::Offset,
     position::LogPosition,
@@ -18,7 +18,7 @@ use crate::{
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, SourceOffset, SourceRecord, Value,
     packed::PolledRecord,
-    verify::{self, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
+    verify::{self, Kind, LostPosition, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
 use levada_connector_capture::{envelope::SnapshotMark, logical::missing, offset::partition, repair};
 use levada_connector_cdc::mirror::Phase;
@@ -220,6 +220,21 @@ impl SourceCheck for Verifier {
             let server = self.pin.server.insert(server);
             Ok::<_, Error>(json!([server.identity.as_str(), end.file.as_str(), end.offset]))
         }))?)
+    }
+
+    fn lost_position(&mut self, offsets: &StoredOffsets) -> api::Result<Option<LostPosition>> {
+        let Some(stored) = self.position(offsets).filter(|_| self.config.streams()) else { return Ok(None) };
+        let facts = self.runtime.block_on(Box::pin(async {
+            let (server, mut session) = Server::open(&self.config, self.pin.class).await?;
+            let facts = server::facts(&server, &mut session, true).await;
+            session.close().await;
+            facts
+        }))?;
+        let offset = Offset::from_stored(stored, facts.flavor).map_err(|reason| Error::Setup(reason.to_string()))?;
+        let Resume::Gap(reason) = facts.resume(&offset.position, &self.config)? else { return Ok(None) };
+        let setting =
+            (!self.config.snapshots_after_gap()).then(|| ("snapshot.mode".to_owned(), "when_needed".to_owned()));
+        Ok(Some(LostPosition { reason, settings: setting.into_iter().collect() }))
     }
 
     fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool {

@@ -1,7 +1,7 @@
 //! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
 
 use super::{
-    machine::{Capture, emit_repair, take_absence},
+    machine::{Capture, emit_repair, lost_position, take_absence},
     server::{self, Database},
     shell::wall_time,
 };
@@ -19,7 +19,7 @@ use crate::{
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
     packed::PolledRecord,
-    verify::{Column, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
+    verify::{Column, Kind, LostPosition, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
 use levada_connector_capture::repair;
 use levada_connector_cdc::mirror::{Copies, Phase};
@@ -176,6 +176,17 @@ impl SourceCheck for Verifier {
     fn barrier(&mut self) -> api::Result<Json> {
         let end = self.runtime.block_on(Box::pin(async { open(&self.config).await?.end_of_log().await }))?;
         Ok(end.0.into())
+    }
+
+    fn lost_position(&mut self, offsets: &StoredOffsets) -> api::Result<Option<LostPosition>> {
+        let Some(offset) = self.offset(offsets).filter(|_| self.config.streams()) else { return Ok(None) };
+        let position = Position::from_offset(offset).map_err(ConnectorError::config)?;
+        Ok(self.runtime.block_on(Box::pin(async {
+            let database = open(&self.config).await?;
+            let facts = server::identify(&mut database.connect_replication("check").await?, Some(&position)).await?;
+            let slot = database.slot.state(&database.sql, database.version).await?;
+            Ok::<_, Error>(lost_position(&self.config, &position, slot.as_ref(), &facts, wall_time().micros()))
+        }))?)
     }
 
     fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool {

@@ -7,10 +7,15 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, PlannedWrite, PreviewLimits,
-    Result, SinkConnector, SinkRecord, SinkTask,
+    Result, SinkConnector, SinkRecord, SinkTask, TopicPartition,
     config::{KeyError, Rule},
+    verify::Written,
 };
-use levada_connector_kit::sink::{self, FilesTask, Target};
+use levada_connector_kit::sink::{self, FilesTask, Target, WrittenFiles};
+use levada_s3::NextPage;
+
+/// The number of objects in a page of a listing.
+const PAGE_SIZE: i32 = 1000;
 
 /// A sink with the keys of one of the S3 sink connectors.
 #[derive(Debug)]
@@ -91,6 +96,20 @@ impl SinkConnector for S3Sink {
             Ok((files, bucket))
         };
         Box::new(FilesTask::new(crate::VERSION, Box::new(begin)))
+    }
+
+    fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
+        let Some(mut written) = WrittenFiles::new(&files.layout) else { return Ok(None) };
+        let (client, mut next) = (store.client()?, Some(NextPage::After(String::new())));
+        while let Some(page) = next {
+            let listing = client
+                .list(&(), written.prefix(), &page, PAGE_SIZE)
+                .map_err(|error| doctor::explained(&store, error))?;
+            listing.objects.iter().try_for_each(|object| written.add(&object.key))?;
+            next = listing.next;
+        }
+        Ok(Some(written.into_offsets()))
     }
 
     fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {

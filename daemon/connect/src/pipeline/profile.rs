@@ -73,7 +73,7 @@ pub struct Profile {
     /// A sink's `topics`.
     pub(crate) topics: Vec<String>,
     /// A sink's `topics.regex`.
-    pub(super) pattern: Option<JavaRegex>,
+    pub(crate) pattern: Option<JavaRegex>,
     /// The bootstrap servers, if it does not use the worker's cluster.
     pub(super) cluster: Option<String>,
     /// Whether failed records are skipped.

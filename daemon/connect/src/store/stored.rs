@@ -7,6 +7,7 @@ use super::{
 use bytes::Bytes;
 use levada_connector_api::Config;
 use levada_java::regex::JavaRegex;
+use std::collections::BTreeSet;
 
 /// A connector in the config topic.
 pub struct StoredConnector {
@@ -39,16 +40,33 @@ impl StoredConnector {
         state.names().filter_map(stored).collect()
     }
 
-    /// Those of `topics` that it may consume. A placeholder may stand for any topic.
+    /// Java patterns for the topics that it may consume. A placeholder may stand for any topic.
+    pub fn subscriptions(&self) -> Vec<String> {
+        let [names, pattern] =
+            ["topics", "topics.regex"].map(|key| self.config.get(key).map_or("", |text| text.trim()));
+        if names.contains("${") || pattern.contains("${") {
+            return vec![".*".to_owned()];
+        }
+        let names: Vec<String> = names.split(',').map(|name| name.trim().replace('.', r"\.")).collect();
+        [names.join("|"), pattern.to_owned()].into_iter().filter(|pattern| !pattern.is_empty()).collect()
+    }
+
+    /// Those of `topics` that it may consume.
     pub fn consumed<'a>(&self, topics: &[&'a str]) -> Vec<&'a str> {
-        let [names, pattern] = ["topics", "topics.regex"].map(|key| self.config.get(key).map_or("", String::as_str));
-        let (regex, is_unknown) = (JavaRegex::new(pattern).ok(), names.contains("${") || pattern.contains("${"));
-        let is_consumed = |topic: &&str| {
-            is_unknown
-                || names.split(',').any(|name| name.trim() == *topic)
-                || regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(true))
-        };
-        topics.iter().copied().filter(is_consumed).collect()
+        let patterns: Vec<_> = self.subscriptions().iter().filter_map(|pattern| JavaRegex::new(pattern).ok()).collect();
+        topics
+            .iter()
+            .copied()
+            .filter(|topic| patterns.iter().any(|regex| regex.matches(topic).unwrap_or(true)))
+            .collect()
+    }
+
+    /// The keys that differ in the connector of its name among `later`, or none if that is missing. `None` if nothing differs.
+    pub fn change_in(&self, later: &[Self]) -> Option<Vec<String>> {
+        let Some(later) = later.iter().find(|later| later.name == self.name) else { return Some(Vec::new()) };
+        let mut keys: BTreeSet<&String> = self.config.keys().chain(later.config.keys()).collect();
+        keys.retain(|key| self.config.get(*key) != later.config.get(*key));
+        (!keys.is_empty()).then(|| keys.into_iter().cloned().collect())
     }
 
     /// The keys and values that stop it.

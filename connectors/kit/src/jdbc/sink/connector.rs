@@ -7,12 +7,15 @@ use super::{
     mirror::{self, Mirroring},
     preview, task,
     verify::{self, Verify},
+    written,
 };
 use crate::jdbc::selector::{Selector, VERSION, unavailable};
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, Diagnostic,
     OffsetChange, PlannedWrite, PreviewLimits, Projection, Result, SinkConnector, SinkRecord, SinkTask,
-    SinkTaskContext, TopicPartition, config::Rule, verify::TargetCheck,
+    SinkTaskContext, TopicPartition,
+    config::Rule,
+    verify::{TargetCheck, Written},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -23,12 +26,14 @@ pub trait SinkDriver: Sync {
 }
 
 type StartTask = fn(Dialect, &Config, Arc<dyn SinkTaskContext>) -> Result<Box<dyn SinkTask>>;
+type ReadOffsets = fn(Dialect, &Config) -> Result<Option<Vec<(TopicPartition, Written)>>>;
 
 /// The sink's functions for one database. Everything below them is statically dispatched.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryPoints {
     findings: fn(Dialect, &Config, Level) -> Vec<Diagnostic>,
     start_task: StartTask,
+    written_offsets: ReadOffsets,
     alter_offsets: fn(Dialect, &Config, &str, &[OffsetChange]) -> Result<()>,
     preview: fn(Dialect, &Config, &[SinkRecord]) -> Result<Vec<PlannedWrite>>,
     verifier: fn(Dialect, &Config) -> Result<Box<dyn TargetCheck>>,
@@ -41,6 +46,7 @@ impl EntryPoints {
             findings: check::findings::<D>,
             start_task: task::start::<D>,
             alter_offsets: mirror::alter_offsets::<D>,
+            written_offsets: written::offsets::<D>,
             preview: preview::writes::<D>,
             verifier: verify::open::<D>,
         }
@@ -145,6 +151,10 @@ impl SinkConnector for JdbcSink {
         _limits: &PreviewLimits,
     ) -> Result<Option<Vec<PlannedWrite>>> {
         ((self.select)(config)?.preview)(self.dialect, config, records).map(Some)
+    }
+
+    fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
+        ((self.select)(config)?.written_offsets)(self.dialect, config)
     }
 
     fn preset_defaults(&self, config: &Config) -> Config {

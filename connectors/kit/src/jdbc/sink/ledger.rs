@@ -177,7 +177,13 @@ impl Ledger {
                     "the table of offsets has lost the row of a partition of this task; restart the task",
                 )
             })?;
-            if id.zip(stored_id).is_some_and(|(id, stored)| id != stored) {
+            if let Some((id, _)) = id.zip(stored_id).filter(|(id, stored)| id != stored) {
+                if levada_topic_id::begins_after(&id, claim.next) {
+                    // A recovery has lost the former topic. The next claim stores the id of its successor.
+                    D::alter_offsets(connection, table, &[(&*partition.topic, partition.partition.into(), Some(0))])
+                        .await?;
+                    continue;
+                }
                 let text = claims::recreated(&table.name, partition, claim.next, &table.connector);
                 return Err(ConnectorError::fatal(text).into());
             }

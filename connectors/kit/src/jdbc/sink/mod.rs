@@ -50,6 +50,7 @@ mod task;
 mod typing;
 pub mod verify;
 mod watchdog;
+mod written;
 
 pub use config::{FieldFilter, InsertMode, MirrorSettings, PkMode, Settings};
 pub(super) use connector::JdbcSink;

@@ -88,6 +88,7 @@ pub(crate) use ranges::{Heap, Job, RANGE_VERSION, Range, TablePlan};
 pub(crate) use repair::{emit_repair, take_absence};
 pub(crate) use snapshot::{Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot};
 pub(crate) use start::{Inspection, PublicationFacts, Start, StartCommand};
+pub(crate) use start_plan::lost_position;
 pub(crate) use stream::Stream;
 pub(crate) use throttle::ReadThrottle;
 pub(crate) use uncommitted::SpillCommand;

@@ -1,12 +1,14 @@
 //! Decides what a reader does first, from `snapshot.mode`, the stored position and what the server still has.
 
-use super::gap::GapDecision;
+use super::gap::{GapDecision, ServerFacts, evaluate};
 use crate::{
-    config::{SnapshotMode, SourceConfig},
+    catalog::SlotState,
+    config::{MismatchStrategy, SnapshotMode, SourceConfig},
     error::{Error, Result},
     lsn::Lsn,
     offset::Position,
 };
+use levada_connector_api::verify::LostPosition;
 
 /// What a reader does first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +92,34 @@ pub(crate) fn course(
         }
         GapDecision::Gap { text, .. } => Err(Error::Gap(text)),
     }
+}
+
+/// The gap that a start at `position` would find, if any.
+pub(crate) fn lost_position(
+    config: &SourceConfig,
+    position: &Position,
+    slot: Option<&SlotState>,
+    server: &ServerFacts,
+    now_micros: i64,
+) -> Option<LostPosition> {
+    let decide = |strategy| evaluate(&config.streaming.slot_name, position, slot, server, strategy, now_micros);
+    let (GapDecision::Skip(_, reason) | GapDecision::Gap { text: reason, .. }) = decide(MismatchStrategy::TrustSlot)
+    else {
+        return None;
+    };
+    let settings: &[(&str, &str)] =
+        match course(config, Some(position), slot.is_some(), Some(decide(config.streaming.mismatch)), false) {
+            _ if config.preset.is_mirror() => &[],
+            Ok(StartPlan::SkipGap { .. }) => {
+                &[("snapshot.mode", "when_needed"), ("offset.mismatch.strategy", "trust_offset")]
+            }
+            Ok(_) => &[],
+            Err(_) => &[("snapshot.mode", "when_needed")],
+        };
+    Some(LostPosition {
+        reason,
+        settings: settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+    })
 }
 
 /// Decides for a mirror, which never takes a snapshot of all tables and continues after any gap. `decision` trusts the slot.

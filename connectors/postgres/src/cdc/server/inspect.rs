@@ -78,7 +78,7 @@ pub(crate) async fn publish(
 }
 
 /// Queries the server's identity and, if the stored `position` is on another timeline, where that timeline ended.
-async fn identify(replication: &mut Replication, position: Option<&Position>) -> Result<ServerFacts> {
+pub(crate) async fn identify(replication: &mut Replication, position: Option<&Position>) -> Result<ServerFacts> {
     let wrong = || Error::Protocol("no response to IDENTIFY_SYSTEM".to_owned());
     let rows = replication.query("the server can't be identified", "IDENTIFY_SYSTEM").await?;
     let row = rows.first().ok_or_else(wrong)?;

@@ -16,7 +16,7 @@ pub(crate) use database::{Database, set_replica_identities};
 pub(super) use encoding::{choose_encoding, look_up_characters};
 pub(crate) use enrollment::Enrollment;
 pub(super) use inspect::inspect_server;
-pub(crate) use inspect::{publish, timeline_history};
+pub(crate) use inspect::{identify, publish, timeline_history};
 pub(crate) use part::{end_part, find_table, open_part, read_part, repair_statement, row_source};
 pub(crate) use published::{Change, Published};
 pub(crate) use reselect::reselect;

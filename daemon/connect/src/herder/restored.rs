@@ -1,0 +1,111 @@
+//! Compares the offsets of a restored connector with its source or target, which was not restored with it. It only reads.
+
+use super::{HerderHandle, error::HerderError};
+use crate::{
+    plugin::{Factory, Lifetime, Placement},
+    sink_task::SinkTaskOptions,
+};
+use levada_bus::BoxFuture;
+use levada_connector_api::{
+    Config, ConnectorError, ConnectorKind, TopicPartition,
+    verify::{LostPosition, Written},
+};
+use levada_telemetry::secrets;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// How an external system compares with the restored moment.
+#[derive(Clone, Debug)]
+pub enum Divergence {
+    /// The connector continues where its offsets say.
+    None,
+    /// The connector cannot read its position from there.
+    Unknown,
+    /// A source's database no longer has its position.
+    PositionGone(LostPosition),
+    /// A sink's target has later records.
+    TargetAhead {
+        /// Their topics.
+        topics: BTreeSet<Arc<str>>,
+        /// Whether records replace the target's rows by key.
+        is_keyed: bool,
+    },
+}
+
+/// The check of the connectors of one restored worker.
+pub struct RestoreCheck {
+    /// The worker.
+    pub herder: HerderHandle,
+    /// Where the partitions of sinks ended at the restored moment, by topic and index.
+    pub end_offsets: BTreeMap<(String, i32), i64>,
+}
+
+impl RestoreCheck {
+    /// Contacts the source or the target of a stopped connector.
+    pub fn run<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Divergence, HerderError>> {
+        Box::pin(async move {
+            let Some(profile) = self.herder.current_profile(name).await else { return Ok(Divergence::Unknown) };
+            if profile.kind == ConnectorKind::Source {
+                return self.of_source(name).await;
+            }
+            let read = |factory: &Factory, config: &Config| match factory {
+                Factory::Sink(create) => create()?.written_offsets(config),
+                Factory::Source(_) => Ok(None),
+            };
+            let Some(mut written) = self.call(name, read).await? else { return Ok(Divergence::Unknown) };
+            // Other connectors may share the directory.
+            written.retain(|(TopicPartition { topic, .. }, _)| {
+                profile.topics.iter().any(|own| **own == **topic)
+                    || profile.pattern.as_ref().is_some_and(|pattern| pattern.matches(topic).unwrap_or(true))
+            });
+            let committed = self.herder.bus.group_offsets(&SinkTaskOptions::group(name, &profile.stored)).await?;
+            let committed: BTreeMap<_, _> =
+                committed.into_iter().filter_map(|it| Some((it.partition, it.offset?))).collect();
+            if written.is_empty() && committed.values().any(|offset| *offset > 0) {
+                // Transforms have renamed the topics, or the files were moved away.
+                return Ok(Divergence::Unknown);
+            }
+            written.retain(|(partition, written)| match *written {
+                Written::Below(next) => {
+                    next > *self.end_offsets.get(&(partition.topic.to_string(), partition.partition)).unwrap_or(&0)
+                }
+                // The name of a file does not show where it ends.
+                Written::LastFileAt(start) => start >= *committed.get(partition).unwrap_or(&0),
+            });
+            let topics: BTreeSet<_> = written.into_iter().map(|(partition, _)| partition.topic).collect();
+            let is_keyed = profile.declaration.rows.upserts_records || profile.declaration.rows.upserts_events;
+            Ok(if topics.is_empty() { Divergence::None } else { Divergence::TargetAhead { topics, is_keyed } })
+        })
+    }
+
+    async fn of_source(&self, name: &str) -> Result<Divergence, HerderError> {
+        let offsets = self.herder.offset_store.all(name).await?;
+        let read = move |factory: &Factory, config: &Config| {
+            let Factory::Source(create) = factory else { return Ok(None) };
+            let Some(mut check) = create()?.verifier(config)? else { return Ok(None) };
+            Ok(Some(check.lost_position(&offsets)?.map_or(Divergence::None, Divergence::PositionGone)))
+        };
+        Ok(self.call(name, read).await?.unwrap_or(Divergence::Unknown))
+    }
+
+    /// Runs connector code with the configuration that its tasks would get. `None` unless it is compiled into the node.
+    async fn call<T: Send + 'static>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&Factory, &Config) -> Result<Option<T>, ConnectorError> + Send + 'static,
+    ) -> Result<Option<T>, HerderError> {
+        let (stored, options) = (self.herder.view.config_of(name)?, Arc::clone(&self.herder.options));
+        let plugin = self.herder.view.registry().placed(&stored, Lifetime::Request).ok();
+        let Some(plugin) = plugin.filter(|plugin| plugin.placement == Placement::Static) else { return Ok(None) };
+        let run = move || {
+            let resolved =
+                options.providers.resolve(&stored).map_err(|error| ConnectorError::config(error.to_string()))?;
+            secrets::add_config(&plugin.info.config_def, &resolved.config);
+            read(&plugin.factory, &options.policy.admit(&plugin, &stored, resolved.config)?.config)
+        };
+        let outcome = self.herder.worker.calls().call("check", run).await;
+        outcome.map_err(|failure| HerderError::Plugin(secrets::masked(failure.text()).into_owned()))
+    }
+}
