@@ -1,6 +1,6 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
-use levada_connector_api::{Committed, SinkRecord, TopicPartition, Value};
+use levada_connector_api::{Committed, Diagnostic, DiagnosticKind, Impact, SinkRecord, TopicPartition, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -47,6 +47,18 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
+    /// A report if [`Self::metadata`] cannot hold the offsets of all tables.
+    pub(crate) fn untracked_tables(&self) -> Option<Diagnostic> {
+        (self.table_offsets.len() > MAX_TABLE_OFFSETS).then(|| {
+            let topic = &*self.partition.topic;
+            let text = format!(
+                "topic {topic} feeds more than {MAX_TABLE_OFFSETS} tables, so the connector may not notice if one is restored \
+                 from a backup; rewind its offsets after such a restore"
+            );
+            Diagnostic::note(text).with_kind(DiagnosticKind::new("untracked_tables", Impact::MissingData))
+        })
+    }
+
     /// The metadata for the group offset `safe`.
     pub(crate) fn metadata(&self, safe: i64) -> String {
         // If the record before `safe` is unknown, it may be a delete event. Set the marker, so that its tombstone does

@@ -12,11 +12,11 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PlannedWrite,
-    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, config::Rule,
+    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, TopicPartition, config::Rule, verify::Written,
 };
 use levada_iceberg::{
     Table,
-    catalog::{Catalog, CatalogError, TableIdent},
+    catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
 };
 use std::sync::Arc;
 
@@ -74,16 +74,26 @@ impl SinkConnector for IcebergSink {
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         let settings = Settings::read(config)?;
         let (catalog, connector) = (settings.catalog.open(Arc::new(()))?, name(config));
-        let tables = if settings.keys.dynamic {
-            catalog.list_tables()?
-        } else {
-            settings.keys.tables.iter().map(|name| TableIdent::parse(name)).collect::<Result<_, _>>()?
-        };
-        for table in tables {
+        for table in tables(&*catalog, &settings)? {
             alter_table_offsets(&*catalog, &table, &settings, connector, changes)
                 .map_err(|failure| failure.of_table(&table))?;
         }
         Ok(true)
+    }
+
+    fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
+        let settings = Settings::read(config)?;
+        let (catalog, mut written) = (settings.catalog.open(Arc::new(()))?, Vec::new());
+        for table in tables(&*catalog, &settings)? {
+            let Some(loaded) = load(&*catalog, &table, &settings)? else { continue };
+            let key = offsets::key(name(config), &settings.table(&table.to_string()).branch);
+            written.extend(
+                Offsets::last_committed(&loaded.metadata, &key)
+                    .ends()
+                    .map(|(partition, next)| (partition, Written::Below(next))),
+            );
+        }
+        Ok(Some(written))
     }
 
     fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
@@ -103,6 +113,24 @@ fn name(config: &Config) -> &str {
     config.get("name").map_or("", |name| name.trim())
 }
 
+/// The tables that the connector may have written.
+fn tables(catalog: &dyn Catalog, settings: &Settings) -> Result<Vec<TableIdent>> {
+    if settings.keys.dynamic {
+        return Ok(catalog.list_tables()?);
+    }
+    Ok(settings.keys.tables.iter().map(|name| TableIdent::parse(name)).collect::<Result<_, _>>()?)
+}
+
+fn load(catalog: &dyn Catalog, ident: &TableIdent, settings: &Settings) -> Result<Option<LoadedTable>, CatalogError> {
+    match catalog.load_table(ident) {
+        Err(CatalogError::NotFound(_)) => Ok(None),
+        // With dynamic routing, the listing includes tables that this connector has no permission to read, and so
+        // cannot have written.
+        Err(CatalogError::Rejected(_)) if settings.keys.dynamic => Ok(None),
+        loaded => loaded.map(Some),
+    }
+}
+
 /// Commits a snapshot without files. A table that has no offsets of this connector is left alone.
 fn alter_table_offsets(
     catalog: &dyn Catalog,
@@ -114,13 +142,7 @@ fn alter_table_offsets(
     let branch = &settings.table(&ident.to_string()).branch;
     let key = offsets::key(connector, branch);
     for _ in 0..MAX_ATTEMPTS {
-        let loaded = match catalog.load_table(ident) {
-            Err(CatalogError::NotFound(_)) => return Ok(()),
-            // With dynamic routing, the listing includes tables that this connector has no permission to read, and so
-            // cannot have written.
-            Err(CatalogError::Rejected(_)) if settings.keys.dynamic => return Ok(()),
-            loaded => loaded?,
-        };
+        let Some(loaded) = load(catalog, ident, settings)? else { return Ok(()) };
         let metadata = &loaded.metadata;
         let state = State::read(metadata).ok().flatten().filter(|state| state.owner.connector == connector);
         if state.as_ref().is_some_and(|state| state.owner.mirror_id != settings.keys.mirror_id) {

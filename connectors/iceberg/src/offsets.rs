@@ -52,6 +52,9 @@ pub(crate) struct Offsets {
     pub epoch: u64,
     /// Whether Debezium events were applied, so that a tombstone means a delete.
     pub has_changes: bool,
+    /// Whether a truncate event was applied on the assumption that a single partition feeds the table.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_truncated: bool,
     /// The sequence number of the snapshot that wrote this.
     sequence: i64,
     topics: BTreeMap<String, Topic>,
@@ -166,6 +169,24 @@ impl Offsets {
         stored.zip(id).is_some_and(|(stored, id)| stored != id)
     }
 
+    /// Forgets the offsets of a former topic that a recovery has lost, if the topic with this id begins after them.
+    pub(crate) fn forget_lost_topic(&mut self, topic: &str, id: &str) {
+        let precedes = |former: &Topic| former.partitions.values().all(|it| levada_topic_id::begins_after(id, it.next));
+        if self.is_of_former_topic(topic, Some(id)) && self.topics.get(topic).is_some_and(precedes) {
+            self.topics.remove(topic);
+        }
+    }
+
+    /// Each partition, with the offset below which the table has its records.
+    pub(crate) fn ends(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
+        self.topics.iter().flat_map(|(name, topic)| {
+            topic
+                .partitions
+                .iter()
+                .map(move |(index, it)| (TopicPartition { topic: name.as_str().into(), partition: *index }, it.next))
+        })
+    }
+
     /// Whether the table has records from any other partition.
     pub(crate) fn has_other_than(&self, partition: &TopicPartition) -> bool {
         let count: usize = self.topics.values().map(|topic| topic.partitions.len()).sum();
@@ -198,6 +219,7 @@ impl Offsets {
     pub(crate) fn alter(&mut self, changes: &[OffsetChange]) {
         self.epoch += 1;
         if changes.is_empty() {
+            self.was_truncated = false;
             self.topics.clear();
         }
         let number = |value: &serde_json::Value| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());

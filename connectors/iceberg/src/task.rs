@@ -587,6 +587,9 @@ impl Running {
             if owned.group != Some(safe) {
                 let lanes = self.tables.range::<str, _>(keys_of(&self.services, &partition.topic));
                 owned.table_offsets.extend(lanes.filter_map(|(_, lane)| lane.table.table_offset(slot)));
+                if let Some(report) = owned.untracked_tables() {
+                    self.problems.set("untracked tables", vec![report]);
+                }
                 offsets.push((partition.clone(), safe, owned.metadata(safe)));
                 self.offered.push((slot, safe));
             }

@@ -196,8 +196,11 @@ impl Target {
         services.context.flush_reports()?;
         let table = loaded(self.table.as_ref())?;
         let files = draft.data.iter().flat_map(Written::files).chain(draft.deletes.values().map(|(_, file)| file));
-        let mut change =
-            Change { added: files.cloned().collect(), remove_all, ..self.offsets_change(ready, assignment)? };
+        let mut change = Change {
+            added: files.cloned().collect(),
+            remove_all,
+            ..self.offsets_change(ready, remove_all, assignment)?
+        };
         if !departures.is_empty() {
             change.summary.insert(moves::SUMMARY_KEY.to_owned(), Note::format(&self.notes(&departures, draft)));
         }
@@ -395,8 +398,9 @@ impl Target {
     }
 
     /// The stored offsets, advanced past the first `ready` operations.
-    fn offsets_change(&self, ready: usize, assignment: &Assignment) -> Result<Change, Failure> {
+    fn offsets_change(&self, ready: usize, truncates: bool, assignment: &Assignment) -> Result<Change, Failure> {
         let mut offsets = self.offsets.clone();
+        offsets.was_truncated |= truncates && self.mirror.is_none();
         for run in self.buffer.operations[..ready].chunk_by(|a, b| a.slot == b.slot) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
             let owned = assignment

@@ -524,6 +524,7 @@ impl TableSink {
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         let before = self.buffered_records();
         let Some(target) = self.target.as_mut().filter(|_| before > 0) else { return Ok(false) };
+        let sources = target.offsets.ends().count();
         let result = target.commit(services, assignment);
         let limit = services.settings.wait_limit();
         self.findings.remove("waiting");
@@ -551,6 +552,15 @@ impl TableSink {
                 self.ident
             );
             self.findings.insert("incomplete", gap(Diagnostic::degraded(text).with_remedy(verify())));
+        }
+        let has_new_source = target.offsets.ends().count() > sources.max(1);
+        if has_new_source && target.offsets.was_truncated && !services.settings.keys.unordered_truncate {
+            let text = format!(
+                "table {} was truncated before a further topic partition first wrote to it, so it may have rows of that partition \
+                 which the source had truncated",
+                self.ident
+            );
+            self.findings.insert("truncated", gap(Diagnostic::degraded(text).with_remedy(verify())));
         }
         if std::mem::take(&mut target.was_replaced) {
             let text =

@@ -181,6 +181,11 @@ impl Target {
         if self.mirror.as_ref().is_some_and(Tracked::has_foreign_offsets) {
             offsets.clear();
         }
+        for (_, owned) in assignment.of_topic(self.only_topic()) {
+            if let Some(id) = &owned.topic_id {
+                offsets.forget_lost_topic(&owned.partition.topic, id);
+            }
+        }
         self.check_offsets(&offsets, assignment, services.context.connector())?;
         for (slot, owned) in assignment.of_topic(self.only_topic()) {
             let committed = offsets.get(&owned.partition).map(|position| position.next);

@@ -262,6 +262,19 @@ fn a_buffered_truncate_does_not_delete_what_another_task_has_committed_since() {
 }
 
 #[test]
+fn a_partition_that_first_commits_after_a_truncate_is_reported() {
+    let (warehouse, group) = (Warehouse::new(), GroupOffsets::new());
+    warehouse.create(TABLE, &[("id", true, Type::Int)], &[1]);
+    let (mut first, mut second) = (warehouse.start(&[], &group), warehouse.task(&[]));
+    second.open(&[partition(1)], &[partition(1)], &group).unwrap();
+    write(&mut first, vec![change("c", 2, "eu", "x", 0), change("t", 0, "", "", 0)]);
+    write(&mut second, vec![SinkRecord { partition: 1, ..change("c", 1, "eu", "x", 0) }]);
+    let reported =
+        [first, second].map(|run| run.context.problems().iter().any(|it| it.text.contains("was truncated before")));
+    assert_eq!(reported, [false, true]);
+}
+
+#[test]
 fn heartbeats_and_transaction_markers_without_schemas_are_skipped() {
     let warehouse = Warehouse::new();
     let marker = json!({ "status": "BEGIN", "id": "1", "event_count": null, "data_collections": null, "ts_ms": 5 });

@@ -8,6 +8,7 @@ use crate::connector::IcebergSink;
 use levada_connector_api::{
     ErrorKind, OffsetChange, Severity, SinkConnector, SinkRecord,
     testkit::{GroupOffsets, SinkCase, SinkRun, accept_sink, config, record},
+    verify::Written,
 };
 use levada_iceberg::{Change, TableUpdate, Type, catalog::Catalog};
 use serde_json::json;
@@ -311,4 +312,29 @@ fn the_gauges_stay_while_a_commit_reports_its_steps() {
     run.task.close(&[partition(0)], false).unwrap();
     let progress = run.context.progress().unwrap();
     assert_eq!((progress.phase.as_str(), progress.gauges.len(), progress.items.len()), ("writing", 4, 1));
+}
+
+#[test]
+fn a_topic_that_begins_after_a_recovery_replaces_the_lost_one() {
+    let (warehouse, successor) =
+        (Warehouse::new(), levada_topic_id::with_first_offset(uuid::Uuid::nil(), 7).to_string());
+    for (id, offsets) in [("lost", 0..2), (&successor, 7..8), (&successor, 7..9)] {
+        let mut run = warehouse.task(&[]);
+        run.context.set_topic_id(id);
+        run.open(&[partition(0)], &[partition(0)], &GroupOffsets::new()).unwrap();
+        deliver(&mut run, offsets, &mut GroupOffsets::new());
+    }
+    assert_eq!(warehouse.rows(TABLE), ["0", "1", "7", "8"]);
+    let written = IcebergSink::default().written_offsets(&warehouse.config(&[])).unwrap();
+    assert_eq!(written, Some(vec![(partition(0), Written::Below(9))]));
+}
+
+#[test]
+fn more_tables_than_the_offset_metadata_holds_are_reported() {
+    let warehouse = Warehouse::new();
+    let tables: Vec<_> = (0..140).map(|table| format!("{table:x}:1")).collect();
+    let mut group = GroupOffsets::from([(partition(0), (0, tables.join(" ")))]);
+    let mut run = warehouse.start(&[], &group);
+    deliver(&mut run, 0..1, &mut group);
+    assert!(run.context.problems()[0].text.contains("more than 140 tables"));
 }
