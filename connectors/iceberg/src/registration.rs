@@ -73,6 +73,10 @@ impl Endpoint for MirrorTarget {
 }
 
 impl TargetDatabase for MirrorTarget {
+    fn has_indexes(&self) -> bool {
+        false
+    }
+
     fn adoption_key(&self) -> &'static str {
         "iceberg.tables.takeover-enabled"
     }

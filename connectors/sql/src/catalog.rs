@@ -6,7 +6,10 @@ use crate::{
     error::{Error, Result},
     literal, session_zone,
 };
-use levada_connector_kit::jdbc::{Backend, TableId, sink::naming::TableName};
+use levada_connector_kit::{
+    debezium::mirror::indexes::NAME_PREFIX,
+    jdbc::{Backend, TableId, sink::naming::TableName},
+};
 
 /// MySQL's error for an unknown table.
 const NO_SUCH_TABLE: u32 = 1146;
@@ -107,12 +110,15 @@ pub(crate) async fn load(connection: &mut Connection, name: &TableName, key: &'s
     Ok(Some(Table { name: name.clone(), sql, version, columns, unique_keys }))
 }
 
-/// The DDL of a table; `None` if it does not exist.
+/// The DDL of a table; `None` if it does not exist. It omits a mirror's own indexes, which appear at any time and affect no plan.
 pub(crate) async fn version(connection: &mut Connection, name: &TableName) -> Result<Option<String>> {
     let action = format!("table {name} cannot be described");
     if connection.is_sqlite() {
         let name = literal::string(Backend::Sqlite, &name.name);
-        let sql = format!("SELECT group_concat(sql, ';') FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE");
+        let sql = format!(
+            "SELECT group_concat(sql, ';') FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE \
+             AND NOT (type = 'index' AND name GLOB '{NAME_PREFIX}*')"
+        );
         return Ok(connection.rows(&action, sql).await?.first().filter(|row| !row.is_null(0)).map(|row| row.text(0)));
     }
     // The server prints the default of a `TIMESTAMP` column in the session's zone, which differs inside a transaction.
@@ -130,6 +136,8 @@ pub(crate) async fn version(connection: &mut Connection, name: &TableName) -> Re
         let options = ddl.rfind("\n) ENGINE=").unwrap_or(ddl.len());
         let (columns, options) = ddl.split_at(options);
         let kept: Vec<_> = options.split(' ').filter(|option| !option.starts_with("AUTO_INCREMENT=")).collect();
+        let own = format!("  KEY `{NAME_PREFIX}");
+        let columns = columns.split(",\n").filter(|line| !line.starts_with(&own)).collect::<Vec<_>>().join(",\n");
         format!("{columns}{}", kept.join(" "))
     }))
 }

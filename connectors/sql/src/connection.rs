@@ -25,7 +25,7 @@ pub(crate) enum Client {
 
 pub(crate) struct Connection {
     client: Client,
-    watch: Watch,
+    pub watch: Watch,
     /// The server's actual type, regardless of the URL's scheme.
     pub backend: Backend,
     /// The size limit of one request.

@@ -45,6 +45,10 @@ pub struct PresetConfig {
     /// default is `true` if a topic with the source's prefix exists. Specific to Levada.
     #[config(key = "snapshot.reload", default = "false", importance = "low", group = "Preset")]
     pub replaces_targets: bool,
+    /// With `preset=mirror`, whether SQL targets get the tables' plain column indexes. `levada mirror` sets it for a new mirror.
+    /// Turning it off drops no index. Specific to Levada.
+    #[config(key = "mirror.indexes", default = "false", importance = "low", group = "Preset")]
+    pub sends_indexes: bool,
     /// With `preset=mirror`, `transaction` records where the source's transactions end, so that an SQL sink with the same key
     /// applies them whole. Specific to Levada.
     #[config(key = "mirror.consistency", default = "table", one_of("table", "transaction"), group = "Preset")]

@@ -147,6 +147,7 @@ impl Database {
         let key = if is_keyless { Vec::new() } else { vec![1] };
         let columns = vec![Column { number: 2, labels: [(1, label.to_string())].into(), ..Column::default() }];
         SeenTable {
+            indexes: None,
             schema: "s".to_owned(),
             name: self.tables[table].name.clone(),
             topic: TABLES[table].to_owned(),

@@ -11,6 +11,7 @@ use crate::{
     },
     history::GONE,
 };
+use levada_connector_api::Header;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -289,6 +290,28 @@ impl Copies {
         is_new
     }
 
+    /// Takes the indexes that a table has at the stream's position.
+    pub fn see_indexes(&mut self, seen: &SeenTable) {
+        if let Some(indexes) = &seen.indexes {
+            self.update(seen.identity.id, |copy| copy.indexes.see(Some(indexes), &seen.layout.key));
+        }
+    }
+
+    /// Takes the indexes of a catalog that is ahead of the stream. An index can reject a row as too long, so a copy loses one before
+    /// the next row, and gains one only after the rows that preceded it.
+    pub fn foresee_indexes(&mut self, present: &SeenTable) {
+        if let Some(indexes) = &present.indexes {
+            self.update(present.identity.id, |copy| copy.indexes.retain(indexes));
+        }
+    }
+
+    /// The header with a table's indexes, if its copy has all rows and has yet to get them. The caller has to announce it.
+    pub fn take_indexes(&mut self, table_id: u64) -> Option<Header> {
+        let copy = self.fed_by(table_id).filter(|copy| copy.phase == Phase::Following && copy.indexes.is_unsent)?;
+        let id = copy.description(&copy.layout).id;
+        self.update(table_id, |copy| copy.indexes.take(id))
+    }
+
     /// Takes a request to read a table again. A user's request has a `confirmation`.
     pub fn request(&mut self, name: &str, confirmation: Option<&Confirmation>, wants_reload: bool) -> Resync {
         // A table without a copy is read when a scan finds it.
@@ -372,6 +395,7 @@ impl Copies {
             let postponed = std::mem::take(&mut copy.postponed);
             copy.abandon_read();
             (copy.phase, copy.confirmed_limit) = (Phase::Following, None);
+            copy.indexes.resend();
             let is_limited = before.delete_limit() != DeleteLimit::UNLIMITED;
             copy.may_be_discarded = is_limited && before.phase != Phase::Unread && before.progress.is_none();
             if !is_limited || before.confirmed_limit.is_some() {
@@ -525,6 +549,7 @@ fn taken_over(known: &TableCopy, seen: &SeenTable, now_ms: i64) -> TableCopy {
     if copy.history.topic.is_empty() {
         copy.history.topic.clone_from(&seen.topic);
     }
+    copy.indexes.clone_from(&known.indexes);
     copy.generation = known.generation + u64::from(known.phase == Phase::Awaiting);
     copy.confirmed_limit = known.confirmed_limit.filter(|_| known.phase != Phase::Gone);
     (copy.phase, copy.is_limited) = match known.phase {
@@ -565,7 +590,14 @@ mod tests {
     fn seen(name: &str, id: u64) -> SeenTable {
         let identity = Table { id, files: BTreeMap::from([(id, id)]), ..Table::default() };
         let topic = format!("p.s.{}", name.replace(' ', "_"));
-        SeenTable { schema: "s".to_owned(), name: name.to_owned(), topic, identity, layout: layout("id a") }
+        SeenTable {
+            schema: "s".to_owned(),
+            name: name.to_owned(),
+            topic,
+            identity,
+            layout: layout("id a"),
+            indexes: None,
+        }
     }
 
     /// Observes the tables after a restart, and reads those that wait. Returns how each read ended. A `-` before a name

@@ -72,6 +72,10 @@ pub trait SourceSlot: Sync {
 
 /// A database that a mirror can write.
 pub trait TargetDatabase: Endpoint {
+    /// Whether its tables can have the source's indexes.
+    fn has_indexes(&self) -> bool {
+        true
+    }
     /// The key with which the sink takes over tables that have rows.
     fn adoption_key(&self) -> &'static str;
     /// Whether the sink can write several tables in one transaction.

@@ -11,6 +11,7 @@ mod description;
 pub mod follow;
 pub mod follower;
 mod guard;
+pub mod indexes;
 mod layout;
 mod migration;
 pub mod mysql_url;

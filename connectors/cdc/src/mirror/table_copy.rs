@@ -1,6 +1,10 @@
 //! What a mirroring source knows of one copy: the table that feeds it, what it was last told, and whether it has to be reloaded.
 
-use super::{DeleteLimit, Description, Layout, LayoutColumn, Migration, Reload, migration};
+use super::{
+    DeleteLimit, Description, Layout, LayoutColumn, Migration, Reload,
+    indexes::{Index, KnownIndexes},
+    migration,
+};
 use crate::{
     change::{
         Certainty::{Likely, Possible},
@@ -32,6 +36,8 @@ pub struct SeenTable {
     pub identity: Table,
     /// The layout of its events.
     pub layout: Layout,
+    /// Its indexes, if they were read.
+    pub indexes: Option<Vec<Index>>,
 }
 
 impl SeenTable {
@@ -140,6 +146,8 @@ pub struct TableCopy {
     /// Its recent migrations, oldest first.
     #[serde(skip_serializing_if = "is_default")]
     pub migrations: Vec<Migration>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) indexes: KnownIndexes,
     #[serde(skip)]
     pub(super) history: History,
 }
@@ -311,6 +319,7 @@ impl TableCopy {
     /// Takes the identity of the table as it is now.
     pub(super) fn adopt(&mut self, seen: &SeenTable, now_ms: i64) {
         (self.scanned_highest, self.awaits_scan) = (seen.layout.highest, false);
+        self.indexes.see(seen.indexes.as_deref(), &seen.layout.key);
         if let Some(known) = self.history.identity.as_ref().filter(|known| **known != seen.identity) {
             migration::record(&mut self.migrations, migration::describe(known, &seen.identity), now_ms);
         }

@@ -299,6 +299,11 @@ impl Emitter {
 
     /// The announcement of a mirrored table's row schema.
     pub(crate) fn announce(&mut self, table: &Table, mark: Option<Reload>) {
+        self.announce_with(table, mark.map(Reload::header));
+    }
+
+    /// The same with any second header.
+    pub(crate) fn announce_with(&mut self, table: &Table, header: Option<Header>) {
         self.batch.push(SourceRecord {
             topic: Arc::clone(&table.topic),
             partition: None,
@@ -307,7 +312,7 @@ impl Emitter {
             value_schema: None,
             value: Value::Null,
             timestamp: None,
-            headers: [announcement(&table.value_schema)].into_iter().chain(mark.map(Reload::header)).collect(),
+            headers: [announcement(&table.value_schema)].into_iter().chain(header).collect(),
         });
     }
 

@@ -436,5 +436,5 @@ fn see(table: &Table, lineage: &Lineage, is_mirror: bool) -> SeenTable {
     layout.columns.sort_by_key(|column| column.number);
     identity.columns.sort_by_key(|column| column.number);
     let TableName { database: schema, table: name } = table.table_name();
-    SeenTable { schema, name, topic: table.topic.to_string(), identity, layout }
+    SeenTable { schema, name, topic: table.topic.to_string(), identity, layout, indexes: None }
 }

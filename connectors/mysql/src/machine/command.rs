@@ -7,7 +7,7 @@ use crate::{
     history::Reference,
     net::{DumpStart, Row},
     position::{LogPosition, Position},
-    table::Definition,
+    table::{Definition, IndexPart},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -110,6 +110,8 @@ pub(crate) struct ScanRequest {
     pub known: BTreeSet<TableName>,
     /// Whether the others are checked for rows.
     pub probes: bool,
+    /// Whether their indexes are read.
+    pub reads_indexes: bool,
 }
 
 /// The catalog at some moments between two positions.
@@ -125,6 +127,8 @@ pub(crate) struct CatalogScan {
     pub listed: BTreeMap<TableName, u64>,
     /// Some or all of those that were not known, and whether each is certainly empty.
     pub described: Vec<(Definition, bool)>,
+    /// Their indexes, if those were requested.
+    pub indexes: BTreeMap<TableName, Vec<IndexPart>>,
     /// Those that cannot be described, each with the reason.
     pub unusable: Vec<(TableName, String)>,
     /// The foreign keys whose actions are not logged. They are read only if no table is left to describe.

@@ -66,6 +66,7 @@ pub(super) fn adapt(table: &mut Table, capture: &mut Capture) -> Result<()> {
 /// Gives a copy the layout that its table has at the stream's position, and announces a new row schema.
 pub(super) fn follow(table: &mut Table, seen: &SeenTable, capture: &mut Capture) -> Result<()> {
     let (Some(copies), id) = (&mut capture.history.tracker.copies, seen.identity.id) else { return Ok(()) };
+    copies.see_indexes(seen);
     // The parts of an unfinished read decide whether it needs a new version.
     match copies.fed_by(id).filter(|copy| copy.read_progress().is_some()) {
         Some(copy) if copy.layout == seen.layout => {
@@ -78,10 +79,19 @@ pub(super) fn follow(table: &mut Table, seen: &SeenTable, capture: &mut Capture)
     if is_following(copies.fed_by(id).map(|copy| copy.phase)) {
         copies.numbered(id, seen.layout.clone());
     }
-    if is_following(copies.fed_by(id).map(|copy| copy.phase)) && stamp(table, id, capture)? {
-        capture.emitter.announce(table, None);
+    if is_following(copies.fed_by(id).map(|copy| copy.phase)) {
+        let is_new = stamp(table, id, capture)?;
+        announce_changes(table, id, is_new, capture);
     }
     Ok(())
+}
+
+/// Announces a row schema that `is_new`, or the indexes that a copy has yet to get.
+fn announce_changes(table: &Table, id: u64, is_new: bool, capture: &mut Capture) {
+    let indexes = capture.history.tracker.copies.as_mut().and_then(|copies| copies.take_indexes(id));
+    if is_new || indexes.is_some() {
+        capture.emitter.announce_with(table, indexes);
+    }
 }
 
 /// Makes a plan describe a copy's layout. Returns whether that has given the copy a new version.
@@ -209,6 +219,7 @@ pub(super) fn end_read(table: &mut Table, before: &TableCopy, capture: &mut Capt
     if let Some(copies) = &mut capture.history.tracker.copies {
         copies.end_read(before, read_point(&capture.offset.position.log), now_ms);
     }
+    announce_changes(table, before.table_id, false, capture);
 }
 
 /// Called for a statement at `log` that changes a table's columns or name. An unfinished read begins again. So does a read of

@@ -12,7 +12,7 @@ use super::{
     reads::Reads,
     timers::Now,
 };
-use crate::{binlog::TableName, error::Result, history::Observed};
+use crate::{binlog::TableName, error::Result, history::Observed, table::numbered_indexes};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_cdc::Unlogged;
 use std::{
@@ -66,7 +66,8 @@ pub(super) fn step(capture: &mut Capture, is_located: bool, is_placing: bool, no
     let history = &capture.history;
     if history.held.is_none() && history.needed.is_some_and(|(_, due)| at >= due) && (is_baseline || !is_placing) {
         let known = history.tracker.described().chain(history.unusable.keys()).cloned().collect();
-        capture.commands.push_back(Command::Scan(ScanRequest { known, probes: history.has_observed }));
+        let reads_indexes = capture.config.preset.sends_indexes;
+        capture.commands.push_back(Command::Scan(ScanRequest { known, probes: history.has_observed, reads_indexes }));
     }
     Ok(())
 }
@@ -161,7 +162,9 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         if let Some((name, time)) = created.get_key_value(&table.table_name()) {
             capture.history.tracker.note_creation(name, &capture.server, time, now_ms);
         }
-        let seen = capture.history.tracker.number(&table, now_ms);
+        let mut seen = capture.history.tracker.number(&table, now_ms);
+        let parts = scan.indexes.get(&table.table_name());
+        seen.indexes = parts.map(|parts| numbered_indexes(parts, &table.columns, &seen.layout));
         mirror::follow(&mut table, &seen, capture)?;
         capture.history.tracker.remember(table.table_name(), seen, is_empty);
     }

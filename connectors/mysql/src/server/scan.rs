@@ -4,6 +4,7 @@ use super::{
     catalog::{describe, list_names, list_tables},
     facts::LOCK_TIMEOUT,
     hidden::excluded_layouts,
+    indexes::index_parts,
     log::log_end,
 };
 use crate::{
@@ -38,6 +39,9 @@ pub(crate) async fn scan(session: &mut Session, scope: &Scope, request: &ScanReq
             Err(Error::Setup(reason)) => scan.unusable.push((name.clone(), reason)),
             Err(error) => return Err(error),
         }
+    }
+    if request.reads_indexes {
+        scan.indexes = index_parts(session, unknown.iter().take(MAX_DESCRIBED).cloned()).await?;
     }
     if unknown.len() <= MAX_DESCRIBED {
         let databases = scan.listed.keys().map(|name| name.database.clone()).collect();

@@ -1,6 +1,7 @@
 //! Captured tables: which they are, their definitions in the catalog, and the plans that turn their rows into values.
 
 mod definition;
+mod indexes;
 mod mirror;
 mod plan;
 mod planner;
@@ -9,6 +10,7 @@ mod scope;
 mod select;
 
 pub(crate) use definition::Definition;
+pub(crate) use indexes::{IndexPart, numbered_indexes};
 pub(crate) use mirror::{type_id, type_modifier};
 pub(crate) use plan::{Table, row_bytes};
 pub(crate) use planner::Planner;

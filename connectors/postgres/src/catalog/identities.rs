@@ -1,10 +1,14 @@
 //! The identities of the published tables: OIDs, column numbers and file nodes. Only the probe for rows takes a table lock.
 
-use super::{Identification, TableId, identification::IDENTIFICATION, number, shown, tables::HAS_NO_NULLS, text};
+use super::{
+    Identification, TableId, identification::IDENTIFICATION, indexes::INDEXES, number, shown, tables::HAS_NO_NULLS,
+    text,
+};
 use crate::{
     error::{Error, Result},
     net::{Sql, literal},
 };
+use levada_connector_cdc::mirror::indexes::Index;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant};
@@ -49,6 +53,8 @@ pub(crate) struct MirrorFacts {
     /// The numbers of the dropped columns.
     pub dropped: Vec<i32>,
     pub identification: Identification,
+    #[serde(default)]
+    pub indexes: Vec<Index>,
 }
 
 /// A published column.
@@ -122,7 +128,7 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
     let mirror = if is_mirror {
         format!(
             "json_build_object('highest', c.relnatts, 'identification', {IDENTIFICATION}, 'dropped', ARRAY(SELECT d.attnum \
-             FROM pg_attribute d WHERE d.attrelid = c.oid AND d.attisdropped ORDER BY 1))"
+             FROM pg_attribute d WHERE d.attrelid = c.oid AND d.attisdropped ORDER BY 1), 'indexes', {INDEXES})"
         )
     } else {
         "NULL".to_owned()

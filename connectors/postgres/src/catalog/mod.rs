@@ -4,6 +4,7 @@ mod datatypes;
 mod holder;
 mod identification;
 mod identities;
+mod indexes;
 mod names;
 mod publication;
 mod revision;

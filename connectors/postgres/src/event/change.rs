@@ -132,9 +132,14 @@ impl Emitter {
     }
 
     /// The announcement of a mirrored table's row schema.
-    #[expect(clippy::unused_self, reason = "all records are built through the emitter")]
     pub(crate) fn announce(&self, table: &Table, mark: Option<Reload>, batch: &mut Batch) {
-        let headers = [announcement(&table.value_schema)].into_iter().chain(mark.map(Reload::header)).collect();
+        self.announce_with(table, mark.map(Reload::header), batch);
+    }
+
+    /// The same with any second header.
+    #[expect(clippy::unused_self, reason = "all records are built through the emitter")]
+    pub(crate) fn announce_with(&self, table: &Table, header: Option<Header>, batch: &mut Batch) {
+        let headers = [announcement(&table.value_schema)].into_iter().chain(header).collect();
         batch.push(SourceRecord { headers, ..SourceRecord::new(Arc::clone(&table.topic), Value::Null) });
     }
 

@@ -46,6 +46,10 @@ impl Mirroring for Postgres {
             .collect())
     }
 
+    async fn run_long(connection: &mut Connection, action: &str, sql: &str) -> Result<()> {
+        Ok(connection.session.run_long(action, sql).await?)
+    }
+
     fn only(table: &Table) -> &'static str {
         table.only()
     }

@@ -178,6 +178,16 @@ impl Session {
         self.client.batch_execute(&self.with_settings(sql)).await.map_err(|error| Error::sql(action, &error))
     }
 
+    /// Runs one statement outside a transaction, and lifts the session's time limits. Behind a pooler, the server's settings apply.
+    pub(super) async fn run_long(&self, action: &str, sql: &str) -> Result<()> {
+        if self.keeps_state() {
+            let lift = "SELECT set_config(name, '0', false) FROM pg_settings \
+                        WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout')";
+            self.run(action, lift).await?;
+        }
+        self.client.batch_execute(sql).await.map_err(|error| Error::sql(action, &error))
+    }
+
     /// Runs a statement with text parameters, and returns the number of affected rows.
     pub(super) async fn execute(&self, action: &str, sql: &str, parameters: &[Vec<u8>]) -> Result<u64> {
         let failed = |error| Error::sql(action, &error);

@@ -27,6 +27,27 @@ const UNNEST_ROWS: usize = 2000;
 const PIECE: usize = 128 << 10;
 /// The maximum number of staging tables. At this number all are dropped (invariant 9).
 const MAX_STAGES: usize = 128;
+/// The types whose values are equal if their text is.
+const COMPARABLE: [&str; 16] = [
+    "bool",
+    "int2",
+    "int4",
+    "int8",
+    "numeric",
+    "text",
+    "varchar",
+    "bpchar",
+    "citext",
+    "bytea",
+    "uuid",
+    "inet",
+    "date",
+    "time",
+    "timestamp",
+    "timestamptz",
+];
+/// The maximum number of columns that are compared by value to find a row without a key.
+const MAX_COMPARED: usize = 100;
 
 /// The kind of statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,18 +188,33 @@ impl StatementLayout<'_> {
         }
     }
 
-    /// Rows are compared as text, because some types have no equality, and others equate values that differ.
+    /// Rows are compared as text, because some types have no equality, and others equate values that differ. The columns without
+    /// nulls are also compared by value, so that the server can use any index on them.
     fn delete_equal(&self, source: &str, staged: bool) -> String {
-        let (table, mut own, mut given) = (&self.rows.table, Vec::new(), Vec::new());
-        for (index, column) in self.columns.iter().filter_map(|index| Some((*index, table.columns.get(*index)?))) {
+        let (rows, mut own, mut given) = (self.rows, Vec::new(), Vec::new());
+        let (mut values, mut matches) = (Vec::new(), Vec::new());
+        for (index, column) in self.columns.iter().filter_map(|index| Some((*index, rows.table.columns.get(*index)?))) {
+            let value = format!("CAST({} AS {})", self.value(index, staged), column.declared);
+            let is_null =
+                |row| rows.action(row) == RowAction::Delete && matches!(rows.cell(row, index), CellText::Null);
+            if column.kind.is(&COMPARABLE) && values.len() < MAX_COMPARED && !(0..rows.len()).any(is_null) {
+                // A domain's collation could conflict with the column's.
+                let collation =
+                    if column.kind.is(&["text", "varchar", "bpchar", "citext"]) { " COLLATE \"default\"" } else { "" };
+                values.push(format!("{value}{collation} AS k{index}"));
+                matches.push(format!("t.{} = g.k{index}", self.name(index)));
+            }
             own.push(format!("t.{}", self.name(index)));
-            given.push(format!("CAST({} AS {})", self.value(index, staged), column.declared));
+            given.push(value);
         }
-        let (table, own, given) = (table.rows_sql(), own.join(", "), given.join(", "));
+        values.push(format!("ROW({})::text AS r", given.join(", ")));
+        matches.push(format!("ROW({})::text = g.r", own.join(", ")));
+        let groups = (1..=values.len()).map(|place| place.to_string()).collect::<Vec<_>>().join(", ");
+        let (table, values, matches) = (rows.table.rows_sql(), values.join(", "), matches.join(" AND "));
         format!(
             "DELETE FROM {table} WHERE (tableoid, ctid) IN (SELECT o, c FROM (SELECT t.tableoid AS o, t.ctid AS c, g.n, \
-             row_number() OVER (PARTITION BY g.r) AS i FROM {table} AS t JOIN (SELECT ROW({given})::text AS r, count(*) AS n \
-             FROM {source} GROUP BY 1) AS g ON ROW({own})::text = g.r) AS m WHERE i <= n)"
+             row_number() OVER (PARTITION BY g.r) AS i FROM {table} AS t JOIN (SELECT {values}, count(*) AS n \
+             FROM {source} GROUP BY {groups}) AS g ON {matches}) AS m WHERE i <= n)"
         )
     }
 

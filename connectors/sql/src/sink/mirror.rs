@@ -18,7 +18,10 @@ use levada_connector_kit::jdbc::{
         naming::TableName,
     },
 };
+use std::time::Duration;
 
+/// The time limit for building an index.
+const LONG_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// MySQL's error for a lock that was not granted in time.
 const LOCK_WAIT_TIMEOUT: u32 = 1205;
 
@@ -38,6 +41,15 @@ impl Mirroring for Target {
         };
         let rows = connection.rows(action, sql).await?;
         Ok(rows.iter().map(|row| Cell::all(&row.to_bytes()).map(text).collect()).collect())
+    }
+
+    async fn run_long(connection: &mut Connection, action: &str, sql: &str) -> Result<()> {
+        if !connection.is_sqlite() {
+            // The table's writes wait behind this statement's lock, so it has to give up before they do.
+            run(connection, format!("SET lock_wait_timeout = {}", LOCK_TIMEOUT_S / 2)).await?;
+        }
+        connection.watch.limit = LONG_TIMEOUT;
+        connection.run(action, sql).await.map(drop)
     }
 
     fn declared(new: &NewColumn) -> &str {

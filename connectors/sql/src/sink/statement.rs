@@ -169,6 +169,8 @@ impl Values {
                 Kind::Float => append(out, &[name, b"=CAST(", literal, b" AS FLOAT)"]),
                 Kind::Text if kind.declared == "json" => append(out, &[name, b"=CAST(", literal, b" AS JSON)"]),
                 Kind::Text if column.encoder.loose => {
+                    // Only this comparison can use an index.
+                    append(out, &[name, b"=", literal, b" AND "]);
                     append(
                         out,
                         &[b"CAST(CONVERT(", name, b" USING utf8mb4) AS BINARY)=CAST(", literal, b" AS BINARY)"],

@@ -9,7 +9,10 @@ use crate::v1::{MirrorConnector, MirrorPlan, MirrorRequest};
 use levada_connector_api::{Config, Preset};
 use levada_connector_cdc::{
     consistency,
-    mirror::url::{InvalidMirror, Parser},
+    mirror::{
+        indexes,
+        url::{InvalidMirror, Parser},
+    },
 };
 use levada_telemetry::credentials::{is_hidden, is_literal};
 
@@ -50,7 +53,8 @@ impl Definition {
         if request.settings.tables.as_deref().is_some_and(|tables| tables.trim().is_empty()) {
             return Err(InvalidMirror::new("tables", "it is empty; omit it to select all tables"));
         }
-        let defaults = origin.defaults(name.as_str(), &databases.address(&sink));
+        let mut defaults = origin.defaults(name.as_str(), &databases.address(&sink));
+        defaults.extend(target.has_indexes().then(|| (indexes::KEY.to_owned(), "true".to_owned())));
         let is_default = |key: &&String| !request.settings.source_config.contains_key(*key);
         let adoption = [ADOPT_KEY, target.adoption_key()].map(str::to_owned);
         let mut incidental_keys: Vec<_> = defaults.keys().filter(is_default).cloned().chain(adoption).collect();

@@ -5,7 +5,7 @@ use super::{
     cuts::{Cuts, set_flow},
     event::{self, Change},
     ledger::Ledger,
-    mirror::{Mirroring, Positions, Stops, TableError, Tables},
+    mirror::{Indexer, Mirroring, Positions, Stops, TableError, Tables},
     session::{Halt, Session, Work},
     slow_tables::SlowTables,
     typing::Typings,
@@ -33,7 +33,10 @@ pub(super) fn start<D: Mirroring>(
 ) -> Result<Box<dyn SinkTask>> {
     let reporter = Arc::clone(&context);
     let problems = Arc::new(Problems::new(move |all| reporter.set_diagnostics(all)));
-    let session = Session::<D>::new(dialect, config, Arc::clone(&context), Arc::clone(&problems))?;
+    let mut session = Session::<D>::new(dialect, config, Arc::clone(&context), Arc::clone(&problems))?;
+    if let Some(tables) = &mut session.tables {
+        tables.indexer = Some(Indexer::new::<D>(dialect, config, context.connector(), Arc::clone(&problems)));
+    }
     Ok(Box::new(Task {
         typings: Typings::new(&session.database.settings().typing)?,
         stops: Stops::default(),
@@ -71,7 +74,8 @@ impl<D: Mirroring> SinkTask for Task<D> {
         let claimed: Vec<_> =
             added.iter().filter(|added| self.stops.owned.contains(&added.partition)).cloned().collect();
         // A partition stays paused through a rebalance, but `close` has forgotten why its table stopped.
-        if self.session.tables.is_some() {
+        if let Some(tables) = &mut self.session.tables {
+            tables.indexer.iter_mut().for_each(|indexer| indexer.assign(owned));
             self.context.resume(&added.iter().map(|added| added.partition.clone()).collect::<Vec<_>>())?;
         }
         match &mut self.session.writer.ledger {

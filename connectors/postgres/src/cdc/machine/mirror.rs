@@ -123,9 +123,7 @@ impl Mirror {
         let changed =
             copies.fed().filter(|copy| copy.phase == Phase::Following && (!is_checked || copies.is_unstored(copy)));
         for oid in changed.map(|copy| copy.table_id as u32).collect::<Vec<_>>() {
-            if let Some((table, true)) = planner.mirrored(oid, RowSource::Query, now_ms) {
-                output.emitter.announce(&table, None, &mut output.batch);
-            }
+            planner.announce(oid, RowSource::Query, output, now_ms);
         }
     }
 

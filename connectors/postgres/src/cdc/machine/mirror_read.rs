@@ -244,9 +244,7 @@ impl MirrorReads {
         }
         planner.copies.end_read(&read.before, plan.point.clone(), time.millis());
         // The table may have been renamed since its last part began.
-        if let Some((renamed, true)) = planner.mirrored(oid, RowSource::Query, time.millis()) {
-            output.emitter.announce(&renamed, None, &mut output.batch);
-        }
+        planner.announce(oid, RowSource::Query, output, time.millis());
         self.completed_rows += read.progress.rows.load(Ordering::Relaxed);
         self.remove(capture, parts, oid);
         Ok(())

@@ -84,10 +84,12 @@ impl Routes {
         if planner.copies.fed_by(oid.into()).is_none_or(|copy| !copy.takes_changes()) {
             return true;
         }
-        let Some((plan, is_new)) = planner.mirrored(oid, RowSource::Stream, now_ms) else { return false };
-        if is_new {
-            capture.output.emitter.announce(&plan, None, &mut capture.output.batch);
+        if let Some(present) = present {
+            planner.copies.foresee_indexes(present);
         }
+        let Some((plan, is_new)) = planner.announce(oid, RowSource::Stream, &mut capture.output, now_ms) else {
+            return false;
+        };
         table.numbered = Some(Arc::new(plan));
         is_new
     }

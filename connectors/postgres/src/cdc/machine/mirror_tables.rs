@@ -1,6 +1,6 @@
 //! Translates PostgreSQL's catalog and announcements for the copies of a mirror, and plans their tables.
 
-use super::planner::Planner;
+use super::{output::Output, planner::Planner};
 use crate::{
     catalog::{TableId, TableIdentity},
     pgoutput::{Relation, RelationColumn},
@@ -36,8 +36,9 @@ impl Planner {
             cdc::Table { id: oid, files, restriction, entry, publication_version, ..cdc::Table::default() },
             Layout::default(),
         );
-        let mut is_identified = false;
+        let (mut is_identified, mut indexes) = (false, None);
         if let Some(facts) = mirror {
+            indexes = self.sends_indexes.then_some(facts.indexes);
             let key = facts.identification.key(|column| self.filters().leaves_intact(&schema, &name, column));
             is_identified = facts.identification.lacking(key).is_empty();
             layout.key = key.iter().flat_map(|key| &key.columns).map(|column| column.number).collect();
@@ -79,7 +80,7 @@ impl Planner {
             });
         }
         let topic = self.builder.topic(&TableId { schema: schema.clone(), name: name.clone() }).to_string();
-        (SeenTable { schema, name, topic, identity, layout }, is_identified)
+        (SeenTable { schema, name, topic, identity, layout, indexes }, is_identified)
     }
 
     /// The plan by which a query reads a table as it is now, outside a reload.
@@ -101,6 +102,22 @@ impl Planner {
             return Some((plan(self)?, true));
         }
         Some((table, false))
+    }
+
+    /// Like [`Self::mirrored`], and announces a new row schema or new indexes.
+    pub(super) fn announce(
+        &mut self,
+        oid: u32,
+        source: RowSource,
+        output: &mut Output,
+        now_ms: i64,
+    ) -> Option<(Table, bool)> {
+        let (table, is_new) = self.mirrored(oid, source, now_ms)?;
+        let indexes = self.copies.take_indexes(oid.into());
+        if is_new || indexes.is_some() {
+            output.emitter.announce_with(&table, indexes, &mut output.batch);
+        }
+        Some((table, is_new))
     }
 
     /// The plan of the rows that mirroring sinks skip. Columns are matched by name, which is enough for other consumers.

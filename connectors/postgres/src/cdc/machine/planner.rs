@@ -36,6 +36,8 @@ pub(crate) struct Planner {
     pub publishes_roots: bool,
     /// The copies of a mirror. Other sources have none.
     pub copies: Copies,
+    /// Whether they get their tables' indexes.
+    pub(super) sends_indexes: bool,
     /// The types that a mirror has looked for, so that one which the registry never has is looked for once.
     pub sought_types: HashSet<u32>,
     pub(super) builder: Builder,
@@ -56,6 +58,7 @@ impl Planner {
             publishes_generated: false,
             publishes_roots: false,
             copies: Copies::default(),
+            sends_indexes: config.preset.sends_indexes,
             sought_types: HashSet::new(),
             builder,
             overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),

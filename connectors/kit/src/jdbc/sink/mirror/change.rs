@@ -3,6 +3,7 @@
 use super::{
     ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
     driver::Mirroring,
+    indexes::{self, StoredIndexes},
     refill::{Refill, count_deletes_sql},
     state::{Pending, State, Store, quoted},
 };
@@ -10,7 +11,9 @@ use crate::debezium::mirror::{
     Description,
     follow::counterpart,
     follower::{self, Adoption, Count, Follower, Outcome, ReloadEnd, Side, Standing, TableError, TargetCopy},
-    identifying_columns, resync_remedy,
+    identifying_columns,
+    indexes::IndexList,
+    resync_remedy,
 };
 use crate::jdbc::{
     Backend,
@@ -78,6 +81,9 @@ impl<D: Mirroring> Change<'_, D> {
 
     /// Carries out the follower's resets, and returns the step that the run then needs.
     pub(super) async fn next_step(&mut self, run: &[SinkRecord]) -> DriverResult<follower::Step, D> {
+        if let Some(list) = run.first().and_then(|first| IndexList::of(&first.headers)) {
+            Box::pin(self.store_indexes(list)).await?;
+        }
         loop {
             let step = Follower::of(&self.state).step(run);
             let follower::Step::Reset { standing, consumes } = step else { return Ok(step) };
@@ -139,6 +145,16 @@ impl<D: Mirroring> Change<'_, D> {
         }
         let column = |own: &str| plan.mapping.iter().find(|(name, _)| name == own).map(|(_, target)| target.clone());
         Ok(Some(translation.route(table, column)))
+    }
+
+    async fn store_indexes(&mut self, list: IndexList) -> DriverResult<(), D> {
+        if let Some(old) = self.state.index_goal() {
+            let (table, prefix) = (table_of(&old.description), indexes::name_prefix(&self.store.connector, self.topic));
+            indexes::drop_removed::<D>(self.connection, &table, &prefix, &old.stored.list, &list).await?;
+        }
+        // Without evolution, the sink runs no DDL on its tables.
+        self.state.indexes = self.database.settings().evolve.then_some(StoredIndexes { offset: self.offset, list });
+        self.save().await
     }
 
     async fn save(&mut self) -> DriverResult<(), D> {
@@ -408,7 +424,13 @@ impl<D: Mirroring> Change<'_, D> {
                 return Err(Mismatch(text).into());
             }
             Step::Alter(_) if side == Side::Target && !settings.evolve => {}
-            Step::Alter(alteration) => self.alter(name, alteration).await?,
+            Step::Alter(alteration) => {
+                if side == Side::Target && self.state.indexes.is_some() {
+                    let prefix = indexes::name_prefix(&self.store.connector, self.topic);
+                    indexes::before_alteration::<D>(self.connection, name, &prefix, alteration).await?;
+                }
+                self.alter(name, alteration).await?;
+            }
             Step::Clear => {
                 let rows = self.own_rows(name).await?;
                 self.execute(name, &format!("DELETE FROM {rows}")).await?;

@@ -28,6 +28,9 @@ pub trait Mirroring: WritePath {
     /// Runs a statement, and returns its rows as strings. `action` describes a failure.
     async fn query(connection: &mut Self::Connection, action: &str, sql: &str) -> DriverResult<Vec<Vec<String>>, Self>;
 
+    /// Runs a statement that may take hours, outside a transaction. The connection is not used for writes afterwards.
+    async fn run_long(connection: &mut Self::Connection, action: &str, sql: &str) -> DriverResult<(), Self>;
+
     /// What precedes a table's name in a statement that must spare the tables which inherit from it.
     fn only(_table: &Self::Table) -> &'static str {
         ""

@@ -10,6 +10,7 @@
 mod change;
 mod ddl;
 mod driver;
+mod indexes;
 mod position;
 mod refill;
 mod state;
@@ -20,6 +21,7 @@ mod transaction;
 pub use crate::debezium::mirror::follower::{TableError, TableErrorKind};
 pub use ddl::{Actual, ActualColumn, Alteration, Definition};
 pub use driver::{Mirroring, blocking_views};
+pub(super) use indexes::Indexer;
 pub(super) use position::Positions;
 pub(super) use state::alter_offsets;
 pub(super) use stops::Stops;

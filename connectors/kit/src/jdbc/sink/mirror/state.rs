@@ -1,6 +1,11 @@
 //! The table `levada_tables`, which has a row for each connector and topic. It lies beside the offset table.
 
-use super::{ddl::Tracked, driver::Mirroring, position::Positions};
+use super::{
+    ddl::Tracked,
+    driver::Mirroring,
+    indexes::{Goal, StoredIndexes},
+    position::Positions,
+};
 use crate::jdbc::{
     Backend, TableId,
     sink::{
@@ -52,6 +57,8 @@ pub(super) struct State {
     pub mirror_id: Option<String>,
     /// The qualified name of the source's table.
     pub source_table: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indexes: Option<StoredIndexes>,
     #[serde(flatten)]
     pub standing: Standing,
 }
@@ -71,6 +78,16 @@ impl TargetCopy for State {
 }
 
 impl State {
+    /// The indexes that the table should have, if they are known.
+    pub(super) fn index_goal(&self) -> Option<Goal> {
+        let (stored, description) = (self.indexes.as_ref()?, self.description()?);
+        (stored.list.id == description.id && !self.is_released).then(|| Goal {
+            source_table: self.source_table.clone().unwrap_or_default(),
+            description: description.clone(),
+            stored: stored.clone(),
+        })
+    }
+
     pub(super) fn diagnostic(&self, topic: &str) -> Option<Diagnostic> {
         self.standing.diagnostic(topic, self.source_table.as_deref())
     }

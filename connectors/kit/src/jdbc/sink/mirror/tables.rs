@@ -3,6 +3,7 @@
 use super::{
     change::{Change, reject_in_cut},
     driver::Mirroring,
+    indexes::{Goal, Indexer},
     state::{State, Store},
 };
 use crate::{
@@ -64,6 +65,10 @@ pub(in crate::jdbc::sink) struct Tables {
     gaps: BTreeMap<String, Diagnostic>,
     /// The notice of each topic whose table has kept columns since the task started.
     pub(in crate::jdbc::sink) notices: BTreeMap<String, Diagnostic>,
+    /// Only the task's main session has one.
+    pub(in crate::jdbc::sink) indexer: Option<Indexer>,
+    /// In the session of a slow table, the indexes to build once the main session has it back.
+    index_goal: Option<Goal>,
 }
 
 impl Tables {
@@ -80,6 +85,8 @@ impl Tables {
             warnings,
             gaps,
             notices,
+            indexer: None,
+            index_goal: None,
         })
     }
 
@@ -101,6 +108,9 @@ impl Tables {
 
     /// Continues a topic that another session has written.
     pub(in crate::jdbc::sink) fn take_over(&mut self, other: &Self, topic: &str) {
+        if other.index_goal.is_some() {
+            self.follow_indexes(topic, other.index_goal.clone());
+        }
         self.forget(topic);
         for (own, other) in
             [(&mut self.warnings, &other.warnings), (&mut self.gaps, &other.gaps), (&mut self.notices, &other.notices)]
@@ -130,6 +140,9 @@ impl Tables {
     ) -> DriverResult<(), D> {
         if self.store.exists(database, connection).await? {
             let states = self.store.read::<D>(connection, None).await?;
+            for (topic, state) in &states {
+                self.follow_indexes(topic, state.index_goal());
+            }
             self.warnings = states
                 .into_iter()
                 .filter_map(|(topic, state)| state.diagnostic(&topic).map(|warning| (topic, warning)))
@@ -299,10 +312,18 @@ impl Tables {
 
         let Change { state, source_table, notice, gap, .. } = change;
         self.keep_reports(topic, &source_table, &state, (notice, gap));
+        self.follow_indexes(topic, state.index_goal());
         if matches!(step, Step::Write(_) | Step::Skip) {
             self.prepared.insert(Arc::clone(topic), Prepared { step, state, schema, mode: mode.clone() });
         }
         Ok(mode)
+    }
+
+    fn follow_indexes(&mut self, topic: &str, goal: Option<Goal>) {
+        match &mut self.indexer {
+            Some(indexer) => indexer.follow(topic, goal),
+            None => self.index_goal = goal,
+        }
     }
 
     fn keep_reports(
