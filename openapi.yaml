@@ -1504,6 +1504,74 @@ paths:
                   slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null without a slot}
                   tables: {type: array, items: {$ref: "#/components/schemas/PlannedTable"}}
         "404": {$ref: "#/components/responses/NotFound"}
+  /v1/mirrors/{mirror}/cutover:
+    parameters: [{$ref: "#/components/parameters/mirror"}]
+    get:
+      operationId: getCutoverPlan
+      summary: What the target lacks for a cutover, according to both catalogs
+      responses:
+        "200":
+          description: OK
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/CutoverPlan"}}}
+        "400": {$ref: "#/components/responses/BadRequest", x-not-provoked: it needs a database}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/NoCutover", x-not-provoked: it needs a database}
+    post:
+      operationId: cutOver
+      summary: Wait for the source's last commit, set the target's sequences, and retire the sink
+      description: It needs a check, and a source whose writers have stopped. The request can be repeated.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                accept: {type: boolean, description: Accept the findings of the last check}
+                timeout_ms: {type: [integer, "null"], minimum: 1, maximum: 60000, description: How long to wait for the sink}
+      responses:
+        "200":
+          description: The sink is retired
+          x-not-provoked: it needs a database
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name, target, retired_ms, was_retired, sequences, next_steps]
+                properties:
+                  name: {type: string}
+                  target: {type: string}
+                  retired_ms: {type: integer}
+                  was_retired: {type: boolean, description: Whether an earlier request has retired the sink}
+                  sequences: {type: integer}
+                  next_steps: {$ref: "#/components/schemas/Remedies"}
+        "400": {$ref: "#/components/responses/BadRequest", x-not-provoked: it needs a database}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/NoCutover", x-not-provoked: it needs a database}
+  /v1/mirrors/{mirror}/cutover/check:
+    parameters: [{$ref: "#/components/parameters/mirror"}]
+    post:
+      operationId: checkCutover
+      summary: Combine a verification of the sink with a comparison of the catalogs, and remember the result for the cutover
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [verification]
+              additionalProperties: false
+              properties:
+                verification: {type: string, description: The id of a finished verification of all tables}
+      responses:
+        "200":
+          description: The check has passed if it has neither findings nor obstacles
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/CutoverPlan"}}}
+        "400": {$ref: "#/components/responses/BadRequest", x-not-provoked: it needs a database}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/NoCutover", x-not-provoked: it needs a database}
 
   /v1/topics:
     get:
@@ -2243,6 +2311,25 @@ components:
               occurrence: {type: [string, "null"], description: Distinguishes problems with the same kind and subject}
               message: {type: string}
               remedies: {$ref: "#/components/schemas/Remedies"}
+    CutoverPlan:
+      type: object
+      required: [name, tables, sequences, findings, obstacles]
+      properties:
+        name: {type: string}
+        tables: {type: integer}
+        sequences: {type: integer, description: The sequences that a cutover sets}
+        findings:
+          type: array
+          description: The differences that can be accepted, in the order in which their statements have to run
+          items:
+            type: object
+            required: [kind, object, message, sql]
+            properties:
+              kind: {enum: [data, extension, type, sequence, function, partitioning, column, not_null, default, constraint, index, foreign_key, view, trigger, policy]}
+              object: {type: string}
+              message: {type: string}
+              sql: {type: [string, "null"]}
+        obstacles: {type: array, items: {type: string}, description: What prevents a cutover}
     Remedies:
       type: array
       items:

@@ -383,6 +383,9 @@ setup_java_long() {
   pip_install python-mongodb tests/foreign/java-plugins/mongodb/requirements.txt "MongoDB's Python client"
 }
 
+# The application that the long test of a cutover moves.
+setup_django() { pip_install python-django tests/foreign/django_shop/requirements.txt Django; }
+
 # The second S3 server of the long tests, and the store of the tiered bench. Debian has no package of it.
 setup_seaweedfs() {
   local dir=$TOOLS/seaweedfs
@@ -418,7 +421,7 @@ case "${1:-test}" in
   lint) want_build; want_lint; apt_install; check_cargo; setup_linters ;;
   demo) want_compilers; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) setup_test ;;
-  long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
+  long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_django; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
     setup_seaweedfs; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
   *) say "unknown: $1 (compilers, build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;

@@ -12,6 +12,7 @@
 mod binlog;
 mod config;
 mod connector;
+mod cutover;
 mod datatype;
 mod doctor;
 mod error;

@@ -3,6 +3,7 @@
 use crate::{config::SourceConfig, net::TlsMode, survey::survey_source};
 use levada_connector_api::{self as api, Config, ConnectorConfig};
 use levada_connector_cdc::mirror::{
+    cutover::CutoverSource,
     database::{Endpoint, SourceDatabase, has_class, keys, source_address},
     mysql_url,
     survey::SourceSurvey,
@@ -75,6 +76,10 @@ impl Endpoint for MirrorSource {
 }
 
 impl SourceDatabase for MirrorSource {
+    fn cutover(&self) -> Option<&dyn CutoverSource> {
+        Some(&crate::cutover::Source)
+    }
+
     fn database(&self, config: &Config) -> String {
         config.get(DATABASES).map(|pattern| pattern.trim().replace('\\', "")).unwrap_or_default()
     }

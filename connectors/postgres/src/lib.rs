@@ -9,6 +9,7 @@ mod catalog;
 mod cdc;
 mod config;
 mod connector;
+mod cutover;
 mod datatype;
 mod doctor;
 mod driver;

@@ -8,6 +8,7 @@ use crate::{
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig};
 use levada_connector_cdc::mirror::{
+    cutover::{CutoverSource, CutoverTarget},
     database::{Endpoint, SourceDatabase, SourceSlot, TargetDatabase, has_class, keys, source_address},
     survey::{SourceSurvey, SourceTable, TargetSurvey},
     url::{InvalidMirror, Parser, Result, literal, split_port, unknown_security},
@@ -66,6 +67,10 @@ impl Endpoint for MirrorSource {
 }
 
 impl SourceDatabase for MirrorSource {
+    fn cutover(&self) -> Option<&dyn CutoverSource> {
+        Some(&crate::cutover::Source)
+    }
+
     fn database(&self, config: &Config) -> String {
         config.get("database.dbname").map(|name| name.trim().to_owned()).unwrap_or_default()
     }
@@ -130,6 +135,10 @@ impl Endpoint for MirrorTarget {
 impl TargetDatabase for MirrorTarget {
     fn has_transactions(&self) -> bool {
         true
+    }
+
+    fn cutover(&self) -> Option<&dyn CutoverTarget> {
+        Some(&crate::cutover::Target)
     }
 
     fn adoption_key(&self) -> &'static str {

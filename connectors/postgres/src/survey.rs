@@ -26,7 +26,7 @@ pub(crate) fn run<T>(work: impl Future<Output = Result<T>>) -> api::Result<T> {
     Ok(run_check(work)?.ok_or_else(|| ConnectorError::retriable(late()))??)
 }
 
-async fn connect(config: &SourceConfig) -> Result<Sql> {
+pub(crate) async fn connect(config: &SourceConfig) -> Result<Sql> {
     Ok(SourceServer::open_to_validate(config).await?.1)
 }
 

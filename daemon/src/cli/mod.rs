@@ -9,6 +9,7 @@ mod complete;
 mod completions;
 mod config;
 mod connectors;
+mod cutover;
 mod dlq;
 mod doctor;
 mod duration;
@@ -124,6 +125,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Dlq(arguments) => dlq::run(&arguments),
         Command::Logs(arguments) => logs::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
+        Command::Cutover(arguments) => cutover::run(&arguments),
         Command::Resync(arguments) => resync::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),

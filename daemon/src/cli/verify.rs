@@ -116,7 +116,7 @@ pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: F
 }
 
 /// Starts a run, and waits for its report. An interrupt cancels it.
-async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Result<(Json, Report), CliError> {
+pub(super) async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Result<(Json, Report), CliError> {
     let mut stop = levada_env::signal::StopSignal::install()
         .map_err(|cause| CliError::environment(format!("signals: {cause}")))?;
     let mut data = rest.call(Method::POST, path, &[], Some(&json!(request))).await?;

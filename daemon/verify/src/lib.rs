@@ -7,6 +7,7 @@
 //! [`run`] blocks, and belongs on a thread of its own.
 
 mod control;
+mod drain;
 mod entry;
 mod feed;
 mod host;
@@ -25,6 +26,7 @@ mod tables;
 mod written;
 
 pub use control::Control;
+pub use drain::{Drained, drain};
 pub use host::{Host, Obstacle, Source, SpillFile};
 pub use pipeline::Stages;
 pub use report::{

@@ -3,6 +3,7 @@
 //! Only the surveys and [`SourceSlot::release`] do I/O, and they block.
 
 use super::{
+    cutover::{CutoverSource, CutoverTarget},
     survey::{DatabaseIdentity, SourceSurvey, SourceTable, TargetSurvey},
     url::{self, Parser},
 };
@@ -46,6 +47,10 @@ pub trait SourceDatabase: Endpoint {
     }
     /// Describes the database. Nothing is changed, and no table is read.
     fn survey(&self, config: &Config) -> Result<SourceSurvey>;
+    /// Its side of a cutover, if it supports one.
+    fn cutover(&self) -> Option<&dyn CutoverSource> {
+        None
+    }
     /// What the source keeps on its server, if anything.
     fn slot(&self) -> Option<&dyn SourceSlot> {
         None
@@ -88,6 +93,10 @@ pub trait TargetDatabase: Endpoint {
     fn name_format(&self, prefix: &str, source_has_schemas: bool) -> url::Result<Option<String>>;
     /// Describes the tables that the sink would write. Nothing is changed.
     fn survey(&self, config: &Config, tables: &[SourceTable]) -> Result<TargetSurvey>;
+    /// Its side of a cutover, if it supports one.
+    fn cutover(&self) -> Option<&dyn CutoverTarget> {
+        None
+    }
 }
 
 /// The configuration of a mirror's connector, with the entries that have a value.

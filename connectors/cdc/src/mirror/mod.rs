@@ -6,6 +6,7 @@
 
 mod announcement;
 mod copies;
+pub mod cutover;
 pub mod database;
 mod description;
 pub mod follow;

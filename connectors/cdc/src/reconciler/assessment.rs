@@ -108,6 +108,14 @@ impl TableFacts {
         result
     }
 
+    /// Whether a sink that has written the whole topic has all rows of the table.
+    pub fn is_settled(&self, sink: &str) -> bool {
+        let is_whole = |own: &KeyedSink| own.gap_end_offset.is_none() && self.pending(own).next().is_none();
+        self.record.followed_since.is_some()
+            && !self.record.has_deferred_change
+            && self.sinks.iter().any(|own| own.name == sink && is_whole(own))
+    }
+
     /// Whether a user's resynchronization may delete any number of rows (invariant 15).
     pub fn has_lost_rows(&self) -> bool {
         self.open().any(|change| change.removes_rows) && self.sinks.iter().all(|sink| self.accepts_evidence(sink))

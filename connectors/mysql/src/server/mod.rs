@@ -22,6 +22,6 @@ pub(crate) use indexes::index_parts;
 pub(crate) use jobs::Jobs;
 pub(crate) use log::{log_end, log_files};
 pub(crate) use prepared::find_prepared;
-pub(crate) use replication::upstream;
+pub(crate) use replication::{is_replica, upstream};
 pub(crate) use scan::{scan, unlogged_references};
 pub(crate) use view::Viewer;

@@ -56,7 +56,7 @@ pub(crate) async fn upstream(session: &mut Session) -> Result<Upstream> {
 }
 
 /// Whether the server replicates from another one. On MariaDB, a channel that is stopped does not count.
-pub(super) async fn is_replica(session: &mut Session) -> Result<bool> {
+pub(crate) async fn is_replica(session: &mut Session) -> Result<bool> {
     match session.server().flavor {
         Flavor::MariaDb => has_applier(session).await,
         Flavor::MySql => Ok(upstream(session).await? != Upstream::None),

@@ -10,6 +10,7 @@ mod baseline;
 mod command;
 mod config_log;
 mod convergence;
+mod cutover;
 mod error;
 mod events;
 mod fencing;
@@ -47,10 +48,12 @@ mod view;
 mod waiters;
 mod workload;
 
+pub use crate::store::CutoverCheck;
 pub use crate::{
     store::ConnectorStatus,
     worker::{Holds, VALIDATION_LABEL},
 };
+pub use cutover::Cutover;
 pub use error::HerderError;
 pub(crate) use events::EventLog;
 pub use handle::HerderHandle;

@@ -112,6 +112,7 @@ impl HerderHandle {
     pub(super) async fn forget_verifications(&self, sink: &str) {
         let (run, statuses) = (self.view.verifications.lock().remove(sink), &self.view.statuses);
         run.inspect(|run| run.cancel());
+        statuses.share(&statuses.notes.cutover_checks, sink, None).await;
         if statuses.notes.results.get(sink).is_some()
             && let Err(error) = statuses.write_notes(vec![statuses.notes.results.set(sink, None)]).await
         {

@@ -19,12 +19,12 @@ use levada_connector_api::{
     Action, Config, ConnectorError, DiagnosticKind, NodeSettings, Result, SourceOffset, SourcePartition, TaskSignal,
     TopicPartition, verify::TargetCheck,
 };
-use levada_connector_cdc::reconciler::TableRecord;
+use levada_connector_cdc::{mirror::cutover::Retirement, reconciler::TableRecord};
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
 use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
 use levada_telemetry::secrets;
 use levada_transforms::Chained;
-use levada_verify::{Control, Host, Obstacle, Source, SpillFile, Stages, TableReport};
+use levada_verify::{Control, Drained, Host, Obstacle, Source, SpillFile, Stages, TableReport};
 use std::sync::Arc;
 
 /// A spill file leaves this much disk space free, and a quarter of the space that was free at its creation.
@@ -73,12 +73,10 @@ impl Services {
     pub(super) fn verify(&self, name: &str, control: &Arc<Control>) -> Result<Compared> {
         let (registry, unregistered) = (self.view.registry(), Unregistered::default());
         let (plugins, sink) = (PluginStages::for_request(&registry), self.connector(name, &registry)?);
-        let options =
-            SinkTaskOptions::from_config(name, &sink.config, self.options.times, "connector-verify".to_owned());
-        let mut consumer = options.map_err(unusable)?.consumer;
-        consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
-        let bus = self.bus.for_connector(&sink.config).unwrap_or_else(|| Arc::clone(&self.bus));
-        let mut host = Worker { services: self, bus, consumer, sink, sources: Vec::new(), shared_topics: Vec::new() };
+        if self.view.current_health(name).diagnostics().any(|report| report.kind == Retirement::RETIRED) {
+            return Err(unusable("a cutover has retired the sink, so its target is no longer a copy"));
+        }
+        let mut host = self.host(sink)?;
         host.open_target()?;
         let of_kind = |kind: &str| {
             let is_of_kind =
@@ -144,6 +142,28 @@ impl Services {
             }
         }
         Ok(Compared { tables, baselines })
+    }
+
+    /// Waits until a sink has written everything that a source's database has committed.
+    pub(super) fn drain(&self, source: &str, sink: &str, control: &Control) -> Result<Drained> {
+        let registry = self.view.registry();
+        let (mut host, connector) = (self.host(self.connector(sink, &registry)?)?, self.connector(source, &registry)?);
+        let Factory::Source(create) = &connector.plugin.factory else { return Err(connector.not_verifiable()) };
+        let check = create()?.verifier(&connector.config)?.ok_or_else(|| connector.not_verifiable())?;
+        let stages = self.stages(&connector.config, &PluginStages::for_request(&registry), &Unregistered::default())?;
+        host.sources.push(connector);
+        let source = Source { name: source.to_owned(), topics: Vec::new(), retired_topics: Vec::new(), check, stages };
+        levada_verify::drain(&host, source, control)
+    }
+
+    /// The host of a run, without its sources.
+    fn host(&self, sink: Connector) -> Result<Worker<'_>> {
+        let options =
+            SinkTaskOptions::from_config(&sink.name, &sink.config, self.options.times, "connector-verify".to_owned());
+        let mut consumer = options.map_err(unusable)?.consumer;
+        consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
+        let bus = self.bus.for_connector(&sink.config).unwrap_or_else(|| Arc::clone(&self.bus));
+        Ok(Worker { services: self, bus, consumer, sink, sources: Vec::new(), shared_topics: Vec::new() })
     }
 
     /// Resolves and checks a connector's configuration, as the start of a task does.

@@ -9,7 +9,7 @@ use levada_connector_cdc::reconciler::OutdatedCopy;
 use levada_verify::{TableReport, Verdict};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::broadcast;
 
 const REQUEST: &str = "levada-request-";
@@ -49,6 +49,18 @@ impl LastVerification {
     pub(crate) fn differs(&self, source_table: &str) -> bool {
         self.sources.values().flatten().any(|name| name == source_table)
     }
+}
+
+/// A cutover's check that has found all rows equal. It has hashes in place of names, so that it fits one record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CutoverCheck {
+    /// The verified tables.
+    pub tables: BTreeSet<u32>,
+    /// The objects that it has listed.
+    pub findings: BTreeSet<u32>,
+    /// Whether it has also listed columns whose values were not compared.
+    pub has_uncompared: bool,
 }
 
 /// The problems of a task, for the other workers.
@@ -124,6 +136,7 @@ impl<T: Clone + PartialEq + Serialize + DeserializeOwned> PerConnector<T> {
 /// The replayed notes.
 pub(crate) struct Notes {
     pub results: PerConnector<LastVerification>,
+    pub cutover_checks: PerConnector<CutoverCheck>,
     /// What the connector's advice last found on its servers.
     pub warnings: PerConnector<Vec<Diagnostic>>,
     /// The ids of the dismissed findings, oldest first.
@@ -144,6 +157,7 @@ impl Default for Notes {
     fn default() -> Self {
         Self {
             results: PerConnector::new("levada-verification-"),
+            cutover_checks: PerConnector::new("levada-cutover-"),
             warnings: PerConnector::new("levada-warnings-"),
             dismissals: PerConnector::new("levada-dismissals-"),
             outdated: PerConnector::new("levada-outdated-"),
@@ -165,6 +179,7 @@ impl Notes {
     pub(super) fn apply(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let Some(key) = key.and_then(|key| std::str::from_utf8(key).ok()) else { return };
         self.results.apply(key, value);
+        self.cutover_checks.apply(key, value);
         self.warnings.apply(key, value);
         self.dismissals.apply(key, value);
         self.outdated.apply(key, value);

@@ -20,6 +20,14 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 /// Creates a mirror that has passed the checks. After a failure, neither connector exists.
 pub(super) async fn create(rest: &RestState, api: &Api, definition: &Definition) -> Result<()> {
+    if let Some(target) = rest.mirrors.databases.target(&definition.sink)?.cutover() {
+        let sink = definition.name.sink();
+        if rest.herder.inspect(&definition.sink, move |config| target.retirement(config, &sink)).await?.is_some() {
+            return Err(RestError::bad_request(
+                "target: a mirror of this name was cut over to it, so its rows are an application's; use another database",
+            ));
+        }
+    }
     let Err(error) = start(rest, api, definition).await else { return Ok(()) };
     // The source starts last, so there is no slot or publication to drop.
     let name = &definition.name;

@@ -9,6 +9,7 @@
 mod api;
 mod causes;
 mod checks;
+mod cutover;
 mod databases;
 mod definition;
 mod edit;

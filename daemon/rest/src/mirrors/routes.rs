@@ -1,13 +1,15 @@
 //! The handlers of `/v1/mirrors`.
 
-use super::{api::Api, checks, definition::Definition, edit::Edit, lifecycle, name::MirrorName, status};
+use super::{
+    api::Api, checks, cutover::Steps, definition::Definition, edit::Edit, lifecycle, name::MirrorName, status,
+};
 use crate::{
     RestState, body,
     error::RestError,
-    extract::{JsonBody, Params},
+    extract::{JsonBody, OptionalJsonBody, Params},
     v1::{
-        Mirror, MirrorEdit, MirrorEditPlan, MirrorFinding, MirrorMigration, MirrorPlan, MirrorRemoval, MirrorRequest,
-        MirrorSettings, MirrorSource,
+        CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult, Mirror, MirrorEdit, MirrorEditPlan,
+        MirrorFinding, MirrorMigration, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSettings, MirrorSource,
     },
 };
 use axum::{
@@ -170,4 +172,41 @@ pub(crate) async fn source(State(rest): State<RestState>, params: Params) -> Res
         slot_bytes: survey.slot_bytes,
         tables: survey.tables.iter().map(checks::planned).collect(),
     }))
+}
+
+fn cutover_steps(rest: RestState, params: &Params, headers: &HeaderMap) -> Result<Steps> {
+    let api = Api::new(&rest, headers);
+    Steps::new(rest, api, name(params)?)
+}
+
+/// `GET /v1/mirrors/{mirror}/cutover`.
+pub(crate) async fn cutover_plan(
+    State(rest): State<RestState>,
+    params: Params,
+    headers: HeaderMap,
+) -> Result<Json<CutoverPlan>> {
+    Box::pin(cutover_steps(rest, &params, &headers)?.plan(None)).await.map(Json)
+}
+
+/// `POST /v1/mirrors/{mirror}/cutover/check`.
+pub(crate) async fn check_cutover(
+    State(rest): State<RestState>,
+    params: Params,
+    headers: HeaderMap,
+    JsonBody(body): JsonBody,
+) -> Result<Json<CutoverPlan>> {
+    let (steps, request) = (cutover_steps(rest, &params, &headers)?, body::typed::<CutoverCheckRequest>(body)?);
+    Box::pin(steps.plan(Some(&request.verification))).await.map(Json)
+}
+
+/// `POST /v1/mirrors/{mirror}/cutover`.
+pub(crate) async fn cut_over(
+    State(rest): State<RestState>,
+    params: Params,
+    headers: HeaderMap,
+    OptionalJsonBody(body): OptionalJsonBody,
+) -> Result<Json<CutoverResult>> {
+    let steps = cutover_steps(rest, &params, &headers)?;
+    let request = body::typed::<Option<CutoverRequest>>(body.unwrap_or_default())?.unwrap_or_default();
+    uninterrupted(Box::pin(async move { steps.cut_over(&request).await.map(Json) })).await
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 use axum::http::StatusCode;
 use levada_connector_api::Progress;
-use levada_connector_cdc::{consistency::Report, reconciler::MirrorFacts};
+use levada_connector_cdc::{consistency::Report, mirror::cutover::Retirement, reconciler::MirrorFacts};
 use serde_json::Value;
 
 /// The healths from worst to best. In the first [`NOT_RUNNING`], no record moves.
@@ -50,6 +50,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     }
     let ages: Option<Vec<_>> =
         tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.age_ms).collect();
+    let is_retired = of_sink.problems.iter().any(|problem| problem.diagnostic.kind == Retirement::RETIRED);
     Ok(Mirror {
         name: name.to_string(),
         source: source_config.as_ref().map(|config| databases.address(config)).unwrap_or_default(),
@@ -57,7 +58,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
         health: HEALTHS[worst].to_owned(),
         causes: causes::lines(&of_source, &of_sink),
         problems: causes_of(&of_source).chain(causes_of(&of_sink)).cloned().collect(),
-        phase: facts.progress.phase.clone(),
+        phase: if is_retired { "cut over".to_owned() } else { facts.progress.phase.clone() },
         lag: positions.map(|positions| positions.lag()),
         age_ms: ages.into_iter().flatten().max(),
         slot_bytes: slot.and_then(|gauge| u64::try_from(gauge.value).ok()),

@@ -94,6 +94,9 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/mirrors/{mirror}/migrations" => mirrors::routes::migrations, Read, CatchUp;
     // Needs the operate role, because it connects to the database.
     GET    "/v1/mirrors/{mirror}/source" => mirrors::routes::source, Operate, CatchUp;
+    GET    "/v1/mirrors/{mirror}/cutover" => mirrors::routes::cutover_plan, Admin, CatchUp;
+    POST   "/v1/mirrors/{mirror}/cutover" => mirrors::routes::cut_over, Admin, FirstWorker;
+    POST   "/v1/mirrors/{mirror}/cutover/check" => mirrors::routes::check_cutover, Admin, FirstWorker;
     GET    "/v1/topics" => topics::list, Read, Local;
     POST   "/v1/topics" => topics::create, Admin, Local;
     GET    "/v1/topics/{topic}" => topics::get, Read, Local;

@@ -5,6 +5,7 @@
 //! members, so that the CLI works with older and newer servers. Requests reject unknown members.
 
 mod connectors;
+mod cutover;
 mod dead_letters;
 mod log;
 mod mirrors;
@@ -16,6 +17,7 @@ pub use connectors::{
     Dismissal, FINDING_HEADER, LogLine, Problem, SnapshotProgress, VerificationSummary,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
+pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
 pub(crate) use dead_letters::ConnectorDeadLetters;
 pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
 pub use levada_connect::{

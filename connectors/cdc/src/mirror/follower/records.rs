@@ -35,7 +35,14 @@ pub(super) fn interrupts_reload(record: &SinkRecord) -> bool {
     !record.value.is_null() && Reload::of(&record.headers).is_none()
 }
 
-pub(super) fn is_repair(record: &SinkRecord) -> bool {
+/// The `op` of a change event.
+pub(in crate::mirror) fn operation(record: &SinkRecord) -> Option<&str> {
+    let Value::Struct(event) = &record.value else { return None };
+    let Value::String(op) = event.values.get(event.schema.field("op")?.0)? else { return None };
+    Some(op.as_str())
+}
+
+pub(in crate::mirror) fn is_repair(record: &SinkRecord) -> bool {
     record.headers.iter().any(|header| *header.key == *REPAIR_HEADER)
 }
 
@@ -46,7 +53,7 @@ pub(super) fn is_snapshot(record: &SinkRecord) -> bool {
 }
 
 /// The qualified name of the source's table, if the record describes it.
-pub(super) fn source_table(record: &SinkRecord) -> Option<String> {
+pub fn source_table(record: &SinkRecord) -> Option<String> {
     let schema = record.value_schema.clone().or_else(|| announced_schema(&record.headers)?.ok())?;
     let description = Description::of(&schema).or_else(|| Description::of(&schema.field("after")?.1.schema))?;
     Some(description.ok()?.qualified())

@@ -5,7 +5,7 @@ use super::{
     check::{self, Checks, Level},
     config::{config_def, ignored, native_types_advice, preset_defaults, rounding_advice, unsupported},
     mirror::{self, Mirroring},
-    preview, task,
+    preview, retired,
     verify::{self, Verify},
     written,
 };
@@ -44,7 +44,7 @@ impl EntryPoints {
     pub fn of<D: Mirroring + Checks + Verify>() -> Self {
         Self {
             findings: check::findings::<D>,
-            start_task: task::start::<D>,
+            start_task: retired::start::<D>,
             alter_offsets: mirror::alter_offsets::<D>,
             written_offsets: written::offsets::<D>,
             preview: preview::writes::<D>,

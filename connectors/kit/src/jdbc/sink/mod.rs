@@ -41,6 +41,8 @@ pub mod native;
 pub mod plan;
 mod plan_cache;
 pub mod preview;
+mod retired;
+pub mod retirement;
 pub mod retry;
 pub mod route;
 mod session;

@@ -52,7 +52,7 @@ fn subscribes(subscription: &ConsumerOptions, topic: &str) -> bool {
 }
 
 /// All sinks, as one source sees them.
-pub(super) struct Consumers<'a> {
+pub(in crate::herder) struct Consumers<'a> {
     view: &'a View,
     source: &'a str,
     prefix: Option<String>,
@@ -62,7 +62,7 @@ pub(super) struct Consumers<'a> {
 }
 
 impl<'a> Consumers<'a> {
-    pub(super) async fn of(herder: &'a HerderHandle, source: &'a str) -> Self {
+    pub(in crate::herder) async fn of(herder: &'a HerderHandle, source: &'a str) -> Self {
         let (view, options, profile) = (&*herder.view, &herder.options, herder.current_profile(source).await);
         let (own, written, mut sinks) =
             (view.effective_config(source).unwrap_or_default(), view.topics(source), Vec::new());
@@ -88,7 +88,7 @@ impl<'a> Consumers<'a> {
     }
 
     /// Whether a record belongs to the source's current `topic.prefix`.
-    pub(super) fn is_current(&self, record: &TableRecord) -> bool {
+    pub(in crate::herder) fn is_current(&self, record: &TableRecord) -> bool {
         self.prefix.as_ref().is_none_or(|prefix| *prefix == record.server)
     }
 
@@ -110,7 +110,7 @@ impl<'a> Consumers<'a> {
     }
 
     /// A table with its reviews, and the sinks that keep it by key.
-    pub(super) fn facts(&self, record: &TableRecord) -> TableFacts {
+    pub(in crate::herder) fn facts(&self, record: &TableRecord) -> TableFacts {
         let (view, is_mirror) = (self.view, self.view.is_mirror(self.source));
         let keyed = |Sink { name, compares, gaps, obstacles, .. }: &Sink| KeyedSink {
             name: name.clone(),

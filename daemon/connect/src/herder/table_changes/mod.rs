@@ -15,4 +15,5 @@ mod resync;
 mod watch;
 
 pub(super) use comparison::record_verification;
+pub(super) use consumers::Consumers;
 pub use resync::ResyncError;

@@ -23,7 +23,7 @@ pub use ddl::{Actual, ActualColumn, Alteration, Definition};
 pub use driver::{Mirroring, blocking_views};
 pub(super) use indexes::Indexer;
 pub(super) use position::Positions;
-pub(super) use state::alter_offsets;
+pub(super) use state::{alter_offsets, read_retirement};
 pub(super) use stops::Stops;
 pub(super) use tables::Tables;
 pub(super) use transaction::Transaction;

@@ -13,11 +13,13 @@ use crate::jdbc::{
         database::{DriverResult, SinkError},
         ledger,
         naming::TableName,
+        retirement::Fence,
     },
 };
 use crate::{
     debezium::mirror::{
         Description,
+        cutover::Retirement,
         follower::{Side, Standing, TableError, TargetCopy},
     },
     problems::Problems,
@@ -105,6 +107,18 @@ pub(super) fn quoted(backend: Backend, name: &TableName) -> String {
     TableId { schema: name.schema.clone().unwrap_or_default(), name: name.name.clone() }.quoted_for(backend)
 }
 
+/// The cutover that has retired a sink, if any.
+pub(in crate::jdbc::sink) async fn read_retirement<D: Mirroring>(
+    database: &D,
+    connection: &mut D::Connection,
+    connector: &str,
+) -> DriverResult<Option<Retirement>, D> {
+    let fence = Fence::new(database.settings(), connector)?.filter(|_| D::backend(connection) == Backend::Postgres);
+    let Some(sql) = fence.map(|fence| fence.query(|text| D::literal(connection, text))) else { return Ok(None) };
+    let rows = D::query(connection, "the cutover cannot be looked up", &sql).await?;
+    Ok(rows.iter().flatten().next().map(|comment| Fence::parse(comment)))
+}
+
 /// Changes stored offsets while no task runs. A reset of all offsets also gives up the mirrored tables.
 pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
     dialect: Dialect,
@@ -117,6 +131,10 @@ pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
     database.run_alteration(Box::pin(async {
         let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
         if let Some(store) = &store {
+            // A retired sink keeps its tables, so that no other mirror adopts them.
+            if read_retirement(&database, &mut connection, connector).await?.is_some() {
+                return Ok(());
+            }
             store.check_owner(&database, &mut connection).await?;
             Positions::new(database.settings(), connector)?.clear(&database, &mut connection).await?;
         }

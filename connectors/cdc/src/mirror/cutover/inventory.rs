@@ -1,0 +1,169 @@
+//! The objects of a database, in terms that two databases share.
+
+use levada_connector_api::Diagnostic;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fmt};
+
+/// The schema and the name of a table or a sequence, unquoted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub struct Name(pub String, pub String);
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.0, self.1)
+    }
+}
+
+/// The kinds of objects, in an order in which they can be created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ObjectKind {
+    /// Data that no mirror copies, such as large objects.
+    #[default]
+    Data,
+    /// An extension.
+    Extension,
+    /// An enum type or a domain.
+    Type,
+    /// A sequence, or the counter of a column.
+    Sequence,
+    /// A function or a procedure.
+    Function,
+    /// The partition key of a table.
+    Partitioning,
+    /// A column with its type and collation.
+    Column,
+    /// A column's `NOT NULL`.
+    NotNull,
+    /// A column's default, identity or generation expression.
+    Default,
+    /// A primary key, or a unique, check or exclusion constraint.
+    Constraint,
+    /// An index that belongs to no constraint.
+    Index,
+    /// A foreign key.
+    ForeignKey,
+    /// A view.
+    View,
+    /// A trigger.
+    Trigger,
+    /// A row security policy.
+    Policy,
+}
+
+impl ObjectKind {
+    /// The name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Data => "data",
+            Self::Extension => "extension",
+            Self::Type => "type",
+            Self::Sequence => "sequence",
+            Self::Function => "function",
+            Self::Partitioning => "partitioning",
+            Self::Column => "column",
+            Self::NotNull => "not null",
+            Self::Default => "default",
+            Self::Constraint => "constraint",
+            Self::Index => "index",
+            Self::ForeignKey => "foreign key",
+            Self::View => "view",
+            Self::Trigger => "trigger",
+            Self::Policy => "policy",
+        }
+    }
+}
+
+/// Something that an application may depend on.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Object {
+    /// What it is.
+    pub kind: ObjectKind,
+    /// The table that it belongs to.
+    pub table: Option<Name>,
+    /// Its name, or that of its column.
+    pub name: String,
+    /// What identifies it in any database: the columns of an index or a key, joined by commas, and otherwise its name.
+    pub signature: String,
+    /// Whether it is an index or a constraint that keeps its columns unique.
+    pub is_unique: bool,
+    /// The table that a foreign key references.
+    pub references: Option<Name>,
+    /// Its definition in the database's own dialect. For [`ObjectKind::Data`], what is missing.
+    pub definition: String,
+    /// The statement that creates it.
+    pub create: Option<String>,
+    /// The statement that drops it, if that loses no data and `create` cannot replace it.
+    pub drop: Option<String>,
+    /// For an index, the start of the statement that renames it.
+    pub rename: Option<String>,
+}
+
+impl Object {
+    /// The data of this column, if the mirror masks or excludes it.
+    pub fn hidden(&self) -> Self {
+        let definition = "the mirror masks or excludes its values".to_owned();
+        Self { table: self.table.clone(), name: self.name.clone(), definition, ..Self::default() }
+    }
+}
+
+/// The [`Object::signature`] of a foreign key.
+pub fn foreign_key_signature(columns: &[&str], referenced: &[&str]) -> String {
+    format!("{}>{}", columns.join(","), referenced.join(","))
+}
+
+/// A generator of numbers.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Sequence {
+    /// Its name. A table's own counter has that of the table.
+    pub name: Name,
+    /// The columns that own it or take their defaults from it.
+    pub columns: Vec<(Name, String)>,
+    /// The difference between two values.
+    pub increment: i64,
+    /// Its least and its greatest value.
+    pub range: (i64, i64),
+    /// The statement that creates it, unless its column does.
+    pub create: Option<String>,
+    /// The statement that grants the privileges on it that the mirror lacks.
+    pub grant: Option<String>,
+}
+
+/// The state of a sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The last value, or the next one.
+    pub value: i128,
+    /// Whether `value` has been handed out.
+    pub is_used: bool,
+}
+
+/// What a database has.
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    /// The dialect of its definitions and statements. They are compared only within one dialect.
+    pub dialect: &'static str,
+    /// All tables, whether or not they are mirrored.
+    pub tables: Vec<Name>,
+    /// Its other objects.
+    pub objects: Vec<Object>,
+    /// Its sequences.
+    pub sequences: Vec<Sequence>,
+    /// In a target, the name for each name of the source.
+    pub names: BTreeMap<Name, Name>,
+    /// What prevents a cutover, each with its fix.
+    pub obstacles: Vec<Diagnostic>,
+}
+
+/// What changes while an application writes to a source.
+#[derive(Clone, Debug, Default)]
+pub struct Activity {
+    /// The open write transactions and prepared transactions, each in words.
+    pub writers: Vec<String>,
+    /// The sequences that can be read.
+    pub positions: BTreeMap<Name, Position>,
+    /// Why writers may go unseen, each with its fix.
+    pub obstacles: Vec<Diagnostic>,
+}

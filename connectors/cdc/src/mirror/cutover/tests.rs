@@ -1,0 +1,42 @@
+//! Tests of the comparison.
+
+use super::*;
+
+fn name(name: &str) -> Name {
+    Name("s".to_owned(), name.to_owned())
+}
+
+fn sequence(own: &str, table: &str) -> Sequence {
+    let columns = vec![(name(table), "id".to_owned())];
+    Sequence { name: name(own), columns, increment: 1, range: (1, 100), ..Sequence::default() }
+}
+
+fn compared(source: Vec<Sequence>, target: Vec<Sequence>, value: i128) -> Comparison {
+    let positions = source.iter().map(|own| (own.name.clone(), Position { value, is_used: true })).collect();
+    let [source, target] = [source, target].map(|sequences| Inventory {
+        tables: vec![name("t"), name("excluded")],
+        sequences,
+        ..Inventory::default()
+    });
+    compare(&source, &Activity { positions, ..Activity::default() }, &target, &["s.t".to_owned()].into())
+}
+
+#[test]
+fn a_sequence_follows_its_column_and_those_of_other_tables_stay() {
+    let source = vec![sequence("a", "t"), sequence("b", "excluded")];
+    let result = compared(source, vec![sequence("a", "excluded"), sequence("b", "t")], 7);
+    assert_eq!(result.values, [SequenceValue::Position(name("b"), Position { value: 7, is_used: true })]);
+    assert_eq!(result.findings.iter().map(|finding| &*finding.object).collect::<Vec<_>>(), ["s.excluded"]);
+}
+
+#[test]
+fn a_sequence_without_a_counterpart_is_set_past_its_column() {
+    let result = compared(Vec::new(), vec![sequence("a", "t")], 0);
+    assert_eq!(result.values, [SequenceValue::PastColumn(name("a"), (name("t"), "id".to_owned()))]);
+}
+
+#[test]
+fn only_a_value_past_the_end_of_the_range_is_an_obstacle() {
+    let obstacles = |value| compared(vec![sequence("a", "t")], vec![sequence("a", "t")], value).obstacles.len();
+    assert_eq!([0, 100, 101].map(obstacles), [0, 0, 1]);
+}

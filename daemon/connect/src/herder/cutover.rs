@@ -1,0 +1,59 @@
+//! The worker's part of a cutover: it drains a mirror, and keeps the result of its check.
+
+use super::{error::HerderError, handle::HerderHandle, table_changes::Consumers, verify_host::Services};
+use crate::store::CutoverCheck;
+use levada_connector_cdc::reconciler::TableRecord;
+use levada_converters::BuiltinRegistry;
+use levada_telemetry::secrets;
+use levada_verify::{Control, Drained, Report, Request};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// The two connectors of a mirror that is cut over. They may run on any worker.
+#[derive(Clone)]
+pub struct Cutover {
+    /// This worker.
+    pub herder: HerderHandle,
+    /// The source's name.
+    pub source: String,
+    /// The sink's name.
+    pub sink: String,
+}
+
+impl Cutover {
+    /// The last check, unless it has failed.
+    pub fn check(&self) -> Option<CutoverCheck> {
+        self.herder.view.statuses.notes.cutover_checks.get(&self.sink)
+    }
+
+    /// Stores or removes it.
+    pub async fn set_check(&self, check: Option<CutoverCheck>) -> Result<(), HerderError> {
+        let statuses = &self.herder.view.statuses;
+        Ok(statuses.write_notes(vec![statuses.notes.cutover_checks.set(&self.sink, check)]).await?)
+    }
+
+    /// Waits until the sink has written the source's last commit.
+    pub async fn drain(&self, timeout_ms: u64, schemas: BuiltinRegistry) -> Result<Drained, HerderError> {
+        let Self { herder, source, sink } = self.clone();
+        let (view, bus, offsets) =
+            (Arc::clone(&herder.view), Arc::clone(&herder.bus), Arc::clone(&herder.offset_store));
+        let services = Services { view, bus, offsets, options: Arc::clone(&herder.options), schemas };
+        let control = Control::new(Request { timeout_ms: Some(timeout_ms), ..Request::default() }, Report::default());
+        let (sender, receiver) = oneshot::channel();
+        levada_env::thread::spawn("cutover", move || drop(sender.send(services.drain(&source, &sink, &control))))
+            .map_err(|error| HerderError::Plugin(format!("no thread can be started: {error}")))?;
+        let outcome = receiver.await.map_err(|_| HerderError::Plugin("the wait for the sink panicked".to_owned()))?;
+        outcome.map_err(|error| HerderError::Plugin(secrets::masked(&error.message).into_owned()))
+    }
+
+    /// The tables whose topics do not account for all their rows. Unlike the health, this reads the source's latest offsets.
+    pub async fn unsettled_tables(&self) -> Result<Vec<String>, HerderError> {
+        let offsets = self.herder.offset_store.all(&self.source).await?;
+        let consumers = Consumers::of(&self.herder, &self.source).await;
+        let current = TableRecord::all(&offsets).filter(|record| !record.is_gone && consumers.is_current(record));
+        Ok(current
+            .filter(|record| !consumers.facts(record).is_settled(&self.sink))
+            .map(|record| record.table)
+            .collect())
+    }
+}

@@ -1,0 +1,168 @@
+//! The check and the cutover. The retirement in the target is the only step that cannot be undone, and each step can be repeated.
+
+use super::rules;
+use crate::{
+    RestState,
+    error::RestError,
+    mirrors::{api::Api, lifecycle, name::MirrorName, status},
+    v1::{CutoverPlan, CutoverRequest, CutoverResult, Mirror},
+};
+use axum::http::{Method, StatusCode};
+use levada_connect::{herder::Cutover, schemas::for_converters};
+use levada_connector_api::{Config, Remedy};
+use levada_connector_cdc::mirror::cutover::{
+    Activity, Comparison, CutoverSource, CutoverTarget, Inventory, Retirement, compare,
+};
+use levada_env::{Clock, RealClock};
+use levada_verify::Report;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::sync::Arc;
+
+type Result<T, E = RestError> = std::result::Result<T, E>;
+
+/// The default and the maximum of the wait for the sink. The cutover has to end within the timeout of its request.
+const MAX_WAIT_MS: u64 = 60_000;
+
+/// One request's work on a mirror.
+pub(in crate::mirrors) struct Steps {
+    rest: RestState,
+    api: Api,
+    name: MirrorName,
+    worker: Cutover,
+    source: (&'static dyn CutoverSource, Config),
+    target: (&'static dyn CutoverTarget, Config),
+}
+
+fn require_none(obstacles: impl IntoIterator<Item = String>) -> Result<()> {
+    let lines = Vec::from_iter(obstacles);
+    if lines.is_empty() { Ok(()) } else { Err(RestError::new(StatusCode::CONFLICT, lines.join("\n"))) }
+}
+
+impl Steps {
+    pub(in crate::mirrors) fn new(rest: RestState, api: Api, name: MirrorName) -> Result<Self> {
+        let ((source, sink), databases) = (lifecycle::complete(&rest, &name)?, rest.mirrors.databases);
+        let Some((from, to)) = databases.source(&source)?.cutover().zip(databases.target(&sink)?.cutover()) else {
+            return Err(RestError::bad_request(format!(
+                "mirror {name} cannot be cut over: that needs a PostgreSQL target"
+            )));
+        };
+        let worker = Cutover { herder: rest.herder.clone(), source: name.source(), sink: name.sink() };
+        Ok(Self { rest, api, name, worker, source: (from, source), target: (to, sink) })
+    }
+
+    /// Compares the catalogs. With a verification of the rows this is a check, which is remembered. Neither database is changed.
+    pub(in crate::mirrors) async fn plan(&self, verification: Option<&str>) -> Result<CutoverPlan> {
+        require_none(self.retirement().await?.map(|_| format!("mirror {} is already cut over", self.name)))?;
+        let (mirror, (source, target)) = (self.status().await?, self.inventories().await?);
+        let tables = rules::tables(&mirror);
+        let Comparison { mut findings, values, obstacles } =
+            compare(&source, &self.activity().await?, &target, &tables);
+        let mut obstacles: Vec<_> = obstacles.iter().map(ToString::to_string).collect();
+        if let Some(id) = verification.map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC)) {
+            let report: Report =
+                self.api.get(&format!("/v1/connectors/{}/verifications?id={id}", self.worker.sink)).await?;
+            let (unverified, uncompared) = (rules::unverified(&mirror, &report), rules::uncompared(&report));
+            // The cutover finds the other obstacles again, so their fixes need no new verification.
+            let check = unverified.is_empty().then(|| rules::stored(&mirror, &findings, !uncompared.is_empty()));
+            self.worker.set_check(check).await?;
+            findings.extend(uncompared);
+            obstacles.extend(unverified);
+        }
+        obstacles.extend(rules::out_of_step(&mirror));
+        Ok(CutoverPlan { name: mirror.name, tables: tables.len(), sequences: values.len(), findings, obstacles })
+    }
+
+    /// Retires the sink, unless an earlier request has.
+    pub(in crate::mirrors) async fn cut_over(&self, request: &CutoverRequest) -> Result<CutoverResult> {
+        let timeout_ms = request.timeout_ms.unwrap_or(MAX_WAIT_MS);
+        if !(1..=MAX_WAIT_MS).contains(&timeout_ms) {
+            return Err(RestError::bad_request(format!(
+                "timeout_ms is {timeout_ms}, and must be from 1 to {MAX_WAIT_MS}"
+            )));
+        }
+        let _changing = self.rest.mirrors.changing.lock().await;
+        let (retirement, was_retired) = match self.retirement().await? {
+            Some(stored) => (stored, true),
+            None => match Box::pin(self.retire(request.accept, timeout_ms)).await {
+                Ok(retirement) => (retirement, false),
+                Err(error) => (self.after_failure(error).await?, false),
+            },
+        };
+        // The target already rejects the running tasks. Their successors report later writes.
+        let restart = format!("/connectors/{}/restart?includeTasks=true", self.worker.sink);
+        self.api.change(Method::POST, &restart, None).await.map_err(|error| {
+            let text =
+                format!("the sink is retired, but was not restarted: {}; run the cutover again", error.message());
+            RestError::new(error.status(), text)
+        })?;
+        let instruction =
+            "The mirror keeps reading the source, and reports later writes there. To release the source, run";
+        Ok(CutoverResult {
+            name: self.name.to_string(),
+            target: self.rest.mirrors.databases.address(&self.target.1),
+            retired_ms: retirement.at_ms,
+            was_retired,
+            sequences: retirement.sequences,
+            next_steps: vec![Remedy::levada(instruction, "mirrors remove", &[self.name.as_str()], &[])],
+        })
+    }
+
+    async fn retire(&self, accepts: bool, timeout_ms: u64) -> Result<Retirement> {
+        let (mirror, before, check) = (self.status().await?, self.activity().await?, self.worker.check());
+        let unchecked = rules::unchecked(&mirror, check.as_ref(), &[], accepts);
+        require_none([unchecked, rules::out_of_step(&mirror), rules::in_use(&before, &before)].concat())?;
+
+        // The catalogs are read during the wait. A migration that starts later is a writer that was not stopped.
+        let schemas = for_converters(Arc::clone(&self.rest.schemas), tokio::runtime::Handle::current());
+        let (drained, inventories) = tokio::join!(self.worker.drain(timeout_ms, schemas), self.inventories());
+        let (mut drained, (source, target)) = (drained?, inventories?);
+        let (now, mirror) = (self.activity().await?, self.status().await?);
+        let topics = || mirror.tables.iter().filter_map(|table| Some((table.topic.as_ref()?, &table.table)));
+        let busy = topics().filter(|(topic, _)| drained.busy_topics.contains(*topic));
+        let busy = busy.map(|(_, table)| format!("table {table} has changed"));
+        require_none(rules::listing("the source is still being written to", busy))?;
+        require_none([rules::in_use(&before, &now), rules::out_of_step(&mirror)].concat())?;
+        let unsettled = self.worker.unsettled_tables().await?;
+        require_none(rules::listing("tables are out of step until the mirror has corrected them", unsettled))?;
+        let Comparison { findings, values, obstacles } = compare(&source, &now, &target, &rules::tables(&mirror));
+        let unchecked = rules::unchecked(&mirror, check.as_ref(), &findings, accepts);
+        require_none(obstacles.iter().map(ToString::to_string).chain(unchecked))?;
+
+        let end_offsets = topics().filter_map(|(topic, _)| drained.end_offsets.remove_entry(topic)).collect();
+        let retirement = Retirement { at_ms: RealClock.wall_ms(), sequences: values.len(), end_offsets };
+        let (database, sink) = (self.target.0, self.name.sink());
+        let store = move |config: &Config| database.retire(config, &sink, &values, &retirement).map(|()| retirement);
+        Ok(self.rest.herder.inspect(&self.target.1, store).await?)
+    }
+
+    /// The response to a commit may have been lost, so only the target knows the outcome.
+    async fn after_failure(&self, error: RestError) -> Result<Retirement> {
+        let outcome = match self.retirement().await {
+            Ok(Some(retirement)) => return Ok(retirement),
+            Ok(None) => "the cutover has not happened, and mirroring continues",
+            Err(_) => "the target does not say whether the cutover has happened, so run it again",
+        };
+        Err(RestError::new(error.status(), format!("{outcome}: {}", error.message())))
+    }
+
+    async fn status(&self) -> Result<Mirror> {
+        Box::pin(status::describe(&self.rest, &self.api, &self.name)).await
+    }
+
+    async fn retirement(&self) -> Result<Option<Retirement>> {
+        let (database, sink) = (self.target.0, self.name.sink());
+        Ok(self.rest.herder.inspect(&self.target.1, move |config| database.retirement(config, &sink)).await?)
+    }
+
+    async fn activity(&self) -> Result<Activity> {
+        let database = self.source.0;
+        Ok(self.rest.herder.inspect(&self.source.1, move |config| database.activity(config)).await?)
+    }
+
+    async fn inventories(&self) -> Result<(Inventory, Inventory)> {
+        let (herder, from, to) = (&self.rest.herder, self.source.0, self.target.0);
+        let source = herder.inspect(&self.source.1, move |config| from.inventory(config)).await?;
+        let names: Vec<_> = source.tables.iter().chain(source.sequences.iter().map(|one| &one.name)).cloned().collect();
+        Ok((source, herder.inspect(&self.target.1, move |config| to.inventory(config, &names)).await?))
+    }
+}
