@@ -2184,6 +2184,7 @@ components:
     Forbidden: {description: "Records of internal topics; the message says what to use instead", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     NotFound: {description: Not found, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     Conflict: {description: "It exists already, or is in use; the message names the conflict", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
+    NoCutover: {description: The state of the mirror or of its databases prevents the request, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     NotRunning: {description: "The connector is not running, or has not processed earlier requests yet", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     NoAuthorizer: {description: "`authorizer.class.name` is not set", content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}
     NoSignals: {description: The connector does not support snapshots, content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}}

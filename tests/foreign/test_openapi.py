@@ -144,8 +144,9 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("POST", "/v1/mirrors", mirror).status == 400
     for method, path in (("GET", "absent"), ("DELETE", "absent"), ("GET", "absent/source")):
         assert worker.call(method, f"/v1/mirrors/{path}").status == 404
-    for method, part in (("PUT", "pause"), ("PUT", "resume"), ("GET", "settings"), ("GET", "migrations")):
+    for method, part in (("PUT", "pause"), ("PUT", "resume"), ("GET", "settings"), ("GET", "migrations"), ("GET", "cutover"), ("POST", "cutover")):
         assert worker.call(method, f"/v1/mirrors/none/{part}").status == 404
+    assert worker.call("POST", "/v1/mirrors/none/cutover/check", {"verification": "0"}).status == 404
     assert [worker.call("PATCH", "/v1/mirrors/none", body).status for body in ({}, {"schema_prefix": "a_"})] == [404, 400]
     assert worker.get("/v1/diagnostics").status == 200
     other = unique("openapi")
