@@ -90,7 +90,7 @@ class Mirror:
     def sink_health(self) -> str:
         return str(self.rest.get(f"/v1/connectors/{self.name}-sink/health").text)
 
-    def wait(self, probe: Callable[[], object], expected: object = True) -> None:  # noqa: FBT002
+    def wait(self, probe: Callable[[], object], expected: object = True) -> None:
         levada.wait_for(lambda: probe() == expected, 90, lambda: f"{expected}, not {probe()}\n{self.status()}\n{self.sink_health()}\n{self.node.log_tail()}")
 
     def wait_in_step(self) -> None:
