@@ -103,7 +103,7 @@ fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) ->
     let text = Value::Object(signal).to_string();
     let (mut taken, mut rejection) = (false, SignalError::NotRunning);
     for (_, task) in view.running_tasks().into_iter().filter(|(id, _)| &*id.connector == name) {
-        match task.signal(TaskSignal { id: id.clone(), text: text.clone(), next: None }) {
+        match task.signal_once(TaskSignal { id: id.clone(), text: text.clone(), next: None }, kind) {
             Ok(()) => taken = true,
             Err(error) => rejection = error,
         }

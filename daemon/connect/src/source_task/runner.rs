@@ -192,6 +192,9 @@ impl Runner {
     fn end(mut self: Box<Self>, result: Result<(), TaskFailure>) -> Result<Next, TaskFailure> {
         let finished = self.finish();
         self.task.call("stop", |task| task.stop());
+        if let Some(lost) = self.shared.inbox.lost() {
+            self.shared.runtime.listener.gap_found(&self.shared.id, &lost);
+        }
         result.and(finished).map(|()| Next::Ended)
     }
 

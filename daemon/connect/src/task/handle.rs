@@ -160,6 +160,12 @@ impl TaskHandle {
         self.shared.signal_task(signal)
     }
 
+    /// Queues a signal of the type `kind`, and reports it if the task ends before its next commit.
+    pub(crate) fn signal_once(&self, signal: TaskSignal, kind: &str) -> Result<(), SignalError> {
+        let id = signal.id.clone();
+        self.signal(signal).map(|()| self.shared.inbox.watch(id, kind))
+    }
+
     /// Derived health.
     pub fn health(&self) -> TaskHealth {
         self.shared.health()

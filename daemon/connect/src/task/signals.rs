@@ -1,11 +1,12 @@
 //! The queue of signals for a running task, from the REST interface and from a topic. It is bounded in bytes.
 
-use levada_connector_api::{SignalCheck, TaskSignal};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SignalCheck, TaskSignal};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The capacity of a task's queue in bytes. A single signal always fits.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
+const SIGNAL_LOST: DiagnosticKind = DiagnosticKind::new("signal_lost", Impact::None);
 
 /// Why a task can't be signalled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +36,8 @@ struct State {
     started: bool,
     waiting: Vec<TaskSignal>,
     bytes: usize,
+    /// The id and the type of a user's last signal, until a commit has followed it.
+    watched: Option<(String, String)>,
 }
 
 impl Signals {
@@ -75,6 +78,25 @@ impl Signals {
         state.bytes += bytes;
         state.waiting.push(signal);
         Ok(())
+    }
+
+    /// Notes that nobody will repeat the queued signal `id`.
+    pub(crate) fn watch(&self, id: String, kind: &str) {
+        self.0.lock().watched = Some((id, kind.to_owned()));
+    }
+
+    /// Notes that the task's offsets were committed.
+    pub(crate) fn committed(&self) {
+        let State { watched, waiting, .. } = &mut *self.0.lock();
+        watched.take_if(|(id, _)| waiting.iter().all(|signal| signal.id != *id));
+    }
+
+    /// The report for a task that has ended without a commit after a watched signal.
+    pub(crate) fn lost(&self) -> Option<Diagnostic> {
+        let (id, kind) = self.0.lock().watched.take()?;
+        let text =
+            format!("the task ended before it had stored its last signals, up to {kind} with the id {id}; resend them");
+        Some(Diagnostic::note(text).with_kind(SIGNAL_LOST).with_occurrence(id))
     }
 
     /// Takes all queued signals.

@@ -431,4 +431,8 @@ impl RunningTask for TaskHandle {
     fn signal(&self, signal: TaskSignal) -> Result<(), SignalError> {
         Self::signal(self, signal)
     }
+
+    fn signal_once(&self, signal: TaskSignal, kind: &str) -> Result<(), SignalError> {
+        Self::signal_once(self, signal, kind)
+    }
 }

@@ -69,6 +69,10 @@ pub trait RunningTask: Send + Sync {
     fn signal(&self, _signal: TaskSignal) -> Result<(), SignalError> {
         Err(SignalError::NotTaken)
     }
+    /// Queues a user's signal of this type, which nobody repeats. It is reported if the task ends before its next commit.
+    fn signal_once(&self, signal: TaskSignal, _kind: &str) -> Result<(), SignalError> {
+        self.signal(signal)
+    }
 }
 
 /// What a task is started from.
