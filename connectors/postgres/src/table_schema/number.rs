@@ -81,7 +81,7 @@ fn parts(
     if !ascending(&parts) {
         return vec![None; columns.len()];
     }
-    renamed_since(columns, &mut parts, known);
+    renamed_since(columns, &mut parts, known, now);
     parts
 }
 
@@ -104,8 +104,14 @@ fn ascending(parts: &[Option<CatalogPart>]) -> bool {
 }
 
 /// Identifies a column that was renamed twice, so that neither the previous schema nor the catalog has its announced
-/// name. It is matched to an unmatched known column of the same type between the same neighbouring columns.
-fn renamed_since(columns: &[RelationColumn], parts: &mut [Option<CatalogPart>], known: &[SchemaColumn]) {
+/// name. A column that existed before and still exists was announced too. So this is the next such column between the same
+/// neighbours, unless it could also be one that has been dropped. Then it gets no former name.
+fn renamed_since(
+    columns: &[RelationColumn],
+    parts: &mut [Option<CatalogPart>],
+    known: &[SchemaColumn],
+    now: &[CatalogColumn],
+) {
     for index in 0..parts.len() {
         let Some(column) = columns.get(index).filter(|_| parts.get(index).is_some_and(Option::is_none)) else {
             continue;
@@ -115,9 +121,16 @@ fn renamed_since(columns: &[RelationColumn], parts: &mut [Option<CatalogPart>], 
         let upper = parts.iter().skip(index).find_map(number).unwrap_or(i16::MAX);
         let missing = |known: &&SchemaColumn| {
             let between = known.number().is_some_and(|number| lower < number && number < upper);
-            between && known.type_oid == column.type_oid && !columns.iter().any(|column| column.name == known.name)
+            between && !columns.iter().any(|column| column.name == known.name)
         };
-        let found = known.iter().find(missing).and_then(|known| known.catalog.clone());
+        let exists = |known: &&SchemaColumn| now.iter().any(|column| Some(column.number) == known.number());
+        let unmatched = parts.iter().skip(index).take_while(|part| part.is_none()).count();
+        let has_only_survivors = known.iter().filter(missing).filter(exists).count() == unmatched;
+        let next = known.iter().filter(missing).find(|known| !has_only_survivors || exists(known));
+        let is_certain = |known: &&SchemaColumn| {
+            exists(known) && known.type_oid == column.type_oid && parts.iter().take(index).all(Option::is_some)
+        };
+        let found = next.filter(is_certain).and_then(|known| known.catalog.clone());
         if let Some(part) = parts.get_mut(index) {
             *part = found;
         }

@@ -110,6 +110,10 @@ fn an_announcement_that_is_older_than_the_catalog_is_understood() {
     assert_eq!(texts(&before, &old), [""; 0], "the announcement is of before");
     let after = table_schema(&[("id", INT), ("b", TEXT), ("a", TEXT)], Some(&swapped), Some(&before));
     assert_eq!(texts(&before, &after), ["column a was renamed to b", "column b was renamed to a"]);
+    // a was dropped, and b renamed twice.
+    let rest = catalog(&[(1, "id", INT), (3, "d", TEXT)]);
+    let between = table_schema(&[("id", INT), ("c", TEXT)], Some(&rest), Some(&before));
+    assert_eq!(texts(&before, &between), ["column a (25) was dropped", "column b was renamed to c"]);
     // A table that is gone by now.
     let added = table_schema(&[("id", INT), ("a", TEXT), ("b", TEXT), ("c", INT)], None, Some(&before));
     assert_eq!(texts(&before, &added), ["column c (23) was added"]);
