@@ -2508,12 +2508,13 @@ components:
                 items:
                   type: object
                   properties:
-                    kind: {enum: [missing, extra, different, duplicated, merged, rejected, altered]}
+                    kind: {enum: [missing, extra, different, duplicated, merged, rejected, altered, missing_table, missing_column]}
                     key: {type: object}
                     columns: {type: array, items: {type: string}}
                     values: {type: object, description: "with `show_values`: `expected` and `actual` for each column"}
                     reason: {type: string}
               causes: {type: array, items: {type: string}}
+              remarks: {type: array, items: {type: string}, description: differences of the definition that change no verdict}
               ignored_columns: {type: array, items: {type: object, properties: {column: {type: string}, reason: {type: string}}}}
               repair:
                 type: [object, "null"]

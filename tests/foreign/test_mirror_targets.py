@@ -89,7 +89,7 @@ def test_every_type_arrives_with_and_without_a_key(server, daemons, tmp_path, ki
         pipe.wait_until_settled()
         pipe.verify()
         if kind == "postgres":
-            assert target.database.read("public", "keyed")[1][-6:] == ["text", "text[]", "numeric", "numeric[]", "text", "text[]"]
+            assert target.database.read("public", "keyed")[1][-6:] == ["feeling", "feeling[]", "numeric", "numeric[]", "text", "text[]"]
 
 
 def test_the_remedies_of_doctor_suffice_for_a_target_with_the_sources_schema(server, daemons, tmp_path):

@@ -50,6 +50,17 @@ pub trait SourceCheck: Send {
     /// The current position of the database's log. Every change that is visible now lies before it.
     fn barrier(&mut self) -> Result<Json>;
 
+    /// The [signal](crate::TaskSignal::text) that makes the task reach `barrier` sooner, if there is one. It may be lost or
+    /// repeated.
+    fn barrier_signal(&self, _barrier: &Json) -> Option<String> {
+        None
+    }
+
+    /// What the task has yet to do to reach `barrier`, as the words after "waiting for the source to".
+    fn pending_work(&self, _barrier: &Json, _offsets: &StoredOffsets) -> &'static str {
+        "finish its snapshots and read the database's log"
+    }
+
     /// Whether `offsets` cover all changes before `barrier`, with no snapshot in progress.
     fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool;
 

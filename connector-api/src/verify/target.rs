@@ -48,6 +48,18 @@ pub enum Written {
     LastFileAt(i64),
 }
 
+/// How the definition of a target table differs from its source's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CatalogFinding {
+    /// The table does not exist.
+    MissingTable,
+    /// The table lacks the column with this name.
+    MissingColumn(String),
+    /// A sentence about a difference that changes no verdict, such as another type.
+    Remark(String),
+}
+
 /// Reads the target of a sink. It keeps each table's description from its first use.
 pub trait TargetCheck: Send {
     /// The effects of `records`, in order and each with the index of its record. Nothing is written. A record that the sink
@@ -60,6 +72,12 @@ pub trait TargetCheck: Send {
     /// first error of `each`. After a retriable error, the table's comparison starts again; a configuration error makes the
     /// table not verifiable.
     fn scan(&mut self, layout: &Layout, page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()>;
+
+    /// Compares the definition of a table that [`Self::scan`] has read with its source's. Only a sink that keeps these equal
+    /// has findings.
+    fn compare_catalog(&mut self, _layout: &Layout) -> Result<Vec<CatalogFinding>> {
+        Ok(Vec::new())
+    }
 
     /// The settings of this sink that can cause `symptom`, each in a sentence with its fix.
     fn causes(&self, _symptom: &Symptom) -> Vec<String> {

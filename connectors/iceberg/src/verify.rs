@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{
     ConnectorError, Result, SinkRecord, Value,
-    verify::{Cell, Column, Effect, Kind, Layout, Row, TargetCheck},
+    verify::{CatalogFinding, Cell, Column, Effect, Kind, Layout, Row, TargetCheck},
 };
 use levada_connector_kit::debezium::mirror::Reload;
 use levada_iceberg::{
@@ -277,6 +277,15 @@ impl Verifier {
 }
 
 impl TargetCheck for Verifier {
+    fn compare_catalog(&mut self, layout: &Layout) -> Result<Vec<CatalogFinding>> {
+        let known = self.tables.get(&*layout.table).filter(|_| self.settings.keys.is_mirror());
+        let Some(Known { stored, .. }) = known else { return Ok(Vec::new()) };
+        let Some(schema) = stored else { return Ok(vec![CatalogFinding::MissingTable]) };
+        let missing =
+            layout.columns.iter().filter(|column| schema.fields.iter().all(|field| field.name != column.name));
+        Ok(missing.map(|column| CatalogFinding::MissingColumn(column.name.clone())).collect())
+    }
+
     fn project(&mut self, records: &[SinkRecord]) -> Result<Vec<(usize, Effect)>> {
         let (mut effects, mut router) = (Vec::with_capacity(records.len()), Router::default());
         for (index, record) in records.iter().enumerate() {

@@ -23,3 +23,9 @@ pub fn is_about_capture(schema: &Schema) -> bool {
 pub fn unsent(record: &SinkRecord) -> Vec<&str> {
     levada_formats::unavailable::listed_fields(&record.headers)
 }
+
+/// Whether a value that looks like the placeholder is one, in a row with this schema. In a mirror it is data, because [`unsent`]
+/// lists all such fields. This may parse JSON, so compare the value first.
+pub fn has_placeholders(row: Option<&Schema>) -> bool {
+    row.and_then(mirror::Description::of).and_then(Result::ok).is_none_or(|description| description.family.is_none())
+}

@@ -3,14 +3,18 @@
 use crate::{
     binlog::TableName,
     config::SourceConfig,
+    datatype::{CATALOG_COLUMNS, Column, declared_type},
     error::{During, Result},
     flavor::Flavor,
     net::quote_text,
     server::{Server, list_tables},
-    table::Scope,
+    table::{Scope, described_type},
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
-use levada_connector_cdc::mirror::survey::{DatabaseIdentity, MYSQL_INSTANCE, SourceSurvey, SourceTable};
+use levada_connector_cdc::mirror::{
+    ColumnDescription, Description, Family,
+    survey::{DatabaseIdentity, MYSQL_INSTANCE, SourceSurvey, SourceTable},
+};
 use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -32,30 +36,44 @@ async fn survey(config: &SourceConfig, raw: &Config) -> Result<SourceSurvey> {
         database: listed.first().map(|table| table.name.database.clone()).unwrap_or_default(),
         ..DatabaseIdentity::default()
     };
-    let (mut columns, mut hidden_keys) = (HashMap::<_, BTreeMap<_, _>>::new(), BTreeSet::new());
+    let mut hidden_keys = BTreeSet::new();
+    let mut columns = HashMap::<_, (BTreeMap<_, _>, Description)>::new();
     for database in listed.iter().map(|table| &table.name.database).collect::<BTreeSet<_>>() {
         let sql = format!(
-            "SELECT TABLE_NAME, COLUMN_NAME, COLUMN_KEY FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
+            "SELECT TABLE_NAME, COLUMN_KEY, {CATALOG_COLUMNS} FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
             quote_text(database)
         );
         for row in session.query(&sql).await.during("listing the columns")? {
-            let [table, column] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
-            if row.text(2) == Some("PRI") && !scope.filters.leaves_intact(database, &table, &column) {
+            let [table, column] = [0, 2].map(|index| row.text(index).unwrap_or_default().to_owned());
+            if row.text(1) == Some("PRI") && !scope.filters.leaves_intact(database, &table, &column) {
                 hidden_keys.insert(TableName { database: database.clone(), table: table.clone() });
             }
             if scope.filters.column(database, &table, &column) {
                 let mask = scope.filters.mask_fingerprint(database, &table, &column);
-                columns.entry(TableName { database: database.clone(), table }).or_default().insert(column, mask);
+                let (masks, description) = columns.entry(TableName { database: database.clone(), table }).or_default();
+                masks.insert(column.clone(), mask);
+                let fields: Vec<_> = row.fields().skip(2).collect();
+                let typed = Column::from_catalog(session.server().flavor, &fields).ok().filter(|_| mask.is_none());
+                let number = masks.len() as i32;
+                description.key.extend((row.text(1) == Some("PRI")).then_some(number));
+                description.columns.push(ColumnDescription {
+                    number,
+                    name: column,
+                    sql_type: typed.as_ref().map(described_type).unwrap_or_default(),
+                    declared: typed.map(|column| declared_type(&column, None)),
+                    ..ColumnDescription::default()
+                });
             }
         }
     }
     session.close().await;
-    let tables = listed.into_iter().map(|it| SourceTable {
-        columns: columns.remove(&it.name).unwrap_or_default(),
-        hides_key: hidden_keys.contains(&it.name),
-        schema: it.name.database,
-        name: it.name.table,
-        estimated_rows: it.rows,
+    let tables = listed.into_iter().map(|it| {
+        let (columns, described) = columns.remove(&it.name).unwrap_or_default();
+        let hides_key = hidden_keys.contains(&it.name);
+        let TableName { database: schema, table: name } = it.name;
+        let description =
+            Description { schema: schema.clone(), name: name.clone(), family: Some(Family::MySql), ..described };
+        SourceTable { schema, name, columns, hides_key, estimated_rows: it.rows, description, default_collation: None }
     });
     Ok(SourceSurvey { identity, tables: tables.collect(), ..SourceSurvey::default() })
 }

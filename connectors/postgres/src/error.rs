@@ -1,5 +1,6 @@
 //! The errors of this crate, and how the runtime treats them.
 
+use crate::violation::Violation;
 use levada_connector_api::{ConnectorError, ErrorKind};
 use std::io;
 
@@ -36,6 +37,8 @@ pub enum Error {
         message: String,
         /// The configuration key that supplied the statement, if any.
         key: Option<&'static str>,
+        /// The constraint that a row has violated, if any.
+        violation: Option<Box<Violation>>,
     },
     /// The server violated the protocol.
     #[error("the server sent {0}")]
@@ -95,7 +98,13 @@ impl Error {
     /// An error response of the server.
     pub fn server(action: impl Into<String>, code: &str, message: &str) -> Self {
         let fix = if code == "28P01" { "; check database.user and database.password" } else { "" };
-        Self::Server { action: action.into(), code: code.to_owned(), message: format!("{message}{fix}"), key: None }
+        Self::Server {
+            action: action.into(),
+            code: code.to_owned(),
+            message: format!("{message}{fix}"),
+            key: None,
+            violation: None,
+        }
     }
 
     /// Attributes a server error to the configuration key that supplied the statement.
@@ -120,7 +129,11 @@ impl Error {
     pub fn sql(action: impl Into<String>, error: &tokio_postgres::Error) -> Self {
         let action = action.into();
         if let Some(rejected) = error.as_db_error() {
-            return Self::server(action, rejected.code().code(), rejected.message());
+            let mut error = Self::server(action, rejected.code().code(), rejected.message());
+            if let Self::Server { violation, .. } = &mut error {
+                *violation = Violation::of(rejected).map(Box::new);
+            }
+            return error;
         }
         let mut text = error.to_string();
         let mut cause = std::error::Error::source(error);
@@ -137,6 +150,11 @@ impl Error {
             Self::Server { code, .. } => Some(code),
             _ => None,
         }
+    }
+
+    /// The constraint that a row has violated.
+    pub(crate) fn violation(&self) -> Option<&Violation> {
+        if let Self::Server { violation, .. } = self { violation.as_deref() } else { None }
     }
 
     /// How the runtime reacts.

@@ -33,6 +33,8 @@ mod survey;
 mod table;
 mod table_schema;
 mod task;
+mod type_survey;
+mod violation;
 
 use levada_connector_api::SourceConnector;
 use levada_connector_capture::{filter, mask, naming, pattern, signal};

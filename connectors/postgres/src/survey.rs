@@ -6,7 +6,8 @@ use crate::{
     error::{Error, Result},
     filter::Filters,
     jdbc,
-    net::{Credentials, Dialer, SourceServer, Sql, connect_to_primary, identifier, literal},
+    net::{Credentials, Dialer, SourceServer, Sql, connect_to_primary_except, identifier, literal},
+    type_survey::{check_target, describe_source},
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError, Diagnostic, Remedy};
 use levada_connector_cdc::mirror::survey::{
@@ -55,19 +56,25 @@ pub fn survey_source(raw: &Config) -> api::Result<SourceSurvey> {
         let mut listed = publication.candidates(&sql, version).await?;
         listed.retain(|(_, id)| filters.table(&id.schema, &id.name));
         listed.sort_by(|(_, a), (_, b)| a.cmp(b));
-        let (rows, mut columns) = (estimates(&sql).await?, column_names(&sql).await?);
+        let (rows, mut described) = (estimates(&sql).await?, Box::pin(describe_source(&config, &sql)).await?);
+        let collation = catalog::default_collation(&sql).await?;
         let hidden_keys = with_hidden_keys(&sql, &filters, &listed).await?;
         let table = |(oid, TableId { schema, name })| {
-            let mut columns = columns.remove(&oid).unwrap_or_default();
-            columns.retain(|column| filters.column(&schema, &name, column));
+            let mut description = described.remove(&oid).unwrap_or_default();
+            description.schema.clone_from(&schema);
+            description.name.clone_from(&name);
+            description.columns.retain(|column| filters.column(&schema, &name, &column.name));
             let with_mask = |column: &String| (column.clone(), filters.mask_fingerprint(&schema, &name, column));
-            let columns = columns.iter().map(with_mask).collect();
+            let columns = description.columns.iter().map(|column| with_mask(&column.name)).collect();
+            let estimated_rows = rows.get(&oid).copied().unwrap_or(0);
             SourceTable {
                 schema,
                 name,
                 columns,
                 hides_key: hidden_keys.contains(&oid),
-                estimated_rows: rows.get(&oid).copied().unwrap_or(0),
+                estimated_rows,
+                description,
+                default_collation: collation.clone(),
             }
         };
         let slot = Slot::new(&config.streaming).state(&sql, version).await?;
@@ -93,17 +100,6 @@ async fn estimates(sql: &Sql) -> Result<HashMap<u32, u64>> {
     Ok(known.collect())
 }
 
-/// The names of each table's columns, by OID. In a database with another encoding than UTF-8, they can exceed 63 bytes here.
-async fn column_names(sql: &Sql) -> Result<HashMap<u32, Vec<String>>> {
-    let query = "SELECT c.oid, attname FROM pg_attribute JOIN pg_class c ON c.oid = attrelid \
-                 WHERE relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped";
-    let mut names = HashMap::<_, Vec<_>>::new();
-    for row in sql.rows("the tables' columns can't be read", query).await? {
-        names.entry(number(&row, 0)?).or_default().push(text(&row, 1)?.to_owned());
-    }
-    Ok(names)
-}
-
 /// The OIDs of those `tables` whose key has a masked or excluded column.
 async fn with_hidden_keys(sql: &Sql, filters: &Filters, tables: &[(u32, TableId)]) -> Result<HashSet<u32>> {
     if !filters.redaction.hides_columns() {
@@ -127,7 +123,9 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
             .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.username"))?;
     run(async {
         let options = settings.url.get("options").unwrap_or_default();
-        let mut sql = Box::pin(connect_to_primary(&Dialer::new(&connection)?, &login, None, options)).await?;
+        let mut sql =
+            Box::pin(connect_to_primary_except(&Dialer::new(&connection)?, &login, None, options, "lc_monetary"))
+                .await?;
         // A policy must not make a table look empty.
         sql.set("the session can't be prepared", &["row_security = off"]).await?;
         let identity = identity(&sql).await?;
@@ -154,6 +152,7 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
             let obstacle = Diagnostic::stalled(format!("role {} lacks privileges", login.user));
             survey.obstacles.push(obstacle.with_remedy(Remedy::sql("run as superuser", grants.join(" "))));
         }
+        Box::pin(check_target(&sql, &settings, tables, &mut survey)).await?;
         Ok(survey)
     })
 }

@@ -28,13 +28,24 @@ pub(crate) struct Column {
     pub generated: bool,
     /// Whether the database treats different strings as equal, such as `a`, `A` and `a `.
     pub loose: bool,
+    /// Its collation in MySQL, or else empty.
+    pub collation: String,
 }
 
 impl Column {
     /// A nullable column with nothing but a type.
     pub(crate) fn new(backend: Backend, name: String, declared: &str) -> Self {
         let kind = ColumnType::parse(backend, declared);
-        Self { name, kind, not_null: false, has_default: false, numbered: false, generated: false, loose: false }
+        Self {
+            name,
+            kind,
+            not_null: false,
+            has_default: false,
+            numbered: false,
+            generated: false,
+            loose: false,
+            collation: String::new(),
+        }
     }
 
     /// Whether a new row needs a value for it.
@@ -181,6 +192,7 @@ pub(crate) async fn columns(connection: &mut Connection, table: &TableId) -> Res
             numbered: extra.contains("auto_increment"),
             generated: extra.contains(" GENERATED"),
             loose: !is_exact && matches!(column.kind.kind, Kind::Char | Kind::Text),
+            collation,
             ..column
         }
     };

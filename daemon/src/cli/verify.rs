@@ -8,13 +8,18 @@ use super::{
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use levada_connector_api::Action;
-use levada_env::time::{self, Duration};
+use levada_env::{
+    Instant,
+    time::{self, Duration},
+};
 use levada_verify::{Counts, Report, Request, RowReport, State, TableReport, Verdict};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::io::{IsTerminal, stderr, stdin};
 
 const POLL: Duration = Duration::from_millis(200);
+/// Without a progress bar, a phase is printed once it has lasted this long.
+const LONG_PHASE: Duration = Duration::from_secs(5);
 
 /// `levada verify`.
 #[derive(Args, Clone, Debug)]
@@ -121,9 +126,17 @@ pub(super) async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Res
         .map_err(|cause| CliError::environment(format!("signals: {cause}")))?;
     let mut data = rest.call(Method::POST, path, &[], Some(&json!(request))).await?;
     let lost = || CliError::runtime("the verification was lost: the sink's worker has restarted or changed");
+    let (mut phase, mut since) = (String::new(), None);
     loop {
         let report: Report = decode(&data)?;
-        progress::draw(report.rows_read, report.rows_total, &format!("{} rows, {}", report.rows_read, report.phase));
+        if phase != report.phase {
+            (phase, since) = (report.phase.clone(), Some(Instant::now()));
+        }
+        if !progress::draw(report.rows_read, report.rows_total, &format!("{} rows, {phase}", report.rows_read))
+            && since.take_if(|since| since.elapsed() >= LONG_PHASE).is_some()
+        {
+            output::say(&phase);
+        }
         if report.state != State::Running {
             progress::clear();
             return Ok((data, report));
@@ -182,6 +195,7 @@ fn details(table: &TableReport) -> Vec<String> {
             .iter()
             .map(|ignored| format!("column {} was not compared: {}", ignored.column, ignored.reason)),
     );
+    lines.extend(table.remarks.iter().map(|remark| format!("remark: {remark}")));
     let heading = if lines.is_empty() { Vec::new() } else { vec![String::new(), format!("{}:", table.table)] };
     heading.into_iter().chain(lines.into_iter().map(|line| format!("  {line}"))).collect()
 }
@@ -193,6 +207,6 @@ fn row_line(row: &RowReport) -> String {
         None => name.clone(),
     };
     let about = row.columns.iter().map(column).chain(row.reason.clone()).collect::<Vec<_>>().join(", ");
-    let line = format!("{} {}", row.kind.name(), key.collect::<Vec<_>>().join(", "));
+    let line = format!("{} {}", row.kind.name(), key.collect::<Vec<_>>().join(", ")).trim_end().to_owned();
     if about.is_empty() { line } else { format!("{line}: {about}") }
 }

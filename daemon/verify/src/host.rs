@@ -54,6 +54,9 @@ pub trait Host {
     /// Why the sink has stopped the table of a topic, if it has.
     fn stopped_table(&self, topic: &str) -> Option<String>;
 
+    /// What the sink has left out of its copies, each after the name of the source table.
+    fn remarks(&self) -> Vec<(String, String)>;
+
     /// Whether the sink consumes a topic.
     fn subscribes(&self, topic: &str) -> bool;
 

@@ -2,7 +2,7 @@
 
 use crate::{control::Control, feed::SharedSource, host::Host};
 use levada_bus::{GroupPosition, PartitionRecords};
-use levada_connector_api::{ConnectorError, ErrorKind, Result, TopicPartition};
+use levada_connector_api::{ConnectorError, ErrorKind, Result, TaskSignal, TopicPartition};
 use levada_env::{Instant, time::Duration};
 use std::collections::BTreeMap;
 
@@ -69,8 +69,19 @@ impl Log<'_> {
             let mut source = source.lock();
             self.control.set_phase(format!("waiting for {}", source.name));
             let barrier = source.check.barrier()?;
-            let has_reached = || Ok(source.check.has_reached(&barrier, &host.source_offsets(&source.name)?));
-            self.wait(&source.name, || host.demand_commit(&source.name), has_reached)?;
+            let (name, check) = (&source.name, &source.check);
+            let has_reached = || {
+                let offsets = host.source_offsets(name)?;
+                self.control.set_phase(format!("waiting for {name} to {}", check.pending_work(&barrier, &offsets)));
+                Ok(check.has_reached(&barrier, &offsets))
+            };
+            let prompt = || {
+                if let Some(text) = check.barrier_signal(&barrier) {
+                    host.signal(name, TaskSignal { id: "barrier".to_owned(), text, next: None });
+                }
+                host.demand_commit(name);
+            };
+            self.wait(name, prompt, has_reached)?;
         }
         self.control.set_phase(format!("waiting for {}", host.sink()));
         let ends = self.ends()?;
@@ -78,6 +89,7 @@ impl Log<'_> {
         let has_caught_up = || {
             let Some(next) = self.first_uncommitted(&ends)? else { return Ok(true) };
             let (topic, has_stalled) = (&next.0.topic, last.replace(next.clone()).as_ref() == Some(&next));
+            self.control.set_phase(format!("waiting for {} to write topic {topic}", host.sink()));
             // As an error, this ends the wait after the grace period, so that a stopped table does not hold up other runs.
             let cause = has_stalled.then(|| host.stopped_table(topic)).flatten();
             cause.map_or(Ok(false), |cause| {

@@ -149,6 +149,10 @@ impl Comparer {
             (Text, Text | PaddedText | Number) => to,
             (Other(one), Other(other)) if one == other => from,
             (Other(name), _) if name == SRID_AND_WKB => return lacks_srid(source, to, target).then_some(true),
+            (Other(name), Number | Text) if name.starts_with("money(") => {
+                let amount = money(name, source)?;
+                return Some(normal(&Number, &amount, &mut self.0) != normal(&Number, target, &mut self.1));
+            }
             // The zone is not known here, but no zone changes the fraction of a second.
             (Timestamp, LocalTimestamp) => {
                 let fraction = |text| Some(timestamp(std::str::from_utf8(text).ok()?)?.rem_euclid(1_000_000_000));
@@ -170,6 +174,14 @@ fn lacks_srid(source: &[u8], to: &Kind, target: &[u8]) -> bool {
     let Some((srid, wkb)) = source.split_first_chunk::<10>() else { return false };
     let is_bare = matches!(to, Kind::Other(name) if name == "point") || target.strip_prefix(b"\\x") == Some(wkb);
     is_bare && srid != b"\\x00000000"
+}
+
+/// The amount of PostgreSQL's `money`. Its kind's name has the decimal places of the database's locale, and its text is that of
+/// the C locale, which puts two of the stored digits after the point.
+fn money(kind: &str, text: &[u8]) -> Option<Vec<u8>> {
+    let places = kind.strip_prefix("money(")?.strip_suffix(')')?;
+    let digits = text.iter().copied().filter(|byte| byte.is_ascii_digit() || *byte == b'-');
+    Some(digits.chain(*b"e-").chain(places.bytes()).collect())
 }
 
 #[cfg(test)]
@@ -219,6 +231,8 @@ mod tests {
         assert_eq!(altered(Kind::Float64, "-0", Kind::Float64, "0"), Some(false));
         assert_eq!(altered(Kind::Float64, "-1e-300", Kind::Float64, "0"), Some(true));
         assert_eq!(altered(Kind::Timestamp, "1970-01-02", Kind::Number, "1"), None);
+        let yen = |text| altered(Kind::Other("money(0)".to_owned()), "-$19.80", Kind::Text, text);
+        assert_eq!((yen("-1980"), yen("-19.80")), (Some(false), Some(true)));
         let local = |text| altered(Kind::Timestamp, "2024-01-01 10:00:00.123456", Kind::LocalTimestamp, text);
         assert_eq!(local("2024-01-01 11:00:00.123"), Some(true));
         assert_eq!(local("2024-01-01 11:00:00.123456"), None);

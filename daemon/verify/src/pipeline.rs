@@ -37,6 +37,11 @@ impl<R> Stages<R> {
         !self.transforms.is_empty()
     }
 
+    /// Whether events become plain rows, which may then have a mark for deletions.
+    pub(crate) fn flattens_events(&self) -> bool {
+        self.transforms.iter().any(|transform| transform.class().ends_with("ExtractNewRecordState"))
+    }
+
     /// Whether the rows are an outbox, whose table is not meant to be copied.
     pub(crate) fn is_outbox(&self) -> bool {
         self.transforms.iter().any(|transform| transform.class().ends_with("outbox.EventRouter"))

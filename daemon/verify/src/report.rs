@@ -99,6 +99,8 @@ pub struct TableReport {
     pub causes: Vec<String>,
     /// Columns that were not compared.
     pub ignored_columns: Vec<IgnoredColumn>,
+    /// How its definition differs from its source's, without an effect on the verdict.
+    pub remarks: Vec<String>,
     /// The repair that preceded this result.
     pub repair: Option<RepairReport>,
     /// Whether only the number of its rows could be compared, because it has no key and has changed meanwhile.
@@ -114,7 +116,7 @@ impl TableReport {
     }
 }
 
-/// How a row differs.
+/// How a row or a table differs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Difference {
@@ -133,6 +135,10 @@ pub enum Difference {
     Rejected,
     /// A column that the transforms leave unchanged arrives with another value.
     Altered,
+    /// The target lacks the whole table.
+    MissingTable,
+    /// The target lacks a column.
+    MissingColumn,
 }
 
 impl Difference {
@@ -146,6 +152,8 @@ impl Difference {
             Self::Merged => "merged",
             Self::Rejected => "rejected",
             Self::Altered => "altered by the pipeline",
+            Self::MissingTable => "missing table",
+            Self::MissingColumn => "missing column",
         }
     }
 }

@@ -315,6 +315,7 @@ impl Round {
             pacer.row()
         })?;
         tables.all[index].report.target_rows = rows;
+        tables.all[index].set_catalog_findings(run.sink.target.compare_catalog(&layout)?);
         Ok(())
     }
 

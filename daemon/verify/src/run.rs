@@ -97,6 +97,8 @@ fn compare<'a>(
         chosen: chosen.to_vec(),
         repairs: Spill::new(host.spill_file()?),
     };
+    run.tables.has_delete_marks =
+        run.sink.stages.flattens_events() || sources.iter().any(|source| source.lock().stages.flattens_events());
     control.set_phase("finding the tables".to_owned());
     discover(&mut run)?;
     select(&mut run)?;
@@ -267,9 +269,12 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         let TableReport { table: name, source_tables, reason, .. } = &table.report;
         !name.is_empty() && (!table.feeds.is_empty() || !source_tables.is_empty() || reason.is_some())
     };
+    let remarks = run.sink.host.remarks();
     let report = |table: &Table| {
         let (mut report, feeds) = (table.report.clone(), || table.feeds.iter().map(|feed| &run.feeds[*feed]));
         report.source_tables = feeds().map(|feed| feed.table.name.clone()).collect();
+        let own = remarks.iter().filter(|(source, _)| report.source_tables.contains(source));
+        report.remarks.extend(own.map(|(_, remark)| remark.clone()));
         if !report.differences.is_empty() {
             report.verdict = Verdict::Different;
         } else if table.feeds.is_empty() && report.reason.is_none() {

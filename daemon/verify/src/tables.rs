@@ -7,7 +7,7 @@ use crate::{
 };
 use levada_connector_api::{
     ErrorKind,
-    verify::{Cell, Layout, Row, Symptom},
+    verify::{CatalogFinding, Cell, Layout, Row, Symptom},
 };
 use std::{
     collections::{BTreeSet, HashMap},
@@ -117,6 +117,25 @@ impl Table {
         }
     }
 
+    /// Replaces what an earlier round has found in the catalogs.
+    pub(crate) fn set_catalog_findings(&mut self, findings: Vec<CatalogFinding>) {
+        self.forget(|kind| matches!(kind, Difference::MissingTable | Difference::MissingColumn));
+        self.report.remarks.clear();
+        for finding in findings {
+            match finding {
+                CatalogFinding::MissingTable => self.found(Difference::MissingTable, 1, |_| RowReport::default()),
+                CatalogFinding::MissingColumn(name) => {
+                    self.found(Difference::MissingColumn, 1, |_| RowReport {
+                        columns: vec![name],
+                        ..RowReport::default()
+                    });
+                }
+                CatalogFinding::Remark(text) => self.report.remarks.push(text),
+                _ => {}
+            }
+        }
+    }
+
     pub(crate) fn note(&mut self, symptom: Symptom) {
         if !self.symptoms.contains(&symptom) {
             self.symptoms.push(symptom);
@@ -140,6 +159,7 @@ pub(crate) struct Binding {
     pub table: usize,
     pub layout: Arc<Layout>,
     pub places: Vec<usize>,
+    /// The column that marks deleted rows.
     deleted: Option<usize>,
 }
 
@@ -163,6 +183,8 @@ impl Binding {
 #[derive(Default)]
 pub(crate) struct Tables {
     pub all: Vec<Table>,
+    /// Whether a transform may have added the column that marks deleted rows. Otherwise a column with its name is data.
+    pub has_delete_marks: bool,
     /// Makes the digests of each run independent, so that no collision can repeat.
     seed: u64,
     bindings: HashMap<usize, Arc<Binding>>,
@@ -225,7 +247,7 @@ impl Tables {
         if !places.iter().copied().take(layout.key_columns).eq(0..table.layout.key_columns) {
             table.give_up(Verdict::NotVerifiable, "its records do not all have the same key columns");
         }
-        let deleted = layout.columns.iter().position(|column| column.name == DELETED);
+        let deleted = layout.columns.iter().position(|column| self.has_delete_marks && column.name == DELETED);
         let binding = Arc::new(Binding { table: index, layout: Arc::clone(layout), places, deleted });
         if self.bindings.len() >= MAX_BINDINGS {
             self.bindings.clear();

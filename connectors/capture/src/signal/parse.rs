@@ -164,9 +164,16 @@ pub enum Signal {
     Log(String),
     /// Read keys again, and delete those that are absent.
     Repair(Repair),
+    /// Scan a mirror's catalog now, unless a scan has begun after this log position.
+    Scan(u64),
 }
 
 impl Signal {
+    /// The JSON of [`Self::Scan`].
+    pub fn scan_text(position: u64) -> String {
+        serde_json::json!({ "type": "levada-scan", "data": { "position": position } }).to_string()
+    }
+
     /// Parses a signal. Returns `None` for an unknown type, and an error for invalid data.
     pub fn parse(kind: &str, data: Option<&str>) -> Result<Option<Self>, String> {
         let data: Value = match data.map(str::trim).filter(|data| !data.is_empty()) {
@@ -191,6 +198,7 @@ impl Signal {
                     "a blocking snapshot ends by itself; only incremental ones are paused or stopped".to_owned()
                 );
             }
+            "levada-scan" => Self::Scan(data.get("position").and_then(Value::as_u64).unwrap_or(0)),
             "stop-snapshot" => Self::Stop(names(&data)),
             "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),
             "pause-snapshot" => Self::Pause,

@@ -105,7 +105,7 @@ mod tests {
             ("_1", Arc::new(Schema::map(text.clone(), text))),
         ]);
         let column =
-            ColumnDescription { number: 3, name: "1".into(), field: Some("_1".into()), sql_type: "text".into() };
+            ColumnDescription { number: 3, name: "1".into(), field: Some("_1".into()), ..ColumnDescription::default() };
         let description = Description { id: 7, columns: vec![column], dropped: vec![2], ..Description::default() };
         description.attach(&mut row);
 

@@ -2,6 +2,7 @@
 //!
 //! The parameter belongs to the struct and not to its fields, because Avro defines a named field type only once.
 
+use super::declared::{DeclaredType, Family, Partition};
 use crate::identity::is_default;
 use levada_connector_api::Schema;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,12 @@ pub struct Description {
     /// The numbers of the columns that the catalog has dropped. A column that is only no longer captured is not here.
     #[serde(skip_serializing_if = "is_default")]
     pub dropped: Vec<i32>,
+    /// The kind of its database. Earlier releases omit this and the declared types, and mark unavailable values by placeholders.
+    #[serde(skip_serializing_if = "is_default")]
+    pub family: Option<Family>,
+    /// Its newest partitions. They change without a new version, so that a new partition interrupts no read.
+    #[serde(skip_serializing_if = "is_default")]
+    pub partitions: Vec<Partition>,
 }
 
 /// A column of a [`Description`].
@@ -45,9 +52,21 @@ pub struct ColumnDescription {
     /// decides.
     #[serde(rename = "type")]
     pub sql_type: String,
+    /// Its type in the source, if that says more and no mask applies.
+    #[serde(skip_serializing_if = "is_default")]
+    pub declared: Option<DeclaredType>,
+    /// Only in a sink's state: a hash of the source's type for which the sink chose the column's. Without it, the column is
+    /// from an earlier release.
+    #[serde(skip_serializing_if = "is_default")]
+    pub chosen_for: Option<u32>,
 }
 
 impl ColumnDescription {
+    /// The labels of its enum or set.
+    pub fn labels(&self) -> Option<&[String]> {
+        self.declared.as_ref()?.labels.as_deref()
+    }
+
     /// The name of its field in the row schema.
     pub fn field(&self) -> &str {
         self.field.as_deref().unwrap_or(&self.name)

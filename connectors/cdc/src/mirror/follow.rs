@@ -96,8 +96,8 @@ mod tests {
         let column = |(number, name, kind): &(i32, &str, &str)| ColumnDescription {
             number: *number,
             name: (*name).into(),
-            field: None,
             sql_type: (*kind).into(),
+            ..ColumnDescription::default()
         };
         let columns = columns.iter().map(column).collect();
         Description { id, columns, key: key.to_vec(), dropped: dropped.to_vec(), ..Description::default() }

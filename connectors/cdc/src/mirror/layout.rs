@@ -1,5 +1,6 @@
 //! The numbered columns of a table at one position of the stream, and how they follow from an announcement without numbers.
 
+use super::declared::DeclaredType;
 use crate::identity::is_default;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -39,6 +40,9 @@ pub struct LayoutColumn {
     /// Whether the stream lacks its values, so that the source reads them from the table.
     #[serde(skip_serializing_if = "is_default")]
     pub is_unsent: bool,
+    /// What else the catalog declares about its type.
+    #[serde(skip_serializing_if = "is_default")]
+    pub declared: Option<DeclaredType>,
 }
 
 impl LayoutColumn {
@@ -105,6 +109,10 @@ impl Layout {
         let numbered = |(column, number): (&LayoutColumn, &i32)| LayoutColumn {
             number: *number,
             is_required: is_required(*number),
+            declared: [present, self]
+                .into_iter()
+                .find_map(|layout| layout.column(*number).filter(|known| known.kind() == column.kind()))
+                .and_then(|known| known.declared.clone()),
             ..column.clone()
         };
         let mut columns: Vec<_> = announced.columns.iter().zip(&numbers).map(numbered).collect();

@@ -8,6 +8,7 @@ mod announcement;
 mod copies;
 pub mod cutover;
 pub mod database;
+mod declared;
 mod description;
 pub mod follow;
 pub mod follower;
@@ -25,6 +26,7 @@ pub mod url;
 
 pub use announcement::{announced_schema, announcement, is_announcement};
 pub use copies::{Copies, Observation, Resync};
+pub use declared::{DeclaredType, Family, Partition};
 pub use description::{ColumnDescription, Description};
 pub use guard::{Confirmation, DeleteLimit, DiscardedReload, TooManyDeletes, identifying_columns};
 pub use layout::{Announced, Layout, LayoutColumn};

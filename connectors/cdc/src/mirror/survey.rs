@@ -1,5 +1,6 @@
 //! What `levada mirror` learns about a source and a target before it creates their connectors.
 
+use super::description::Description;
 use levada_connector_api::Diagnostic;
 use std::collections::BTreeMap;
 
@@ -53,6 +54,10 @@ pub struct SourceTable {
     pub hides_key: bool,
     /// Its rows according to the database's statistics.
     pub estimated_rows: u64,
+    /// Its name, its primary key and the types of its selected columns.
+    pub description: Description,
+    /// The collation of the columns that declare none, in PostgreSQL.
+    pub default_collation: Option<String>,
 }
 
 /// The database of a source.
@@ -97,6 +102,8 @@ pub struct TargetSurvey {
     pub tables: Vec<TargetTable>,
     /// What prevents the sink from writing them, each with its fix.
     pub obstacles: Vec<Diagnostic>,
+    /// The columns whose copies would lose their type or their order.
+    pub losses: Vec<Diagnostic>,
     /// The names of the sink's own tables.
     pub reserved: Vec<String>,
     /// Whether names that differ only in case can mean the same table.

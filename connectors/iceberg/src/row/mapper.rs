@@ -15,7 +15,7 @@ use crate::{
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_api::Value;
-use levada_connector_kit::debezium::{Placeholder, unsent};
+use levada_connector_kit::debezium::{Placeholder, has_placeholders, unsent};
 use levada_iceberg::{Field, Schema};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -256,7 +256,9 @@ impl Mapper {
         let is_schemaless = event.row.schema.is_none();
         let (placeholder, base64) = (&self.placeholder, &self.placeholder_base64);
         let is_unavailable = |name: &str, value: &Value| {
-            placeholder.is(value) || (is_schemaless && value == base64) || listed.contains(&name)
+            (placeholder.is(value) && has_placeholders(event.row.schema))
+                || (is_schemaless && value == base64)
+                || listed.contains(&name)
         };
         let is_unavailable = may_be_incomplete.then_some(&is_unavailable as IsUnavailable<'_>);
         let mut conversion = Conversion { keys, unknown: None, rounded: Vec::new() };

@@ -46,7 +46,13 @@ impl Source {
                 _ => SchemaType::String,
             };
             let field = name.contains('-').then(|| name.replace('-', "_"));
-            let column = ColumnDescription { number, name: name.into(), field, sql_type: words[2].into() };
+            let column = ColumnDescription {
+                number,
+                name: name.into(),
+                field,
+                sql_type: words[2].into(),
+                ..ColumnDescription::default()
+            };
             fields.push((
                 column.field().to_owned(),
                 Arc::new(Schema { optional: words.len() == 3, ..Schema::new(kind) }),

@@ -19,6 +19,7 @@ use base64::{
 use bytes::Bytes;
 use levada_connector_api::{Schema, SchemaType, Str, Value};
 use levada_connector_capture::config::BinaryMode;
+use levada_connector_cdc::mirror::DeclaredType;
 use levada_java::decimal::unscaled_from_i128;
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ pub(crate) struct Codec {
     storage: Storage,
     is_compressed: bool,
     is_json: bool,
+    /// Whether it rejects what a server that is not strict stores for an invalid label of an ENUM.
+    needs_label: bool,
 }
 
 /// Decodes a row of a query that selects [`Column::select_expression`] for each codec. Strings and bytes share the
@@ -63,6 +66,27 @@ impl Codec {
         Self::mapped(column, *options, if is_textual { Fidelity::Textual } else { Fidelity::Strict })
     }
 
+    /// Limits the values to those that a column of the `declared` type shows and accepts.
+    pub(crate) fn of_type(mut self, declared: &DeclaredType) -> Self {
+        match (&self.decode, declared.scale) {
+            (Decode::Float | Decode::WideFloat | Decode::Double, Some(places)) => {
+                Arc::make_mut(&mut self.schema).kind = SchemaType::Float64;
+                self.decode = Decode::Rounded(places);
+            }
+            (Decode::Enum(..), _) => {
+                self.needs_label = declared.labels.as_ref().is_some_and(|labels| !labels.iter().any(String::is_empty));
+            }
+            _ => {}
+        }
+        self
+    }
+
+    /// A selected value as clients see it, if that has fewer digits.
+    pub(crate) fn shown(&self, text: &[u8]) -> Option<String> {
+        let Decode::Rounded(places) = self.decode else { return None };
+        Some(with_places(str::from_utf8(text).ok()?.parse().ok()?, places))
+    }
+
     /// For an excluded column: every value is null.
     pub(crate) fn skip(column: &Column) -> Self {
         Self::of(column, Schema::new(SchemaType::Bytes).optional(), Decode::Skip)
@@ -81,7 +105,14 @@ impl Codec {
     fn of(column: &Column, schema: Schema, decode: Decode) -> Self {
         let is_compressed = column.format == Format::Compressed && !matches!(decode, Decode::Skip);
         let is_json = column.kind == ColumnType::Json;
-        Self { schema: Arc::new(schema), decode, storage: Storage::of(column), is_compressed, is_json }
+        Self {
+            schema: Arc::new(schema),
+            decode,
+            storage: Storage::of(column),
+            is_compressed,
+            is_json,
+            needs_label: false,
+        }
     }
 
     /// As in Debezium, the current time is given as the epoch, but a nullable TIMESTAMP has no such default.
@@ -140,6 +171,10 @@ impl Codec {
             Decode::Float => Value::Float32(f32::from_bits(little_endian(stored) as u32)),
             Decode::WideFloat => Value::Float64(f32::from_bits(little_endian(stored) as u32).into()),
             Decode::Double => Value::Float64(f64::from_bits(little_endian(stored))),
+            Decode::Rounded(places) if stored.len() == 4 => {
+                rounded(f32::from_bits(little_endian(stored) as u32).into(), *places)
+            }
+            Decode::Rounded(places) => rounded(f64::from_bits(little_endian(stored)), *places),
             Decode::Decimal(decimal) => decimal.stored(stored)?,
             Decode::Year => Value::Int32(match little_endian(stored) as i32 {
                 0 => 0,
@@ -149,6 +184,7 @@ impl Codec {
             Decode::Text(charset) => Value::String(charset.decode(owner.slice_ref(stored))),
             Decode::Enum(labels, _) => Value::String(match little_endian(stored).checked_sub(1) {
                 Some(index) => labels.get(index as usize).ok_or(Malformed)?.clone(),
+                None if self.needs_label => return Err(ValueError::InvalidLabel),
                 // What a server that is not strict stores for an invalid label.
                 None => Str::default(),
             }),
@@ -188,6 +224,8 @@ impl Codec {
             Decode::Float => Value::Float32(double()? as f32),
             Decode::WideFloat => Value::Float64((double()? as f32).into()),
             Decode::Double => Value::Float64(double()?),
+            Decode::Rounded(places) => rounded(double()?, *places),
+            Decode::Enum(..) if self.needs_label && text.is_empty() => return Err(ValueError::InvalidLabel),
             Decode::Decimal(decimal) => decimal.text(text)?,
             Decode::Boolean => Value::Boolean(big_endian(text) != 0),
             Decode::Bits { bytes } => Value::Bytes(Bytes::copy_from_slice(&big_endian(text).to_le_bytes()[..*bytes])),
@@ -213,6 +251,14 @@ impl Codec {
             Decode::Inet6 => special::inet6_text(text)?,
         })
     }
+}
+
+fn with_places(number: f64, places: u8) -> String {
+    format!("{number:.*}", usize::from(places))
+}
+
+fn rounded(number: f64, places: u8) -> Value {
+    Value::Float64(with_places(number, places).parse().unwrap_or(number))
 }
 
 /// An unsigned BIGINT is given as its 64 bits.

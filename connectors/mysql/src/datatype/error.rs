@@ -30,6 +30,8 @@ pub(crate) enum ValueError {
     TimeRange,
     #[error("the time does not fit 64 bits of nanoseconds; set time.precision.mode=microseconds")]
     NanosRange,
+    #[error("the value is not a label of its ENUM; correct it")]
+    InvalidLabel,
     #[error(
         "the binary log has only the changed part of a JSON value; set binlog_row_image=FULL, or \
          binlog_row_value_options='', and take a new snapshot"

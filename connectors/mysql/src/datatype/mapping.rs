@@ -28,6 +28,8 @@ pub(super) enum Decode {
     /// A FLOAT as a `Float64`.
     WideFloat,
     Double,
+    /// A FLOAT(M, D) or a DOUBLE(M, D) with the decimal places that clients see.
+    Rounded(u8),
     Decimal(Decimal),
     Boolean,
     Bits {

@@ -146,7 +146,7 @@ impl Column {
         if matches!(self.kind, Integer { unsigned: true, .. }) { " unsigned" } else { "" }
     }
 
-    fn base_name(&self) -> &str {
+    pub(super) fn base_name(&self) -> &str {
         let sized = |names: [&'static str; 4], bytes: u8| names[usize::from(bytes.clamp(1, 4)) - 1];
         match &self.kind {
             Integer { bytes: 8, .. } => "bigint",

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     binlog::{Alteration, TableName},
     config::SourceConfig,
-    datatype::{Column, ColumnType},
+    datatype::{Column, ColumnType, declared_type},
     error::Result,
     table::{Planner, Table, type_id, type_modifier},
 };
@@ -234,13 +234,14 @@ impl Tracker {
         }
     }
 
-    /// Sends a mirrored date or time column as text from the next read on. Returns false if that changes nothing.
+    /// Sends a mirrored date or time column as text from the next read on, or an ENUM with the empty label.
+    /// Returns false if that changes nothing.
     pub(crate) fn make_textual(&mut self, name: &TableName, column: &Column) -> bool {
-        use ColumnType::{Date, DateTime, Time, Timestamp};
+        use ColumnType::{Date, DateTime, Enum, Time, Timestamp};
         let lineage = self
             .lineages
             .get(name)
-            .filter(|_| matches!(column.kind, Date | Time { .. } | DateTime { .. } | Timestamp { .. }));
+            .filter(|_| matches!(column.kind, Date | Enum { .. } | Time { .. } | DateTime { .. } | Timestamp { .. }));
         let found = lineage.and_then(|lineage| Some((lineage.id, lineage.column(&column.name)?.number)));
         found
             .zip(self.copies.as_mut())
@@ -262,7 +263,7 @@ impl Tracker {
             lineage.describe(&column_names(table));
             lineage.note_types(&table.columns);
         });
-        see(table, self.lineages.get(&name).unwrap_or(&Lineage::default()), self.copies.is_some())
+        see(table, self.lineages.get(&name).unwrap_or(&Lineage::default()), self.copies.is_some(), self.copy_of(&name))
     }
 
     /// Turns a plan for a query into that of the table's copy, without changing any state. The table may be newer than the stream.
@@ -270,7 +271,7 @@ impl Tracker {
         let name = table.table_name();
         let mut lineage = self.lineages.get(&name).cloned().unwrap_or_default();
         lineage.describe(&column_names(table));
-        let seen = see(table, &lineage, true);
+        let seen = see(table, &lineage, true, self.copy_of(&name));
         planner.mirror(table, self.copy_of(&name).unwrap_or(&TableCopy::new(&seen)), Some(&seen.layout))
     }
 
@@ -393,7 +394,7 @@ fn column_names(table: &Table) -> Vec<&str> {
 }
 
 /// A table in the terms of the histories and the copies. A mirror's key must reach its sink unchanged.
-fn see(table: &Table, lineage: &Lineage, is_mirror: bool) -> SeenTable {
+fn see(table: &Table, lineage: &Lineage, is_mirror: bool, copy: Option<&TableCopy>) -> SeenTable {
     let number = |index: &usize| Some(lineage.column(&table.columns.get(*index)?.name)?.number);
     let key: &[usize] = match &table.key {
         Some((_, key)) if !is_mirror || key.iter().all(|column| table.is_intact(*column)) => key,
@@ -415,8 +416,10 @@ fn see(table: &Table, lineage: &Lineage, is_mirror: bool) -> SeenTable {
     };
     for (index, column) in table.visible_columns() {
         let Some(known) = lineage.column(&column.name) else { continue };
-        let (number, name, type_id, type_modifier) =
-            (known.number, &column.name, type_id(column), type_modifier(column));
+        let (number, name, type_id) = (known.number, &column.name, type_id(column));
+        let before = copy.and_then(|copy| copy.layout.column(number)?.declared.as_ref());
+        let declared = is_mirror.then(|| declared_type(column, before));
+        let type_modifier = type_modifier(column, declared.as_ref());
         if table.field_of(index).is_some() || key.contains(&index) {
             let (name, is_filled) = (name.clone(), known.is_filled);
             let treatment = table.field_of(index).and_then(|field| table.treatments.get(field)).filter(|_| is_mirror);
@@ -431,7 +434,15 @@ fn see(table: &Table, lineage: &Lineage, is_mirror: bool) -> SeenTable {
             });
         }
         let (name, is_required) = (name.clone(), !column.nullable);
-        layout.columns.push(LayoutColumn { number, name, type_id, type_modifier, is_required, is_unsent: false });
+        layout.columns.push(LayoutColumn {
+            number,
+            name,
+            type_id,
+            type_modifier,
+            is_required,
+            is_unsent: false,
+            declared,
+        });
     }
     layout.columns.sort_by_key(|column| column.number);
     identity.columns.sort_by_key(|column| column.number);

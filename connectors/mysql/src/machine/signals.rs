@@ -102,6 +102,8 @@ impl Signals {
                 Signal::Repair(repair) => capture.repairs.push(id, repair),
                 Signal::Pause => incremental::pause(capture, true),
                 Signal::Resume => incremental::pause(capture, false),
+                // The binlog shows when a scan is needed.
+                Signal::Scan(_) => {}
                 Signal::Log(text) => capture.inform(format!("signal: {text}")),
             }
             if self.waiting.is_some() {

@@ -5,12 +5,12 @@ use super::{
     planner::Planner,
 };
 use crate::{
-    datatype::{Codec, Column, ColumnType},
+    datatype::{Codec, Column, ColumnType, declared_type},
     error::{Error, Result},
 };
 use levada_connector_api::{Field, Schema, SchemaType};
-use levada_connector_capture::{envelope::envelope_schema, fingerprint::of_row_schema};
-use levada_connector_cdc::mirror::{ColumnDescription, Layout, Reload, TableCopy};
+use levada_connector_capture::{config::BinaryMode, envelope::envelope_schema, fingerprint::of_row_schema};
+use levada_connector_cdc::mirror::{ColumnDescription, DeclaredType, Family, Layout, Reload, TableCopy};
 use std::{collections::HashSet, sync::Arc};
 
 /// FNV-1a. The result is stored, so it must not depend on the release.
@@ -24,19 +24,19 @@ pub(crate) fn type_id(column: &Column) -> u64 {
 }
 
 /// The arguments that change how a value is represented. Another length or other labels leave the values as they are.
-pub(crate) fn type_modifier(column: &Column) -> i32 {
+pub(crate) fn type_modifier(column: &Column, declared: Option<&DeclaredType>) -> i32 {
     match column.kind {
         ColumnType::Decimal { precision, scale } => i32::from(precision) * 256 + i32::from(scale),
         ColumnType::Bit { bits: size }
         | ColumnType::Time { precision: size }
         | ColumnType::DateTime { precision: size }
         | ColumnType::Timestamp { precision: size } => size.into(),
-        _ => 0,
+        _ => declared.and_then(|declared| declared.scale).map_or(0, |places| i32::from(places) + 1),
     }
 }
 
 /// The type of a [`ColumnDescription`]. A field's schema has everything but the length of a string.
-fn described_type(column: &Column) -> String {
+pub(crate) fn described_type(column: &Column) -> String {
     match column.kind {
         ColumnType::Char { length, .. } | ColumnType::VarChar { length, .. } if length > 0 => {
             format!("character varying({length})")
@@ -51,6 +51,7 @@ impl Planner {
         let (name, topic) = (table.table_name(), copy.topic());
         let numbered = layout.unwrap_or(&copy.layout);
         let mut description = copy.description(numbered);
+        description.family = Some(Family::MySql);
         let named = |part: &str| Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.{part}")));
         let (mut row, mut used) = (named("Value").optional(), HashSet::new());
         for (index, column) in table.columns.iter().enumerate() {
@@ -59,7 +60,16 @@ impl Planner {
             }
             let number =
                 numbered.columns.iter().find(|known| known.name == column.name).map_or(0, |known| known.number);
-            let codec = Codec::exact(column, &self.options, copy.is_textual(number, type_id(column)));
+            let is_textual = copy.is_textual(number, type_id(column));
+            let mut declared = declared_type(column, numbered.column(number).and_then(|known| known.declared.as_ref()));
+            // A strict server accepts the empty value of an ENUM only as a label. As the first one, it sorts as in the source.
+            if let Some(labels) = &mut declared.labels
+                && (is_textual || layout.is_none())
+                && !labels.iter().any(String::is_empty)
+            {
+                labels.insert(0, String::new());
+            }
+            let codec = Codec::exact(column, &self.options, is_textual).map(|codec| codec.of_type(&declared));
             table.codecs[index] = codec.map_err(|error| Error::Setup(format!("table {name}: {error}")))?;
             let Some(treatment) = table.field_of(index).and_then(|field| table.treatments.get(field)) else { continue };
             let (mut schema, mask) = self.field_schema(&name, column, treatment, table.codecs[index].schema().clone());
@@ -70,12 +80,19 @@ impl Planner {
             while !used.insert(field.clone()) {
                 field = format!("{field}_{number}");
             }
+            let is_encoded = self.options.binary != BinaryMode::Bytes
+                && matches!(
+                    column.kind,
+                    ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. }
+                );
             description.columns.push(ColumnDescription {
                 number,
                 name: column.name.clone(),
                 field: Some(field.clone()).filter(|field| *field != column.name),
                 // A mask's result may not fit the column's own type.
                 sql_type: if mask.is_some() { "text".to_owned() } else { described_type(column) },
+                declared: (mask.is_none() && !is_encoded).then_some(declared),
+                chosen_for: None,
             });
             row.fields.push(Field { name: field, schema: Arc::new(schema) });
         }

@@ -11,7 +11,7 @@ mod select;
 
 pub(crate) use definition::Definition;
 pub(crate) use indexes::{IndexPart, numbered_indexes};
-pub(crate) use mirror::{type_id, type_modifier};
+pub(crate) use mirror::{described_type, type_id, type_modifier};
 pub(crate) use plan::{Table, row_bytes};
 pub(crate) use planner::Planner;
 pub(crate) use redaction::{column_changes, mentions, seen_columns};

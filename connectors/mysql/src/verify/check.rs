@@ -287,11 +287,10 @@ impl SourceCheck for Verifier {
                 let (rows, is_last) = runtime.block_on(fetch(&mut session))?;
                 for row in &rows {
                     let mut texts = Row::with_capacity(table.columns.len(), row.packet().len());
-                    table
-                        .columns
-                        .iter()
-                        .zip(row.fields())
-                        .for_each(|(column, value)| text::push(column, value, &mut texts));
+                    for ((column, codec), value) in table.columns.iter().zip(&table.codecs).zip(row.fields()) {
+                        let shown = value.and_then(|value| codec.shown(value));
+                        text::push(column, shown.as_ref().map(String::as_bytes).or(value), &mut texts);
+                    }
                     each(snapshot_event(emitter, table, table.decode(row)?, source.clone())?, texts)?;
                 }
                 after = rows.last().map(|row| table.key_texts(row)).or(after);

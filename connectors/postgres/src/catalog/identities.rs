@@ -1,14 +1,19 @@
 //! The identities of the published tables: OIDs, column numbers and file nodes. Only the probe for rows takes a table lock.
 
 use super::{
-    Identification, TableId, identification::IDENTIFICATION, indexes::INDEXES, number, shown, tables::HAS_NO_NULLS,
+    Identification, TableId,
+    declared::{DECLARED_TYPE, partitions},
+    identification::IDENTIFICATION,
+    indexes::INDEXES,
+    number, shown,
+    tables::HAS_NO_NULLS,
     text,
 };
 use crate::{
     error::{Error, Result},
     net::{Sql, literal},
 };
-use levada_connector_cdc::mirror::indexes::Index;
+use levada_connector_cdc::mirror::{DeclaredType, Partition, indexes::Index};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant};
@@ -55,6 +60,8 @@ pub(crate) struct MirrorFacts {
     pub identification: Identification,
     #[serde(default)]
     pub indexes: Vec<Index>,
+    /// The newest partitions of a partitioned table.
+    pub partitions: Option<Vec<Partition>>,
 }
 
 /// A published column.
@@ -74,6 +81,8 @@ pub(crate) struct ColumnIdentity {
     pub is_unsent: bool,
     /// The labels of the enum types in its values, and the attribute numbers of the composite ones, by OID.
     pub labels: Option<BTreeMap<u64, String>>,
+    /// What a mirror declares about its type.
+    pub declared: Option<DeclaredType>,
 }
 
 /// A unique index.
@@ -128,7 +137,8 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
     let mirror = if is_mirror {
         format!(
             "json_build_object('highest', c.relnatts, 'identification', {IDENTIFICATION}, 'dropped', ARRAY(SELECT d.attnum \
-             FROM pg_attribute d WHERE d.attrelid = c.oid AND d.attisdropped ORDER BY 1), 'indexes', {INDEXES})"
+             FROM pg_attribute d WHERE d.attrelid = c.oid AND d.attisdropped ORDER BY 1), 'indexes', {INDEXES}, 'partitions', {})",
+            partitions()
         )
     } else {
         "NULL".to_owned()
@@ -160,13 +170,14 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
          WHERE f.attrelid = t.typrelid AND f.attnum > 0 AND NOT f.attisdropped ORDER BY 1)::text FROM inside \
          JOIN pg_type t USING (oid) WHERE t.typtype = 'c') parts) END"
     );
+    let declared = if is_mirror { DECLARED_TYPE } else { "NULL" };
     let columns = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
          'modifier', a.atttypmod, 'version', a.xmin::text::int8, 'is_required', {HAS_NO_NULLS}, \
          'has_default', a.atthasdef OR a.attidentity <> '', \
          'is_filled', CASE WHEN c.relkind = 'p' THEN EXISTS (SELECT FROM pg_attribute f WHERE f.attrelid = ANY (leaves.oids) \
          AND f.attname = a.attname AND f.atthasmissing) ELSE a.atthasmissing END, \
-         'is_unsent', a.attgenerated <> '' AND NOT ({is_sent}), 'labels', {labels}) ORDER BY a.attnum) \
+         'is_unsent', a.attgenerated <> '' AND NOT ({is_sent}), 'labels', {labels}, 'declared', {declared}) ORDER BY a.attnum) \
          FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
          AND ({list} IS NULL OR a.attnum = ANY ({list}))"
     );

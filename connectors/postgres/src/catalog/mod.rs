@@ -1,6 +1,7 @@
 //! Catalog queries for tables, types, keys, slots and publications.
 
 mod datatypes;
+mod declared;
 mod holder;
 mod identification;
 mod identities;
@@ -14,6 +15,7 @@ mod unwritable;
 
 pub(crate) use crate::quoting::TableId;
 pub(crate) use datatypes::{load_labels, load_types};
+pub(crate) use declared::{DECLARED_TYPE, default_collation, money_scale, partition_key};
 pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
 pub(crate) use identities::{TableIdentity, empty_relations, identities, identities_of, recreated};

@@ -14,7 +14,7 @@ pub(crate) fn revision_lifetime(tables: usize) -> Duration {
 const TEMPORARY: &str = "WITH temps AS (SELECT oid FROM pg_catalog.pg_class WHERE relpersistence = 't')";
 
 /// The catalogs that scans read, without the rows that never matter to them.
-const CATALOGS: [&str; 9] = [
+const CATALOGS: [&str; 10] = [
     "pg_attribute WHERE attrelid >= 16384 AND attnum > 0 AND attrelid NOT IN (TABLE temps)",
     "pg_class WHERE relpersistence <> 't'",
     "pg_constraint WHERE conrelid NOT IN (TABLE temps)",
@@ -24,6 +24,7 @@ const CATALOGS: [&str; 9] = [
     "pg_namespace WHERE left(nspname, 3) <> 'pg_'",
     "pg_publication",
     "pg_publication_rel",
+    "pg_type WHERE typtype IN ('c', 'e', 'r') AND typrelid NOT IN (TABLE temps)",
 ];
 
 /// A digest of the transactions that have written the rows of the catalogs. DDL inserts, replaces or deletes such rows, whereas

@@ -21,7 +21,7 @@ use levada_connector_api::{
     packed::PolledRecord,
     verify::{Column, Kind, LostPosition, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
-use levada_connector_capture::repair;
+use levada_connector_capture::{repair, signal::Signal};
 use levada_connector_cdc::mirror::{Copies, Phase};
 use serde_json::Value as Json;
 use std::{
@@ -57,6 +57,20 @@ impl Verifier {
             copies: RefCell::default(),
             runtime: levada_connector_kit::jdbc::runtime()?,
         })
+    }
+
+    /// What the task has yet to do before `barrier`, if anything.
+    fn work_before(&self, barrier: &Json, offsets: &StoredOffsets) -> Option<&'static str> {
+        let position = self.offset(offsets).and_then(|offset| Position::from_offset(offset).ok());
+        let Some((position, lsn)) = position.zip(barrier.as_u64()) else { return Some("store its first position") };
+        let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
+        if is_reading || position.mirror.is_some_and(|mirror| mirror.is_loading) {
+            Some("finish reading tables")
+        } else if position.resume().from < lsn {
+            Some("read the WAL")
+        } else {
+            position.mirror.filter(|mirror| mirror.scanned < lsn).map(|_| "scan the catalog")
+        }
     }
 
     fn offset<'a>(&self, offsets: &'a StoredOffsets) -> Option<&'a SourceOffset> {
@@ -123,6 +137,9 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
     let column = |name: &String| {
         let known = info.columns.iter().find(|column| column.name == *name);
         let kind = match known.and_then(|column| planner.types.root(column.type_oid, column.modifier)) {
+            Some((root, ..)) if let (Some(scale), "money") = (planner.money_scale, root.name.as_str()) => {
+                Kind::Other(format!("money({scale})"))
+            }
             Some((root, ..)) if !matches!(root.kind, datatype::Kind::Enum(_)) => kind_of(&root.name),
             _ => Kind::Text,
         };
@@ -189,13 +206,16 @@ impl SourceCheck for Verifier {
         }))?)
     }
 
+    fn barrier_signal(&self, barrier: &Json) -> Option<String> {
+        barrier.as_u64().filter(|_| self.config.preset.is_mirror()).map(Signal::scan_text)
+    }
+
+    fn pending_work(&self, barrier: &Json, offsets: &StoredOffsets) -> &'static str {
+        self.work_before(barrier, offsets).unwrap_or("commit its offsets")
+    }
+
     fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool {
-        let position = self.offset(offsets).and_then(|offset| Position::from_offset(offset).ok());
-        let has_reached = position.zip(barrier.as_u64()).is_some_and(|(position, lsn)| {
-            let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
-            let has_scanned = position.mirror.is_none_or(|mirror| !mirror.is_loading && mirror.scanned >= lsn);
-            !is_reading && has_scanned && position.resume().from >= lsn
-        });
+        let has_reached = self.work_before(barrier, offsets).is_none();
         if has_reached {
             self.capture.planner.filters().redaction.load(&self.config.capture.topic_prefix, offsets);
         }

@@ -1,12 +1,15 @@
 //! The types of a mirror. A type keeps Debezium's representation if that loses nothing, and otherwise becomes the server's text.
 
-use super::{Codec, Decode, Kind, Placeholder, TypeRegistry, interval_precision, length_and_scale};
+use super::{Codec, Decode, Kind, Placeholder, TypeRegistry, interval_precision, length_and_scale, schemas};
 use crate::config::{DecimalMode, TypesConfig};
 use levada_connector_api::{Schema, Value};
+use levada_connector_cdc::mirror::DeclaredType;
 use std::sync::Arc;
 
 /// Types with a lower OID exist in every database.
 const FIRST_CUSTOM_OID: u32 = 10_000;
+/// The decimal places of `money` in the C locale, which all sessions use.
+pub(crate) const C_MONEY_SCALE: u8 = 2;
 
 /// A column's type without its domains.
 struct Resolved<'a> {
@@ -36,6 +39,17 @@ pub(super) fn loses_digits(types: &TypeRegistry, oid: u32, modifier: i32) -> boo
     matches!(resolve(types, oid, modifier).built_in, Some(("timetz" | "varbit", ..)))
 }
 
+/// Whether a type holds `money`.
+pub(crate) fn is_money(types: &TypeRegistry, oid: u32) -> bool {
+    matches!(resolve(types, oid, -1).built_in, Some(("money", ..)))
+}
+
+/// What a mirror declares for `money`, if the database's locale gives it another `scale` than the C locale does.
+pub(crate) fn money_type(types: &TypeRegistry, oid: u32, scale: Option<u8>) -> Option<DeclaredType> {
+    let scale = scale.filter(|scale| *scale != C_MONEY_SCALE && is_money(types, oid))?;
+    Some(DeclaredType { scale: Some(scale), ..DeclaredType::default() })
+}
+
 impl Codec {
     /// The codec of a mirrored column. It rejects a value that it would alter, and such a column then `is_textual`.
     pub(crate) fn exact(
@@ -43,6 +57,7 @@ impl Codec {
         types: &TypeRegistry,
         placeholder: &Placeholder,
         (oid, modifier): (u32, i32),
+        declared: Option<&DeclaredType>,
         is_textual: bool,
     ) -> Self {
         let as_text = Self::text(placeholder);
@@ -50,6 +65,12 @@ impl Codec {
         let single = match built_in {
             _ if is_textual => None,
             None => Some(as_text.clone()),
+            // The stored integer counts the locale's smallest unit.
+            Some(("money", ..)) if let Some(scale) = declared.and_then(|declared| declared.scale) => Some(Self {
+                schema: schemas::decimal(scale.into(), None),
+                decode: Decode::Money(C_MONEY_SCALE.into()),
+                placeholder: Value::Null,
+            }),
             // Debezium drops the offset, the leading zeros and the trailing zeros of these.
             Some(("timetz" | "varbit" | "point" | "int2vector" | "oidvector", ..)) => None,
             Some(("numeric", _, ..=3)) if config.decimal == DecimalMode::Precise => None,

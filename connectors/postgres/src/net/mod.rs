@@ -15,7 +15,7 @@ pub(crate) use crate::quoting::{identifier, literal};
 pub(crate) use channel_binding::Negotiated;
 pub(crate) use dial::{Dialer, Stream};
 pub(crate) use pooled::Pooled;
-pub(crate) use primary::{Role, connect_to_primary, find_primary};
+pub(crate) use primary::{Role, connect_to_primary, connect_to_primary_except, find_primary};
 pub(crate) use replication::{Frame, PG_EPOCH_MICROS, Replication};
 pub(crate) use session::Credentials;
 pub(crate) use source_server::SourceServer;

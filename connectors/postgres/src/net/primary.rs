@@ -89,8 +89,19 @@ pub(crate) async fn connect_to_primary(
     timeout: Option<Duration>,
     options: &str,
 ) -> Result<Sql> {
+    connect_to_primary_except(hosts, login, timeout, options, "").await
+}
+
+/// Like [`connect_to_primary`], but the setting `kept` retains the server's value.
+pub(crate) async fn connect_to_primary_except(
+    hosts: &Dialer,
+    login: &Credentials,
+    timeout: Option<Duration>,
+    options: &str,
+    kept: &str,
+) -> Result<Sql> {
     let open = |host: Dialer| async move {
-        let sql = Sql::connect_with(&host, login, timeout, super::LEVADA, options).await?;
+        let sql = Sql::connect_except(&host, login, timeout, (super::LEVADA, options), kept).await?;
         let row = sql.row("the server's role can't be read", &format!("SELECT {}", Role::SQL)).await?;
         Ok((sql, Role::parse(row.as_ref().and_then(|row| row.get(0)))))
     };

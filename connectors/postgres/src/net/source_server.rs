@@ -134,6 +134,13 @@ impl SourceServer {
         prepared(config, sql).await
     }
 
+    /// Opens a session that formats `money` as the database's other clients do.
+    pub(crate) async fn connect_with_currency(&self, config: &SourceConfig) -> Result<Sql> {
+        let timeout = Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero());
+        let startup = (config.connection.application_name.as_str(), "");
+        Box::pin(Sql::connect_except(&self.dialer, &self.credentials, timeout, startup, "lc_monetary")).await
+    }
+
     /// Opens a replication session, which the server lists as `application`.
     pub(crate) async fn connect_replication(&self, application: &str) -> Result<Replication> {
         let mut replication = Replication::connect(&self.dialer, &self.credentials, application).await?;

@@ -18,6 +18,7 @@ use levada_connector_kit::jdbc::sink::{
     field_selection::FieldSelection,
     naming::TableName,
     plan::{self, Catalog, Refresh, SchemaChange, TableDescription},
+    route::MINOR_UNITS,
 };
 use std::sync::Arc;
 
@@ -104,6 +105,12 @@ impl Catalog for Postgres {
     ) -> Result<Encode, Mismatch> {
         let column = &table.columns[column];
         let mut encode = Encode::of(schema, &column.kind, self.settings.encoding()).map_err(Mismatch)?;
+        if schema.parameters.contains_key(MINOR_UNITS) && scalar(&column.kind).is(&["money"]) {
+            encode = encode.in_minor_units();
+        }
+        if column.kind.composite && !self.settings.rounding {
+            encode = encode.with_attributes(&column.attributes);
+        }
         if column.is_domain || !table.copies {
             encode.omit_widen_hint();
         }

@@ -6,7 +6,7 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, ErrorKind as Kind, Remedy};
 use levada_connector_kit::jdbc::sink::{
-    KeyNames, columns::Mismatch, database::SinkError, naming::TableName, retry::ErrorClass,
+    KeyNames, columns::Mismatch, database::SinkError, mirror::TableError, naming::TableName, retry::ErrorClass,
 };
 use std::io::ErrorKind;
 
@@ -66,6 +66,14 @@ impl SinkError for Failure {
             Self::Runtime(error) => error,
         }
     }
+}
+
+/// Adds a remedy to the error about a record. A mirror shows it with the table that this record has stopped.
+pub(super) fn with_remedy(mut error: ConnectorError, remedy: Option<Remedy>) -> ConnectorError {
+    let Some(remedy) = remedy.filter(|_| error.kind == Kind::Data) else { return error };
+    let stop = TableError::record(&error.message).with_remedy(remedy);
+    error.message = stop.to_string();
+    error.caused_by(stop)
 }
 
 /// What an error means for the batch.

@@ -4,8 +4,9 @@ use super::{
     database::{Connection, Postgres},
     failure::{Failure, classify},
     fields::NewColumn,
-    schema::{Table, quoted},
+    schema::{Column, Table, quoted},
     session::Session,
+    source_type::COLLATION_NAME,
     transaction::BEGIN,
 };
 use crate::{
@@ -26,6 +27,7 @@ use levada_connector_kit::jdbc::{
 
 /// DDL that waits for its lock blocks the table's readers, and the task's other tables.
 const LOCK_TIMEOUT: &str = "5s";
+const HAS_DEPENDENTS: &str = "2BP01";
 
 type Result<T> = std::result::Result<T, Failure>;
 
@@ -39,7 +41,15 @@ impl Mirroring for Postgres {
     }
 
     async fn query(connection: &mut Connection, action: &str, sql: &str) -> Result<Vec<Vec<String>>> {
-        let rows = connection.session.rows(action, sql).await?;
+        // The rows of a reload can violate a constraint. A conflict may be in one of the sink's own tables.
+        let rows = connection.session.rows(action, sql).await.map_err(|error| {
+            match error.violation().filter(|it| !it.is_conflict()) {
+                Some(violation) => {
+                    Failure::stop(TableError::record(error.to_string()).with_remedy(violation.remedy(None)))
+                }
+                None => error.into(),
+            }
+        })?;
         Ok(rows
             .iter()
             .map(|row| (0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect())
@@ -140,7 +150,14 @@ impl Mirroring for Postgres {
             }
         };
         for clause in clauses {
-            run(session, &format!("ALTER TABLE {} {clause}", table.sql)).await?;
+            let sql = format!("ALTER TABLE {} {clause}", table.sql);
+            match run(session, &sql).await {
+                Err(Failure::Server(error)) if error.code() == Some(HAS_DEPENDENTS) => {
+                    let remedy = Remedy::sql("To drop these objects too, run in the target", format!("{sql} CASCADE;"));
+                    return Err(Failure::stop(TableError::table(error.to_string()).with_remedy(remedy)));
+                }
+                result => result?,
+            }
         }
         Ok(())
     }
@@ -160,12 +177,12 @@ fn list(names: &[String]) -> String {
     names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
 }
 
-async fn run(session: &Session, sql: &str) -> Result<()> {
+pub(super) async fn run(session: &Session, sql: &str) -> Result<()> {
     Ok(session.run(&format!("`{sql}` failed"), sql).await?)
 }
 
 /// The schema is looked up first, because `IF NOT EXISTS` needs the privilege to create it.
-async fn create_schema(session: &Session, table: &TableName) -> Result<()> {
+pub(super) async fn create_schema(session: &Session, table: &TableName) -> Result<()> {
     let Some(schema) = &table.schema else { return Ok(()) };
     let sql = format!("SELECT 1 FROM pg_namespace WHERE nspname = {}", literal(schema));
     if session.rows("schemas can't be read", &sql).await?.is_empty() {
@@ -200,16 +217,46 @@ async fn rename(session: &Session, table: &Table, new: &TableName) -> Result<()>
     Ok(())
 }
 
+/// A type, and the collation that follows it.
+pub(super) fn split_collation(sql_type: &str) -> (&str, Option<&str>) {
+    let upper = sql_type.to_ascii_uppercase();
+    let found = upper.match_indices(" COLLATE ").find(|(at, _)| upper[..*at].matches('"').count().is_multiple_of(2));
+    found.map_or((sql_type, None), |(at, word)| (&sql_type[..at], Some(&sql_type[at + word.len()..])))
+}
+
+/// The type of a column with its collation, unless that is `sql_type` or a domain over it.
+pub(super) async fn other_type(
+    session: &Session,
+    table: &Table,
+    column: &Column,
+    sql_type: &str,
+) -> Result<Option<String>> {
+    let (name, collation) = split_collation(sql_type);
+    let base =
+        column.kind.element.as_ref().map_or_else(|| column.kind.sql.clone(), |element| format!("{}[]", element.sql));
+    let query = format!(
+        "SELECT t.oid = to_regtype({}), format_type(t.oid, {}), (SELECT {COLLATION_NAME} FROM pg_attribute JOIN pg_collation l \
+         ON l.oid = attcollation WHERE attrelid = {} AND attname = {} AND l.oid <> t.typcollation) FROM pg_type t \
+         WHERE t.oid = to_regtype({})",
+        literal(name),
+        column.kind.modifier,
+        table.oid,
+        literal(&column.name),
+        literal(&base)
+    );
+    let rows = session.rows("a column's type can't be read", &query).await?;
+    let [is_named, actual, own] = [0, 1, 2].map(|at| rows.first().and_then(|row| row.get(at)));
+    let arguments = |sql: &str| sql.split(['(', ')']).nth(1).map(|list| list.replace(' ', "").to_lowercase());
+    let is_same = is_named == Some("t") && actual.and_then(arguments) == arguments(name) && own == collation;
+    Ok((!is_same)
+        .then(|| own.map_or_else(|| column.declared.clone(), |own| format!("{} COLLATE {own}", column.declared))))
+}
+
 async fn retype(session: &Session, table: &Table, name: &str, sql_type: &str, is_key: bool) -> Result<()> {
     // A user may have made the change already, and created a blocking view again.
-    let is_done = format!(
-        "SELECT 1 FROM pg_attribute WHERE attrelid = {} AND attname = {} AND atttypid = to_regtype({}) \
-         AND coalesce(substring(format_type(atttypid, atttypmod) FROM '[(].*[)]'), '') = coalesce(substring({2}::text FROM '[(].*[)]'), '')",
-        table.oid,
-        literal(name),
-        literal(sql_type)
-    );
-    if !session.rows("a column's type can't be read", &is_done).await?.is_empty() {
+    if let Some(column) = table.columns.iter().find(|column| column.name == name)
+        && other_type(session, table, column, sql_type).await?.is_none()
+    {
         return Ok(());
     }
     check_views(session, table, name, "given another type").await?;

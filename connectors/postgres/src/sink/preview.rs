@@ -70,6 +70,8 @@ fn described(column: &NewColumn) -> Column {
         generated: false,
         identity: false,
         loose: false,
+        is_enum: false,
+        attributes: Vec::new(),
     }
 }
 

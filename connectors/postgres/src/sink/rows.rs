@@ -7,7 +7,7 @@ use super::{
     schema::Table,
 };
 use levada_connector_api::{SinkRecord, Struct, Value};
-use levada_connector_kit::jdbc::sink::event::{Change, Placeholder, removed_row, unsent};
+use levada_connector_kit::jdbc::sink::event::{Change, Placeholder, is_placeholder, removed_row, unsent};
 use std::{collections::HashMap, sync::Arc};
 
 /// The location of a value in the buffer. The two greatest lengths mean null and unset.
@@ -185,7 +185,7 @@ impl Rows {
             }
             let value = match column.source.read(record, row, &mut scratch) {
                 Value::Null => column.default.as_ref().unwrap_or(&Value::Null),
-                value if !column.key && placeholder.is_some_and(|placeholder| placeholder.is(value)) => continue,
+                value if !column.key && placeholder.is_some_and(|it| is_placeholder(it, value, row)) => continue,
                 value => value,
             };
             if value.is_null() {
@@ -207,7 +207,7 @@ impl Rows {
                 ));
             }
             if column.encoder.is_instant()
-                && self.table.columns.get(column.target).is_some_and(|column| column.kind.is(&["timestamp"]))
+                && self.table.columns.get(column.target).is_some_and(|column| column.kind.zoned().is_some())
                 && let Some(instant) = self.instants.get_mut(column.target)
             {
                 *instant = true;
@@ -370,6 +370,8 @@ mod tests {
             generated: false,
             identity: false,
             loose: false,
+            is_enum: false,
+            attributes: Vec::new(),
         };
         let name = TableName { schema: None, name: "t".to_owned() };
         let columns = ["k", "a", "b"].map(column).into();

@@ -35,6 +35,10 @@ pub(super) struct Column {
     pub identity: bool,
     /// Whether its type or collation treats different strings as equal.
     pub loose: bool,
+    /// Whether its type is an enum.
+    pub is_enum: bool,
+    /// The types of its attributes, if it is a composite.
+    pub attributes: Vec<ColumnType>,
 }
 
 /// A table.
@@ -168,14 +172,24 @@ async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column
          coalesce(to_jsonb(a)->>'attgenerated', ''), coalesce(to_jsonb(a)->>'attidentity', ''), b.typtype, \
          b.typname IN ('citext', 'bpchar') OR coalesce((SELECT to_jsonb(l)->>'collisdeterministic' = 'false' \
            FROM pg_collation l WHERE l.oid = a.attcollation), false), format_type(a.atttypid, a.atttypmod), \
-         b.oid <> t.oid OR coalesce(e.oid <> b.typelem, false) \
+         b.oid <> t.oid OR coalesce(e.oid <> b.typelem, false), b.typrelid \
          FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
          CROSS JOIN {own} r JOIN pg_type b ON b.oid = r.id \
          LEFT JOIN {element} q ON b.typcategory = 'A' LEFT JOIN pg_type e ON e.oid = q.id \
          WHERE a.attrelid = {oid} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
     );
     let rows = session.rows(action, &query).await?;
-    rows.iter().map(column).collect()
+    let mut all = Vec::with_capacity(rows.len());
+    for row in &rows {
+        let mut own = column(row)?;
+        // The server rejects a composite type that contains itself.
+        if own.kind.composite {
+            let attributes = Box::pin(columns(session, action, number(row, 14)?)).await?;
+            own.attributes = attributes.into_iter().map(|attribute| attribute.kind).collect();
+        }
+        all.push(own);
+    }
+    Ok(all)
 }
 
 fn column(row: &SimpleQueryRow) -> Result<Column> {
@@ -204,6 +218,8 @@ fn column(row: &SimpleQueryRow) -> Result<Column> {
         needed: not_null && !default && identity.is_empty(),
         generated: !generated.is_empty(),
         identity: identity == "a",
+        is_enum: text(row, 10)? == "e",
+        attributes: Vec::new(),
         loose: text(row, 11)? == "t",
     })
 }

@@ -1,4 +1,15 @@
-//! The column type for a mirrored column of another PostgreSQL database.
+//! Chooses the types of mirrored columns from their types in the source.
+//!
+//! A description comes from a topic, so DDL gets only known types, names from the target's catalog, and quoted names from it.
+
+use crate::{
+    error::Result,
+    quoting::{identifier, literal},
+};
+use levada_connector_cdc::mirror::{ColumnDescription, DeclaredType, Description, Family};
+use levada_connector_kit::jdbc::sink::declared::{Choice, Loss};
+use std::collections::{BTreeSet, HashMap};
+use tokio_postgres::SimpleQueryRow;
 
 /// The built-in types, as `format_type` prints them without a modifier. A type comes from a record and goes into DDL, so no
 /// other text is accepted.
@@ -32,6 +43,143 @@ pub(super) fn column_type(source: &str) -> Option<String> {
     let alias = ALIASES.iter().find(|(long, short)| [*long, *short].contains(&name.as_str())).map(|(_, short)| *short);
     let name = alias.or_else(|| TYPES.split(',').find(|known| *known == name))?;
     Some(format!("{name}{modifier}{brackets}"))
+}
+
+/// The quoted name of an enum type. An empty schema is the default one.
+pub(super) fn enum_name(declared: &DeclaredType) -> Option<String> {
+    let schema = declared.schema.as_ref().filter(|_| declared.labels.is_some() && declared.extension.is_none())?;
+    let name = identifier(&declared.name);
+    Some(if schema.is_empty() { name } else { format!("{}.{name}", identifier(schema)) })
+}
+
+/// What a column needs from the target's catalog.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Need {
+    /// The type of an extension. A key also needs the type's operators on the search path.
+    Extension {
+        extension: String,
+        name: String,
+        is_key: bool,
+    },
+    /// An enum type that exists or can be created.
+    Enum {
+        schema: String,
+        name: String,
+        sql: String,
+    },
+    Collation(String),
+}
+
+impl Need {
+    fn of_type(table: &Description, column: &ColumnDescription) -> Option<Self> {
+        let (declared, is_key) = (column.declared.as_ref()?, table.key.contains(&column.number));
+        if table.family == Some(Family::MySql) {
+            let is_spatial =
+                ["geometry", "point", "linestring", "polygon"].iter().any(|part| declared.name.contains(part));
+            return is_spatial.then(|| Self::Extension {
+                extension: "postgis".to_owned(),
+                name: "geometry".to_owned(),
+                is_key,
+            });
+        }
+        Some(match declared.extension.clone() {
+            Some(extension) => Self::Extension { extension, name: declared.name.clone(), is_key },
+            None => {
+                Self::Enum { sql: enum_name(declared)?, schema: declared.schema.clone()?, name: declared.name.clone() }
+            }
+        })
+    }
+
+    fn of_collation(table: &Description, column: &ColumnDescription) -> Option<Self> {
+        column
+            .declared
+            .as_ref()?
+            .collation
+            .clone()
+            .filter(|_| table.family == Some(Family::Postgres))
+            .map(Self::Collation)
+    }
+
+    /// A query for its name in SQL, which returns no row if the target lacks it.
+    fn query(&self, creates_enums: bool) -> String {
+        match self {
+            Self::Extension { extension, name, is_key } => format!(
+                "SELECT format_type(t.oid, NULL) FROM pg_type t JOIN pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid \
+                 AND d.deptype = 'e' JOIN pg_extension x ON x.oid = d.refobjid WHERE x.extname = {} AND t.typname = {} \
+                 AND has_schema_privilege(t.typnamespace, 'USAGE') AND (NOT {is_key} OR pg_type_is_visible(t.oid))",
+                literal(extension),
+                literal(name)
+            ),
+            Self::Enum { schema, name, sql } => format!(
+                "SELECT name FROM (VALUES ({}::text)) v (name) LEFT JOIN pg_namespace n ON nspname = coalesce(nullif({}, ''), current_schema()) \
+                 WHERE CASE WHEN n.oid IS NULL THEN {creates_enums} AND has_database_privilege(current_database(), 'CREATE') \
+                 WHEN NOT has_schema_privilege(n.oid, 'USAGE') THEN false \
+                 ELSE coalesce((SELECT typtype = 'e' FROM pg_type WHERE typnamespace = n.oid AND typname = {}), \
+                 {creates_enums} AND has_schema_privilege(n.oid, 'CREATE')) END",
+                literal(sql),
+                literal(schema),
+                literal(name)
+            ),
+            Self::Collation(name) => format!(
+                "SELECT {COLLATION_NAME} FROM pg_collation l WHERE collname = {} AND has_schema_privilege(collnamespace, 'USAGE') \
+                 AND collencoding IN (-1, pg_char_to_encoding(getdatabaseencoding())) ORDER BY pg_collation_is_visible(l.oid) DESC",
+                literal(name)
+            ),
+        }
+    }
+}
+
+/// The name in SQL of the collation `l`.
+pub(super) const COLLATION_NAME: &str = "CASE WHEN pg_collation_is_visible(l.oid) THEN '' ELSE l.collnamespace::regnamespace || '.' END || quote_ident(l.collname)";
+
+/// The names in SQL of the types and collations that a target has for some tables.
+pub(crate) struct Available(HashMap<Need, String>);
+
+impl Available {
+    /// `rows` takes an action and a query.
+    pub(crate) async fn load(
+        tables: &[Description],
+        creates_enums: bool,
+        rows: impl AsyncFn(&str, &str) -> Result<Vec<SimpleQueryRow>>,
+    ) -> Result<Self> {
+        let columns = tables.iter().flat_map(|table| table.columns.iter().map(move |column| (table, column)));
+        let needs =
+            columns.flat_map(|(table, column)| [Need::of_type(table, column), Need::of_collation(table, column)]);
+        let mut names = HashMap::new();
+        for need in needs.flatten().collect::<BTreeSet<_>>() {
+            let found = rows("types can't be looked up", &need.query(creates_enums)).await?;
+            names.extend(found.first().and_then(|row| row.get(0)).map(|name| (need, name.to_owned())));
+        }
+        Ok(Self(names))
+    }
+
+    /// One choice for each column.
+    pub(crate) fn choose(&self, table: &Description) -> Vec<Choice> {
+        table.columns.iter().map(|column| self.column(table, column)).collect()
+    }
+
+    fn column(&self, table: &Description, column: &ColumnDescription) -> Choice {
+        let Some(declared) = &column.declared else { return Choice::default() };
+        let need = Need::of_type(table, column);
+        let sql = match (need.as_ref().and_then(|need| self.0.get(need)), need) {
+            (None, Some(Need::Extension { extension, .. })) => {
+                let create = format!("CREATE EXTENSION {} CASCADE;", identifier(&extension));
+                return Choice::generic(Some(Loss::Extension(extension, create)));
+            }
+            _ if table.family != Some(Family::Postgres) => None,
+            (Some(name), _) => declared
+                .argument_list()
+                .map(|arguments| format!("{name}{arguments}{}", if declared.is_array { "[]" } else { "" })),
+            (None, _) if declared.schema.is_some() => None,
+            (None, _) if matches!(column.sql_type.as_str(), "text" | "text[]") => Some(column.sql_type.clone()),
+            (None, _) => column_type(&column.sql_type),
+        };
+        let Some(sql) = sql else { return Choice::generic(Loss::of_declared(column)) };
+        match Need::of_collation(table, column).and_then(|need| self.0.get(&need)) {
+            Some(collation) => Choice::exact(format!("{sql} COLLATE {collation}")),
+            None => Choice { sql_type: Some(sql), loss: declared.collation.clone().map(Loss::Collation) },
+        }
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::{
     culprit,
     database::{Connection, Postgres},
     deferred::{Deferred, RowKey},
-    failure::{FOREIGN_KEY_FIX, Failure, classify},
+    failure::{FOREIGN_KEY_FIX, Failure, classify, with_remedy},
     schema::version::Versions,
     session::Session,
     steps::{Planned, Step, run, steps},
@@ -247,7 +247,10 @@ impl Transaction<'_, '_, '_> {
             [Step::Rows(rows)] => culprit::explain(session, rows, error).await?,
             _ => error.to_string(),
         };
-        Ok(self.batch.report(entry.index, &(reason + fix(error)))?)
+        // Outside a mirror, a conflict usually comes from a record that was delivered twice.
+        let violation = error.violation().filter(|it| self.database.settings.mirror.is_some() || !it.is_conflict());
+        let remedy = violation.map(|violation| violation.remedy(Some(&entry.table().sql)));
+        Ok(self.batch.report(entry.index, &(reason + fix(error))).map_err(|error| with_remedy(error, remedy))?)
     }
 
     fn row_key(&self, at: usize) -> Option<RowKey> {

@@ -46,16 +46,24 @@ impl Verify for Postgres {
     ) -> Result<Stored, Mismatch> {
         encoder.write(value, out).map_err(|error| Mismatch(error.0))?;
         let column = &table.columns[column];
-        if is_kept(&column.kind, out) {
+        if column.is_enum || is_kept(&column.kind, out) {
             return Ok(Stored::Text);
         }
-        *out = format!("CAST({} AS {})", literal(&String::from_utf8_lossy(out)), column.declared).into_bytes();
+        let sent =
+            column.kind.zoned().filter(|_| encoder.is_instant()).map(|zoned| format!("::{zoned}")).unwrap_or_default();
+        *out = format!("CAST({}{sent} AS {})", literal(&String::from_utf8_lossy(out)), column.declared).into_bytes();
         Ok(Stored::Expression)
     }
 
     async fn evaluate(connection: &mut Connection, sql: String, width: usize) -> Result<Row, Failure> {
         let mut values = Row::default();
-        for row in connection.session.rows("values can't be converted", &sql).await? {
+        let rows =
+            connection.session.rows("values can't be converted", &sql).await.map_err(|error| match error.code() {
+                // Extensions reject a value with an internal error or a syntax error.
+                Some("XX000" | "42601") => Error::Data(error.to_string()),
+                _ => error,
+            })?;
+        for row in rows {
             (0..width).for_each(|at| values.push(row.get(at).map_or(Cell::Null, |text| Cell::Text(text.as_bytes()))));
         }
         Ok(values)

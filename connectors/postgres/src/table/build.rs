@@ -12,13 +12,19 @@ use crate::{
 };
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
 use levada_connector_capture::{envelope::envelope_schema, logical::missing, redaction::Treatment};
-use std::{collections::HashSet, sync::Arc};
+use levada_connector_cdc::mirror::Partition;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// Builds the plans of tables.
 pub(crate) struct Builder {
     pub(super) types_config: TypesConfig,
     pub(super) placeholder: Placeholder,
     filters: Filters,
+    /// The newest partitions of the mirrored tables, by OID.
+    pub partitions: HashMap<u64, Vec<Partition>>,
 
     naming: Naming,
     source_schema: Arc<Schema>,
@@ -55,7 +61,15 @@ impl Builder {
         transaction_schema: Arc<Schema>,
     ) -> Self {
         let placeholder = Placeholder::new(&types_config.placeholder);
-        Self { types_config, placeholder, filters, naming, source_schema, transaction_schema }
+        Self {
+            types_config,
+            placeholder,
+            filters,
+            partitions: HashMap::new(),
+            naming,
+            source_schema,
+            transaction_schema,
+        }
     }
 
     /// What is captured.

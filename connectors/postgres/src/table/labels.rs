@@ -5,26 +5,47 @@ use crate::{
     datatype::{Kind, TypeRegistry},
     pgoutput::{Cell, Relation, Tuple},
 };
+use levada_connector_cdc::mirror::DeclaredType;
 use std::collections::HashSet;
 
-/// The columns of enum types and of enum arrays, by their indexes in a received row, with their known labels.
+/// A column of an enum type or of an enum array.
+#[derive(Clone, Debug)]
+struct Labeled {
+    /// Its index in a received row.
+    place: usize,
+    is_array: bool,
+    known: HashSet<Vec<u8>>,
+}
+
+impl Labeled {
+    fn new(place: usize, is_array: bool, labels: &[String]) -> Self {
+        Self { place, is_array, known: labels.iter().map(|label| label.as_bytes().to_vec()).collect() }
+    }
+}
+
+/// The columns that have labels, in the order of a received row.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Labels(Vec<(usize, HashSet<Vec<u8>>)>);
+pub(crate) struct Labels(Vec<Labeled>);
 
 impl Labels {
     /// Takes the labels from `types`.
     pub(crate) fn of(relation: &Relation, types: &TypeRegistry) -> Self {
         let known = |(place, oid, modifier): (usize, u32, i32)| {
             let (info, ..) = types.root(oid, modifier)?;
-            let info = match info.kind {
-                Kind::Array(element, _) => types.get(element)?,
-                _ => info,
+            let (info, is_array) = match info.kind {
+                Kind::Array(element, _) => (types.get(element)?, true),
+                _ => (info, false),
             };
             let Kind::Enum(labels) = &info.kind else { return None };
-            Some((place, labels.iter().map(|label| label.as_bytes().to_vec()).collect()))
+            Some(Labeled::new(place, is_array, labels))
         };
         let columns = relation.columns.iter().enumerate();
         Self(columns.map(|(place, column)| (place, column.type_oid, column.modifier)).filter_map(known).collect())
+    }
+
+    /// Takes the labels that a mirror declares for the columns with these indexes.
+    pub(super) fn declared<'a>(columns: impl Iterator<Item = (usize, &'a DeclaredType)>) -> Self {
+        Self(columns.filter_map(|(place, it)| Some(Labeled::new(place, it.is_array, it.labels.as_ref()?))).collect())
     }
 
     /// Whether there are such columns.
@@ -34,52 +55,48 @@ impl Labels {
 
     /// Whether all labels of a row are known.
     pub(crate) fn have(&self, row: Tuple<'_>) -> bool {
-        self.0.is_empty() || self.each(row, |known, label| known.contains(label))
+        self.0.is_empty() || self.unknown(row).is_empty()
     }
 
     /// Adds a row's labels to the known ones, regardless of the catalog, because a label may have been renamed since.
     pub(crate) fn learn(&mut self, row: Tuple<'_>) {
-        let mut learnt = Vec::new();
-        for place in 0..self.0.len() {
-            let column = Self(self.0.get(place..=place).unwrap_or_default().to_vec());
-            column.each(row, |_, label| {
-                learnt.push((place, label.to_vec()));
-                true
-            });
-        }
-        for (place, label) in learnt {
-            if let Some((_, known)) = self.0.get_mut(place) {
-                known.insert(label);
-            }
+        for (index, label) in self.unknown(row) {
+            self.0[index].known.insert(label);
         }
     }
 
-    /// Calls `fine` for each label of a row, until it returns false.
-    fn each(&self, mut row: Tuple<'_>, mut fine: impl FnMut(&HashSet<Vec<u8>>, &[u8]) -> bool) -> bool {
-        let (mut place, mut columns) = (0, self.0.iter().peekable());
-        while let (Some((next, known)), Ok(Some(cell))) = (columns.peek(), row.next()) {
-            if *next == place {
-                columns.next();
-                let Cell::Text(text) = cell else {
-                    place += 1;
-                    continue;
-                };
-                let elements = text.strip_prefix(b"{").and_then(|text| text.strip_suffix(b"}"));
-                let all = match elements {
-                    // A quoted element that contains commas is split here. That is harmless, because `learn` splits it
-                    // in the same way.
-                    Some(elements) => elements.split(|byte| *byte == b',').all(|element| {
-                        let bare = element.strip_prefix(b"\"").and_then(|element| element.strip_suffix(b"\""));
-                        element.is_empty() || element == b"NULL" || fine(known, bare.unwrap_or(element))
-                    }),
-                    None => fine(known, text),
-                };
-                if !all {
-                    return false;
-                }
+    /// The unknown labels of a row, each after the index of its entry.
+    fn unknown(&self, mut row: Tuple<'_>) -> Vec<(usize, Vec<u8>)> {
+        let (mut cells, mut unknown) = (std::iter::from_fn(|| row.next().ok().flatten()).enumerate(), Vec::new());
+        for (index, column) in self.0.iter().enumerate() {
+            let Some((_, Cell::Text(text))) = cells.find(|(place, _)| *place == column.place) else { continue };
+            let mut check =
+                |label: &[u8]| unknown.extend((!column.known.contains(label)).then(|| (index, label.to_vec())));
+            if column.is_array {
+                each_element(text, check);
+            } else {
+                check(text);
             }
-            place += 1;
         }
-        true
+        unknown
+    }
+}
+
+/// Passes the elements of an array with any dimensions and bounds to `each`, except for nulls.
+fn each_element(text: &[u8], mut each: impl FnMut(&[u8])) {
+    let mut bytes = text.iter().copied().skip_while(|byte| *byte != b'{');
+    let (mut element, mut quotes) = (Vec::new(), 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => element.extend(bytes.next()),
+            b'"' => quotes += 1,
+            b'{' | b'}' | b',' if quotes != 1 => {
+                if std::mem::take(&mut quotes) > 0 || !matches!(&element[..], b"" | b"NULL") {
+                    each(&element);
+                }
+                element.clear();
+            }
+            _ => element.push(byte),
+        }
     }
 }

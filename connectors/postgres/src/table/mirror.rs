@@ -1,6 +1,6 @@
 //! The plan of a mirrored table. It follows a copy's numbered layout instead of the catalog, and its schemas have no defaults.
 
-use super::{Builder, Table};
+use super::{Builder, Labels, Table};
 use crate::{
     catalog::CatalogColumn,
     datatype::{Codec, TypeRegistry, built_in_type},
@@ -8,7 +8,7 @@ use crate::{
 };
 use levada_connector_api::{Header, Schema, SchemaType, Value};
 use levada_connector_capture::fingerprint::of_row_schema;
-use levada_connector_cdc::mirror::{ColumnDescription, Layout, LayoutColumn, Reload, TableCopy};
+use levada_connector_cdc::mirror::{ColumnDescription, Family, Layout, LayoutColumn, Reload, TableCopy};
 use std::{collections::HashSet, sync::Arc};
 
 /// The rows that a plan decodes.
@@ -73,14 +73,17 @@ impl Builder {
         for ((own, announced), treatment) in received.iter().zip(&relation.columns).zip(&treatments) {
             let (kind, is_textual) =
                 ((announced.type_oid, announced.modifier), copy.is_textual(own.number, own.type_id));
-            let codec = Codec::exact(&self.types_config, types, &self.placeholder, kind, is_textual);
+            let codec =
+                Codec::exact(&self.types_config, types, &self.placeholder, kind, own.declared.as_ref(), is_textual);
             let known = CatalogColumn { not_null: own.is_required && !own.is_unsent, ..CatalogColumn::default() };
             let mut column =
                 self.column(&relation, (announced, treatment), Some(&known), Some(codec), types, announced.in_identity);
             if let Some(column) = column.as_mut().filter(|column| column.plan.in_value) {
                 column.make_field_distinct(&mut fields, own.number);
+                // The table may have the placeholder as a value, so a header lists every field that the server did not send.
+                column.plan.marked = false;
                 if own.is_unsent {
-                    (column.plan.placeholder, column.plan.marked) = (Value::Null, false);
+                    column.plan.placeholder = Value::Null;
                 }
                 // A sink would parse the result of a mask as a UUID or as JSON.
                 column.schema.name.take_if(|_| column.plan.mask.is_some() && column.schema.kind == SchemaType::String);
@@ -93,6 +96,8 @@ impl Builder {
                         Some(_) if column.schema.kind == SchemaType::String => "text".to_owned(),
                         _ => built_in_type(types, kind.0, kind.1),
                     },
+                    declared: own.declared.clone().filter(|_| column.plan.mask.is_none()),
+                    chosen_for: None,
                 });
             }
             columns.push(column);
@@ -101,15 +106,21 @@ impl Builder {
         let keys: Vec<_> = layout.key.iter().filter_map(|number| Some(layout.column(*number)?.name.clone())).collect();
         let row_key: Vec<_> = layout.key.iter().filter_map(|number| Some((place(number)?, String::new()))).collect();
         let mut fingerprint = 0;
+        description.family = Some(Family::Postgres);
+        let declared =
+            description.columns.iter().filter_map(|column| Some((place(&column.number)?, column.declared.as_ref()?)));
+        let labels = Labels::declared(declared);
         let describe = |row: &mut Schema| {
             if source != RowSource::Skipped {
                 description.attach(row);
                 fingerprint = of_row_schema(row);
                 description.version = copy.version;
+                description.partitions = self.partitions.get(&copy.table_id).cloned().unwrap_or_default();
                 description.attach(row);
             }
         };
         let mut table = self.assemble(&relation, Arc::from(copy.topic()), &keys, columns, describe);
+        table.labels = labels;
         table.unsent = received.iter().filter(|column| column.is_unsent).count();
         if source != RowSource::Skipped {
             table.row_keys = [row_key.clone(), row_key];

@@ -17,10 +17,10 @@ use levada_connector_kit::jdbc::{
 };
 
 /// MySQL's limits for `DECIMAL`.
-const MAX_PRECISION: i32 = 65;
-const MAX_SCALE: i32 = 30;
+pub(super) const MAX_PRECISION: i32 = 65;
+pub(super) const MAX_SCALE: i32 = 30;
 /// The digits that SQLite's 64-bit floats always keep.
-const FLOAT_DIGITS: i32 = 15;
+pub(super) const FLOAT_DIGITS: i32 = 15;
 /// The characters of all string columns in one key: InnoDB indexes 3,072 bytes, and a character takes four.
 const KEY_CHARACTERS: usize = 750;
 

@@ -19,6 +19,7 @@ use levada_connector_kit::{
         sink::{
             Dialect,
             encode::{self, DEBEZIUM_TIME, EncodeError, INSTANTS, LISTED_TIME, Unit, number, structs, whole},
+            route::SOURCE_TYPE,
         },
     },
 };
@@ -74,6 +75,7 @@ pub(super) struct Encoder {
     zone: Option<Zone>,
     numeric: NumericColumn,
     rule: TextRule,
+    /// Whether its values are numbers. A mirror sends PostgreSQL's unconstrained `numeric` as a string.
     is_number_field: bool,
     rounding: bool,
 }
@@ -127,7 +129,7 @@ impl Encoder {
             zone: target.zone.clone().filter(|_| is_instant && column.kind != Kind::Timestamp),
             numeric: NumericColumn { column: column.clone(), is_sqlite, origin, rounding },
             rule: if is_sqlite { TextRule::of_sqlite(column) } else { TextRule::of_mysql(column) },
-            is_number_field: is_number,
+            is_number_field: is_number || schema.parameters.get(SOURCE_TYPE).is_some_and(|source| source == "numeric"),
             rounding,
         })
     }
@@ -250,6 +252,7 @@ impl Encoder {
     /// one key.
     pub(super) fn check_key(&self, value: &Value) -> Result<(), EncodeError> {
         match value {
+            _ if self.is_number_field => Ok(()),
             Value::String(key) if self.is_number && is_numeric(key.trim()) && !self.numeric.is_canonical(key) => {
                 Err(EncodeError::new(
                     "the numeric column would merge it with other spellings of its number; use a text column for the key",

@@ -162,6 +162,8 @@ fn with_nullability(backend: Backend, table: &Table, name: &str, not_null: bool)
     let quoted = backend.quote(column.map_or(name, |column| &column.name));
     let rest = table.version.split_once(&format!("\n  {quoted} ")).and_then(|(_, rest)| rest.lines().next());
     let rest = rest.ok_or_else(|| Error::Altered(table.name.to_string()))?.trim_end_matches(',');
+    // The labels of an ENUM or a SET may contain the words below.
+    let (declared, rest) = rest.split_at(type_length(rest));
     let rest = if not_null {
         // The constraint must precede a comment and MariaDB's check of a JSON column.
         let at = [" DEFAULT ", " COMMENT ", " CHECK "].iter().filter_map(|word| rest.find(word)).min();
@@ -170,7 +172,17 @@ fn with_nullability(backend: Backend, table: &Table, name: &str, not_null: bool)
     } else {
         rest.replacen(" NOT NULL", " NULL", 1)
     };
-    Ok(format!("MODIFY {quoted} {rest}"))
+    Ok(format!("MODIFY {quoted} {declared}{rest}"))
+}
+
+/// The length of the type at the start of a column's definition.
+fn type_length(definition: &str) -> usize {
+    let mut is_quoted = false;
+    let is_end = |letter: char| {
+        is_quoted ^= letter == '\'';
+        letter == ' ' && !is_quoted
+    };
+    definition.find(is_end).unwrap_or(definition.len())
 }
 
 async fn retype(connection: &mut Connection, table: &Table, name: &str, sql_type: &str, is_key: bool) -> Result<()> {

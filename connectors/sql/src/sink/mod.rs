@@ -8,6 +8,7 @@
 
 mod check;
 mod ddl;
+mod declared;
 mod encode;
 mod mirror;
 mod numeric;
@@ -17,6 +18,7 @@ mod rebuild;
 mod replay;
 mod schema;
 mod script;
+mod source_type;
 mod statement;
 mod survey;
 mod table_text;

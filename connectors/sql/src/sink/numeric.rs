@@ -96,14 +96,15 @@ impl NumericColumn {
         };
         // A double preserves any 15 digits.
         let is_short = !is_narrow && plain.len() <= 15;
-        if !is_same_float && !is_short {
+        let scale = self.column.scale.filter(|_| !self.is_sqlite);
+        if !is_same_float && !is_short && scale.is_none() {
             let exact = if is_narrow { Exact::Real } else { Exact::Double };
             self.require(exact.loss(text.as_bytes()).is_none(), loss)?;
             // An integer needs all its digits, even if it is the shortest form of the stored float.
             let is_integer = !plain.contains('.') && (self.origin == Origin::Float64 || !text.contains(['e', 'E']));
             self.require(!is_integer || plain == "0" || format!("{stored:.0}") == plain, loss)?;
         }
-        if let Some(scale) = self.column.scale.filter(|_| !self.is_sqlite) {
+        if let Some(scale) = scale {
             // `FLOAT(M,D)` rounds to D digits when it stores a number, and again when it returns one.
             self.check_scale(plain)?;
             let shown = format!("{stored:.*}", scale.unsigned_abs() as usize);

@@ -12,7 +12,7 @@ use crate::{
 use levada_connector_api::{SinkRecord, Value};
 use levada_connector_kit::jdbc::{
     Backend,
-    sink::event::{Change, unsent},
+    sink::event::{Change, is_placeholder, unsent},
 };
 use std::collections::HashSet;
 
@@ -54,7 +54,11 @@ impl Values {
         let (unsent, mut own) = (unsent(record), Value::Null);
         for (index, column) in plan.columns.iter().enumerate().take(count) {
             let value = match column.source.read(record, row, &mut own) {
-                value if !column.key && (target.placeholder.is(value) || column.source.is_among(&unsent, row)) => {
+                value
+                    if !column.key
+                        && (is_placeholder(&target.placeholder, value, row)
+                            || column.source.is_among(&unsent, row)) =>
+                {
                     continue;
                 }
                 Value::Null => column.default.as_ref().unwrap_or(&Value::Null),
@@ -166,9 +170,14 @@ impl Values {
             match kind.kind {
                 _ if literal == b"NULL" => append(out, &[name, b" IS NULL"]),
                 _ if backend == Backend::Sqlite => append(out, &[name, b"=", literal, b" COLLATE BINARY"]),
+                // Such a column stores a number that is only close to the one that it shows.
+                Kind::Float | Kind::Double if kind.scale.is_some() => {
+                    let cast = format!(" AS DECIMAL(65,{}))", kind.scale.unwrap_or(0));
+                    append(out, &[b"CAST(", name, cast.as_bytes(), b"=CAST(", literal, cast.as_bytes()]);
+                }
                 Kind::Float => append(out, &[name, b"=CAST(", literal, b" AS FLOAT)"]),
                 Kind::Text if kind.declared == "json" => append(out, &[name, b"=CAST(", literal, b" AS JSON)"]),
-                Kind::Text if column.encoder.loose => {
+                Kind::Char | Kind::Text if column.encoder.loose => {
                     // Only this comparison can use an index.
                     append(out, &[name, b"=", literal, b" AND "]);
                     append(

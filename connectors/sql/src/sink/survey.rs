@@ -1,6 +1,10 @@
 //! Describes the tables that a mirroring sink would write, for `levada mirror`. Nothing is changed.
 
-use super::target::Target;
+use super::{
+    declared,
+    source_type::{Server, choose},
+    target::Target,
+};
 use crate::{
     catalog,
     connection::Connection,
@@ -12,8 +16,14 @@ use levada_connector_kit::{
         DatabaseIdentity, JDBC_STATE_TABLES, MYSQL_INSTANCE, SourceTable, TargetSurvey, TargetTable, counting_rows,
     },
     jdbc::{
-        CHECK_TIMEOUT, run_check,
-        sink::{Dialect, Settings, check::Checks, database::Database, route::target_name},
+        Backend, CHECK_TIMEOUT, run_check,
+        sink::{
+            Dialect, Settings,
+            check::Checks,
+            database::Database,
+            declared::{losses, lost_default_collation},
+            route::target_name,
+        },
     },
 };
 
@@ -64,6 +74,13 @@ async fn describe(
         }
         survey.tables.push(TargetTable::counted(name.name, rows));
     }
+    let described: Vec<_> = tables.iter().map(|table| &table.description).collect();
+    let server = match connection {
+        Some(connection) => declared::server(connection, &described).await?,
+        None => Server::new(Backend::Sqlite),
+    };
+    survey.losses = losses(settings, tables, described.iter().map(|table| choose(&server, table)).collect());
+    survey.losses.extend(lost_default_collation(tables, "C"));
     Ok(survey)
 }
 

@@ -55,12 +55,15 @@ impl Verify for Target {
         let (column, mut written) = (&table.columns[column], Vec::new());
         encoder.values.write(value, out, &mut written).map_err(|error| Mismatch(error.to_string()))?;
         out.clear();
-        if let Some(cast) = cast(self.settings.url.backend, column).filter(|_| self.settings.rounding) {
+        let backend = self.settings.url.backend;
+        // MariaDB abbreviates an address in its own way.
+        let address = (backend != Backend::Sqlite && column.kind.declared == "inet6").then(|| "INET6".to_owned());
+        if let Some(cast) = cast(backend, column).filter(|_| self.settings.rounding).or(address) {
             out.extend_from_slice(format!("CAST({} AS {cast})", String::from_utf8_lossy(&written)).as_bytes());
             return Ok(Stored::Expression);
         }
-        // The databases read this literal as an integer, which has no negative zero.
-        if written == b"-0" {
+        // The databases return zero for a negative zero.
+        if matches!(&written[..], b"-0" | b"-0e0") {
             written.remove(0);
         }
         write_text(Read::Bytes(&unquoted(&written)), is_binary(column), out);

@@ -294,6 +294,12 @@ impl Host for Worker<'_> {
         stops.find(|report| report.topic.as_deref() == Some(topic)).map(ToString::to_string)
     }
 
+    fn remarks(&self) -> Vec<(String, String)> {
+        let notes = self.services.view.current_health(&self.sink.name).findings.into_iter();
+        let omitted = notes.filter(|note| note.kind == levada_connector_cdc::mirror::indexes::OMITTED);
+        omitted.filter_map(|note| Some((note.table?, note.message))).collect()
+    }
+
     fn subscribes(&self, topic: &str) -> bool {
         let ConsumerOptions { topics, topics_regex, .. } = &self.consumer;
         topics.iter().any(|own| own == topic)

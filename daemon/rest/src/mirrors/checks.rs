@@ -249,6 +249,7 @@ pub(super) fn target_errors(source: &SourceSurvey, target: &TargetSurvey, adopts
         )];
     }
     let mut found: Vec<_> = target.obstacles.iter().map(|obstacle| finding(TARGET, obstacle.clone())).collect();
+    found.extend(target.losses.iter().map(|loss| MirrorFinding { is_error: false, ..finding(TARGET, loss.clone()) }));
     let mut copies = BTreeMap::<_, Vec<_>>::new();
     for (table, copy) in source.tables.iter().zip(&target.tables) {
         let name = if target.ignores_case { copy.name.to_lowercase() } else { copy.name.clone() };

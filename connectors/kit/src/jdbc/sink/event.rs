@@ -1,7 +1,7 @@
 //! Classifies a record as a row, a deletion, a truncation, or nothing to write.
 
 use super::{Dialect, Settings};
-use crate::debezium::{is_about_capture, is_envelope, mirror::follower::is_announcement};
+use crate::debezium::{has_placeholders, is_about_capture, is_envelope, mirror::follower::is_announcement};
 use levada_connector_api::{Schema, SinkRecord, Struct, Value};
 use std::sync::Arc;
 
@@ -20,6 +20,12 @@ pub enum Change<'a> {
     Truncate,
     /// Nothing to write.
     Skip,
+}
+
+/// Whether a value of `row` stands for one that the source did not receive.
+#[inline]
+pub fn is_placeholder(placeholder: &Placeholder, value: &Value, row: Option<&Struct>) -> bool {
+    placeholder.is(value) && has_placeholders(row.map(|row| &*row.schema))
 }
 
 /// Whether it is a CloudEvents envelope, judging by the required attributes.

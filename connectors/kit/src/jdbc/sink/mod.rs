@@ -12,6 +12,7 @@
 //! | [`batch::WritePath`] | The statements of one transaction |
 //! | [`ledger::OffsetStore`] | The statements on the offset table |
 //! | [`mirror::Mirroring`] | The DDL of `preset=mirror` |
+//! | [`declared::DeclaredTypes`] | The types of mirrored columns |
 //! | [`check::Checks`] | Privilege checks for validation |
 //! | [`preview::Preview`] | Example statements |
 //! | [`verify::Verify`] | Reads for `levada verify` |
@@ -23,6 +24,7 @@
 #![expect(async_fn_in_trait, reason = "the futures run on the task's own thread, so they need not be Send")]
 
 pub mod batch;
+mod catalog_check;
 pub mod check;
 mod claims;
 pub mod columns;
@@ -30,6 +32,7 @@ mod config;
 mod connector;
 mod cuts;
 pub mod database;
+pub mod declared;
 mod dialect;
 pub mod encode;
 pub mod event;
@@ -54,7 +57,7 @@ pub mod verify;
 mod watchdog;
 mod written;
 
-pub use config::{FieldFilter, InsertMode, MirrorSettings, PkMode, Settings};
+pub use config::{ColumnTypes, FieldFilter, InsertMode, MirrorSettings, PkMode, Settings};
 pub(super) use connector::JdbcSink;
 pub use connector::{EntryPoints, SinkDriver};
 pub use dialect::{Dialect, KeyNames};

@@ -11,10 +11,13 @@ use crate::{
     jdbc::Backend,
 };
 use levada_connector_api::{Schema, SinkRecord};
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 /// The parameter of a field's schema that has its column's type in the source, for a driver of the same database.
 pub const SOURCE_TYPE: &str = "__levada.source.type";
+
+/// The parameter of a decimal whose unscaled value is what PostgreSQL's `money` stores.
+pub const MINOR_UNITS: &str = "__levada.minor.units";
 
 /// A row schema in the target's terms.
 pub(super) struct Translation {
@@ -24,6 +27,8 @@ pub(super) struct Translation {
     pub description: Description,
     /// The fields that are written, in the source's order. They include those that a transform has added.
     pub fields: Vec<FieldSelection>,
+    /// The entries of `mirror.column.types`, by column number.
+    pub overrides: HashMap<i32, String>,
 }
 
 impl Translation {
@@ -51,8 +56,14 @@ impl Translation {
             ));
         }
         let source_table = source.qualified();
-        let description = Description { schema: table.schema.unwrap_or_default(), name: table.name, columns, ..source };
-        Ok(Some(Self { source_table, description, fields }))
+        let overridden = |column: &ColumnDescription| {
+            Some((column.number, settings.column_types.get(&source_table, &column.name)?.to_owned()))
+        };
+        let overrides = source.columns.iter().filter_map(overridden).collect();
+        let mut description =
+            Description { schema: table.schema.unwrap_or_default(), name: table.name, columns, ..source };
+        place_enums(settings, topic, &mut description);
+        Ok(Some(Self { source_table, description, fields, overrides }))
     }
 
     /// The route to `table`. `column` gives the name that a field's column has there, if it has one.
@@ -121,7 +132,21 @@ fn typed(settings: &Settings, schema: &Arc<Schema>, column: Option<&ColumnDescri
     if let Some(column) = column.filter(|_| settings.native) {
         schema.parameters.insert(SOURCE_TYPE.to_owned(), column.sql_type.clone());
     }
+    if column.is_some_and(|column| column.sql_type.starts_with("money") && column.declared.is_some()) {
+        schema.parameters.insert(MINOR_UNITS.to_owned(), String::new());
+    }
     Arc::new(schema)
+}
+
+/// Moves each enum type to the schema that a table beside it would get. An empty schema is the default one.
+pub fn place_enums(settings: &Settings, topic: &str, description: &mut Description) {
+    for declared in description.columns.iter_mut().filter_map(|column| column.declared.as_mut()) {
+        if let (Some(schema), Some(_), None) = (&mut declared.schema, &declared.labels, &declared.extension)
+            && let Ok(beside) = target_name(settings, topic, schema, "type")
+        {
+            *schema = beside.schema.unwrap_or_default();
+        }
+    }
 }
 
 /// The name of the copy of the source table `schema`.`name`.

@@ -1,11 +1,12 @@
 //! The sink's side of a verification: the rows that records would leave in their tables, and the rows that are there.
 
 use super::{
-    Dialect, InsertMode,
+    Dialect, InsertMode, catalog_check,
     columns::{Mismatch, NoColumn, find_name},
     database::{DriverResult, SinkError},
-    event::{self, Change, Placeholder, unsent},
+    event::{self, Change, Placeholder, is_placeholder, unsent},
     field_selection::{FieldSelection, Source, wanted},
+    mirror::Mirroring,
     naming::TableName,
     plan::{Plan, TableDescription, table_name},
     plan_cache::PlanCache,
@@ -21,7 +22,7 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorError, Result, SinkRecord, Value,
-    verify::{Cell, Column, Effect, Kind, Layout, Row, Symptom, TargetCheck},
+    verify::{CatalogFinding, Cell, Column, Effect, Kind, Layout, Row, Symptom, TargetCheck},
 };
 use std::{collections::HashMap, sync::Arc};
 use tokio::runtime::Runtime;
@@ -54,7 +55,7 @@ pub struct Scan<'a, T> {
 }
 
 /// How a driver reads values back.
-pub trait Verify: Preview {
+pub trait Verify: Preview + Mirroring {
     /// The form of a column's values.
     fn kind(&self, table: &Self::Table, column: usize) -> Kind;
 
@@ -95,6 +96,7 @@ pub(super) fn open<D: Verify>(dialect: Dialect, config: &Config) -> Result<Box<d
         plans: PlanCache::new(),
         tables: HashMap::new(),
         routes: HashMap::new(),
+        sources: HashMap::new(),
         scratch: Vec::new(),
         database,
     };
@@ -134,6 +136,8 @@ struct Projector<D: Verify> {
     tables: HashMap<String, Described<D::Table>>,
     /// Under `preset=mirror`, the latest route of each topic, which its tombstones take.
     routes: HashMap<Arc<str>, Route>,
+    /// Under `preset=mirror`, the source of each table. The first record is one of a scan, so it has the present definition.
+    sources: HashMap<String, Translation>,
     scratch: Vec<u8>,
 }
 
@@ -150,6 +154,12 @@ impl<D: Verify> TargetCheck for Target<D> {
     fn scan(&mut self, layout: &Layout, page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()> {
         let keys = self.projector.database.settings().keys;
         let work = Box::pin(self.projector.scan(layout, page_rows, each));
+        self.runtime.block_on(work).map_err(|error| error.into_connector_error(keys))
+    }
+
+    fn compare_catalog(&mut self, layout: &Layout) -> Result<Vec<CatalogFinding>> {
+        let keys = self.projector.database.settings().keys;
+        let work = Box::pin(self.projector.compare_catalog(&layout.table));
         self.runtime.block_on(work).map_err(|error| error.into_connector_error(keys))
     }
 
@@ -289,7 +299,11 @@ impl<D: Verify> Projector<D> {
         let (mut row, unsent, mut own) = (Row::with_capacity(count, 16 * count), unsent(record), Value::Null);
         for (cell, column) in plan.columns.iter().enumerate().take(count) {
             let value = match column.source.read(record, fields, &mut own) {
-                value if !column.key && (self.placeholder.is(value) || column.source.is_among(&unsent, fields)) => {
+                value
+                    if !column.key
+                        && (is_placeholder(&self.placeholder, value, fields)
+                            || column.source.is_among(&unsent, fields)) =>
+                {
                     row.push(Cell::Unchanged);
                     continue;
                 }
@@ -351,6 +365,11 @@ impl<D: Verify> Projector<D> {
         if !self.tables.contains_key(&label) {
             let table = self.database.load_table(&mut connection, &name).await?;
             self.tables.insert(label.clone(), (name.clone(), table.map(Arc::new)));
+            let settings = self.database.settings();
+            if let Some(schema) = record.value_schema.as_ref().filter(|_| settings.mirror.is_some()) {
+                let source = Translation::of(settings, &record.topic, event::row_schema(schema)).map_err(Mismatch)?;
+                self.sources.extend(source.map(|source| (label.clone(), source)));
+            }
         }
         let connection = &*self.connection.insert(connection);
         let table = match self.tables.get(&label) {
@@ -367,6 +386,19 @@ impl<D: Verify> Projector<D> {
         columns.extend(homeless.iter().map(|field| Column::new(&field.name, Kind::Other(String::new()))));
         let layout = Arc::new(Layout::new(label, columns, plan.keys.len()));
         Ok(Mapping { plan, homeless: homeless.into_iter().map(|field| field.source).collect(), layout })
+    }
+
+    async fn compare_catalog(&mut self, label: &str) -> DriverResult<Vec<CatalogFinding>, D> {
+        let mut connection = self.connection().await?;
+        let findings = match (self.sources.get(label), self.tables.get(label)) {
+            (Some(source), Some((_, Some(table)))) => {
+                catalog_check::compare(&self.database, &mut connection, source, &**table).await?
+            }
+            (Some(_), _) => vec![CatalogFinding::MissingTable],
+            (None, _) => Vec::new(),
+        };
+        self.connection = Some(connection);
+        Ok(findings)
     }
 
     async fn scan(

@@ -29,6 +29,8 @@ pub(crate) struct Ledger {
     pub repaired: Option<String>,
     /// The position before which a mirror has seen every change of the catalog.
     pub scanned: u64,
+    /// The position that a verification waits for `scanned` to reach, or 0.
+    pub awaited_scan: u64,
     /// The OIDs of the tables that a mirror cannot read.
     pub stuck: BTreeSet<u32>,
     /// The OID of a mirror's database.
@@ -57,6 +59,7 @@ impl Ledger {
             signals: stored.signals,
             repaired: None,
             scanned: 0,
+            awaited_scan: 0,
             stuck: BTreeSet::new(),
             database: None,
             resync: stored.resync,

@@ -64,6 +64,10 @@ impl Mirror {
 
     /// Does the job that is due.
     pub(super) fn work(&mut self, capture: &mut Capture, now: Now) -> Option<Command> {
+        if self.held.is_none() && std::mem::take(&mut capture.ledger.awaited_scan) > capture.ledger.scanned {
+            self.scan_at = Duration::ZERO;
+            self.wake();
+        }
         if self.due_at > now.elapsed {
             return None;
         }

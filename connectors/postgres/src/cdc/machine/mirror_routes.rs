@@ -5,7 +5,7 @@
 
 use super::{capture::Capture, commits::DatabaseSnapshot, mirror_tables::announced, transactions::Transaction};
 use crate::{
-    pgoutput::Relation,
+    pgoutput::{Relation, Tuple},
     table::{RowSource, Table},
 };
 use levada_connector_cdc::mirror::{Phase, ReadPoint, SeenTable};
@@ -32,6 +32,8 @@ struct Announcement {
     is_observed: bool,
     /// Whether the running query has no other purpose.
     is_only_observing: bool,
+    /// The position of the last change for whose labels the catalog was queried.
+    relabeled_at: Option<u64>,
 }
 
 /// The announced tables by OID.
@@ -42,7 +44,14 @@ impl Routes {
     pub(super) fn announce(&mut self, relation: Relation) {
         self.0.insert(
             relation.oid,
-            Announcement { relation, numbered: None, skipped: None, is_observed: false, is_only_observing: false },
+            Announcement {
+                relation,
+                numbered: None,
+                skipped: None,
+                is_observed: false,
+                is_only_observing: false,
+                relabeled_at: None,
+            },
         );
     }
 
@@ -71,6 +80,27 @@ impl Routes {
                 Route::Table(Arc::clone(table.skipped.insert(plan)))
             }
         }
+    }
+
+    /// Checks that a `plan` declares the enum labels in the `rows` of the change at `lsn`, because a sink needs them first. If
+    /// not, returns the announcement for which the catalog has to be queried. A label that the catalog lacks too was renamed
+    /// since, and the table is reloaded.
+    pub(super) fn check_labels(
+        &mut self,
+        capture: &mut Capture,
+        plan: &Table,
+        lsn: u64,
+        rows: [Option<Tuple<'_>>; 2],
+    ) -> Option<Relation> {
+        if rows.into_iter().flatten().all(|row| plan.labels.have(row)) {
+            return None;
+        }
+        let table = self.0.get_mut(&plan.mirrored.as_ref()?.oid)?;
+        if table.relabeled_at.replace(lsn) != Some(lsn) {
+            return Some(table.relation.clone());
+        }
+        capture.planner.copies.doubt(table.relation.oid.into());
+        None
     }
 
     /// Numbers a table's announcement with its `present` catalog entry. Returns whether that has changed the copy's layout.

@@ -3,6 +3,7 @@
 use super::{output::Output, planner::Planner};
 use crate::{
     catalog::{TableId, TableIdentity},
+    datatype::money_type,
     pgoutput::{Relation, RelationColumn},
     table::{RowError, RowSource, Table},
 };
@@ -27,6 +28,14 @@ pub(super) fn announced(relation: &Relation) -> Announced {
 }
 
 impl Planner {
+    /// Keeps the partitions of these tables for their descriptions. Bounds could show hidden values (invariant 16).
+    pub(crate) fn note_partitions(&mut self, tables: &[TableIdentity]) {
+        if !self.filters().redaction.hides_columns() {
+            let partitions = |table: &TableIdentity| Some((table.oid, table.mirror.as_ref()?.partitions.clone()?));
+            self.builder.partitions.extend(tables.iter().filter_map(partitions));
+        }
+    }
+
     /// A table in the terms of the copies, and whether its replica identity lets a sink find its rows.
     pub(crate) fn see(&self, table: TableIdentity) -> (SeenTable, bool) {
         let TableIdentity {
@@ -59,11 +68,13 @@ impl Planner {
                 continue;
             }
             let (number, type_id, type_modifier) = (column.number, column.type_oid.into(), column.modifier);
+            let declared = column.declared.or_else(|| money_type(&self.types, column.type_oid, self.money_scale));
             identity.columns.extend(is_selected.then(|| cdc::Column {
                 number,
                 name: column.name.clone(),
                 type_id,
-                type_modifier,
+                // With another scale, the same stored values are other amounts.
+                type_modifier: declared.as_ref().and_then(|declared| declared.scale).map_or(type_modifier, i32::from),
                 labels: column.labels.unwrap_or_default(),
                 has_default: column.has_default,
                 is_filled: column.is_filled || column.is_unsent,
@@ -77,6 +88,7 @@ impl Planner {
                 type_modifier,
                 is_required,
                 is_unsent,
+                declared,
             });
         }
         let topic = self.builder.topic(&TableId { schema: schema.clone(), name: name.clone() }).to_string();
@@ -126,6 +138,7 @@ impl Planner {
         for (column, unused) in columns.iter_mut().zip(1..) {
             let known = copy.layout.columns.iter().find(|known| known.name == column.name);
             column.number = known.map_or(-unused, |known| known.number);
+            column.declared = money_type(&self.types, column.type_id as u32, self.money_scale);
         }
         let is_there = |number: &i32| columns.iter().any(|column| column.number == *number);
         let key = match identity {

@@ -100,6 +100,7 @@ impl Signals {
                 Signal::Repair(repair) => reads.chunks.repairs.push(id, repair),
                 Signal::Pause => tables.set_paused(true),
                 Signal::Resume => tables.set_paused(false),
+                Signal::Scan(position) => capture.ledger.awaited_scan = capture.ledger.awaited_scan.max(position),
                 Signal::Log(text) => capture.output.inform(format!("signal: {text}")),
             }
             if self.request.is_some() {

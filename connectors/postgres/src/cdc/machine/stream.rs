@@ -271,14 +271,20 @@ impl Stream {
     /// Looks up a mirrored table that a message changes, if its columns are not numbered yet. The message is then handled again.
     fn waits_for_numbers(&mut self, lsn: u64, owner: &Bytes, message: &Message<'_>) -> bool {
         let Some(mirror) = self.mirror.as_mut().filter(|_| !self.transactions.is_next_sent(lsn)) else { return false };
-        let oids = match message {
-            Message::Insert(oid, ..) | Message::Update(oid, ..) | Message::Delete(oid, ..) => std::slice::from_ref(oid),
-            Message::Truncate(oids) => oids,
+        let (oids, rows) = match message {
+            Message::Insert(oid, row) | Message::Delete(oid, row) => (std::slice::from_ref(oid), [Some(*row), None]),
+            Message::Update(oid, old, new) => (std::slice::from_ref(oid), [*old, Some(*new)]),
+            Message::Truncate(oids) => (&oids[..], [None, None]),
             _ => return false,
         };
         let open = self.transactions.open.as_ref();
         for oid in oids {
-            if let Route::Unnumbered(relation) = mirror.routes.route(&self.capture, *oid, open) {
+            let unknown = match mirror.routes.route(&self.capture, *oid, open) {
+                Route::Unnumbered(relation) => Some(relation),
+                Route::Table(plan) => mirror.routes.check_labels(&mut self.capture, &plan, lsn, rows),
+                Route::Dropped => None,
+            };
+            if let Some(relation) = unknown {
                 let row = WaitingRow { lsn, message: owner.clone() };
                 self.commands.push_back(self.relations.identify(relation, open.map(|open| open.xid), row));
                 return true;
@@ -301,7 +307,10 @@ impl Stream {
         self.change_count += 1;
         let (table, capture) = (self.table(oid)?, &mut self.capture);
         let (xid, commit) = self.transactions.open.as_ref().map(|open| (open.xid, open.commit)).unzip();
-        if table.as_ref().zip(change.after()).is_some_and(|(table, row)| !table.labels.have(row))
+        if table
+            .as_ref()
+            .zip(change.after())
+            .is_some_and(|(table, row)| table.mirrored.is_none() && !table.labels.have(row))
             && let Some(command) = self.relations.relabel(oid, xid, WaitingRow { lsn, message: owner.clone() })
         {
             self.commands.push_back(command);

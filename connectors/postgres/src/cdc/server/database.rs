@@ -5,6 +5,7 @@ use crate::{
     catalog::{self, Publication, Slot, TableId, TableIdentity, TableInfo},
     cdc::machine::{DatabaseSnapshot, PendingCommits, Planner, Reload},
     config::{GuardrailAction, SourceConfig, identity, server_options, whole_transactions},
+    datatype::is_money,
     doctor::too_many,
     error::{Error, Result},
     filter::Filters,
@@ -176,9 +177,20 @@ impl<'a> Database<'a> {
     pub(crate) async fn identify(&self, sql: &Sql, oid: u32, planner: &mut Planner) -> Result<Option<TableIdentity>> {
         let table = catalog::identities_of(sql, self.version, self.publication.name(), true, &[oid]).await?.pop();
         catalog::observe_names(sql, planner.filters(), Some(oid)).await?;
-        self.load_new_types(table.iter().flat_map(|table| &table.columns).map(|column| column.type_oid), planner)
-            .await?;
+        self.load_declared(table.as_slice(), planner).await?;
         Ok(table)
+    }
+
+    /// Gives the planner what it needs to describe these mirrored tables.
+    pub(crate) async fn load_declared(&self, tables: &[TableIdentity], planner: &mut Planner) -> Result<()> {
+        let types = || tables.iter().flat_map(|table| &table.columns).map(|column| column.type_oid);
+        self.load_new_types(types(), planner).await?;
+        if planner.money_scale.is_none() && types().any(|oid| is_money(&planner.types, oid)) {
+            planner.money_scale =
+                Some(catalog::money_scale(&self.server.connect_with_currency(self.config).await?).await?);
+        }
+        planner.note_partitions(tables);
+        Ok(())
     }
 
     /// Loads the types if the planner lacks one of these, and has not looked for it before.

@@ -50,8 +50,7 @@ async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<Obser
         .map(|(oid, id)| (id.to_string(), u64::from(oid)))
         .filter(|(_, oid)| !published.contains(oid))
         .collect();
-    let types = identities.iter().flat_map(|table| &table.columns).map(|column| column.type_oid);
-    database.load_new_types(types, planner).await?;
+    database.load_declared(&identities, planner).await?;
     let tables: Vec<_> = identities.into_iter().map(|table| planner.see(table).0).collect();
     let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
     Ok(Observation {

@@ -5,6 +5,7 @@ use super::{
     domain::{DEBEZIUM_TIME, Domain, INSTANTS, LISTED_TIME},
     exact,
 };
+use crate::datatype::C_MONEY_SCALE;
 use levada_connector_api::{Schema, SchemaType, logical};
 use levada_connector_kit::jdbc::sink::encode::structs::{GEOMETRY, POINT};
 use std::sync::Arc;
@@ -52,6 +53,22 @@ impl Encode {
             }
             None => encode,
         })
+    }
+
+    /// Makes a `money` column store the unscaled value of a decimal, whatever the locale's decimal places.
+    pub(crate) fn in_minor_units(self) -> Self {
+        match self {
+            Self::Decimal(_) => Self::Decimal(C_MONEY_SCALE.into()),
+            Self::Checked(inner, ..) => inner.in_minor_units(),
+            Self::Array(element, delimiter) => Self::Array(Box::new(element.in_minor_units()), delimiter),
+            other => other,
+        }
+    }
+
+    /// Adds the checks for a composite type with these attributes.
+    pub(crate) fn with_attributes(self, attributes: &[ColumnType]) -> Self {
+        let text = Schema::new(SchemaType::String);
+        Self::Composite(Box::new(self), attributes.iter().map(|attribute| exact::of(&text, attribute)).collect())
     }
 
     /// Removes the suggestion to set `widen.columns` from errors. Used for columns that this key never alters.
@@ -171,7 +188,7 @@ impl Encode {
     /// Whether the text has an offset that a column without a zone would silently drop.
     pub(crate) fn is_instant(&self) -> bool {
         match self {
-            Self::WholeMicros(inner) | Self::Checked(inner, ..) => inner.is_instant(),
+            Self::WholeMicros(inner) | Self::Array(inner, _) | Self::Checked(inner, ..) => inner.is_instant(),
             _ => matches!(self, Self::Moment(_, true) | Self::Instant(_, true) | Self::Iso(true)),
         }
     }

@@ -5,7 +5,8 @@ use super::{
     domain::{Domain, MICROS},
 };
 use crate::{datatype::interval_precision, table::length_and_scale};
-use levada_connector_api::Schema;
+use levada_connector_api::{Schema, SchemaType};
+use levada_connector_kit::jdbc::sink::encode::IntervalField;
 
 /// The check for a field and its column; `None` if the column holds every value of the field, which is the usual case.
 pub(super) fn of(schema: &Schema, column: &ColumnType) -> Option<Exact> {
@@ -31,11 +32,48 @@ pub(super) fn of(schema: &Schema, column: &ColumnType) -> Option<Exact> {
             "money" => scale(2),
             "timetz" if matches!(field, Timestamp(_) | TimestampTz(_)) => Some(Exact::Dateless),
             "timetz" => length_and_scale("timetz", column.modifier).1.and_then(fraction),
-            "interval" => interval_precision(column.modifier).and_then(fraction),
+            "interval" => {
+                last_field(column.modifier).or_else(|| interval_precision(column.modifier).and_then(fraction))
+            }
+            "char" => Some(Exact::Byte),
+            "daterange" | "datemultirange" => Some(Exact::Each(&Exact::Midnight)),
+            "tsrange" | "tstzrange" | "tsmultirange" | "tstzmultirange" => Some(Exact::Each(&Exact::Fraction(MICROS))),
+            "vector" | "sparsevec" if !has_reals(schema) => Some(Exact::Elements(&Exact::Real)),
+            "halfvec" => Some(Exact::Elements(&Exact::Half)),
             "name" => Some(Exact::Bytes(63)),
             _ => None,
         },
     }
+}
+
+fn has_reals(schema: &Schema) -> bool {
+    schema.value_schema.as_ref().is_some_and(|element| element.kind == SchemaType::Float32)
+}
+
+/// The check for a type such as `interval day`. The upper half of its modifier has a bit for each field.
+fn last_field(modifier: i32) -> Option<Exact> {
+    use IntervalField::{Day, Hour, Minute, Month, Second, Year};
+    let bits = [(12, Second), (11, Minute), (10, Hour), (3, Day), (1, Month), (2, Year)];
+    let (_, field) = bits.into_iter().find(|(bit, _)| (modifier >> (16 + bit)) & 1 == 1)?;
+    (field != Second).then_some(Exact::Field(field))
+}
+
+/// Checks the attributes of a composite value such as `(1.5,"a,b")`.
+pub(super) fn check_attributes(checks: &[Option<Exact>], text: &[u8]) -> Result<(), EncodeError> {
+    let mut bytes = text.trim_ascii().iter().copied().skip(1).peekable();
+    for exact in checks {
+        let (mut value, mut is_quoted) = (Vec::new(), false);
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b',' | b')' if !is_quoted => break,
+                b'\\' => value.extend(bytes.next()),
+                b'"' if !is_quoted || bytes.next_if_eq(&b'"').is_none() => is_quoted = !is_quoted,
+                _ => value.push(byte),
+            }
+        }
+        exact.map_or(Ok(()), |exact| check(exact, false, &value))?;
+    }
+    Ok(())
 }
 
 /// Checks the text of a value. `widenable` says that setting `widen.columns` would alter the column.

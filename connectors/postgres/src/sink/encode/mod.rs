@@ -47,6 +47,13 @@ impl ColumnType {
         self.element.is_none() && names.contains(&self.name.as_str())
     }
 
+    /// The type in which instants are sent, if this one would drop their offsets.
+    pub(super) fn zoned(&self) -> Option<&'static str> {
+        let (scalar, zoned) =
+            self.element.as_deref().map_or((self, "timestamptz"), |element| (element, "timestamptz[]"));
+        scalar.is(&["timestamp"]).then_some(zoned)
+    }
+
     /// What separates its values in an array.
     pub(super) fn delimiter(&self) -> u8 {
         match self.name.as_str() {
@@ -125,6 +132,8 @@ pub(super) enum Encode {
     /// A value that is checked because its column might round or truncate it. The flag says whether setting
     /// `widen.columns` would widen that column.
     Checked(Box<Encode>, Exact, bool),
+    /// The text of a composite value, with the check for each attribute.
+    Composite(Box<Encode>, Vec<Option<Exact>>),
 }
 
 impl Encode {
@@ -170,6 +179,11 @@ impl Encode {
                 ));
             }
             (Self::WholeMicros(inner), value) => return inner.write(value, out),
+            (Self::Composite(inner, checks), value) => {
+                let start = out.len();
+                inner.write(value, out)?;
+                return exact::check_attributes(checks, out.get(start..).unwrap_or_default());
+            }
             (Self::Checked(inner, exact, widenable), value) => {
                 let start = out.len();
                 inner.write(value, out)?;

@@ -41,7 +41,7 @@ impl Topic {
             fields.push((name.clone(), Arc::new(Schema { optional: words.len() == 3, ..Schema::new(kind) })));
             description.key.extend(words.contains(&"key").then_some(number));
             description.dropped.retain(|dropped| *dropped != number);
-            description.columns.push(ColumnDescription { number, name, field: None, sql_type });
+            description.columns.push(ColumnDescription { number, name, sql_type, ..ColumnDescription::default() });
         }
         let mut row = Schema::structure(fields).optional();
         description.attach(&mut row);

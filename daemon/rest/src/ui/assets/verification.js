@@ -3,12 +3,12 @@ import { ago, ask, count, fill, h, say, table, toast } from "./dom.js";
 import { get, isAdmin, path, post, remove } from "./api.js";
 
 const words = name => name.replace("_", " ");
-const rowText = row => `${row.kind} ${Object.entries(row.key).map(([name, value]) => `${name}=${value}`).join(", ")} ${row.columns.join(", ")} ${row.reason ?? ""}`;
+const rowText = row => `${words(row.kind)} ${Object.entries(row.key).map(([name, value]) => `${name}=${value}`).join(", ")} ${row.columns.join(", ")} ${row.reason ?? ""}`;
 
 // A stored result, which has no id, has only the verdicts.
 function tableRow(one, hasCounts) {
-  const counts = Object.entries(one.differences).map(([kind, rows]) => `${count(rows)} ${kind}`).join(", ");
-  const notes = [counts, one.reason, one.repair?.reason, ...one.rows.slice(0, 10).map(rowText), ...one.causes,
+  const counts = Object.entries(one.differences).map(([kind, rows]) => `${count(rows)} ${words(kind)}`).join(", ");
+  const notes = [counts, one.reason, one.repair?.reason, ...one.rows.slice(0, 10).map(rowText), ...one.causes, ...one.remarks ?? [],
     ...one.ignored_columns.map(({ column, reason }) => `column ${column} was not compared: ${reason}`)];
   return h("tr", {}, h("td", {}, one.table), h("td", {}, words(one.verdict)),
     ...[one.source_rows, one.target_rows].map(rows => h("td", {}, hasCounts ? count(rows) : "")),

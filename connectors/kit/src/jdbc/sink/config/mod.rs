@@ -1,6 +1,7 @@
 //! Keys of the sink: three dialects, each read into the same [`Settings`].
 
 mod aiven;
+mod column_types;
 mod confluent;
 mod debezium;
 mod jdbc;
@@ -12,6 +13,7 @@ mod settings;
 use super::Dialect;
 use crate::jdbc::JdbcUrl;
 use aiven::AivenConfig;
+pub use column_types::ColumnTypes;
 use confluent::ConfluentConfig;
 use debezium::DebeziumConfig;
 use own::{NestedValues, OwnConfig};

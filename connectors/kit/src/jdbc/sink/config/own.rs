@@ -1,5 +1,6 @@
 //! Levada's own keys, which all three classes have.
 
+use super::column_types::check as check_types;
 use levada_connector_api::{ConfigEnum, ConnectorConfig};
 use levada_formats::Typing;
 
@@ -44,6 +45,10 @@ pub(crate) struct OwnConfig {
     /// resynchronization then deletes those that the source lacks. Otherwise such a table stops.
     #[config(key = "mirror.adopt.tables", default = "false", importance = "low", group = "Levada")]
     pub adopt_tables: bool,
+    /// With `preset=mirror`, the types of columns in the target, as `schema.table.column=type` with the source's names, separated
+    /// by semicolons. An entry applies when its column is created, or its table is reloaded.
+    #[config(key = "mirror.column.types", check = check_types, importance = "low", group = "Levada")]
+    pub column_types: Option<String>,
     /// With `preset=mirror`, distinguishes the sink from those of the same name on other clusters, whose offsets in the target
     /// a reset leaves alone. `levada mirror` sets it. Do not change it.
     #[config(key = "mirror.id", importance = "low", group = "Levada")]

@@ -2,6 +2,7 @@
 
 use super::{
     AivenConfig, ConfluentConfig, DebeziumConfig, JdbcUrl, NestedValues, OwnConfig,
+    column_types::ColumnTypes,
     jdbc::{JdbcConnection, JdbcRows},
     own::{ExactlyOnceMode, Preset},
     preset::{MirrorSettings, has_naming_key},
@@ -138,6 +139,8 @@ pub struct Settings {
     pub typing: TypingRule,
     /// Set under `preset=mirror`.
     pub mirror: Option<MirrorSettings>,
+    /// The value of `mirror.column.types`.
+    pub column_types: ColumnTypes,
     /// The value of `mirror.id`.
     pub mirror_id: Option<String>,
 }
@@ -323,6 +326,7 @@ impl Settings {
             widen: given.own.widen,
             rounding: given.own.rounding,
             defer: given.own.defer,
+            column_types: ColumnTypes::new(given.own.column_types.as_deref().unwrap_or_default()),
             mirror_id: given.own.mirror_id,
             mirror: (given.own.preset == Preset::Mirror).then_some(MirrorSettings {
                 drops_columns: given.own.drop_columns,

@@ -21,6 +21,28 @@ pub enum Exact {
     Characters(usize),
     /// At most this many bytes.
     Bytes(usize),
+    /// One byte, which may be written as an octal escape.
+    Byte,
+    /// A number that a 16-bit float holds.
+    Half,
+    /// An interval without a finer field than this one.
+    Field(IntervalField),
+    /// A condition for each bound of a range.
+    Each(&'static Exact),
+    /// A condition for each number of a vector.
+    Elements(&'static Exact),
+}
+
+/// The fields of an interval, from the coarsest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "the names are SQL's")]
+pub enum IntervalField {
+    Year,
+    Month,
+    Day,
+    Hour,
+    Minute,
+    Second,
 }
 
 impl Exact {
@@ -44,6 +66,21 @@ impl Exact {
                 format!("the column keeps {max} characters and would drop its trailing spaces")
             }
             Self::Bytes(max) if text.len() > max => format!("the column keeps {max} bytes and would truncate it"),
+            Self::Byte if !matches!(text.as_bytes(), [] | [_] | [b'\\', b'0'..=b'3', b'0'..=b'7', b'0'..=b'7']) => {
+                "the column keeps one byte and would truncate it".to_owned()
+            }
+            Self::Half if text.trim().parse().is_ok_and(|number| !is_half(number)) => {
+                "a 16-bit float would round it".to_owned()
+            }
+            Self::Field(last) if has_finer_field(text, last) => {
+                "the column would drop the finer fields of the interval".to_owned()
+            }
+            Self::Each(exact) => return text.split(',').find_map(|bound| exact.loss(bound.as_bytes())),
+            Self::Elements(exact) => {
+                // A sparse vector has an index before each number.
+                let numbers = text.split(['[', ']', ',', '}']).filter_map(|element| element.rsplit(':').next());
+                return numbers.map(str::as_bytes).find_map(|number| exact.loss(number));
+            }
             _ => return None,
         })
     }
@@ -92,6 +129,43 @@ fn survives<F: Copy + Into<f64> + std::fmt::LowerExp>(text: &str, parse: impl Fn
         || is_given(format!("{wide:.800e}"))
 }
 
+/// A 16-bit float has 13 fewer bits of precision, and is a multiple of two to the power of -24.
+fn is_half(number: f32) -> bool {
+    number.to_bits().trailing_zeros() >= 13 && (number * 16_777_216.0).fract() == 0.0
+}
+
+/// Whether an interval, in ISO 8601 or in words and a time, has a finer field than `last` or a fraction.
+fn has_finer_field(text: &str, last: IntervalField) -> bool {
+    use IntervalField::{Day, Hour, Minute, Month, Second, Year};
+    let (lower, is_numeric) = (text.to_ascii_lowercase(), |c: char| c.is_ascii_digit() || c == '.');
+    let (mut rest, mut colons) = (lower.as_str(), 0);
+    while let Some(start) = rest.find(is_numeric) {
+        let (before, from) = lower.split_at(lower.len() - rest.len() + start);
+        let number;
+        (number, rest) = from.split_at(from.find(|c| !is_numeric(c)).unwrap_or(from.len()));
+        colons = if before.ends_with(':') { colons + 1 } else { 0 };
+        let field = match (colons, rest.trim_start().as_bytes()) {
+            (2.., _) | (0, [b's' | b'u', ..] | [b'm', b's', ..] | [b'm', b'i', b'l' | b'c', ..]) => Second,
+            (1, _) => Minute,
+            (_, [b'h' | b':', ..]) => Hour,
+            (_, [b'd' | b'w', ..]) => Day,
+            (_, [b'm', b'o', ..]) => Month,
+            (_, [b'm', ..]) if before.starts_with('p') && !before.contains('t') => Month,
+            (_, [b'm', ..]) => Minute,
+            _ => Year,
+        };
+        let lost = if field > last {
+            number
+        } else {
+            number.split_once('.').filter(|_| field == last).map_or("", |(_, rest)| rest)
+        };
+        if lost.bytes().any(|digit| matches!(digit, b'1'..=b'9')) {
+            return true;
+        }
+    }
+    false
+}
+
 fn has_time_of_day(text: &str) -> bool {
     let Some((before, after)) = text.split_once(':') else { return false };
     let hour = before.bytes().rev().take_while(u8::is_ascii_digit);
@@ -113,7 +187,7 @@ fn ends_in_spaces(text: &str, kept: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Exact::*;
+    use super::{Exact::*, IntervalField};
 
     #[test]
     fn only_values_that_would_change_are_rejected() {
@@ -133,6 +207,15 @@ mod tests {
                 &["2024-02-29 10:34:56.7891+00", "PT1.0001S"],
             ),
             (Characters(2), &["äö", "a ", "abc"], &["ab "]),
+            (Byte, &["a", "\\303"], &["ab", "ä"]),
+            (
+                Field(IntervalField::Day),
+                &["3 days", "P1Y2M3DT0H0M0S", "1 mon 00:00"],
+                &["1.5 days", "P1DT1M", "1 day 00:00:01"],
+            ),
+            (Each(&Midnight), &["[2024-01-01,2024-01-02 00:00)"], &["[2024-01-01 00:00,2024-01-02 10:00)"]),
+            (Elements(&Real), &["[0.1,2]", "{16777217:1}/16777217"], &["[1,0.123456789012]"]),
+            (Elements(&Half), &["[0.5,0.099975586,0]"], &["[0.1]", "[2049]"]),
             (Bytes(2), &["ä"], &["äa"]),
         ] {
             for text in kept {

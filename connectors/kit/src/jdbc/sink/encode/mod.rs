@@ -5,7 +5,7 @@ pub mod number;
 pub mod structs;
 pub mod time;
 
-pub use exact::Exact;
+pub use exact::{Exact, IntervalField};
 
 use levada_connector_api::Value;
 

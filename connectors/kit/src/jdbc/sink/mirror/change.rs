@@ -1,6 +1,7 @@
 //! Runs the follower's steps on a topic's tables, and keeps their stored state true. The caller holds the transaction or lock.
 
 use super::{
+    column_type::Candidates,
     ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
     driver::Mirroring,
     indexes::{self, StoredIndexes},
@@ -55,6 +56,8 @@ pub(super) struct Change<'a, D: Mirroring> {
     pub gap: Option<Diagnostic>,
     /// Set if the table keeps columns that the source has lost.
     pub notice: Option<Diagnostic>,
+    /// Whether it has only added enum labels, which must be committed before the step is run again.
+    pub has_new_labels: bool,
 }
 
 impl<D: Mirroring> Change<'_, D> {
@@ -101,9 +104,13 @@ impl<D: Mirroring> Change<'_, D> {
         step: &follower::Step,
         translation: Translation,
     ) -> DriverResult<Option<Route>, D> {
-        let mut wanted = self.wanted(&translation).await?;
         if self.state.is_released {
-            self.reclaim(&wanted).await?;
+            self.reclaim(&translation.description).await?;
+        }
+        let mut wanted = Box::pin(self.wanted(step, &translation)).await?;
+        Box::pin(self.follow_objects(&translation.description, &wanted)).await?;
+        if self.has_new_labels {
+            return Ok(None);
         }
         let side = match *step {
             follower::Step::Skip | follower::Step::Reset { .. } => return Ok(None),
@@ -168,8 +175,7 @@ impl<D: Mirroring> Change<'_, D> {
     }
 
     /// Takes up the table again after a reset of the offsets, unless it is gone or the topic now carries another table.
-    async fn reclaim(&mut self, wanted: &Wanted) -> DriverResult<(), D> {
-        let new = &wanted.description;
+    async fn reclaim(&mut self, new: &Description) -> DriverResult<(), D> {
         let stored = self
             .state
             .target
@@ -195,7 +201,7 @@ impl<D: Mirroring> Change<'_, D> {
         D::backend(self.connection)
     }
 
-    async fn wanted(&mut self, translation: &Translation) -> DriverResult<Wanted, D> {
+    async fn wanted(&mut self, step: &follower::Step, translation: &Translation) -> DriverResult<Wanted, D> {
         let fields = &translation.fields;
         let defined = self.database.define_columns(self.connection, &Vec::from_iter(fields), fields).await?;
         let mut columns: Vec<_> = (fields.iter().zip(&defined))
@@ -210,7 +216,26 @@ impl<D: Mirroring> Change<'_, D> {
                 PLAIN_POINT.clone_into(&mut column.sql_type);
             }
         }
-        let mut description = translation.description.clone();
+        let (source, mut choices) = (&translation.description, Vec::new());
+        let is_declared = source.family.is_some();
+        if is_declared && self.database.settings().native {
+            choices = self.database.choose_types(self.connection, source).await?;
+        }
+        let is_staged = matches!(step, follower::Step::Write(Side::Staging) | follower::Step::End(_));
+        let stored = self.state.staging.as_ref().filter(|_| is_staged).or(self.state.target.as_ref());
+        let mut description = Description { partitions: Vec::new(), ..source.clone() };
+        for (index, described) in description.columns.iter_mut().enumerate() {
+            let Some(column) = columns.iter_mut().find(|column| column.name == described.name) else { continue };
+            let candidates = Candidates {
+                generic: &column.sql_type,
+                chosen: choices.get(index).and_then(|choice| choice.sql_type.as_deref()),
+                configured: translation.overrides.get(&described.number).map(String::as_str),
+                is_declared,
+            };
+            let old = stored.and_then(|stored| counterpart(&stored.description, source, described));
+            candidates.apply(described, old, *step == follower::Step::Begin);
+            column.sql_type.clone_from(&described.sql_type);
+        }
         for (index, column) in columns.iter().enumerate() {
             let is_same = |other: &&Definition| ddl::is_same_column(self.backend(), &other.name, &column.name);
             if let Some(other) = columns[..index].iter().find(is_same) {
@@ -220,11 +245,36 @@ impl<D: Mirroring> Change<'_, D> {
                 );
                 return Err(D::Error::stop(TableError::record(text)));
             }
-            if let Some(described) = description.columns.iter_mut().find(|described| described.name == column.name) {
-                described.sql_type.clone_from(&column.sql_type);
-            }
         }
         Ok(Wanted { description, columns })
+    }
+
+    /// Creates the enum types, labels and partitions that the rows of `source` need.
+    async fn follow_objects(&mut self, source: &Description, wanted: &Wanted) -> DriverResult<(), D> {
+        if !self.database.settings().evolve {
+            return Ok(());
+        }
+        let new = &wanted.description;
+        let stored = self.state.description().unwrap_or(new);
+        let (name, mut actual) = (table_of(stored), Actual::default());
+        let enums: Vec<_> = new.columns.iter().filter(|column| column.labels().is_some()).collect();
+        if !enums.is_empty()
+            && let Some(table) = self.database.load_table(self.connection, &name).await?
+        {
+            actual = D::inspect(self.connection, &table).await?;
+        }
+        for column in enums {
+            // A table that the user has created may have an enum type of another name.
+            let old = counterpart(stored, new, column).filter(|old| old.sql_type == column.sql_type);
+            let own = old.and_then(|old| actual.columns.iter().find(|it| it.name == old.name)?.cast.as_ref());
+            for sql_type in own.into_iter().chain([&column.sql_type]) {
+                self.has_new_labels |= D::follow_labels(self.connection, sql_type, column).await?;
+            }
+        }
+        if self.has_new_labels || source.partitions.is_empty() {
+            return Ok(());
+        }
+        D::follow_partitions(self.connection, &name, &source.partitions).await
     }
 
     /// Whether a point's column exists with PostgreSQL's own type. It keeps that type although PostGIS has a better one, because
@@ -323,6 +373,7 @@ impl<D: Mirroring> Change<'_, D> {
         let plan = match table {
             Some(table) => {
                 if side == Side::Target && stored.is_none() {
+                    self.check_detached(&table).await?;
                     self.check_adoptable(&name).await?;
                 }
                 let actual = D::inspect(self.connection, &table).await?;
@@ -385,6 +436,20 @@ impl<D: Mirroring> Change<'_, D> {
         }
         let source_table = self.state.target.is_none().then_some(self.source_table.as_str());
         self.store.check_free::<D>(self.connection, self.topic, source_table, name, key).await
+    }
+
+    /// A partition that the source has detached is a table of its own, whose rows must not appear in its former parent's copy.
+    async fn check_detached(&mut self, table: &D::Table) -> DriverResult<(), D> {
+        let Some((root, detach)) = D::partition_root(self.connection, table).await? else { return Ok(()) };
+        let states = self.store.read::<D>(self.connection, None).await?;
+        let mut copies = states.iter().filter_map(|(_, state)| state.description().map(table_of));
+        if !copies.any(|copy| copy.name == root.name && (copy.schema.is_none() || copy.schema == root.schema)) {
+            return Ok(());
+        }
+        let name = table.names().table;
+        let error = TableError::table(format!("table {name} is a partition of {root} only in the target"));
+        let sql = format!("{detach} DELETE FROM {};", quoted(self.backend(), name));
+        Err(D::Error::stop(error.with_remedy(Remedy::sql("To have it copied as a table, run in the target", sql))))
     }
 
     async fn check_adoptable(&mut self, name: &TableName) -> DriverResult<(), D> {

@@ -308,6 +308,7 @@ impl Planner<'_> {
         plan.alter_any(Alteration::AllowNull, blocking.map(|(now, _)| now.clone()).collect());
         for (index, column) in new.columns.iter().enumerate() {
             let tracked = &mut plan.result.description.columns[index];
+            tracked.chosen_for = column.chosen_for;
             if std::mem::replace(&mut tracked.sql_type, column.sql_type.clone()) != column.sql_type {
                 let is_key = !rekeys && new.key.contains(&column.number);
                 let (name, sql_type) = (column.name.clone(), column.sql_type.clone());
@@ -349,6 +350,7 @@ impl Planner<'_> {
         for column in &mut columns {
             if let Some(was) = counterpart(old, new, column).filter(exists) {
                 column.sql_type.clone_from(&was.sql_type);
+                column.chosen_for = was.chosen_for;
             }
         }
         let is_wanted = |name: &str| self.wanted.columns.iter().any(|column| self.same(&column.name, name));

@@ -4,7 +4,7 @@ use super::ddl::{Actual, Alteration, Definition};
 use crate::debezium::mirror::follower::{TableError, TableErrorKind};
 use crate::jdbc::{
     Backend,
-    sink::{batch::WritePath, database::DriverResult, naming::TableName},
+    sink::{batch::WritePath, database::DriverResult, declared::DeclaredTypes, naming::TableName},
 };
 use levada_connector_api::Remedy;
 
@@ -18,7 +18,7 @@ pub fn blocking_views(table: &TableName, column: &str, change: &str, drops: Stri
 }
 
 /// How a driver alters tables to follow their source.
-pub trait Mirroring: WritePath {
+pub trait Mirroring: WritePath + DeclaredTypes {
     /// The database's actual type.
     fn backend(connection: &Self::Connection) -> Backend;
 

@@ -269,6 +269,7 @@ impl Tables {
             is_in_cut,
             gap: None,
             notice: None,
+            has_new_labels: false,
         };
         let (mut step, mut mode) = (Step::Skip, WriteMode::Skipped);
         if is_in_cut {
@@ -308,6 +309,10 @@ impl Tables {
         } else {
             D::finish_change(change.connection, &lock, result).await?;
             D::reset(change.connection);
+        }
+        if change.has_new_labels {
+            reject_in_cut::<D>(is_in_cut)?;
+            return Box::pin(self.prepare(database, connection, writer, run, false)).await;
         }
 
         let Change { state, source_table, notice, gap, .. } = change;

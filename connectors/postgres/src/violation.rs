@@ -1,0 +1,66 @@
+//! A rule of a target table that a row has violated, and the statement that lifts it.
+
+use crate::quoting::identifier;
+use levada_connector_api::Remedy;
+use tokio_postgres::error::DbError;
+
+/// The objects that an error of class 23 names. All names are quoted.
+#[derive(Clone, Debug)]
+pub struct Violation {
+    schema: String,
+    /// The table or the domain.
+    owner: String,
+    rule: Rule,
+}
+
+#[derive(Clone, Debug)]
+enum Rule {
+    NotNull(String),
+    Check(String),
+    DomainNotNull,
+    DomainCheck(String),
+    /// A unique or exclusion constraint, or a unique index.
+    Index(String),
+    /// No partition takes the row. This is a name for a default partition.
+    Partitions(String),
+}
+
+impl Violation {
+    pub(crate) fn of(error: &DbError) -> Option<Self> {
+        let rule = match (error.code().code(), error.table(), error.constraint().map(identifier)) {
+            ("23502", Some(_), _) => Rule::NotNull(identifier(error.column()?)),
+            ("23502", None, _) => Rule::DomainNotNull,
+            ("23514", Some(_), Some(name)) => Rule::Check(name),
+            ("23514", None, Some(name)) => Rule::DomainCheck(name),
+            ("23514", Some(table), None) => Rule::Partitions(identifier(&format!("default_{table}"))),
+            ("23505" | "23P01", _, Some(name)) => Rule::Index(name),
+            _ => return None,
+        };
+        Some(Self { schema: identifier(error.schema()?), owner: identifier(error.table().or(error.datatype())?), rule })
+    }
+
+    /// Whether the row conflicts with another one.
+    pub(crate) fn is_conflict(&self) -> bool {
+        matches!(self.rule, Rule::Index(_))
+    }
+
+    /// `written` is the table of the statement, if it is known. A partition inherits its rules from that one.
+    pub(crate) fn remedy(&self, written: Option<&str>) -> Remedy {
+        let (schema, owner) = (&self.schema, format!("{}.{}", self.schema, self.owner));
+        let table = written.unwrap_or(&owner);
+        let sql = match &self.rule {
+            Rule::NotNull(column) => format!("ALTER TABLE {table} ALTER {column} DROP NOT NULL;"),
+            Rule::Check(name) => format!("ALTER TABLE {table} DROP CONSTRAINT {name};"),
+            Rule::DomainNotNull => format!("ALTER DOMAIN {owner} DROP NOT NULL;"),
+            Rule::DomainCheck(name) => format!("ALTER DOMAIN {owner} DROP CONSTRAINT {name};"),
+            Rule::Index(name) => {
+                format!("ALTER TABLE {owner} DROP CONSTRAINT IF EXISTS {name}; DROP INDEX IF EXISTS {schema}.{name};")
+            }
+            Rule::Partitions(name) => {
+                let sql = format!("CREATE TABLE {schema}.{name} PARTITION OF {owner} DEFAULT;");
+                return Remedy::sql("Create the row's partition, or run in the target", sql);
+            }
+        };
+        Remedy::sql("If the source no longer has this constraint, run in the target", sql)
+    }
+}
