@@ -41,9 +41,9 @@ def wait_for_reasons(pipe, **expected):
     levada.wait_for(lambda: reasons() == wanted, 120, lambda: pipe.describe(reasons()))
 
 
-def started(pipe, *setup, sink=None):
+def started(pipe, *setup, source=None, sink=None):
     pipe.source.sql(*setup)
-    pipe.start(WHOLE, {**WHOLE, **(sink or {})})
+    pipe.start({**WHOLE, **(source or {})}, {**WHOLE, **(sink or {})})
     wait_for_reasons(pipe)
 
 
@@ -228,13 +228,25 @@ def test_a_large_value_never_appears_early_and_unique_values_can_swap(pipe):
         CREATE TRIGGER note AFTER UPDATE ON pages FOR EACH ROW EXECUTE FUNCTION note(); ALTER TABLE pages ENABLE ALWAYS TRIGGER note;
         ALTER TABLE levada_consistency ADD CHECK (in_step)""")
     assert query(pipe.target, "SELECT exceptions FROM levada_consistency WHERE exceptions IS NOT NULL") == [["twice"]]
-    with pipe.stopped(SOURCE):
+    with pipe.stopped(SINK), pipe.stopped(SOURCE):
         # The rows in between keep the two updates out of one statement.
         pipe.source.sql("UPDATE pages SET n = 1", "INSERT INTO pages SELECT -g, g, repeat('x', 100000) FROM generate_series(1, 60) g",
                         f"UPDATE pages SET n = 2, body = {large.format('new')} WHERE id = 1",
                         "UPDATE items SET n = 0 WHERE id = 1; UPDATE items SET n = 1 WHERE id = 2; UPDATE items SET n = 2 WHERE id = 1")
     pipe.wait_until_equal()
     assert query(pipe.target, "SELECT state FROM seen ORDER BY 1") == [["1old"], ["2new"]]
+
+
+@LONG
+def test_a_row_that_enters_a_filter_or_is_gone_keeps_the_copy_right(pipe):
+    started(pipe, """CREATE TABLE pages (id int PRIMARY KEY, body text);
+        INSERT INTO pages SELECT n, string_agg(md5(g::text), '') FROM generate_series(1, 300) g, generate_series(-1, 1) n GROUP BY n;
+        CREATE PUBLICATION dbz_publication FOR TABLE pages WHERE (id > 0)""", source={"publication.autocreate.mode": "disabled"})
+    pipe.source.sql("UPDATE pages SET id = id + 10 WHERE id < 1")
+    pipe.wait_until_equal()
+    pipe.source.sql("UPDATE pages SET id = 2 WHERE id = 1; DELETE FROM pages WHERE id = 2")
+    pipe.wait_until_equal()
+    wait_for_reasons(pipe)
 
 
 @LONG

@@ -50,6 +50,7 @@ def check_slow_table(pipe, keys):  # noqa: F811
     pipe.source.sql(KEYED.format(t="items"), KEYED.format(t="a"), KEYED.format(t="z"))
     pipe.start(keys, {**keys, "mirror.table.timeout.ms": "1000"})
     pipe.wait_until_equal()
+    pipe.wait_until_settled()
     sql(SLOW_TRIGGERS[kind])
     for number in range(2):
         pipe.source.sql("; ".join(f"UPDATE {table} SET n = {number}" for table in ("a", "items", "z")))

@@ -26,6 +26,11 @@ pub fn is_selected(config: &Config) -> bool {
     Preset::Mirror.is_selected(config) && is_requested(config)
 }
 
+/// Whether a connector has transforms. They may drop records, so an update may be the first event that a copy gets of a row.
+pub fn has_transforms(config: &Config) -> bool {
+    value(config, "transforms").is_some()
+}
+
 /// The time for which a mirror's source collects transactions for one commit, if it does.
 pub fn commit_interval(config: &Config) -> Option<Duration> {
     let given = value(config, "mirror.commit.interval.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);

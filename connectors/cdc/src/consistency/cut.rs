@@ -28,6 +28,8 @@ pub struct Boundary {
     pub reached: Option<u64>,
     /// The ids of the tables whose rows a foreign key can change without events.
     pub cascaded: Vec<u64>,
+    /// The ids of the tables whose copies skip changes of rows that were already deleted when the source read their values.
+    pub incomplete: Vec<u64>,
 }
 
 impl Boundary {

@@ -56,7 +56,7 @@ impl Cutter {
             self.note_copy(&checkpoint.partition, &checkpoint.offset);
             return false;
         };
-        if boundary.cascaded != self.boundary.cascaded {
+        if boundary.cascaded != self.boundary.cascaded || boundary.incomplete != self.boundary.incomplete {
             self.review_at = Duration::ZERO;
         }
         (self.boundary, self.is_between) = (boundary, true);
@@ -115,6 +115,7 @@ impl Cutter {
         match record.has_changes().then(|| record.doubt(&own(record))).flatten() {
             Some(certainty) if certainty > Certainty::Possible => Some(Reason::Changed),
             _ if self.boundary.cascaded.contains(&copy.table_id) => Some(Reason::Cascade),
+            _ if self.boundary.incomplete.contains(&copy.table_id) => Some(Reason::Unverified),
             doubt => (doubt.is_some() || copy.has_unreported_change()).then_some(Reason::Unverified),
         }
     }
@@ -127,6 +128,11 @@ impl Cutter {
     /// Whether the next cut is full, and so needs the end offsets of [`Self::topics`].
     pub fn wants_ends(&self, now: Duration) -> bool {
         now >= self.full_at
+    }
+
+    /// Whether the next cut would be wrong without those end offsets. Otherwise it is only due to be full.
+    pub fn needs_ends(&self) -> bool {
+        self.full_at.is_zero()
     }
 
     /// The topics that the source may have written, given the `existing` ones. Those may lack the newest.
@@ -145,8 +151,13 @@ impl Cutter {
         let interval = if cut.offsets.is_empty() { IDLE_INTERVAL } else { BUSY_INTERVAL };
         self.offsets.extend(cut.offsets.clone());
         if let Some(ends) = ends {
-            self.offsets.extend(ends);
+            for (topic, end) in ends {
+                let end = end.max(cut.offsets.get(&topic).copied().unwrap_or(0));
+                self.offsets.insert(topic, end);
+            }
             (cut.is_full, cut.offsets, cut.tables) = (true, self.offsets.clone(), self.tables.clone());
+        }
+        if cut.is_full || self.wants_ends(now) {
             self.full_at = Duration::MAX;
         }
         self.full_at = self.full_at.min(now + interval);

@@ -77,6 +77,10 @@ impl Inbox {
         self.waiting.pop_front_if(|first| !first.is_replay)
     }
 
+    pub(super) fn has_backlog(&self) -> bool {
+        self.waiting.len() > 1
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.waiting.len() >= MAX_WAITING
     }

@@ -12,6 +12,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The memory of all waiting records (invariant 9).
 pub(super) const MAX_BYTES: usize = if cfg!(test) { 4 << 20 } else { 32 << 20 };
+/// The turn of the tables that are not members ends if no record arrives for this long.
+const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 /// A wait is reported after this time.
 const REPORT_AFTER: Duration = Duration::from_secs(20);
 /// A member whose records do not arrive for this long leaves, so that the others continue.
@@ -105,6 +107,8 @@ pub struct Schedule<R> {
     tables: BTreeMap<String, Membership>,
     are_tables_stale: bool,
     resume_offset: Option<i64>,
+    /// The records that the other tables may still write before the next cut of a backlog: as many as the members have.
+    turn: usize,
     /// How long the current cut has got none of its missing records.
     waited: Duration,
 }
@@ -124,7 +128,12 @@ impl<R: Record> Schedule<R> {
             inbox: Inbox::after(stored.bookmark),
             current: Merged::default(),
             phase: Phase::Initial,
-            tables: BTreeMap::new(),
+            tables: stored
+                .tables
+                .iter()
+                .map(|(topic, reason)| (topic.clone(), Membership { reason: *reason, ..Membership::default() }))
+                .collect(),
+            turn: 0,
             are_tables_stale: true,
             resume_offset: None,
             waited: Duration::ZERO,
@@ -154,7 +163,16 @@ impl<R: Record> Schedule<R> {
             && let Some((topic, lane)) =
                 self.lanes.iter_mut().find(|(_, lane)| !lane.is_blocked && lane.ready().len() > 0)
         {
+            self.turn = self.turn.saturating_sub(lane.ready().len());
             return Some(Action::Alone(Arc::clone(topic), lane.take_ready()));
+        }
+        let is_behind = |lane: &Lane<R>| !lane.is_blocked && !lane.is_evicted && lane.is_incomplete();
+        if self.phase == Phase::Applied
+            && self.turn > 0
+            && self.inbox.has_backlog()
+            && self.lanes.values().any(is_behind)
+        {
+            return None;
         }
         if matches!(self.phase, Phase::Initial | Phase::Applied) && !self.advance(obstacles) {
             return None;
@@ -182,7 +200,7 @@ impl<R: Record> Schedule<R> {
             lane.is_evicted &= !lane.is_incomplete();
         }
         if !self.lanes.is_empty() && (is_new || !self.changed_tables(obstacles).is_empty()) {
-            (self.phase, self.waited) = (Phase::Pending, Duration::ZERO);
+            (self.phase, self.waited, self.turn) = (Phase::Pending, Duration::ZERO, 0);
         }
         self.phase == Phase::Pending
     }
@@ -218,6 +236,7 @@ impl<R: Record> Schedule<R> {
         let mut records = Vec::new();
         for (topic, lane) in self.lanes.iter_mut().filter(|(_, lane)| lane.is_member && lane.ready().len() > 0) {
             lane.rollback_offset = lane.rollback_offset.or(Some(lane.next_offset()));
+            self.turn += lane.ready().len();
             records.push((Arc::clone(topic), lane.take_ready()));
         }
         let is_first = std::mem::replace(&mut self.phase, Phase::Open) == Phase::Pending;
@@ -277,6 +296,9 @@ impl<R: Record> Schedule<R> {
     /// Notes that the sink has waited for records. Returns whether the open transaction has to be rolled back.
     pub fn wait(&mut self, time: Duration) -> bool {
         if matches!(self.phase, Phase::Initial | Phase::Applied) {
+            if time >= MAX_TURN_WAIT {
+                self.turn = 0;
+            }
             for lane in self.lanes.values_mut() {
                 lane.uncovered_for = if lane.has_uncovered() { lane.uncovered_for + time } else { Duration::ZERO };
             }

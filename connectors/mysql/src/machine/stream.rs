@@ -498,6 +498,7 @@ impl Machine {
             position: offset.position.log.to_string(),
             time_ms: offset.ts_sec.map_or(self.capture.now_ms(), |seconds| seconds.saturating_mul(1000)),
             reached: None,
+            incomplete: Vec::new(),
             cascaded: history.tracker.cascades().map(|(_, id, ..)| id).collect(),
         })
     }

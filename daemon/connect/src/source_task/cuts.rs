@@ -5,12 +5,14 @@ use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
 use levada_bus::{BusProducer, ProducerRecord};
 use levada_connector_api::TopicPartition;
 use levada_connector_cdc::consistency::{Cutter, config::cut_topic};
-use levada_env::Instant;
+use levada_env::{Instant, time::timeout};
 use std::{sync::Arc, time::Duration};
 
 /// How long records wait for the end of their source transaction. They are then committed without a cut, so that a
 /// large one meets no timeout.
 const MAX_BOUNDARY_WAIT: Duration = Duration::from_secs(1);
+/// A periodic full cut is postponed if its end offsets take longer.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The name of the call in the task's health.
 const LOOKUP: &str = "lookup of end offsets";
 
@@ -72,7 +74,11 @@ impl Cuts {
         if !self.has_topic || !self.cutter.is_due(now) {
             return Ok(());
         }
-        let ends = match self.cutter.wants_ends(now).then(|| shared.wait_or_stop(self.end_offsets(shared))) {
+        let ends = match self.cutter.needs_ends().then(|| shared.wait_or_stop(self.end_offsets(shared))) {
+            // One unavailable topic must not hold up the others.
+            None if self.cutter.wants_ends(now) => {
+                shared.block_on(async { timeout(LOOKUP_TIMEOUT, self.end_offsets(shared)).await.ok()?.ok() })
+            }
             None => None,
             Some(None) => return Ok(()),
             Some(Some(Ok(ends))) => {

@@ -2,15 +2,16 @@
 
 use crate::{debezium::UNSENT, problems::Problems};
 use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, Result, SinkRecord, SinkTaskContext, Str,
+    Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, Result, SinkRecord, SinkTaskContext, Str,
     TopicPartition,
 };
 use levada_connector_cdc::consistency::{
-    Applied, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Report, Schedule, Stored, Wait,
-    config::{KEY, PREFIX_KEY, TABLE, TRANSACTION},
+    Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Report, Schedule, Stored, Wait,
+    config::{KEY, PREFIX_KEY, TABLE, TRANSACTION, has_transforms},
     control,
 };
 use std::{
+    collections::BTreeMap,
     slice,
     sync::Arc,
     time::{Duration, Instant},
@@ -23,6 +24,9 @@ const MAX_PUT_INTERVAL: Duration = Duration::from_secs(2);
 /// A paused task rolls its transaction back after this time, so that it holds no locks.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// A table that makes this many cuts fail stays out for a while, because each rollback delays all others.
+const MAX_FAILURES: u32 = 3;
+const EXCLUSION: Duration = Duration::from_secs(60);
 /// The tables that a note names.
 const MAX_NAMES: usize = 10;
 
@@ -36,6 +40,10 @@ pub(super) struct Cuts {
     pub retry_at: Instant,
     /// `false` during a rebalance.
     pub is_assigned: bool,
+    /// Whether every update is of a row that the copy has.
+    keeps_values: bool,
+    /// How often each table has made a cut fail in short succession, and when it last did.
+    failures: BTreeMap<Arc<str>, (u32, Instant)>,
     put_at: Instant,
     unreported: Option<Applied>,
     report_at: Instant,
@@ -44,7 +52,12 @@ pub(super) struct Cuts {
 }
 
 impl Cuts {
-    pub(super) fn new(topic: String, context: Arc<dyn SinkTaskContext>, problems: Arc<Problems>) -> Self {
+    pub(super) fn new(
+        topic: String,
+        config: &Config,
+        context: Arc<dyn SinkTaskContext>,
+        problems: Arc<Problems>,
+    ) -> Self {
         let now = Instant::now();
         Self {
             schedule: Schedule::new([], &Stored::default(), None),
@@ -52,6 +65,8 @@ impl Cuts {
             gaps: Vec::new(),
             retry_at: now,
             is_assigned: false,
+            keeps_values: !has_transforms(config),
+            failures: BTreeMap::new(),
             put_at: now,
             unreported: None,
             report_at: now,
@@ -94,6 +109,24 @@ impl Cuts {
     /// Whether the task was paused in the middle of a cut.
     pub(super) fn is_left_open(&self) -> bool {
         self.schedule.is_open() && self.put_at.elapsed() > MAX_PAUSE
+    }
+
+    /// Notes that a transaction was rolled back.
+    pub(super) fn failed(&mut self, blame: &Blame) {
+        self.schedule.roll_back(blame);
+        self.failures.retain(|_, (_, at)| at.elapsed() < EXCLUSION);
+        if let Blame::Topic(topic) = blame {
+            let before = self.failures.get(topic).map_or(0, |(count, _)| *count);
+            self.failures.insert(Arc::clone(topic), (before + 1, Instant::now()));
+        }
+    }
+
+    /// The topics whose tables keep failing in cuts, although they may succeed on their own.
+    pub(super) fn excluded(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.failures
+            .iter()
+            .filter(|(_, (count, at))| *count >= MAX_FAILURES && at.elapsed() < EXCLUSION)
+            .map(|(topic, _)| topic)
     }
 
     pub(super) fn committed(&mut self, commit: Commit) {
@@ -158,12 +191,19 @@ impl Cuts {
             "these tables are never in step, because the binlog omits the actions of their foreign keys",
             |table| (table.reason == Some(Reason::Cascade)).then(|| table.table.clone()),
         );
-        generated.into_iter().chain(cascaded).collect()
+        let excluded = self.excluded().map(|topic| {
+let text = format!(
+                "the table of topic {topic} stays out of step, because its writes keep failing together with those of other \
+                 tables. The log has the errors; a foreign key that the target enforces must be DEFERRABLE"
+);
+Diagnostic::note(text).with_kind(EXCEPTION).with_topic(&**topic)
+});
+        generated.into_iter().chain(cascaded).chain(excluded).collect()
     }
 
     /// Makes a table that is in step keep its unchanged large values, because those in the events may be newer.
     pub(super) fn keep_unchanged_values(&self, topic: &str, records: &mut [SinkRecord]) {
-        if self.schedule.tables().get(topic).is_some_and(|table| table.reason.is_none()) {
+        if self.keeps_values && self.schedule.tables().get(topic).is_some_and(|table| table.reason.is_none()) {
             for SinkRecord { headers, .. } in records {
                 if let Some(index) = headers.iter().position(|header| *header.key == *RESELECTED_HEADER) {
                     headers.to_mut()[index].key = Str::from_static(UNSENT);

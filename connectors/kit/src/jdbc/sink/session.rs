@@ -17,8 +17,11 @@ use std::{
     cell::Cell,
     collections::{BTreeSet, HashMap},
     sync::Arc,
+    time::Duration,
 };
 use tokio::{runtime::Runtime, time::sleep};
+
+const CLAIM_BACKOFF: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
 pub(super) enum Work<'a> {
@@ -55,6 +58,8 @@ pub(super) struct Session<D: Mirroring> {
     pub tables: Option<Tables>,
     pub watchdog: Watchdog,
     retries: Retries,
+    /// Whether the current cut has failed. Only its commit then resets the retries.
+    has_failed_cut: bool,
     /// The topics whose tables have rejected merged rows in a cut.
     order_sensitive: BTreeSet<Arc<str>>,
     context: Arc<dyn SinkTaskContext>,
@@ -81,6 +86,7 @@ impl<D: Mirroring> Session<D> {
             tables: settings.mirror.map(|_| Tables::new(settings, Arc::clone(&context))).transpose()?,
             watchdog: Watchdog::new(settings.mirror.map(|mirror| mirror.table_timeout).unwrap_or_default()),
             retries: Retries::default(),
+            has_failed_cut: false,
             order_sensitive: BTreeSet::new(),
             database,
             context,
@@ -101,6 +107,13 @@ impl<D: Mirroring> Session<D> {
                     () = cancelled(&*self.context) => Err(ConnectorError::cancelled()),
                 }
             })?;
+        }
+    }
+
+    /// Waits until no earlier connection holds the claims. Any other error recurs with the next work.
+    pub(super) fn await_claims(&mut self) {
+        while self.attempt(Work::Store(&[])).is_err_and(|error| error.classify().is_transient()) && self.has_connected {
+            std::thread::sleep(CLAIM_BACKOFF);
         }
     }
 
@@ -141,14 +154,16 @@ impl<D: Mirroring> Session<D> {
 
     /// Makes one attempt at a slice of a cut. Unless that returns `Ok(None)`, the transaction is rolled back.
     pub(super) fn write_slice(&mut self, slice: &Slice<SinkRecord>, positions: &Positions) -> Result<Option<Blame>> {
-        let was_connected = self.connection.is_some();
+        let was_connected = slice.is_first && self.connection.is_some();
         let Err(error) = self.attempt(Work::Slice(slice, positions)) else {
             if slice.commit.is_some() {
+                self.has_failed_cut = false;
                 self.succeeded();
             }
             return Ok(None);
         };
         self.roll_back();
+        self.has_failed_cut = true;
         let (class, topic) = (error.classify(), self.watchdog.topic());
         tracing::info!(%error, topic = topic.as_deref(), "the transaction of a cut is rolled back");
         // Without a table, only a deferred constraint and the check of the descriptions have these errors.
@@ -173,6 +188,9 @@ impl<D: Mirroring> Session<D> {
     }
 
     fn succeeded(&mut self) {
+        if self.has_failed_cut {
+            return;
+        }
         self.retries = Retries::default();
         self.problems.set("batch", Vec::new());
         self.problems.set("srid", self.writer.lost_srids.problems());

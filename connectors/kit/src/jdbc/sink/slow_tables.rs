@@ -24,12 +24,16 @@ use std::{
 const MAX_CONNECTIONS: usize = 4;
 /// A table stays in the background for this many timeouts after a slow batch, so that its next one holds up no other table.
 const PROBATION: u32 = 3;
+/// After a failure, it stays there for longer than the back-off of a stopped table.
+const FAILURE_PROBATION: Duration = Duration::from_secs(60);
+/// The time that a transaction should take, which is well below the drivers' limits.
+const TRANSACTION_TIME: Duration = Duration::from_secs(120);
 
 /// The offset after a batch, or its first unwritten record and the cause.
 pub(super) type Outcome = Result<i64, Box<(SinkRecord, TableError)>>;
 
 struct Job<D: Mirroring> {
-    thread: JoinHandle<(Session<D>, Outcome, Duration)>,
+    thread: JoinHandle<(Session<D>, Outcome, Duration, usize)>,
     abort: Arc<AtomicBool>,
 }
 
@@ -39,11 +43,13 @@ pub(super) struct SlowTables<D: Mirroring> {
     context: Arc<dyn SinkTaskContext>,
     jobs: BTreeMap<TopicPartition, Job<D>>,
     slow_until: BTreeMap<TopicPartition, Instant>,
+    /// The number of records in the next transaction of each table that was slow.
+    sizes: BTreeMap<TopicPartition, usize>,
 }
 
 impl<D: Mirroring> SlowTables<D> {
     pub(super) fn new(dialect: Dialect, config: Config, context: Arc<dyn SinkTaskContext>) -> Self {
-        Self { dialect, config, context, jobs: BTreeMap::new(), slow_until: BTreeMap::new() }
+        Self { dialect, config, context, jobs: BTreeMap::new(), slow_until: BTreeMap::new(), sizes: BTreeMap::new() }
     }
 
     /// Whether moving a table out of `main` is possible, and would help another. SQLite has only one writer, and without the
@@ -84,10 +90,14 @@ impl<D: Mirroring> SlowTables<D> {
             Session::new(self.dialect, &self.config, Arc::clone(&self.context), Arc::new(Problems::new(drop)))?;
         hand_over(main, &mut session, &partition, true);
         let (abort, started) = (Arc::clone(&session.watchdog.abort), Instant::now());
+        let mut size = self.sizes.remove(&partition).unwrap_or(1);
         let thread = thread::Builder::new().name("slow-table".to_owned()).spawn(move || {
-            let outcome = write(&mut session, &records);
+            // A rollback can take longer than its write. The main session must not have to wait for it.
+            session.await_claims();
+            let outcome = write(&mut session, &records, &mut size);
+            session.await_claims();
             session.close();
-            (session, outcome, started.elapsed())
+            (session, outcome, started.elapsed(), size)
         });
         let thread = thread.map_err(|error| ConnectorError::fatal("no thread can be started").caused_by(error))?;
         self.jobs.insert(partition, Job { thread, abort });
@@ -98,11 +108,14 @@ impl<D: Mirroring> SlowTables<D> {
     pub(super) fn take_finished(&mut self, main: &mut Session<D>) -> Result<Vec<(TopicPartition, Outcome)>> {
         let mut finished = Vec::new();
         for (partition, job) in self.jobs.extract_if(.., |_, job| job.thread.is_finished()) {
-            let (mut session, outcome, took) =
+            let (mut session, outcome, took, size) =
                 job.thread.join().map_err(|_| ConnectorError::fatal("the write of a slow table has panicked"))?;
             hand_over(&mut session, main, &partition, outcome.is_err());
             self.slow_until.remove(&partition);
-            if took > main.watchdog.timeout / 2 {
+            if outcome.is_err() {
+                self.slow_until.insert(partition.clone(), Instant::now() + FAILURE_PROBATION);
+            } else if took > main.watchdog.timeout / 2 {
+                self.sizes.insert(partition.clone(), size);
                 self.slow_until.insert(partition.clone(), Instant::now() + main.watchdog.timeout * PROBATION);
             }
             finished.push((partition, outcome));
@@ -135,17 +148,24 @@ fn hand_over<D: Mirroring>(from: &mut Session<D>, to: &mut Session<D>, partition
     }
 }
 
-/// Transactions grow only while they are fast, so that none meets the driver's time limit.
-fn write<D: Mirroring>(session: &mut Session<D>, mut records: &[SinkRecord]) -> Outcome {
-    let (end_offset, mut size) = (records.last().map_or(0, |last| last.offset + 1), 1);
+/// The size of the next transaction. Its time may grow with its rows, as with a trigger, or be constant, as with a table scan.
+fn next_size(size: usize, written: usize, took: Duration) -> usize {
+    match TRANSACTION_TIME.as_millis() / took.as_millis().max(1) {
+        0 => written,
+        factor => size.max(written * factor.clamp(2, 16) as usize),
+    }
+}
+
+fn write<D: Mirroring>(session: &mut Session<D>, mut records: &[SinkRecord], size: &mut usize) -> Outcome {
+    let end_offset = records.last().map_or(0, |last| last.offset + 1);
     while !records.is_empty() {
-        let ((part, rest), started) = (records.split_at(size.min(records.len())), Instant::now());
+        let ((part, rest), started) = (records.split_at(records.len().min(*size)), Instant::now());
         let error = match session.run(Work::Table(part)) {
             Ok(Some(Halt::Failed(error))) => error,
             Err(error) => TableError::new(TableErrorKind::Transient, error.message),
             Ok(Some(Halt::Slow)) => continue,
             Ok(None) => {
-                size = part.len() * if started.elapsed() < session.watchdog.timeout * 2 { 2 } else { 1 };
+                *size = next_size(*size, part.len(), started.elapsed());
                 records = rest;
                 continue;
             }

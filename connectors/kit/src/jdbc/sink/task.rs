@@ -1,7 +1,7 @@
 //! The sink task: it passes one batch at a time to its session, and sets aside the mirrored tables that fail or are slow.
 
 use super::{
-    Dialect,
+    Dialect, Settings,
     cuts::{Cuts, set_flow},
     event::{self, Change},
     ledger::Ledger,
@@ -10,7 +10,7 @@ use super::{
     slow_tables::SlowTables,
     typing::Typings,
 };
-use crate::problems::Problems;
+use crate::{debezium::mirror::follower::is_announcement, problems::Problems};
 use levada_connector_api::{
     Committed, Config, ConnectorError, Projection, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
 };
@@ -41,12 +41,19 @@ pub(super) fn start<D: Mirroring>(
         typings: Typings::new(&session.database.settings().typing)?,
         stops: Stops::default(),
         slow: SlowTables::new(dialect, config.clone(), Arc::clone(&context)),
-        cuts: cut_topic_of_sink(config).map(|topic| Cuts::new(topic, Arc::clone(&context), Arc::clone(&problems))),
+        cuts: cut_topic_of_sink(config)
+            .map(|topic| Cuts::new(topic, config, Arc::clone(&context), Arc::clone(&problems))),
         positions: Positions::new(session.database.settings(), context.connector())?,
         session,
         context,
         problems,
     }))
+}
+
+/// Whether records may alter, refill or empty their table. That takes long in any large table, and is not worth repeating.
+fn may_take_long(settings: &Settings, records: &[SinkRecord]) -> bool {
+    let mut keyless = records.iter().filter(|record| record.key.is_null());
+    keyless.any(|record| is_announcement(record) || matches!(event::change(record, settings), Ok(Change::Truncate)))
 }
 
 struct Task<D: Mirroring> {
@@ -231,18 +238,13 @@ impl<D: Mirroring> Task<D> {
         for (topic, records) in &mut slice.records {
             cuts.keep_unchanged_values(topic, records);
         }
-        // Emptying a large table takes long, and its transaction must still not be split.
-        let truncates = |record: &SinkRecord| {
-            record.key.is_null()
-                && matches!(event::change(record, self.session.database.settings()), Ok(Change::Truncate))
-        };
-        self.session.watchdog.may_interrupt =
-            self.slow.has_room(&self.session) && !slice.records.iter().flat_map(|(_, records)| records).any(truncates);
+        self.session.watchdog.may_interrupt = self.slow.has_room(&self.session)
+            && !slice.records.iter().any(|(_, records)| may_take_long(self.session.database.settings(), records));
         let written = self.session.write_slice(&slice, &self.positions);
         match (&written, slice.commit) {
             (Ok(None), None) => {}
             (Ok(None), Some(commit)) => cuts.committed(commit),
-            (Ok(Some(blame)), _) => cuts.schedule.roll_back(blame),
+            (Ok(Some(blame)), _) => cuts.failed(blame),
             (Err(_), _) => cuts.schedule.roll_back(&Blame::Nobody),
         }
         if let Some(Blame::Topic(topic)) = written?
@@ -270,6 +272,8 @@ impl<D: Mirroring> Task<D> {
             obstacles.extend(self.stops.owned.iter().map(|it| (Arc::clone(&it.topic), Reason::Unverified)));
         }
         obstacles.extend(self.slow.recent().chain(self.slow.writing()).map(|it| (Arc::clone(&it.topic), Reason::Slow)));
+        obstacles
+            .extend(self.cuts.iter().flat_map(Cuts::excluded).map(|topic| (Arc::clone(topic), Reason::CatchingUp)));
         obstacles.extend(self.stops.partitions().map(|it| (Arc::clone(&it.topic), Reason::Stopped)));
         obstacles
     }
@@ -289,7 +293,7 @@ impl<D: Mirroring> Task<D> {
         let partition = TopicPartition { topic: Arc::clone(first.original_topic()), partition: first.partition };
         if self.stops.waiting(&partition).is_none() && !self.slow.is_writing(&partition) {
             let has_room = self.slow.has_room(&self.session);
-            self.session.watchdog.may_interrupt = has_room;
+            self.session.watchdog.may_interrupt = has_room && !may_take_long(self.session.database.settings(), records);
             let is_slow = has_room && self.slow.recent().any(|slow| *slow == partition);
             let halt = if is_slow { Some(Halt::Slow) } else { self.session.run(Work::Table(records))? };
             match halt.map(|halt| (halt, self.session.abandon(records))) {

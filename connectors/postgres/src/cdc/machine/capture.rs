@@ -22,6 +22,7 @@ use crate::{
 };
 use levada_connector_api::Config;
 use levada_connector_capture::{config::allows_at_least_once, record_limit::RecordLimits};
+use levada_connector_cdc::consistency::config::has_transforms;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The maximum number of tables that may wait for chunks in an initial snapshot. Every offset lists them, and an offset
@@ -46,6 +47,8 @@ pub(crate) struct Capture {
     pub record_limits: RecordLimits,
     /// Whether a mirror's topics may have records that its stored offsets do not cover.
     pub(super) is_at_least_once: bool,
+    /// Whether copies may keep their own unchanged large values, instead of those that were read from the live table.
+    pub(super) copies_keep_values: bool,
 }
 
 impl Capture {
@@ -87,6 +90,7 @@ impl Capture {
         Self {
             config: config.clone(),
             is_at_least_once: allows_at_least_once(raw),
+            copies_keep_values: config.preset.marks_boundaries() && !has_transforms(raw),
             ledger: Ledger::default(),
             record_limits: RecordLimits::new(raw),
             table_schemas: TableSchemas::new(config, &naming, &schemas),
@@ -205,6 +209,7 @@ impl Capture {
             copies,
             offset,
             boundary: None,
+            has_uncovered_changes: false,
             bytes: batch.bytes,
         })
     }

@@ -37,6 +37,7 @@ pub(crate) struct Handover {
     /// Whether a position covers all records so far.
     is_covered: bool,
     marks_boundaries: bool,
+    has_uncovered_changes: bool,
     /// Readers that have failed since the last progress.
     failures: i32,
     max_retries: i32,
@@ -53,6 +54,7 @@ impl Handover {
             restart: Restart { position: stored, ..Restart::default() },
             table_schemas: Vec::new(),
             marks_boundaries: config.preset.marks_boundaries(),
+            has_uncovered_changes: false,
             failures: 0,
             max_retries: config.streaming.max_retries,
         }
@@ -77,6 +79,8 @@ impl Handover {
     pub(crate) fn accept(&mut self, delivery: Delivery) -> Result<PackedBatch> {
         let mut checkpoints = Vec::new();
         let after = delivery.records.len();
+        self.has_uncovered_changes =
+            delivery.offset.is_none() && (self.has_uncovered_changes || delivery.has_uncovered_changes);
         if after > 0 {
             (self.failures, self.is_covered) = (0, false);
         }
@@ -120,7 +124,7 @@ impl Handover {
         let error = ConnectorError::from(error);
         if error.kind == ErrorKind::Retriable && !is_pause {
             // The next reader would mark boundaries among records that were handed over already. A restart aborts those.
-            if self.marks_boundaries && !self.is_covered && self.restart.position.is_some() {
+            if self.marks_boundaries && self.has_uncovered_changes {
                 return ConnectorError::retries_used_up(format!("reading failed within a batch: {error}"), error);
             }
             self.failures += 1;

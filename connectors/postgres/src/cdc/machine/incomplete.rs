@@ -12,8 +12,9 @@ use crate::{
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
 use levada_connector_cdc::{StreamEvent, Unlogged, consistency::RESELECTED_HEADER, mirror::Reload};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     sync::Arc,
+    time::Duration,
 };
 
 /// The most events that one query completes.
@@ -78,8 +79,10 @@ pub(crate) struct IncompleteRows {
     /// The OID of a mirrored table whose values could not be read.
     pub failed: Option<u32>,
     /// The OIDs of the mirrored tables whose copies may lack a row, because they have skipped its key change or its update
-    /// during a read.
-    with_skipped_inserts: HashSet<u32>,
+    /// during a read. Each has the last time at which such a row was found to be gone.
+    with_skipped_inserts: BTreeMap<u32, Duration>,
+    /// The same for the tables whose copies have skipped any change.
+    with_skipped_changes: BTreeMap<u32, Duration>,
 }
 
 impl IncompleteRows {
@@ -90,7 +93,8 @@ impl IncompleteRows {
             in_flight: Vec::new(),
             query_rows: HashMap::new(),
             failed: None,
-            with_skipped_inserts: HashSet::new(),
+            with_skipped_inserts: BTreeMap::new(),
+            with_skipped_changes: BTreeMap::new(),
         }
     }
 
@@ -169,6 +173,7 @@ impl IncompleteRows {
         output: &mut Output,
         may_lack_rows: impl Fn(u32) -> bool,
         keeps_values: impl Fn(u32) -> bool,
+        now: Duration,
     ) -> Result<Option<Delivery>> {
         let in_flight = std::mem::take(&mut self.in_flight);
         if let (Ok(read), Some(row)) = (&response, in_flight.first()) {
@@ -186,13 +191,14 @@ impl IncompleteRows {
                         let Some(record) = output.batch.records.get_mut(row.record) else { continue };
                         let headers = &mut record.to_mut().headers;
                         if may_lack_rows(oid) || has_new_key(headers) {
-                            self.with_skipped_inserts.insert(oid);
+                            self.with_skipped_inserts.insert(oid, now);
                         }
-                        if self.with_skipped_inserts.contains(&oid) {
+                        if self.with_skipped_inserts.contains_key(&oid) {
+                            self.with_skipped_changes.insert(oid, now);
                             headers.to_mut().push(Reload::Skip.header());
                         }
                     }
-                    if keeps_values(oid) && !self.with_skipped_inserts.contains(&oid) {
+                    if keeps_values(oid) && !self.with_skipped_inserts.contains_key(&oid) {
                         for row in filled.iter().filter_map(|place| in_flight.get(*place)) {
                             list_reselected(row, &mut output.batch);
                         }
@@ -225,6 +231,17 @@ impl IncompleteRows {
         Ok(if output.batch.bytes >= QUERY_BYTES { self.take_complete(&mut output.batch) } else { None })
     }
 
+    /// The ids of the tables whose copies have skipped a change of a row, and may not have its delete yet.
+    pub(super) fn skipping_tables(&self) -> Vec<u64> {
+        self.with_skipped_changes.keys().map(|oid| u64::from(*oid)).collect()
+    }
+
+    /// Notes that the stream has sent all commits before `time`. Returns whether that changes [`Self::skipping_tables`].
+    pub(super) fn streamed_until(&mut self, time: Duration) -> bool {
+        self.with_skipped_inserts.retain(|_, skipped_at| *skipped_at >= time);
+        self.with_skipped_changes.extract_if(.., |_, skipped_at| *skipped_at < time).count() > 0
+    }
+
     /// Takes out the records before the first incomplete row.
     fn take_complete(&mut self, batch: &mut Batch) -> Option<Delivery> {
         let count = self.rows.first()?.record;
@@ -233,7 +250,15 @@ impl IncompleteRows {
         }
         let rest = batch.records.split_off(count);
         let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
-        Some(Delivery { records, table_schemas: Vec::new(), copies: Vec::new(), offset: None, boundary: None, bytes })
+        Some(Delivery {
+            records,
+            table_schemas: Vec::new(),
+            copies: Vec::new(),
+            offset: None,
+            boundary: None,
+            has_uncovered_changes: true,
+            bytes,
+        })
     }
 }
 
@@ -241,7 +266,8 @@ fn has_new_key(headers: &Headers) -> bool {
     headers.iter().any(|header| header.key == *"__debezium.oldkey")
 }
 
-/// Lists the unchanged large values that were read for a row, unless its key is new. Generated columns may have changed.
+/// Lists the unchanged large values that were read for an update. Generated columns may have changed. An insert, as
+/// after a change of the key or of a row filter's column, has no earlier values in the copy.
 fn list_reselected(row: &IncompleteRow, batch: &mut Batch) -> Option<()> {
     let (record, columns) = (batch.records.get_mut(row.record)?.to_mut(), &row.table.mirrored.as_ref()?.columns);
     let fields = &record.value_schema.as_ref()?.field("after")?.1.schema.fields;
@@ -250,7 +276,9 @@ fn list_reselected(row: &IncompleteRow, batch: &mut Batch) -> Option<()> {
     };
     let names: Vec<_> =
         row.fields.iter().filter(is_stored).filter_map(|field| Some(fields.get(*field)?.name.as_str())).collect();
-    let header = field_list(RESELECTED_HEADER, &names).filter(|_| !has_new_key(&record.headers))?;
+    let Value::Struct(event) = &record.value else { return None };
+    let is_update = matches!(event.values.get(event.schema.field("op")?.0)?, Value::String(op) if op.as_str() == "u");
+    let header = field_list(RESELECTED_HEADER, &names).filter(|_| is_update)?;
     record.headers.push(header);
     Some(())
 }

@@ -109,8 +109,9 @@ impl Mirror {
                     expires_at: now.elapsed + revision_lifetime(observation.tables.len()),
                 });
         }
+        let has_completed = capture.incomplete.streamed_until(self.scan_began);
         let Capture { planner, ledger, .. } = &mut *capture;
-        let has_news = planner.copies.has_unstored() || ledger.scanned != scan.from;
+        let has_news = has_completed || planner.copies.has_unstored() || ledger.scanned != scan.from;
         ledger.scanned = scan.from;
         report_held(capture);
         has_news.then_some(Command::Checkpoint)

@@ -29,7 +29,9 @@ pub(crate) struct Delivery {
     /// The offset after the last record.
     pub offset: Option<SourceOffset>,
     /// Set if that offset lies between two transactions, and the mirror keeps them whole.
-    pub boundary: Option<Boundary>,
+    pub boundary: Option<Box<Boundary>>,
+    /// Whether it has streamed changes, but no offset.
+    pub has_uncovered_changes: bool,
     /// The approximate memory in bytes.
     pub bytes: usize,
 }

@@ -649,9 +649,14 @@ impl Stream {
                 let may_lack_rows = |oid: u32| copies.fed_by(oid.into()).is_some_and(|copy| copy.may_lack_rows(from));
                 // A read relies on complete events for the rows that change meanwhile.
                 let is_read = |oid: u32| self.reads.parts.parts().any(|part| part.plan.source.info.oid == oid);
-                let keeps_values = |oid: u32| self.owes_boundary.is_some() && !may_lack_rows(oid) && !is_read(oid);
-                let ahead =
-                    capture.incomplete.handle_response(read, &mut capture.output, may_lack_rows, keeps_values)?;
+                let keeps_values = |oid: u32| capture.copies_keep_values && !may_lack_rows(oid) && !is_read(oid);
+                let ahead = capture.incomplete.handle_response(
+                    read,
+                    &mut capture.output,
+                    may_lack_rows,
+                    keeps_values,
+                    now.elapsed,
+                )?;
                 if let Some(oid) = capture.incomplete.failed.take() {
                     capture.planner.copies.doubt(oid.into());
                 }
@@ -745,8 +750,11 @@ impl Stream {
             time_ms: ledger.log.micros / 1000,
             reached: Some(self.delivered_commit),
             cascaded: Vec::new(),
+            incomplete: self.capture.incomplete.skipping_tables(),
         });
-        self.capture.take_delivery(Some(position)).map(|delivery| Delivery { boundary, ..delivery })
+        self.capture
+            .take_delivery(Some(position))
+            .map(|delivery| Delivery { boundary: boundary.map(Box::new), ..delivery })
     }
 
     /// Age of the last delivered change; zero once the stream is idle.

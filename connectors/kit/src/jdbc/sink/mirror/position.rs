@@ -3,7 +3,12 @@
 use super::{driver::Mirroring, state::quoted};
 use crate::jdbc::{
     Backend,
-    sink::{Settings, database::DriverResult, naming::TableName},
+    sink::{
+        Settings,
+        database::{DriverResult, SinkError},
+        naming::TableName,
+        retry::ErrorClass,
+    },
 };
 use jiff::Timestamp;
 use levada_connector_api::Result;
@@ -42,11 +47,19 @@ impl Positions {
         database: &D,
         connection: &mut D::Connection,
     ) -> DriverResult<(), D> {
-        if database.load_table(connection, &self.tables).await?.is_some() {
-            let sql = format!("DELETE FROM {}", self.rows::<D>(connection, &self.tables));
-            D::query(connection, &format!("table {} cannot be written", self.tables), &sql).await?;
+        let sql = format!("DELETE FROM {}", self.rows::<D>(connection, &self.tables));
+        let cleared = match database.load_table(connection, &self.tables).await.map(|table| table.is_some()) {
+            Ok(true) => D::query(connection, &format!("table {} cannot be written", self.tables), &sql).await.map(drop),
+            other => other.map(drop),
+        };
+        match cleared {
+            // Another mirror's user owns the table, so this one has no rows there.
+            Err(error) if error.classify() == ErrorClass::Permanent => {
+                tracing::debug!(%error, "the states of the tables are not cleared");
+                Ok(())
+            }
+            other => other,
         }
-        Ok(())
     }
 
     /// Creates the missing tables, and reads the last cut.
