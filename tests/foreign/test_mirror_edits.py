@@ -1,13 +1,15 @@
 """What an edit or a removal of a mirror must announce, reject or leave alone."""
 # ruff: noqa: F811
+import contextlib
 import os
+import sqlite3
 import subprocess
 
 import pytest
 
 import levada
 from test_mirror_command import keys, node, server, shop  # noqa: F401
-from test_mirror_operations import MASK, status, until
+from test_mirror_operations import MASK, postgres_target, status, until
 
 
 def edit(shop, *words, code=0):
@@ -104,3 +106,23 @@ def test_tables_that_wait_for_the_dba_stop_no_other_after_a_lost_slot(shop, serv
     server.sql(f"""GRANT SELECT ON events, all_events TO app; ALTER PUBLICATION {name} SET (publish_via_partition_root = true);
         ALTER PUBLICATION {name} ADD TABLE events""", shop.name)
     until(shop, lambda: status(shop)["health"] == "HEALTHY" and shop.sqlite("SELECT 1 FROM sqlite_schema WHERE name = 'events'") and shop.sqlite("SELECT id FROM events"))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"])
+def test_a_restored_target_catches_up_without_a_further_write(shop, server, kind):
+    url, copy = postgres_target(shop) if kind == "postgres" else ("sqlite:copy.db", shop.sqlite)
+    shop.mirror(url, "--wait")
+    if kind == "postgres":
+        copy("CREATE TABLE saved AS TABLE connect_offsets")
+    else:
+        copy(f"VACUUM INTO '{shop.directory}/backup.db'")
+    shop.sql("INSERT INTO empty VALUES (1)")
+    until(shop, lambda: copy("SELECT id FROM empty"))
+    if kind == "postgres":
+        server.sql("DELETE FROM empty; DELETE FROM connect_offsets; INSERT INTO connect_offsets TABLE saved", f"{shop.name}_copy")
+    else:
+        backup, target = (sqlite3.connect(shop.directory / name, timeout=30) for name in ("backup.db", "copy.db"))
+        with contextlib.closing(backup), contextlib.closing(target):
+            backup.backup(target)
+    until(shop, lambda: copy("SELECT id FROM empty") and status(shop)["health"] == "HEALTHY")

@@ -87,6 +87,22 @@ impl Claims {
         consumed.iter().filter(behind).cloned().collect()
     }
 
+    /// Fails if the `stored` offsets lack something that this task has written.
+    pub(super) fn check(
+        &self,
+        table: &TableName,
+        stored: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), ConnectorError> {
+        let mut behind = Vec::new();
+        for (partition, held) in &self.held {
+            let next = stored.get(partition).copied();
+            if next.unwrap_or(0) < held.next {
+                behind.push((partition, next.map(|next| Claim { next, ..*held })));
+            }
+        }
+        if behind.is_empty() { Ok(()) } else { Err(self.conflict(table, &behind)) }
+    }
+
     /// The error for an offset update that did not match all of its rows. `rows` has the current claim of each
     /// partition in the table.
     pub(super) fn conflict(&self, table: &TableName, rows: &[(&TopicPartition, Option<Claim>)]) -> ConnectorError {

@@ -5,8 +5,10 @@ use super::{
     batch::Writer,
     database::{Database, DriverResult, RetryEvent, SinkError},
     mirror::{Mirroring, Positions, TableError, Tables, Transaction},
+    naming::TableName,
     retry::{Action, ErrorClass, Retries},
     watchdog::{Watchdog, cancelled},
+    written::{self, NextOffsets},
 };
 use crate::{jdbc::runtime::runtime, problems::Problems};
 use levada_connector_api::{
@@ -35,6 +37,8 @@ pub(super) enum Work<'a> {
     Table(&'a [SinkRecord]),
     /// Reads the last cut into the cell. Without one, the task applies no cuts, so no table stays in step.
     Position(&'a Positions, Option<&'a Cell<Stored>>),
+    /// Reads the connector's rows of this offset table into the cell.
+    Offsets(&'a TableName, &'a Cell<Option<NextOffsets>>),
     /// Writes in the transaction of a cut.
     Slice(&'a Slice<SinkRecord>, &'a Positions),
 }
@@ -187,7 +191,30 @@ impl<D: Mirroring> Session<D> {
         self.tables.iter_mut().for_each(|tables| tables.end_cut(false));
     }
 
+    /// Fails if the target has lost writes, as by a restore, which a table without changes would never show (invariant 11). An
+    /// unavailable target is only reported, and uses up no retry.
+    pub(super) fn check_offsets(&mut self) -> Result<()> {
+        let has_claims = self.writer.ledger.as_ref().is_some_and(|ledger| !ledger.claims.held.is_empty());
+        let Some(table) = self.database.settings().offsets_table_name()?.filter(|_| has_claims) else { return Ok(()) };
+        let (stored, was_connected) = (Cell::default(), self.connection.is_some());
+        let mut read = self.attempt(Work::Offsets(&table, &stored));
+        // The server may have closed an idle connection.
+        if read.is_err() && was_connected && self.connection.is_none() {
+            read = self.attempt(Work::Offsets(&table, &stored));
+        }
+        let cause = read.err().map(|error| error.into_connector_error(self.database.settings().keys).message);
+        let problem =
+            cause.map(|cause| Diagnostic::degraded(format!("the target cannot be checked for lost writes: {cause}")));
+        self.problems.set("offsets", Vec::from_iter(problem));
+        self.writer
+            .ledger
+            .as_ref()
+            .zip(stored.take())
+            .map_or(Ok(()), |(ledger, stored)| ledger.claims.check(&table, &stored))
+    }
+
     fn succeeded(&mut self) {
+        self.problems.set("offsets", Vec::new());
         if self.has_failed_cut {
             return;
         }
@@ -292,6 +319,9 @@ impl<D: Mirroring> Session<D> {
                 },
                 (Work::Position(positions, Some(cell)), _) => {
                     positions.open(database, &mut connection).await.map(|stored| cell.set(stored))
+                }
+                (Work::Offsets(table, cell), _) => {
+                    written::read::<D>(&mut connection, table, context.connector()).await.map(|stored| cell.set(stored))
                 }
                 (Work::Position(positions, None), _) => positions.clear(database, &mut connection).await,
                 (Work::Slice(slice, positions), Some(tables)) => {

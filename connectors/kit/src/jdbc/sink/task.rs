@@ -24,6 +24,8 @@ use std::{
 
 /// The interval at which an idle task checks whether a stopped table is due for another attempt.
 const RESUME_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which a mirroring task checks that its target still has what it has written.
+const CHECK_INTERVAL: Duration = Duration::from_secs(8);
 
 /// Creates a started task.
 pub(super) fn start<D: Mirroring>(
@@ -40,6 +42,7 @@ pub(super) fn start<D: Mirroring>(
     Ok(Box::new(Task {
         typings: Typings::new(&session.database.settings().typing)?,
         stops: Stops::default(),
+        checked_at: Instant::now(),
         slow: SlowTables::new(dialect, config.clone(), Arc::clone(&context)),
         cuts: cut_topic_of_sink(config)
             .map(|topic| Cuts::new(topic, config, Arc::clone(&context), Arc::clone(&problems))),
@@ -60,6 +63,8 @@ struct Task<D: Mirroring> {
     session: Session<D>,
     typings: Option<Typings>,
     stops: Stops,
+    /// When the target's offsets were last checked.
+    checked_at: Instant,
     slow: SlowTables<D>,
     /// Set under `mirror.consistency=transaction`.
     cuts: Option<Cuts>,
@@ -105,6 +110,11 @@ impl<D: Mirroring> SinkTask for Task<D> {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let is_in_cut = self.cuts.as_ref().is_some_and(|cuts| cuts.schedule.is_open());
+        if self.session.tables.is_some() && !is_in_cut && self.checked_at.elapsed() >= CHECK_INTERVAL {
+            self.session.check_offsets()?;
+            self.checked_at = Instant::now();
+        }
         if self.cuts.is_some() {
             return self.put_cuts(records);
         }

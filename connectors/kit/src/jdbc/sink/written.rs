@@ -5,11 +5,13 @@ use super::{
     database::{DriverResult, SinkError},
     mirror::Mirroring,
     naming::TableName,
-    verify::Verify,
 };
 use crate::{jdbc::TableId, problems::Problems};
 use levada_connector_api::{Config, Result, TopicPartition, verify::Written};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The first unwritten offset of each partition.
+pub(super) type NextOffsets = BTreeMap<TopicPartition, i64>;
 
 /// `None` without exactly-once delivery.
 pub(super) fn offsets<D: Mirroring + Verify>(
@@ -18,29 +20,34 @@ pub(super) fn offsets<D: Mirroring + Verify>(
 ) -> Result<Option<Vec<(TopicPartition, Written)>>> {
     let database = D::new(dialect, config).map_err(|error| error.into_connector_error(dialect.key_names()))?;
     let Some(name) = database.settings().offsets_table_name()? else { return Ok(None) };
-    let mut rows = Vec::new();
+    let mut rows = Some(NextOffsets::new());
     database.run_alteration(Box::pin(async {
         let mut connection = database.connect_to_read(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
         if database.load_table(&mut connection, &name).await?.is_some() {
-            let backend = D::backend(&connection);
-            let sql = format!(
-                "SELECT topic, {}, next_offset FROM {} WHERE connector = {}",
-                backend.quote("partition"),
-                TableId { schema: name.schema.clone().unwrap_or_default(), name: name.name.clone() }
-                    .quoted_for(backend),
-                D::literal(&connection, config.get("name").map_or("", |name| name.trim()))
-            );
-            rows = D::query(&mut connection, &format!("table {name} cannot be read"), &sql).await?;
+            rows = read::<D>(&mut connection, &name, config.get("name").map_or("", |name| name.trim())).await?;
         }
         D::close(connection).await;
         Ok(())
     }))?;
+    Ok(rows.map(|rows| rows.into_iter().map(|(partition, next)| (partition, Written::Below(next))).collect()))
+}
+
+/// `None` if a row is not valid.
+pub(super) async fn read<D: Mirroring>(
+    connection: &mut D::Connection,
+    name: &TableName,
+    connector: &str,
+) -> DriverResult<Option<NextOffsets>, D> {
+    let backend = D::backend(connection);
+    let sql = format!(
+        "SELECT topic, {}, next_offset FROM {} WHERE connector = {}",
+        backend.quote("partition"),
+        TableId { schema: name.schema.clone().unwrap_or_default(), name: name.name.clone() }.quoted_for(backend),
+        D::literal(connection, connector)
+    );
     let parse = |row: Vec<String>| {
         let [topic, partition, next] = <[String; 3]>::try_from(row).ok()?;
-        Some((
-            TopicPartition { topic: topic.into(), partition: partition.parse().ok()? },
-            Written::Below(next.parse().ok()?),
-        ))
+        Some((TopicPartition { topic: topic.into(), partition: partition.parse().ok()? }, next.parse().ok()?))
     };
-    Ok(rows.into_iter().map(parse).collect())
+    Ok(D::query(connection, &format!("table {name} cannot be read"), &sql).await?.into_iter().map(parse).collect())
 }
