@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 import levada
+import mariadb
 from test_mirror_command import keys, node, server, shop  # noqa: F401
 from test_mirror_operations import MASK, postgres_target, status, until
 
@@ -126,3 +127,20 @@ def test_a_restored_target_catches_up_without_a_further_write(shop, server, kind
         with contextlib.closing(backup), contextlib.closing(target):
             backup.backup(target)
     until(shop, lambda: copy("SELECT id FROM empty") and status(shop)["health"] == "HEALTHY")
+
+
+@pytest.mark.long
+def test_a_mariadb_table_that_is_selected_again_is_reloaded(shop, tmp_path):
+    source = mariadb.Server(tmp_path / "mariadb", BINLOG)
+    try:
+        source.sql("CREATE DATABASE d; CREATE TABLE d.a (id int PRIMARY KEY, n int); CREATE TABLE d.b LIKE d.a; INSERT INTO d.a VALUES (1, 1)")
+        shop.levada("mirror", f"mariadb://root@127.0.0.1:{source.port}/d?connect_timeout=30", "--to=sqlite:copy.db", "--name", shop.name, "--wait",
+                    LEVADA_SOURCE_PASSWORD="")
+        assert "its copy has no key" in edit(shop, "--exclude-columns", "d.a.id", "--dry-run")
+        edit(shop, "--exclude-tables", "d.a")
+        until(shop, lambda: "dropped" in [table["state"] for table in status(shop)["tables"]])
+        source.sql("INSERT INTO d.a VALUES (2, 2)")
+        edit(shop, "--remove-rule", "d.a", "--yes")
+        until(shop, lambda: shop.sqlite("SELECT count(*) FROM a") == [(2,)] and status(shop)["health"] == "HEALTHY")
+    finally:
+        source.stop()

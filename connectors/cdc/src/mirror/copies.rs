@@ -506,7 +506,11 @@ impl Copies {
                     "it was dropped, unpublished or renamed to a name that is not captured, and its copy is kept"
                 };
                 copy.history.set_notice(GONE, is_selected(name).then(|| text.to_owned()), now_ms);
+                copy.is_deselected = known.is_fed() && !is_selected(name);
                 updated.insert(name.clone(), copy);
+            } else if known.is_deselected && !names.contains(name) && is_selected(name) {
+                // It is selected again, and was dropped meanwhile.
+                updated.insert(name.clone(), TableCopy { is_deselected: false, ..known.clone() });
             }
         }
         self.may_have_sent = false;
@@ -522,7 +526,7 @@ impl Copies {
 
 /// Whether a table may not overwrite a copy that it does not feed.
 fn needs_confirmation(copy: &TableCopy, table_id: u64) -> bool {
-    copy.phase == Phase::Held || (copy.phase == Phase::Gone && copy.table_id != table_id)
+    copy.phase == Phase::Held || (copy.phase == Phase::Gone && copy.table_id != table_id && !copy.is_deselected)
 }
 
 fn hold(copy: &mut TableCopy, subject: &str, text: &str, now_ms: i64) {

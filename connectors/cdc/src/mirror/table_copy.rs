@@ -132,6 +132,9 @@ pub struct TableCopy {
     /// Whether its rows may have changed without events, and the history has yet to get that change.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_deferred_change: bool,
+    /// Whether it is `Gone` only because the configuration does not select it. MySQL's source gives such a table a new id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_deselected: bool,
     /// Whether a sink may have discarded the last reload, and then holds its copy until the next.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) may_be_discarded: bool,
