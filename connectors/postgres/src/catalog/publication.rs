@@ -379,6 +379,22 @@ impl Publication {
         Ok(self.listed_where(sql, condition).await?.into_values().collect())
     }
 
+    /// The columns that its column lists leave out, apart from generated ones.
+    pub(crate) async fn omitted_columns(&self, sql: &Sql, version: u32) -> Result<Vec<(TableId, String)>> {
+        if version < 150_000 {
+            return Ok(Vec::new());
+        }
+        let query = format!(
+            "SELECT n.nspname, c.relname, a.attname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid \
+             JOIN pg_class c ON c.oid = r.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
+             JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' \
+             WHERE p.pubname = {} AND r.prattrs IS NOT NULL AND a.attnum <> ALL (r.prattrs) ORDER BY 1, 2, a.attnum",
+            literal(&self.name)
+        );
+        let rows = sql.rows("the publication's column lists can't be read", &query).await?;
+        rows.iter().map(|row| Ok((id(row, 0)?, text(row, 2)?.to_owned()))).collect()
+    }
+
     async fn listed_where(&self, sql: &Sql, condition: &str) -> Result<BTreeMap<u32, TableId>> {
         let query = format!(
             "SELECT n.nspname, c.relname, c.oid FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid \

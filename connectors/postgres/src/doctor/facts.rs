@@ -71,6 +71,8 @@ pub(crate) struct Facts {
     pub published: BTreeSet<TableId>,
     /// Those of them that have a row filter.
     pub with_row_filter: Vec<TableId>,
+    /// The captured columns that its column lists leave out, by table.
+    pub omitted_columns: Vec<(TableId, String)>,
     /// The operations that the publication omits, each with its letter in `skipped.operations`.
     pub omitted_operations: Vec<(&'static str, &'static str)>,
     /// The signal table, if it does not exist.
@@ -112,6 +114,9 @@ impl Facts {
         let by_root = publication.shows_roots(version, state);
         let partitions = Partitions::load(sql, config, filters, &listed, by_root).await?;
         let tables = tables(sql, listed, filters).await?;
+        let mut omitted_columns = publication.omitted_columns(sql, version).await?;
+        omitted_columns
+            .retain(|(id, column)| filters.table(&id.schema, &id.name) && filters.column(&id.schema, &id.name, column));
         Ok(Self {
             version,
             wal_level: field(5).to_owned(),
@@ -128,6 +133,7 @@ impl Facts {
             owns_publication: publication.is_alterable(sql).await?,
             published: publication.tables(sql, version).await?.into_iter().collect(),
             with_row_filter: publication.with_row_filter(sql, version).await?,
+            omitted_columns,
             omitted_operations: publication.omitted_operations(sql).await?,
             missing_signals,
             idle_slots: idle_slots(sql).await?,

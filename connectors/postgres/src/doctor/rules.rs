@@ -22,6 +22,7 @@ const SETUP: DiagnosticKind = DiagnosticKind::SERVER_SETUP;
 const NOT_CAPTURED: DiagnosticKind = DiagnosticKind::TABLE_NOT_CAPTURED;
 const OMITTED_OPERATIONS: DiagnosticKind = DiagnosticKind::new("unpublished_operations", Impact::MissingData);
 const ROW_FILTER: DiagnosticKind = DiagnosticKind::new("publication_row_filter", Impact::MissingData);
+const COLUMN_LIST: DiagnosticKind = DiagnosticKind::new("publication_column_list", Impact::MissingData);
 const SHARED_TOPIC: DiagnosticKind = DiagnosticKind::new("shared_topic", Impact::WrongData);
 
 /// All findings for these facts.
@@ -375,6 +376,15 @@ fn signals(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     findings.add("signal.data.collection", severity, text).tables(&[table]).sql("run", fix);
 }
 
+/// What the owner has to know before publishing these tables, as a further sentence.
+pub(crate) fn partition_caveat<'a>(mut tables: impl Iterator<Item = &'a Unwritable>) -> &'static str {
+    if tables.any(|one| one.needs_full && one.part != one.table) {
+        ". Each later partition of a table without a key needs REPLICA IDENTITY FULL too, or its updates and deletes fail"
+    } else {
+        ""
+    }
+}
+
 /// Tables that only their owners may publish.
 fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str, findings: &mut Findings) {
     let owned = |id: &TableId| facts.tables.iter().any(|table| table.id == *id && table.owned);
@@ -382,8 +392,9 @@ fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str,
     if facts.superuser || foreign.is_empty() {
         return;
     }
+    let caveat = partition_caveat(facts.unwritable.iter().filter(|one| foreign.contains(&&one.table)));
     let text = format!(
-        "role {} does not own {} of the captured tables ({}), and only owners publish",
+        "role {} does not own {} of the captured tables ({}), and only owners publish{caveat}",
         facts.role,
         foreign.len(),
         names(&foreign)
@@ -456,6 +467,16 @@ fn mirror(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let name = &config.streaming.publication_name;
     let blocked = keyless(false).filter(|one| facts.published.contains(&one.table));
     findings.warn_of_each("publication.name", blocked.map(|one| one.blocked(name)));
+    // Verification reads only the published columns, so nothing else shows that the copy's values are old.
+    for omitted in facts.omitted_columns.chunk_by(|a, b| a.0 == b.0).take(MAX_NAMES) {
+        let (table, columns) =
+            (&omitted[0].0, omitted.iter().map(|(_, column)| column.as_str()).collect::<Vec<_>>().join(", "));
+        let text = format!(
+            "the column list of table {table} in publication {name} lacks {columns}, so the copy does not get these values; publish \
+             them, or exclude them with column.exclude.list"
+        );
+        findings.add("publication.name", Missing, text).kind(COLUMN_LIST).tables(&[table]);
+    }
 }
 
 /// Finds the partitioned tables that cannot be enrolled, because the source may not change how partitions are published.
@@ -584,6 +605,7 @@ pub(super) mod tests {
             owns_publication: false,
             published: BTreeSet::new(),
             with_row_filter: Vec::new(),
+            omitted_columns: Vec::new(),
             omitted_operations: Vec::new(),
             missing_signals: None,
             idle_slots: Vec::new(),

@@ -11,7 +11,7 @@ use crate::{
     doctor,
     error::{Error, Result},
     filter::Filters,
-    net::{Lock, Sql},
+    net::{Lock, Sql, identifier},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
 use std::{collections::HashMap, time::Duration};
@@ -120,8 +120,14 @@ impl Enrollment {
                         }
                         Err(error @ Error::Server { .. }) => {
                             let is_transient = error.kind() == ErrorKind::Retriable;
-                            let problem =
-                                problem(error.to_string()).with_remedy(Remedy::sql("Run as its owner", statements));
+                            let (mut text, mut fix) = (error.to_string(), statements);
+                            // The owner should be needed only once.
+                            if adds && error.code() == Some("42501") {
+                                text += doctor::partition_caveat(unwritable.iter().filter(|one| one.oid == table.oid));
+                                let role = identifier(&config.connection.user);
+                                fix = format!("{fix} GRANT SELECT ON {} TO {role};", id.quoted());
+                            }
+                            let problem = problem(text).with_remedy(Remedy::sql("Run as its owner", fix));
                             let retry_at =
                                 Some(Instant::now() + if is_transient { LOCKED_RETRY } else { REJECTED_RETRY });
                             Failure { retry_at, problem: (!is_transient || earlier.is_some()).then_some(problem) }
