@@ -33,9 +33,12 @@ def test_an_edit_reveals_nothing_unannounced(shop):
     assert "values of upper in clear" in edit(shop, "--source-set", "masking.exempt.list=public.orders.upper", code=2)
     assert "matches no table" in edit(shop, "--exclude-tables", "empty", code=2)
     assert "matches no column" in edit(shop, "--source-set", "column.mask.hash.SHA-256.with.salt.hush=drink", code=2)
+    assert "in clear" not in edit(shop, "--source-set", "column.mask.with.8.chars=public.orders.future")
+    assert status(shop)["settings"]["mask_columns"] == ["public.orders.item", "public.orders.future"]
+    assert "exists:" in shop.mirror("sqlite:copy.db", "--mask-columns", "public.orders.item")
     # The rule that is ahead of its column does not block this one.
     said = edit(shop, "--exclude-columns", "public.orders.id", "--dry-run")
-    assert "REPLICA IDENTITY FULL" in said and "without a limit on deletes" in said and "keeps the old ones" not in said, said
+    assert "REPLICA IDENTITY FULL" in said and "without a limit on deletes" in said, said
 
     outdated = status(shop)["settings"] | {"mask_columns": []}
     assert shop.rest.call("PATCH", f"/v1/mirrors/{shop.name}", {"based_on": outdated, "mask_columns": []}).status == 409
@@ -48,6 +51,7 @@ def test_an_edit_reveals_nothing_unannounced(shop):
     assert piped.returncode == 2 and "pass --yes" in piped.stderr
 
 
+@pytest.mark.long
 def test_an_edit_checks_addresses_and_unpublishes_what_it_leaves_out(shop):
     shop.mirror("sqlite:copy.db", "--wait")
     assert "would ignore sslrootcert" in edit(shop, "--source-set", "database.sslrootcert=/ca.pem", code=2)

@@ -88,7 +88,7 @@ def test_a_mirror_fails_over_and_back_and_reads_no_table_again(servers, rest, sc
         return next(topic["records"] for topic in node.get("/v1/topics").body if topic["name"] == "mirror-pair.public.quiet")
 
     def remedies(kind):
-        return [problem["remedies"][0]["action"]["sql"] for problem in node.get("/v1/mirrors/pair").body["problems"] if problem["kind"]["name"] == kind]
+        return [problem["actions"][0] for problem in node.get("/v1/mirrors/pair").body["problems"] if problem["diagnostic"]["kind"]["name"] == kind]
 
     def fail_over(old, new, end):
         # A slot is synchronized once it has advanced to a record of the running transactions.

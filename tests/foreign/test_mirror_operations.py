@@ -56,6 +56,7 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
 
     assert "retains WAL" in shop.levada("mirrors", "pause", shop.name)
     until(shop, lambda: status(shop)["health"] == "PAUSED")
+    assert status(shop)["slot_bytes"] is not None
     before, changes = status(shop)["settings"], ["--mask-columns", "public.orders.item", "--remove-rule", "audit.log", "--exclude-tables", "public.empty"]
     said = edit(*changes, "--dry-run")
     for effect in ("mask the copy's values of item. The topic's old records keep", "audit.log: it is added", "public.empty: it is no longer mirrored"):
@@ -84,7 +85,7 @@ def test_each_edit_does_what_it_has_said(shop):
     shop.sql("ALTER TABLE orders ADD card text DEFAULT '4111'; INSERT INTO empty VALUES (1)")
     shop.mirror("sqlite:copy.db", "--wait")
     rules = {"--mask-columns": "audit.log.line", "--exclude-columns": "public.orders.card", "--exclude-tables": "public.empty"}
-    assert "The copy keeps the old ones" in shop.levada("mirrors", "edit", shop.name, *(f"{flag}={rule}" for flag, rule in rules.items()))
+    assert "old ones are not erased now" in shop.levada("mirrors", "edit", shop.name, *(f"{flag}={rule}" for flag, rule in rules.items()))
     until(shop, lambda: shop.sqlite("SELECT line FROM audit_log") == [(MASK,)] * 2)
     shop.sql("INSERT INTO empty VALUES (2); INSERT INTO orders VALUES (4, 'mate', '5500')")
     until(shop, lambda: shop.sqlite("SELECT card FROM orders WHERE id > 2 ORDER BY id") == [("4111",), (None,)])

@@ -139,7 +139,12 @@ pub(super) fn differing_keys(wanted: &Config, stored: &Config, incidental: &[Str
     let is_placeholder = |key: &str| {
         wanted.get(key).zip(stored.get(key)).is_some_and(|(given, value)| is_secret(key, given) && !is_literal(value))
     };
+    let missing = settings::rules_beyond(wanted, stored);
     let differs = |key: &&str| {
+        // An edit may have added rules.
+        if settings::hides(key) {
+            return missing.iter().any(|rule| rule.key == *key);
+        }
         !incidental.iter().any(|known| known == key) && !is_placeholder(key) && wanted.get(*key) != stored.get(*key)
     };
     let absent = [TABLES_KEY, "database.port"].into_iter().filter(|key| !wanted.contains_key(*key));

@@ -102,9 +102,8 @@ fn of_columns(old: &SourceTable, new: &SourceTable, rows: &str) -> Vec<(MirrorEf
         let text = match kind {
             Reveal => format!("{read}, and the copy gets the values of {columns} in clear"),
             Mask => format!("{read} to mask the copy's values of {columns}. {OLD_RECORDS}"),
-            _ if new.hides_key && !old.hides_key => format!("the values of {columns} are no longer sent. {OLD_RECORDS}"),
             _ => format!(
-                "the values of {columns} are no longer sent. The copy keeps the old ones until you drop the column there. \
+                "the values of {columns} are no longer sent. The copy's old ones are not erased now, but a reload can erase them. \
                  {OLD_RECORDS}"
             ),
         };

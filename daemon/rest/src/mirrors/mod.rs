@@ -26,3 +26,4 @@ pub use databases::{Databases, Mirrors};
 pub use definition::Definition;
 pub use levada_connector_cdc::mirror::url::InvalidMirror;
 pub use name::MirrorName;
+pub use settings::RULE_KEYS;

@@ -13,6 +13,8 @@ pub(super) const TABLES_KEY: &str = "table.include.list";
 const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
 const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
 const MASK_KEY: &str = "column.mask.with.8.chars";
+/// The keys of the excluded tables, the excluded columns and the masked columns.
+pub const RULE_KEYS: [&str; 3] = [EXCLUDED_TABLES_KEY, EXCLUDED_COLUMNS_KEY, MASK_KEY];
 const EXEMPTIONS_KEY: &str = "masking.exempt.list";
 const VERIFY_KEY: &str = "verify.interval.ms";
 /// The keys that tie the two connectors, their topics and their slot to the mirror's name.
@@ -140,9 +142,7 @@ pub(super) fn rules_beyond(config: &Config, other: &Config) -> Vec<Rule> {
 /// The new patterns that must hide something, because no sent value can be taken back (invariant 16). Setting the key of an option
 /// directly is the way to add a rule before its table or column exists.
 pub(super) fn required_patterns(before: &Config, after: &Config, wanted: &MirrorSettings) -> Vec<String> {
-    let is_ahead = |key: &str| {
-        [EXCLUDED_TABLES_KEY, EXCLUDED_COLUMNS_KEY, MASK_KEY].contains(&key) && wanted.source_config.contains_key(key)
-    };
+    let is_ahead = |key: &str| RULE_KEYS.contains(&key) && wanted.source_config.contains_key(key);
     rules_beyond(after, before).into_iter().filter(|rule| !is_ahead(&rule.key)).map(|rule| rule.pattern).collect()
 }
 

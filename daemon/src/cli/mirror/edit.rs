@@ -7,7 +7,10 @@ use crate::cli::{
     remote::{Rest, decode},
 };
 use clap::Args;
-use levada_rest::v1::{MirrorEdit, MirrorEditPlan, MirrorEffectKind, MirrorSettings};
+use levada_rest::{
+    mirrors::RULE_KEYS,
+    v1::{MirrorEdit, MirrorEditPlan, MirrorEffectKind, MirrorSettings},
+};
 use reqwest::Method;
 use serde_json::json;
 
@@ -57,6 +60,12 @@ fn merged(stored: MirrorSettings, mut given: MirrorSettings, removed: &[String])
         return Err(CliError::config(format!(
             "the mirror has no rule {unknown}; `levada mirrors status` lists its rules"
         )));
+    }
+    for (old, key) in stored.iter().zip(RULE_KEYS) {
+        if let Some(Some(list)) = given.source_config.get_mut(key) {
+            let kept = old.iter().filter(|pattern| !list.split(',').any(|own| own == *pattern));
+            *list = kept.chain([&*list]).cloned().collect::<Vec<_>>().join(",");
+        }
     }
     for (old, list) in
         stored.iter().zip([&mut given.exclude_tables, &mut given.exclude_columns, &mut given.mask_columns])

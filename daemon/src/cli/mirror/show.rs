@@ -71,6 +71,13 @@ pub(super) async fn list(rest: &Rest) -> Result<Output, CliError> {
 pub(super) async fn status(rest: &Rest, name: &str, lists_all: bool) -> Result<Output, CliError> {
     let mut data = rest.get(&["v1", "mirrors", name]).await?;
     let mut mirror: Mirror = decode(&data)?;
+    // Only a running source reports its slot.
+    if mirror.health == "PAUSED"
+        && let Ok(source) = rest.get(&["v1", "mirrors", name, "source"]).await
+    {
+        mirror.slot_bytes = source["slot_bytes"].as_u64();
+        data["slot_bytes"] = mirror.slot_bytes.into();
+    }
     // A mirror that has lost a connector has neither.
     for part in ["settings", "migrations"] {
         data[part] = rest.find(&["v1", "mirrors", name, part]).await?.unwrap_or_default();
