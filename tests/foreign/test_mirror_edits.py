@@ -9,6 +9,7 @@ import pytest
 
 import levada
 import mariadb
+from mirror_mysql import BINLOG
 from test_mirror_command import keys, node, server, shop  # noqa: F401
 from test_mirror_operations import MASK, postgres_target, status, until
 
@@ -135,7 +136,7 @@ def test_a_restored_target_catches_up_without_a_further_write(shop, server, kind
 
 @pytest.mark.long
 def test_a_mariadb_table_that_is_selected_again_is_reloaded(shop, tmp_path):
-    source = mariadb.Server(tmp_path / "mariadb", BINLOG)
+    source = mariadb.Server(tmp_path / "mariadb", *BINLOG, "--binlog-format=ROW")
     try:
         source.sql("CREATE DATABASE d; CREATE TABLE d.a (id int PRIMARY KEY, n int); CREATE TABLE d.b LIKE d.a; INSERT INTO d.a VALUES (1, 1)")
         shop.levada("mirror", f"mariadb://root@127.0.0.1:{source.port}/d?connect_timeout=30", "--to=sqlite:copy.db", "--name", shop.name, "--wait",
