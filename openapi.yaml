@@ -1563,7 +1563,7 @@ paths:
               required: [verification]
               additionalProperties: false
               properties:
-                verification: {type: string, description: The id of a finished verification of all tables}
+                verification: {type: string, description: The id of a finished verification. One of only some tables adds to the last check}
       responses:
         "200":
           description: The check has passed if it has neither findings nor obstacles
@@ -2326,7 +2326,7 @@ components:
             type: object
             required: [kind, object, message, sql]
             properties:
-              kind: {enum: [data, extension, type, sequence, function, partitioning, column, not_null, default, constraint, index, foreign_key, view, trigger, policy]}
+              kind: {enum: [data, setting, extension, type, sequence, function, partitioning, column, not_null, default, constraint, index, foreign_key, view, trigger, policy]}
               object: {type: string}
               message: {type: string}
               sql: {type: [string, "null"]}

@@ -82,6 +82,7 @@ def test_nothing_makes_a_retired_sink_write(prepared):
     assert "a cutover has retired the sink" in mirror.levada("verify", name, "--repair", "--yes", code=1)
     assert mirror.rest.call("PUT", f"/connectors/{sink}/stop").status < 300
     mirror.wait(lambda: mirror.rest.call("DELETE", f"/connectors/{sink}/offsets?force=true").status, 200)
+    assert mirror.rest.call("PATCH", f"/connectors/{sink}/config", {"exactly.once.table": "other"}).status == 200
     mirror.levada("mirrors", "resume", name)
     # The new key has the table reloaded.
     source.sql("ALTER TABLE people DROP CONSTRAINT people_pkey CASCADE, ADD PRIMARY KEY (mail); CREATE TABLE late AS SELECT 1 AS id")
@@ -96,7 +97,7 @@ def test_nothing_makes_a_retired_sink_write(prepared):
     assert target.sql("SELECT to_regclass('late')") == ""
     again = ["mirror", source.url, "--to", target.url, "--adopt"]
     assert "was cut over" in mirror.levada(*again, code=2)
-    assert "is already the copy of" in mirror.levada(*again, "--name", f"{name}_2", "--wait", code=1)
+    assert "belongs to an application" in mirror.levada(*again, "--name", f"{name}_2", "--wait", code=1)
     assert target.sql("SELECT string_agg(name, '') FROM people") == "yyy"
 
 
@@ -122,10 +123,10 @@ def test_a_failed_cutover_leaves_the_mirror_running(prepared):
     mirror, source, target = prepared
     target.sql("UPDATE people SET name = 'y' WHERE id = 1")
     assert "public.people (different)" in mirror.cutover("--check", code=4)
-    assert "no check has verified the rows" in mirror.cutover("--accept", code=1)
+    assert "does not cover: table public.people" in mirror.cutover("--accept", code=1)
     mirror.levada("verify", mirror.name, "--repair", "--yes")
     mirror.wait_in_step()
-    mirror.cutover("--check")
+    mirror.cutover("--check", "--table", "people")
     for statement in ("UPDATE people SET mail = random() WHERE id = 2", "SELECT nextval('tickets')"):
         with repeated(source, statement):
             assert "mirroring continues: the source is still being written to" in mirror.cutover(code=1)
@@ -166,6 +167,31 @@ def test_the_statements_complete_a_bare_target_and_only_listed_objects_are_accep
     target.script(mirror.cutover("--sql"))
     mirror.cutover("--accept")
     assert target.sql(NEXT_VALUES).split() == ["3", "2", "-5", "70"]
+
+
+@LONG
+def test_what_has_changed_since_the_dump_is_listed_or_carried_over(daemons, database):
+    source, target = database(), database()
+    source.sql("""CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
+                  CREATE TABLE c (id serial PRIMARY KEY); CREATE TABLE d (id serial PRIMARY KEY); ALTER SEQUENCE c_id_seq MINVALUE -99 RESTART -99;
+                  CREATE SEQUENCE vs; CREATE VIEW v AS TABLE c; ALTER VIEW v ALTER id SET DEFAULT nextval('vs'); INSERT INTO v DEFAULT VALUES;
+                  ALTER TABLE c ENABLE ROW LEVEL SECURITY; CREATE POLICY mine ON c USING (true)""")
+    target.script(source.schema())
+    mirror = Mirror(daemons(NODE), source, target, "--sink-set", "field.exclude.list=notes")
+    source.sql("""ALTER TABLE d ALTER id SET DEFAULT nextval('c_id_seq'); ALTER TABLE c FORCE ROW LEVEL SECURITY; ALTER POLICY mine ON c TO postgres;
+                  ALTER VIEW v SET (security_barrier = true)""")
+    target.sql(f"DROP TABLE p1; ALTER ROLE postgres IN DATABASE {target.name} SET session_replication_role = replica")
+    manual = {("sequence", "public.c_id_seq"), ("policy", "public.c.mine"), ("setting", "session_replication_role of postgres"),
+              ("setting", "the sink's field list")}
+    assert findings(mirror) == manual | {("partitioning", "public.p.p1"), ("policy", "public.c"), ("view", "public.v")}
+    target.script(mirror.cutover("--sql"))
+    assert findings(mirror) == manual
+    mirror.cutover("--check", code=4)
+    mirror.rest.call("DELETE", f"/v1/connectors/{mirror.name}-sink/lost-records")
+    assert "no check has verified the rows" in mirror.cutover("--accept", code=1)
+    mirror.cutover("--check", code=4)
+    mirror.cutover("--accept")
+    assert target.sql("SELECT nextval('c_id_seq'), nextval('vs')") == "-99|2"
 
 
 @LONG

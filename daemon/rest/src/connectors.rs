@@ -12,7 +12,10 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use levada_connect::{herder::RestartRequest, validate::RawConfig};
+use levada_connect::{
+    herder::{Cutover, RestartRequest},
+    validate::RawConfig,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -230,6 +233,7 @@ pub(crate) async fn reset_topics(State(rest): State<RestState>, params: Params) 
 
 /// `DELETE /v1/connectors/{connector}/lost-records`.
 pub(crate) async fn acknowledge_lost_records(State(rest): State<RestState>, params: Params) -> Result<StatusCode> {
+    Cutover::expire_checks(&rest.herder, params.get(0)).await?;
     rest.herder.acknowledge_lost_records(params.get(0))?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -5,6 +5,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, HeaderValue, StatusCode},
 };
+use levada_connect::herder::Cutover;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Reverse proxies commonly reject a response with more than 4 KiB of headers.
@@ -35,6 +36,7 @@ fn encode(lines: impl Iterator<Item = String>) -> HeaderMap {
 
 /// `PUT /v1/connectors/{connector}/dismissals/{finding}`.
 pub(crate) async fn dismiss(State(rest): State<RestState>, params: Params) -> Result<StatusCode, RestError> {
+    Cutover::expire_checks(&rest.herder, params.get(0)).await?;
     rest.herder.set_dismissed(params.get(0), params.get(1), true).await?;
     Ok(StatusCode::NO_CONTENT)
 }

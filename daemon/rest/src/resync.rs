@@ -8,7 +8,7 @@ use super::{
     v1::{ChangedTable, CopyFreshness, Dismissal, Resync, ResyncRequest},
 };
 use axum::{Json, extract::State, http::StatusCode};
-use levada_connect::schemas::for_converters;
+use levada_connect::{herder::Cutover, schemas::for_converters};
 use std::sync::Arc;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -32,6 +32,7 @@ pub(crate) async fn dismiss(
     OptionalJsonBody(body): OptionalJsonBody,
 ) -> Result<Json<Dismissal>> {
     let request: Option<Dismissal> = body::typed(body.unwrap_or_default())?;
+    Cutover::expire_checks(&rest.herder, params.get(0)).await?;
     let tables = rest.herder.dismiss_table_changes(params.get(0), &request.unwrap_or_default().tables).await?;
     Ok(Json(Dismissal { tables }))
 }

@@ -8,6 +8,7 @@ use super::{
     extract::{JsonBody, Params, Query},
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
+use levada_connect::herder::Cutover;
 use serde_json::{Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -58,6 +59,7 @@ pub(crate) async fn alter_offsets(
     params: Params,
     JsonBody(body): JsonBody,
 ) -> Result<Json<Value>> {
+    Cutover::expire_checks(&rest.herder, params.get(0)).await?;
     let message = rest.herder.alter_offsets(params.get(0), dto::parse_offsets(body)?).await?;
     Ok(Json(json!({ "message": message })))
 }
@@ -67,6 +69,7 @@ pub(crate) async fn reset_offsets(State(rest): State<RestState>, params: Params,
     if !query.flag("force", false) {
         Box::pin(rest.herder.check_no_held_copy(params.get(0))).await?;
     }
+    Cutover::expire_checks(&rest.herder, params.get(0)).await?;
     let message = rest.herder.reset_offsets(params.get(0)).await?;
     Ok(Json(json!({ "message": message })))
 }

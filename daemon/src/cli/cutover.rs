@@ -32,6 +32,9 @@ pub(super) struct CutoverArgs {
     /// Verify the rows and list what the target lacks, while the application runs
     #[arg(long)]
     check: bool,
+    /// Verify only this table, and keep the last check's results for the others; repeatable
+    #[arg(long = "table", value_name = "TABLE", requires = "check")]
+    tables: Vec<String>,
     /// Print the statements that give the target what it lacks, without running them
     #[arg(long, conflicts_with = "check")]
     sql: bool,
@@ -50,7 +53,8 @@ pub(super) fn run(arguments: &CutoverArgs) -> Result<(), CliError> {
     let (name, format) = (&MirrorName::new(&arguments.name)?, arguments.access.output);
     let rest = &Rest::new(&arguments.access.target()?)?;
     if arguments.check {
-        block_on(check(rest, name, arguments.timeout, format))
+        let request = Request { tables: arguments.tables.clone(), timeout_ms: arguments.timeout, ..Request::default() };
+        block_on(check(rest, name, &request, format))
     } else if arguments.sql {
         let script = block_on(statements(rest, &arguments.name))?;
         // A function's body must reach the file unchanged.
@@ -73,11 +77,11 @@ async fn statements(rest: &Rest, name: &str) -> Result<Output, CliError> {
     Ok(Output { data, names: plan.findings.into_iter().map(|finding| finding.object).collect(), text: lines.concat() })
 }
 
-async fn check(rest: &Rest, mirror: &MirrorName, timeout_ms: Option<u64>, format: Format) -> Result<(), CliError> {
-    let (name, request) = (&mirror.to_string(), Request { timeout_ms, ..Request::default() });
+async fn check(rest: &Rest, mirror: &MirrorName, request: &Request, format: Format) -> Result<(), CliError> {
+    let name = &mirror.to_string();
     // A mirror that cannot be cut over is rejected before its rows are read.
     rest.get(&["v1", "mirrors", name, "cutover"]).await?;
-    let (_, report) = follow(rest, &["v1", "connectors", &mirror.sink(), "verifications"], &request).await?;
+    let (_, report) = follow(rest, &["v1", "connectors", &mirror.sink(), "verifications"], request).await?;
     let request = json!(CutoverCheckRequest { verification: report.id });
     let data = rest.call(Method::POST, &["v1", "mirrors", name, "cutover", "check"], &[], Some(&request)).await?;
     let (plan, mut table) = (decode::<CutoverPlan>(&data)?, Table::new(["KIND", "OBJECT", "DIFFERENCE"]));

@@ -59,21 +59,31 @@ WHERE i.indisvalid AND d IS NOT NULL AND i.indexrelid NOT IN (SELECT conindid FR
 UNION ALL
 SELECT json_build_object('kind', 'partitioning', 'table', id, 'definition', pg_get_partkeydef(oid)) FROM tables WHERE relkind = 'p'
 UNION ALL
+(SELECT json_build_object('kind', 'partitioning', 'table', t.id, 'name', r.relname,
+    'signature', concat(p.level, ' ', pg_get_expr(r.relpartbound, r.oid)), 'definition', concat(pg_get_partkeydef(r.oid)),
+    'create', CASE WHEN r.relkind <> 'f' THEN format('CREATE TABLE %s PARTITION OF %s %s%s;', r.sql, p.parentrelid,
+        pg_get_expr(r.relpartbound, r.oid), ' PARTITION BY ' || pg_get_partkeydef(r.oid)) END)
+FROM tables t, pg_partition_tree(t.oid) p, LATERAL (SELECT * FROM relations WHERE oid = p.relid OFFSET 0) r
+WHERE t.relkind = 'p' AND p.level > 0 ORDER BY p.level)
+UNION ALL
 SELECT json_build_object('kind', 'trigger', 'table', t.id, 'name', g.tgname, 'signature', g.tgname,
     'definition', concat(g.tgenabled, replace(d, t.sql, '')), 'create', CASE g.tgenabled WHEN 'O' THEN d || ';' END,
     'drop', format('DROP TRIGGER %I ON %s;', g.tgname, t.sql))
 FROM tables t JOIN pg_trigger g ON g.tgrelid = t.oid AND NOT g.tgisinternal, pg_get_triggerdef(g.oid, true) d
 UNION ALL
-SELECT json_build_object('kind', 'policy', 'table', id, 'create', format('ALTER TABLE %s ENABLE ROW LEVEL SECURITY;', sql))
+SELECT json_build_object('kind', 'policy', 'table', id, 'definition', relforcerowsecurity::text,
+    'create', format('ALTER TABLE %s ENABLE ROW LEVEL SECURITY, %sFORCE ROW LEVEL SECURITY;', sql,
+        CASE WHEN NOT relforcerowsecurity THEN 'NO ' END))
 FROM tables WHERE relrowsecurity
 UNION ALL
 SELECT json_build_object('kind', 'policy', 'table', t.id, 'name', p.polname, 'signature', p.polname,
-    'definition', concat(p.polcmd, p.polpermissive, pg_get_expr(p.polqual, t.oid, true), ';', pg_get_expr(p.polwithcheck, t.oid, true)))
+    'definition', concat(p.polcmd, p.polpermissive, ARRAY(SELECT o::regrole::text COLLATE "C" FROM unnest(p.polroles) o ORDER BY 1),
+        pg_get_expr(p.polqual, t.oid, true), ';', pg_get_expr(p.polwithcheck, t.oid, true)))
 FROM tables t JOIN pg_policy p ON p.polrelid = t.oid
 UNION ALL
 -- From version 16 on, a view's query omits the qualifiers that it does not need.
 (SELECT json_build_object('kind', 'view', 'name', sql, 'signature', name,
-    'definition', regexp_replace(pg_get_viewdef(oid, true), '("[^"]*"|[[:alpha:]_][[:alnum:]_]*)[.]', '', 'g'),
+    'definition', concat(reloptions) || regexp_replace(pg_get_viewdef(oid, true), '("[^"]*"|[[:alpha:]_][[:alnum:]_]*)[.]', '', 'g'),
     'create', CASE relkind WHEN 'v' THEN format('CREATE OR REPLACE VIEW %s%s AS %s', sql,
         ' WITH (' || array_to_string(reloptions, ', ') || ')', pg_get_viewdef(oid)) END)
 FROM relations r WHERE relkind IN ('v', 'm') AND oid NOT IN (TABLE members) ORDER BY oid)

@@ -9,13 +9,22 @@ use crate::{
     survey::run,
 };
 use levada_connector_api::{self as api, Config, ConnectorError, Diagnostic};
-use levada_connector_cdc::mirror::cutover::{CutoverTarget, Inventory, Name, Position, Retirement, SequenceValue};
+use levada_connector_cdc::mirror::cutover::{
+    CutoverTarget, Inventory, Name, Object, ObjectKind, Position, Retirement, SequenceValue,
+};
 use levada_connector_kit::jdbc::sink::{Dialect, Settings, retirement::Fence, route::target_name};
 use std::time::Duration;
 
 /// The sequences that one transaction sets. Each takes an entry of the server's lock table.
 const SEQUENCES_PER_QUERY: usize = 200;
 const NO_FENCE: &str = "a cutover needs the sink's exactly.once.mode=transaction; remove that key";
+/// A role may have got this setting for the sink's sake, and then keeps it for the application.
+const REPLICA_ROLES: &str = "SELECT json_build_object('kind', 'setting', 'name', 'session_replication_role of ' || who, \
+    'definition', format('it turns foreign keys and triggers off; before the application starts, run ALTER ROLE %s%s \
+    RESET session_replication_role', who, ' IN DATABASE ' || quote_ident(datname))) \
+    FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, \
+    LATERAL (SELECT coalesce(nullif(setrole, 0)::regrole::text, 'ALL')) r (who) \
+    WHERE (setdatabase = 0 OR datname = current_database()) AND setconfig::text ILIKE '%session_replication_role=replica%'";
 
 /// A PostgreSQL target.
 pub(crate) struct Target;
@@ -44,6 +53,13 @@ impl CutoverTarget for Target {
                 let copy = target_name(&settings, "", &name.0, &name.1).ok()?;
                 Some((name.clone(), Name(copy.schema.unwrap_or_else(|| default.to_owned()), copy.name)))
             }));
+            found.objects.extend(inventory::list::<Object>(&sql, REPLICA_ROLES).await?);
+            found.objects.extend(settings.fields.is_selective().then(|| Object {
+                kind: ObjectKind::Setting,
+                name: "the sink's field list".to_owned(),
+                definition: "the target lacks the values of the columns that it leaves out".to_owned(),
+                ..Object::default()
+            }));
             found.obstacles.extend((!has_offsets).then(|| Diagnostic::stalled(NO_FENCE)));
             Ok(found)
         }))
@@ -51,9 +67,8 @@ impl CutoverTarget for Target {
 
     fn retirement(&self, config: &Config, sink: &str) -> api::Result<Option<Retirement>> {
         let settings = Settings::read(Dialect::Debezium, config)?;
-        let Some(fence) = Fence::new(&settings, sink)? else { return Ok(None) };
         run(Box::pin(async {
-            let row = connect(&settings).await?.row("the cutover can't be looked up", &fence.query(literal)).await?;
+            let row = connect(&settings).await?.row("the cutover can't be looked up", &Fence::query(sink)).await?;
             Ok(row.map(|row| Fence::parse(row.get(0).unwrap_or_default())))
         }))
     }
@@ -84,22 +99,27 @@ fn quoted(Name(schema, name): &Name) -> String {
     format!("{}.{}", identifier(schema), identifier(name))
 }
 
-/// A sequence never moves back unless it cycles, so this can be repeated, and keeps the values that the target has handed out.
+/// The statement that sets a sequence. It can be repeated.
 fn advance_sql(value: &SequenceValue) -> String {
-    let (name, value, is_used) = match value {
-        SequenceValue::Position(name, Position { value, is_used }) => (name, format!("SELECT {value}"), *is_used),
+    let (name, value, is_used, may_go_back) = match value {
+        SequenceValue::Position(name, Position { value, is_used }) => {
+            return format!("SELECT setval({}, {value}, {is_used})", literal(&quoted(name)));
+        }
+        SequenceValue::AtLeast(name, Position { value, is_used }) => {
+            (name, format!("SELECT {value}"), *is_used, "seqcycle OR NOT is_called")
+        }
         // A default may also build a string from the number, which then cannot be found.
         SequenceValue::PastColumn(name, (table, column)) => {
             let (table, column) = (quoted(table), identifier(column));
             let last =
                 |order| format!("(SELECT {column} FROM {table} WHERE {column} IS NOT NULL ORDER BY 1 {order} LIMIT 1)");
             let text = format!("(CASE WHEN seqincrement > 0 THEN {} ELSE {} END)::text", last("DESC"), last("ASC"));
-            (name, format!("SELECT substring({text} FROM '^-?[0-9]+$')::numeric"), true)
+            (name, format!("SELECT substring({text} FROM '^-?[0-9]+$')::numeric"), true, "false")
         }
     };
     format!(
         "SELECT setval(seqrelid, v::int8, {is_used}) FROM {}, pg_sequence, LATERAL ({value}) wanted (v) \
-         WHERE seqrelid = {}::regclass AND (seqcycle OR ((v::numeric - last_value) * seqincrement, {is_used}) > (0, is_called))",
+         WHERE seqrelid = {}::regclass AND ({may_go_back} OR ((v::numeric - last_value) * seqincrement, {is_used}) > (0, is_called))",
         quoted(name),
         literal(&quoted(name))
     )

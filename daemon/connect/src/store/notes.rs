@@ -51,10 +51,12 @@ impl LastVerification {
     }
 }
 
-/// A cutover's check that has found all rows equal. It has hashes in place of names, so that it fits one record.
+/// What the checks for a sink's cutover have found. It has hashes in place of names, so that it fits one record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CutoverCheck {
+    /// The source connector.
+    pub source: String,
     /// The verified tables.
     pub tables: BTreeSet<u32>,
     /// The objects that it has listed.

@@ -18,6 +18,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
 };
 use levada_client::BoxFuture;
+use levada_connect::herder::Cutover;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -82,9 +83,11 @@ pub(crate) async fn edit(
     }
     uninterrupted(Box::pin(async move {
         let _changing = rest.mirrors.changing.lock().await;
+        let sink = name.sink();
         let edit = Edit::new(&rest, name, &request)?;
         let plan = Box::pin(edit.examine(&rest)).await?;
         reject_errors(&plan.findings)?;
+        Cutover::expire_checks(&rest.herder, &sink).await?;
         edit.apply(&Api::new(&rest, &headers)).await?;
         Ok(Json(plan))
     }))

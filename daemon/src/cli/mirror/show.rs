@@ -83,6 +83,10 @@ pub(super) async fn status(rest: &Rest, name: &str, lists_all: bool) -> Result<O
         data[part] = rest.find(&["v1", "mirrors", name, part]).await?.unwrap_or_default();
     }
     let mut lines = vec![format!("Mirror {name} is {}", mirror.health)];
+    lines.extend(
+        (mirror.phase == "cut over")
+            .then(|| "  It is cut over: its sink writes nothing, and only reports later writes".to_owned()),
+    );
     lines.extend(mirror.causes.iter().map(|cause| format!("  {cause}")));
     lines.push(String::new());
     lines.extend(facts(&mirror, decode(&data["settings"])?));

@@ -27,6 +27,8 @@ pub struct Finding {
 pub enum SequenceValue {
     /// As its counterpart in the source.
     Position(Name, Position),
+    /// The same, unless it has handed out later values, which rows outside the mirror may have.
+    AtLeast(Name, Position),
     /// Past the values of this table's column, because it has no counterpart.
     PastColumn(Name, (Name, String)),
 }
@@ -59,6 +61,8 @@ pub fn compare(source: &Inventory, activity: &Activity, target: &Inventory, mirr
         message: "the table is not mirrored".to_owned(),
         ..Finding::default()
     }));
+    let settings = target.objects.iter().filter(|object| object.kind == ObjectKind::Setting);
+    result.findings.extend(settings.map(|setting| finding(setting, &setting.definition, None)));
     sides.sequences(activity, &mut result);
     let (mut extra, missing) = sides.objects();
     extra.sort_by_key(|finding| std::cmp::Reverse(finding.kind));
@@ -112,7 +116,15 @@ impl Sides<'_> {
                 None => lacking.push((table, object)),
             }
         }
+        let mut unpartitioned = BTreeSet::new();
         for (table, object) in lacking {
+            // A table that the sink has created has no partition key, so the finding on that stands for its partitions.
+            if object.kind == ObjectKind::Partitioning {
+                if unpartitioned.contains(&table) {
+                    continue;
+                }
+                unpartitioned.extend(object.name.is_empty().then_some(table));
+            }
             missing.push(self.lack(object, unmatched.entry(table).or_default()));
         }
         let is_active =
@@ -180,13 +192,11 @@ impl Sides<'_> {
                 by_column.entry((table, column)).or_default().push(other);
             }
         }
+        let copies: BTreeSet<_> = self.copies.values().copied().collect();
         let mut matched = BTreeSet::new();
         for own in &self.source.sequences {
             let columns: Vec<_> =
                 own.columns.iter().filter_map(|(table, column)| Some((*self.copies.get(table)?, column))).collect();
-            if columns.is_empty() && !own.columns.is_empty() {
-                continue;
-            }
             let of_columns = columns.iter().filter_map(|column| by_column.get(column)).flatten();
             let mut others: BTreeMap<_, _> = of_columns.map(|other| (&other.name, *other)).collect();
             let name = self.target.names.get(&own.name).unwrap_or(&own.name);
@@ -197,7 +207,15 @@ impl Sides<'_> {
                 message: message.to_owned(),
                 sql,
             };
-            if others.is_empty() {
+            if others.len() > 1 {
+                result.findings.push(finding(
+                    "its columns have separate sequences in the target, which would repeat values",
+                    None,
+                ));
+            }
+            let is_unmirrored =
+                |(table, _): &(Name, String)| !self.copies.contains_key(table) && self.source.tables.contains(table);
+            if others.is_empty() && (own.columns.is_empty() || !own.columns.iter().all(is_unmirrored)) {
                 result.findings.push(finding(MISSING, own.create.clone().filter(|_| self.has_statements)));
             }
             for other in others.into_values() {
@@ -206,10 +224,12 @@ impl Sides<'_> {
                     let text = format!("its increment is {} in the target, and not {}", other.increment, own.increment);
                     result.findings.push(finding(&text, None));
                 }
-                result.carry_over(own, activity.positions.get(&own.name).copied(), other);
+                let is_only_for_copies =
+                    !columns.is_empty() && other.columns.iter().all(|(table, _)| copies.contains(table));
+                let value = if is_only_for_copies { SequenceValue::Position } else { SequenceValue::AtLeast };
+                result.carry_over(own, activity.positions.get(&own.name).copied(), other, value);
             }
         }
-        let copies: BTreeSet<_> = self.copies.values().copied().collect();
         for other in self.target.sequences.iter().filter(|other| !matched.contains(&other.name)) {
             for column in other.columns.iter().filter(|(table, _)| copies.contains(table)) {
                 result.set(other, SequenceValue::PastColumn(other.name.clone(), column.clone()));
@@ -219,7 +239,13 @@ impl Sides<'_> {
 }
 
 impl Comparison {
-    fn carry_over(&mut self, own: &Sequence, position: Option<Position>, other: &Sequence) {
+    fn carry_over(
+        &mut self,
+        own: &Sequence,
+        position: Option<Position>,
+        other: &Sequence,
+        value: fn(Name, Position) -> SequenceValue,
+    ) {
         let Some(position) = position else {
             let mut obstacle = Diagnostic::stalled(format!("sequence {} cannot be read", own.name));
             obstacle.remedies.extend(own.grant.as_ref().map(|grant| Remedy::sql("run in the source", grant)));
@@ -227,8 +253,8 @@ impl Comparison {
         };
         let (least, greatest) = (i128::from(other.range.0), i128::from(other.range.1));
         if (least..=greatest).contains(&position.value) {
-            self.set(other, SequenceValue::Position(other.name.clone(), position));
-        } else if (position.value > greatest) == (other.increment > 0) {
+            self.set(other, value(other.name.clone(), position));
+        } else {
             let (name, value) = (&other.name, position.value);
             let text =
                 format!("the target's sequence {name} cannot take the value {value}; widen its type or its range");

@@ -21,6 +21,8 @@ pub enum ObjectKind {
     /// Data that no mirror copies, such as large objects.
     #[default]
     Data,
+    /// A setting of the mirror or of the target that can harm the application.
+    Setting,
     /// An extension.
     Extension,
     /// An enum type or a domain.
@@ -29,7 +31,7 @@ pub enum ObjectKind {
     Sequence,
     /// A function or a procedure.
     Function,
-    /// The partition key of a table.
+    /// The partition key of a table, or one of its partitions.
     Partitioning,
     /// A column with its type and collation.
     Column,
@@ -56,6 +58,7 @@ impl ObjectKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Data => "data",
+            Self::Setting => "setting",
             Self::Extension => "extension",
             Self::Type => "type",
             Self::Sequence => "sequence",
@@ -90,7 +93,7 @@ pub struct Object {
     pub is_unique: bool,
     /// The table that a foreign key references.
     pub references: Option<Name>,
-    /// Its definition in the database's own dialect. For [`ObjectKind::Data`], what is missing.
+    /// Its definition in the database's own dialect. For data and for a setting, the message.
     pub definition: String,
     /// The statement that creates it.
     pub create: Option<String>,

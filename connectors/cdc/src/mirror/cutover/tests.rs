@@ -22,10 +22,14 @@ fn compared(source: Vec<Sequence>, target: Vec<Sequence>, value: i128) -> Compar
 }
 
 #[test]
-fn a_sequence_follows_its_column_and_those_of_other_tables_stay() {
-    let source = vec![sequence("a", "t"), sequence("b", "excluded")];
-    let result = compared(source, vec![sequence("a", "excluded"), sequence("b", "t")], 7);
-    assert_eq!(result.values, [SequenceValue::Position(name("b"), Position { value: 7, is_used: true })]);
+fn a_sequence_follows_its_column_and_those_of_other_tables_only_advance() {
+    let source = vec![sequence("a", "t"), sequence("c", "excluded")];
+    let result = compared(source, vec![sequence("a", "excluded"), sequence("b", "t"), sequence("c", "excluded")], 7);
+    let position = Position { value: 7, is_used: true };
+    assert_eq!(
+        result.values,
+        [SequenceValue::Position(name("b"), position), SequenceValue::AtLeast(name("c"), position)]
+    );
     assert_eq!(result.findings.iter().map(|finding| &*finding.object).collect::<Vec<_>>(), ["s.excluded"]);
 }
 
@@ -36,7 +40,7 @@ fn a_sequence_without_a_counterpart_is_set_past_its_column() {
 }
 
 #[test]
-fn only_a_value_past_the_end_of_the_range_is_an_obstacle() {
+fn a_value_outside_the_range_is_an_obstacle() {
     let obstacles = |value| compared(vec![sequence("a", "t")], vec![sequence("a", "t")], value).obstacles.len();
-    assert_eq!([0, 100, 101].map(obstacles), [0, 0, 1]);
+    assert_eq!([0, 100, 101].map(obstacles), [1, 0, 1]);
 }

@@ -33,7 +33,7 @@ pub(super) fn start<D: Mirroring>(
     Ok(Box::new(Retirable { task, database, context }))
 }
 
-/// Replaces the writing task by a retired one when the target rejects its claims because of a cutover.
+/// Replaces the writing task by a retired one when it cannot open its partitions because of a cutover.
 struct Retirable<D> {
     task: Box<dyn SinkTask>,
     database: D,
@@ -43,7 +43,7 @@ struct Retirable<D> {
 impl<D: Mirroring> Retirable<D> {
     async fn retirement(&self) -> DriverResult<Option<Retirement>, D> {
         let mut connection = self.database.connect(&self.database.dialer(Arc::new(Problems::new(drop)))?).await?;
-        read_retirement(&self.database, &mut connection, self.context.connector()).await
+        read_retirement::<D>(&mut connection, self.context.connector()).await
     }
 }
 

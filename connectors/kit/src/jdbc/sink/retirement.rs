@@ -16,22 +16,22 @@ pub struct Fence {
     pub name: String,
 }
 
+fn name(connector: &str) -> String {
+    format!("levada_cutover_{:016x}", const_fnv1a_hash::fnv1a_hash_str_64(connector))
+}
+
 impl Fence {
     /// Returns `None` if the sink has no offset table.
     pub fn new(settings: &Settings, connector: &str) -> Result<Option<Self>> {
         Ok(settings.offsets_table_name()?.map(|table| Self {
             table: TableId { schema: table.schema.unwrap_or_default(), name: table.name }.quoted(),
-            name: format!("levada_cutover_{:016x}", const_fnv1a_hash::fnv1a_hash_str_64(connector)),
+            name: name(connector),
         }))
     }
 
-    /// A query that returns the comment if the constraint exists.
-    pub fn query(&self, literal: impl Fn(&str) -> String) -> String {
-        format!(
-            "SELECT obj_description(oid, 'pg_constraint') FROM pg_constraint WHERE conrelid = to_regclass({}) AND conname = '{}'",
-            literal(&self.table),
-            self.name
-        )
+    /// A query that returns the comment if the constraint exists. It names no table, so that no key of the sink can hide it.
+    pub fn query(connector: &str) -> String {
+        format!("SELECT obj_description(oid, 'pg_constraint') FROM pg_constraint WHERE conname = '{}'", name(connector))
     }
 
     /// The retirement in a comment. The constraint also counts without one, as after a dump without comments.

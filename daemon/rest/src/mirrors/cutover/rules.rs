@@ -2,8 +2,8 @@
 
 use crate::v1::{Mirror, TableState};
 use levada_connect::herder::CutoverCheck;
-use levada_connector_api::{Action, Impact};
-use levada_connector_cdc::mirror::cutover::{Activity, Finding};
+use levada_connector_api::{Action, Config, Impact};
+use levada_connector_cdc::mirror::cutover::{Activity, Finding, ObjectKind};
 use levada_verify::{Report, State, Verdict};
 use std::collections::BTreeSet;
 
@@ -42,17 +42,31 @@ pub(super) fn in_use(before: &Activity, now: &Activity) -> Vec<String> {
     Vec::from_iter(listing("the source is still being written to", signs))
 }
 
-/// Why a verification does not show that all rows are equal.
-pub(super) fn unverified(mirror: &Mirror, report: &Report) -> Vec<String> {
-    if report.state != State::Finished {
-        return vec!["the verification has not finished".to_owned()];
-    }
-    let unequal = report.tables.iter().filter(|table| table.verdict != Verdict::Equal);
-    let unequal = unequal.map(|table| format!("{} ({})", table.table, table.verdict.name()));
-    let compared: BTreeSet<_> = report.tables.iter().flat_map(|table| &table.source_tables).collect();
-    let left_out = tables(mirror).into_iter().filter(|table| !compared.contains(table));
-    let found = [listing("rows are not verified as equal", unequal), listing("tables were not compared", left_out)];
-    report.reason.iter().cloned().chain(found.into_iter().flatten()).collect()
+/// Why a check does not show that all rows are equal.
+pub(super) fn unverified(mirror: &Mirror, report: &Report, check: &CutoverCheck) -> Vec<String> {
+    let describe = |table: String| {
+        let own = report.tables.iter().find(|own| own.source_tables.contains(&table));
+        let reason = own.and_then(|own| own.reason.as_ref()).map(|reason| format!(": {reason}")).unwrap_or_default();
+        format!("{table} ({}{reason})", own.map_or("not compared", |own| own.verdict.name()))
+    };
+    let open = tables(mirror).into_iter().filter(|table| !check.tables.contains(&table_id(mirror, table)));
+    let open = listing("rows are not verified as equal", open.map(describe));
+    report
+        .reason
+        .iter()
+        .cloned()
+        .chain(open.map(|text| format!("{text}; --check --table checks single tables again")))
+        .collect()
+}
+
+/// A verification compares the target with the transformed rows, so it does not show what a transform has removed.
+pub(super) fn transformed(connector: &str, config: &Config) -> Option<Finding> {
+    config.get("transforms").filter(|list| !list.trim().is_empty()).map(|_| Finding {
+        kind: ObjectKind::Setting,
+        object: format!("transforms of {connector}"),
+        message: "they may have dropped or changed rows and values".to_owned(),
+        sql: None,
+    })
 }
 
 /// The columns that a verification has left out.
@@ -75,10 +89,23 @@ fn finding_id(finding: &Finding) -> u32 {
     const_fnv1a_hash::fnv1a_hash_str_32(&format!("{} {}", finding.kind.name(), finding.object))
 }
 
-/// What is stored of a check without obstacles.
-pub(super) fn stored(mirror: &Mirror, findings: &[Finding], has_uncompared: bool) -> CutoverCheck {
-    let tables = tables(mirror).iter().map(|table| table_id(mirror, table)).collect();
-    CutoverCheck { tables, findings: findings.iter().map(finding_id).collect(), has_uncompared }
+/// The check after a verification. It keeps the earlier results of the tables that were not compared, so that only a table which
+/// cannot be verified while it is written to has to wait for the writers to stop.
+pub(super) fn updated(mut check: CutoverCheck, mirror: &Mirror, report: &Report, findings: &[Finding]) -> CutoverCheck {
+    let ids = |is_equal: bool| -> BTreeSet<u32> {
+        let tables = report
+            .tables
+            .iter()
+            .filter(|table| is_equal == (table.verdict == Verdict::Equal && report.state == State::Finished));
+        tables.flat_map(|table| &table.source_tables).map(|table| table_id(mirror, table)).collect()
+    };
+    let (equal, others) = (ids(true), ids(false));
+    let current: BTreeSet<_> = tables(mirror).iter().map(|table| table_id(mirror, table)).collect();
+    check.tables.retain(|id| current.contains(id) && !equal.contains(id) && !others.contains(id));
+    check.has_uncompared = (check.has_uncompared && !check.tables.is_empty()) || !uncompared(report).is_empty();
+    check.tables.extend(equal.difference(&others));
+    check.findings = findings.iter().map(finding_id).collect();
+    check
 }
 
 /// What the last check, and the user's acceptance of it, do not cover.

@@ -11,7 +11,7 @@ use axum::http::{Method, StatusCode};
 use levada_connect::{herder::Cutover, schemas::for_converters};
 use levada_connector_api::{Config, Remedy};
 use levada_connector_cdc::mirror::cutover::{
-    Activity, Comparison, CutoverSource, CutoverTarget, Inventory, Retirement, compare,
+    Activity, Comparison, CutoverSource, CutoverTarget, Finding, Inventory, Retirement, compare,
 };
 use levada_env::{Clock, RealClock};
 use levada_verify::Report;
@@ -57,16 +57,15 @@ impl Steps {
         let tables = rules::tables(&mirror);
         let Comparison { mut findings, values, obstacles } =
             compare(&source, &self.activity().await?, &target, &tables);
+        findings.extend(self.transforms());
         let mut obstacles: Vec<_> = obstacles.iter().map(ToString::to_string).collect();
         if let Some(id) = verification.map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC)) {
             let report: Report =
                 self.api.get(&format!("/v1/connectors/{}/verifications?id={id}", self.worker.sink)).await?;
-            let (unverified, uncompared) = (rules::unverified(&mirror, &report), rules::uncompared(&report));
-            // The cutover finds the other obstacles again, so their fixes need no new verification.
-            let check = unverified.is_empty().then(|| rules::stored(&mirror, &findings, !uncompared.is_empty()));
+            let check = rules::updated(self.worker.check().unwrap_or_default(), &mirror, &report, &findings);
+            findings.extend(rules::uncompared(&report));
+            obstacles.extend(rules::unverified(&mirror, &report, &check));
             self.worker.set_check(check).await?;
-            findings.extend(uncompared);
-            obstacles.extend(unverified);
         }
         obstacles.extend(rules::out_of_step(&mirror));
         Ok(CutoverPlan { name: mirror.name, tables: tables.len(), sequences: values.len(), findings, obstacles })
@@ -124,7 +123,8 @@ impl Steps {
         require_none([rules::in_use(&before, &now), rules::out_of_step(&mirror)].concat())?;
         let unsettled = self.worker.unsettled_tables().await?;
         require_none(rules::listing("tables are out of step until the mirror has corrected them", unsettled))?;
-        let Comparison { findings, values, obstacles } = compare(&source, &now, &target, &rules::tables(&mirror));
+        let Comparison { mut findings, values, obstacles } = compare(&source, &now, &target, &rules::tables(&mirror));
+        findings.extend(self.transforms());
         let unchecked = rules::unchecked(&mirror, check.as_ref(), &findings, accepts);
         require_none(obstacles.iter().map(ToString::to_string).chain(unchecked))?;
 
@@ -143,6 +143,12 @@ impl Steps {
             Err(_) => "the target does not say whether the cutover has happened, so run it again",
         };
         Err(RestError::new(error.status(), format!("{outcome}: {}", error.message())))
+    }
+
+    fn transforms(&self) -> impl Iterator<Item = Finding> {
+        rules::transformed(&self.worker.source, &self.source.1)
+            .into_iter()
+            .chain(rules::transformed(&self.worker.sink, &self.target.1))
     }
 
     async fn status(&self) -> Result<Mirror> {

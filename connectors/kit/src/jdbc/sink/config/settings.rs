@@ -59,6 +59,11 @@ impl FieldFilter {
         Self { include, exclude }
     }
 
+    /// Whether it may leave a field out.
+    pub fn is_selective(&self) -> bool {
+        !self.include.is_empty() || !self.exclude.is_empty()
+    }
+
     /// Whether a field of a topic is written.
     pub fn takes(&self, topic: &str, field: &str) -> bool {
         let named = |entry: &String| {

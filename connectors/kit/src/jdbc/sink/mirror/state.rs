@@ -109,13 +109,13 @@ pub(super) fn quoted(backend: Backend, name: &TableName) -> String {
 
 /// The cutover that has retired a sink, if any.
 pub(in crate::jdbc::sink) async fn read_retirement<D: Mirroring>(
-    database: &D,
     connection: &mut D::Connection,
     connector: &str,
 ) -> DriverResult<Option<Retirement>, D> {
-    let fence = Fence::new(database.settings(), connector)?.filter(|_| D::backend(connection) == Backend::Postgres);
-    let Some(sql) = fence.map(|fence| fence.query(|text| D::literal(connection, text))) else { return Ok(None) };
-    let rows = D::query(connection, "the cutover cannot be looked up", &sql).await?;
+    if D::backend(connection) != Backend::Postgres {
+        return Ok(None);
+    }
+    let rows = D::query(connection, "the cutover cannot be looked up", &Fence::query(connector)).await?;
     Ok(rows.iter().flatten().next().map(|comment| Fence::parse(comment)))
 }
 
@@ -132,7 +132,7 @@ pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
         let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
         if let Some(store) = &store {
             // A retired sink keeps its tables, so that no other mirror adopts them.
-            if read_retirement(&database, &mut connection, connector).await?.is_some() {
+            if read_retirement::<D>(&mut connection, connector).await?.is_some() {
                 return Ok(());
             }
             store.check_owner(&database, &mut connection).await?;
@@ -312,6 +312,12 @@ impl Store {
             if let [connector, other] = &row[..]
                 && (connector, other.as_str()) != (&self.connector, topic)
             {
+                if read_retirement::<D>(connection, connector).await?.is_some() {
+                    let text = format!(
+                        "table {target} belongs to an application since the cutover of {connector}; use another target"
+                    );
+                    return Err(D::Error::stop(TableError::table(text)));
+                }
                 let mut sql = self.forget_sql::<D>(connection, connector, other);
                 // After a reset of the source's offsets, a renamed table has a new topic, which can inherit its copy.
                 if *connector == self.connector

@@ -4,7 +4,7 @@ use super::{
     change::{Change, reject_in_cut},
     driver::Mirroring,
     indexes::{Goal, Indexer},
-    state::{State, Store},
+    state::{State, Store, read_retirement},
 };
 use crate::{
     debezium::{
@@ -132,12 +132,15 @@ impl Tables {
         &records[next.map_or(0, |next| records.partition_point(|record| record.offset < *next))..]
     }
 
-    /// Reads the stored warnings.
+    /// Reads the stored warnings and indexes. Fails after a cutover.
     pub(in crate::jdbc::sink) async fn open<D: Mirroring>(
         &mut self,
         database: &D,
         connection: &mut D::Connection,
     ) -> DriverResult<(), D> {
+        if read_retirement::<D>(connection, &self.store.connector).await?.is_some() {
+            return Err(Mismatch("a cutover has retired the sink".to_owned()).into());
+        }
         if self.store.exists(database, connection).await? {
             let states = self.store.read::<D>(connection, None).await?;
             for (topic, state) in &states {
