@@ -1,5 +1,8 @@
 """Declared types in a PostgreSQL copy, a target that has its source's schema, and the comparison of the catalogs."""
+import os
 import re
+import subprocess
+import tempfile
 
 import pytest
 
@@ -95,6 +98,7 @@ def test_enum_types_and_collations_are_followed(pipe, backlog):
         migration("renamed_type", "ALTER TYPE {t}_e RENAME TO other", "ALTER TYPE other ADD VALUE 'c' AFTER 'b'", "UPDATE {t} SET e = 'c' WHERE id = 1"),
         migration("replaced_type", "UPDATE {t} SET n = 0", """ALTER TYPE {t}_e RENAME TO former; CREATE TYPE {t}_e AS ENUM ('c', 'b');
                   ALTER TABLE {t} ALTER e DROP DEFAULT, ALTER e TYPE {t}_e USING e::text::{t}_e; DROP TYPE former; UPDATE {t} SET e = 'c' WHERE id = 2"""),
+        migration("to_table", "UPDATE {t} SET n = 0", "DROP TYPE {t}_e CASCADE; CREATE TABLE {t}_e (id int PRIMARY KEY)"),
         migration("from_text", "ALTER TABLE {t} ALTER a TYPE {t}_e USING 'a'"),
         migration("collated", "UPDATE {t} SET a = 'Y' WHERE id = 1", 'ALTER TABLE {t} ALTER a TYPE text COLLATE "und-x-icu"'),
     ], backlog)
@@ -132,3 +136,23 @@ def test_a_signal_that_a_stopped_task_has_not_stored_is_reported(pipe):
         sent = pipe.rest.call("POST", f"/v1/connectors/{SOURCE}/snapshot", {"data-collections": ["public.items"]}).body
         with pipe.stopped(SOURCE):
             levada.wait_for(lambda: sent["id"] in str(pipe.health(SOURCE)["findings"]), 60, lambda: str(pipe.health(SOURCE)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("target_locale", ["C", "ja_JP.UTF-8"])
+def test_money_keeps_its_amount_or_is_reported(daemons, monkeypatch, target_locale):
+    with tempfile.TemporaryDirectory() as locales:
+        os.chmod(locales, 0o755)
+        if subprocess.run(["localedef", "-i", "ja_JP", "-f", "UTF-8", f"{locales}/ja_JP.UTF-8"], check=False).returncode != 0:
+            pytest.skip("the locale ja_JP is not installed")
+        monkeypatch.setenv("LOCPATH", locales)
+        with postgres.temporary_server(fsync="off") as own:
+            pipe = mirror.Mirror(own, daemons(), "shop", mirror.PostgresTarget(own, "copy"))
+            own.sql(f"ALTER DATABASE shop SET lc_monetary = 'ja_JP.UTF-8'; ALTER DATABASE copy SET lc_monetary = '{target_locale}'")
+            pipe.source.sql(*(f"CREATE TABLE {table} AS SELECT 1980::money AS price" for table in ("created", "as_numeric", "as_money")))
+            pipe.target.database.sql("CREATE TABLE as_numeric (price numeric); CREATE TABLE as_money (price money)")
+            pipe.start()
+            tables = pipe.verify(4 if target_locale == "C" else 0)
+            for table in ("created", "as_numeric", "as_money"):
+                is_equal = pipe.target.database.sql(f"SELECT price::numeric FROM {table}") == [[1980]]
+                assert is_equal == (tables[f"public.{table}"]["verdict"] == "equal") == ((table, target_locale) != ("as_money", "C"))

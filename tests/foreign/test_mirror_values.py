@@ -11,6 +11,7 @@ import uuid
 
 import pytest
 
+import levada
 import mirror
 import mirror_mysql
 import mirror_targets
@@ -161,6 +162,7 @@ def test_values_and_their_order_are_kept_and_a_damaged_one_is_found(servers, dae
 
     insert(range(ROWS))
     pipe.start(sink={"collection.name.format": "${source.table}"})
+    levada.wait_for(lambda: pipe.target.read("public", "keyed"), 120, lambda: pipe.describe({}))
     pipe.verify()
     insert(range(ROWS, 2 * ROWS))
     pipe.source.sql("UPDATE keyless SET id = id + 100")
@@ -204,9 +206,15 @@ def test_a_copy_in_mysql_follows_the_migrations_of_its_types(servers, daemons, t
         migration("zero_time", "UPDATE {t} SET s = 0 WHERE id = 1", setup=f"{mirror_mysql.COLUMNS}, s timestamp NULL DEFAULT now()); {mirror_mysql.ROWS}"),
         migration("collated", "UPDATE {t} SET k = 'A'", "ALTER TABLE {t} MODIFY k varchar(700) COLLATE utf8mb4_bin",
                   setup="CREATE TABLE {t} (k varchar(9) PRIMARY KEY); INSERT INTO {t} VALUES ('a')", writes="INSERT INTO {t} VALUES ('a'), (repeat('x', 700))"),
+        migration("full_float", setup="CREATE TABLE {t} (id int, f float(10,2)); INSERT INTO {t} VALUES (7, 99999999.99), (8, -99999999.99)"),
+        migration("respelled", setup="CREATE TABLE {t} (k varchar(9) PRIMARY KEY, n int)", writes="INSERT INTO {t} VALUES ('bob', 1)"),
         migration("twins", setup="CREATE TABLE {t} (c char(1)); INSERT INTO {t} VALUES ('a'), ('A')", writes="DELETE FROM {t} WHERE ascii(c) = 65"),
     ]
     mirror.follow_all(pipe, mirror_mysql.MIGRATIONS + own, backlog, sink={"collection.name.format": "${source.table}"})
     for table in ("new_label", "collated", "zero_date", "shorten"):
         original, copied = ([column[:3] for column in run(f"SHOW FULL COLUMNS FROM {table}")] for run in (pipe.source.sql, in_target))
         assert copied == original
+    in_target("ALTER TABLE new_label ALTER e SET DEFAULT 'y'; UPDATE respelled SET k = 'BOB'")
+    pipe.source.sql("ALTER TABLE new_label MODIFY e enum('w', 'x NOT NULL', 'y', 'z'); UPDATE new_label SET e = 'z'; UPDATE respelled SET n = 2")
+    pipe.wait_until_equal(["new_label", "respelled"])
+    assert in_target("SELECT DISTINCT DEFAULT(e) FROM new_label") == [["y"]]

@@ -3,12 +3,11 @@
 use crate::{
     catalog::{self, DECLARED_TYPE, number, text},
     config::SourceConfig,
-    datatype::{C_MONEY_SCALE, TypeRegistry, built_in_type, is_money, money_type},
+    datatype::{TypeRegistry, built_in_type, is_money, money_type},
     error::Result,
     net::{SourceServer, Sql},
     sink::Available,
 };
-use levada_connector_api::Diagnostic;
 use levada_connector_cdc::mirror::{
     ColumnDescription, Description, Family,
     survey::{SourceTable, TargetSurvey},
@@ -65,20 +64,9 @@ pub(crate) async fn check_target(
     }
     let available =
         Available::load(&described, settings.evolve, async |action, query| sql.rows(action, query).await).await?;
-    survey.losses = losses(settings, tables, described.iter().map(|table| available.choose(table)).collect());
+    let scale = catalog::money_scale(sql).await?;
+    survey.losses =
+        losses(settings, tables, described.iter().map(|table| available.choose(table, Some(scale))).collect());
     survey.losses.extend(catalog::default_collation(sql).await?.and_then(|own| lost_default_collation(tables, &own)));
-    let own = catalog::money_scale(sql).await?;
-    for table in &described {
-        for column in table.columns.iter().filter(|column| column.sql_type.starts_with("money")) {
-            let scale = column.declared.as_ref().and_then(|declared| declared.scale).unwrap_or(C_MONEY_SCALE);
-            let (table, name) = (table.qualified(), &column.name);
-            if scale != own && settings.column_types.get(&table, name).is_none() {
-                survey.obstacles.push(Diagnostic::stalled(format!(
-                    "money has {own} decimal places here and {scale} in the source, so column {name} of {table} would show other \
-                     amounts; give the database the source's lc_monetary, or add {table}.{name}=numeric to mirror.column.types"
-                )));
-            }
-        }
-    }
     Ok(())
 }

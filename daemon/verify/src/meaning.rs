@@ -123,6 +123,11 @@ impl Comparer {
             Boolean, Bytes, Float32, Float64, Interval, Json, LocalTimestamp, Number, Other, PaddedText, Text, Time,
             Timestamp,
         };
+        if let (Other(one), Other(other)) = (from, to)
+            && let Some((source, target)) = money(one, source).zip(money(other, target))
+        {
+            return Some(normal(&Number, &source, &mut self.0) != normal(&Number, &target, &mut self.1));
+        }
         if source == target && (from == to || !matches!(to, Float32 | Float64)) {
             return Some(false);
         }

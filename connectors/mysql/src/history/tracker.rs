@@ -418,7 +418,8 @@ fn see(table: &Table, lineage: &Lineage, is_mirror: bool, copy: Option<&TableCop
         let Some(known) = lineage.column(&column.name) else { continue };
         let (number, name, type_id) = (known.number, &column.name, type_id(column));
         let before = copy.and_then(|copy| copy.layout.column(number)?.declared.as_ref());
-        let declared = is_mirror.then(|| declared_type(column, before));
+        // The layout is stored, and labels could show hidden values (invariant 16).
+        let declared = (is_mirror && table.is_intact(index)).then(|| declared_type(column, before));
         let type_modifier = type_modifier(column, declared.as_ref());
         if table.field_of(index).is_some() || key.contains(&index) {
             let (name, is_filled) = (name.clone(), known.is_filled);

@@ -2,7 +2,7 @@
 
 use super::{
     config::Settings,
-    database::{Connection, Postgres},
+    database::{Connection, Postgres, money_scale},
     encode::{
         ColumnType, Encode, Form, NUMBERS,
         domain::{Domain, MAX_PRECISION},
@@ -58,7 +58,13 @@ impl Catalog for Postgres {
     const REFRESH: Refresh = Refresh::OnMismatch;
 
     async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>, Failure> {
-        Ok(schema::load(&connection.session, name, &self.settings).await?)
+        let table = schema::load(&connection.session, name, &self.settings).await?;
+        if self.settings.mirror.is_some()
+            && table.iter().flat_map(|table| &table.columns).any(|it| it.kind.is(&["money"]))
+        {
+            money_scale(self).await?;
+        }
+        Ok(table)
     }
 
     async fn define_columns(

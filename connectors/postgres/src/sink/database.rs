@@ -8,8 +8,9 @@ use super::{
     stages::Stages,
 };
 use crate::{
+    catalog,
     error::Error,
-    net::Dialer,
+    net::{Dialer, connect_to_primary_except},
     problems::Problems,
     stall_probe::{self, ProbeTarget},
 };
@@ -23,7 +24,7 @@ use std::{
     cell::RefCell,
     fmt::Display,
     io,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
 use tokio::time::timeout;
@@ -41,6 +42,8 @@ pub(crate) fn entry_points() -> EntryPoints {
 pub(super) struct Postgres {
     pub settings: Settings,
     pub placeholder: Placeholder,
+    /// The decimal places of `money` in the database's locale, once a mirror has needed them.
+    pub money_scale: OnceLock<u8>,
 }
 
 /// A session, its staging tables and its first loads.
@@ -58,6 +61,18 @@ pub(super) struct Supervisor {
     cancel_token: RefCell<Option<CancelToken>>,
 }
 
+/// Reads the decimal places of `money` once. The sink's own sessions have the C locale.
+pub(super) async fn money_scale(database: &Postgres) -> Result<u8, Failure> {
+    if let Some(scale) = database.money_scale.get() {
+        return Ok(*scale);
+    }
+    let settings = &database.settings;
+    let (hosts, options) = (Dialer::new(&settings.connection)?, settings.url.get("options").unwrap_or_default());
+    let sql = Box::pin(connect_to_primary_except(&hosts, &settings.login, None, options, "lc_monetary")).await?;
+    let scale = catalog::money_scale(&sql).await?;
+    Ok(*database.money_scale.get_or_init(|| scale))
+}
+
 impl Database for Postgres {
     type Error = Failure;
     type Dialer = Supervisor;
@@ -67,7 +82,7 @@ impl Database for Postgres {
 
     fn new(dialect: Dialect, config: &Config) -> Result<Self, Failure> {
         let settings = Settings::read(dialect, config)?;
-        Ok(Self { placeholder: Placeholder::new(&settings.placeholder), settings })
+        Ok(Self { placeholder: Placeholder::new(&settings.placeholder), money_scale: OnceLock::new(), settings })
     }
 
     fn settings(&self) -> &sink::Settings {

@@ -4,7 +4,7 @@
 //! renamed.
 
 use super::{
-    database::{Connection, Postgres},
+    database::{Connection, Postgres, money_scale},
     failure::Failure,
     mirror::{create_schema, run},
     partitions,
@@ -26,8 +26,10 @@ type Result<T> = std::result::Result<T, Failure>;
 
 impl DeclaredTypes for Postgres {
     async fn choose_types(&self, connection: &mut Connection, table: &Description) -> Result<Vec<Choice>> {
+        let has_money = table.columns.iter().any(|column| column.sql_type.starts_with("money"));
+        let scale = if has_money { Some(money_scale(self).await?) } else { None };
         let rows = async |action: &str, query: &str| connection.session.rows(action, query).await;
-        Ok(Available::load(std::slice::from_ref(table), self.settings.evolve, rows).await?.choose(table))
+        Ok(Available::load(std::slice::from_ref(table), self.settings.evolve, rows).await?.choose(table, scale))
     }
 
     async fn other_type(
@@ -53,12 +55,12 @@ impl DeclaredTypes for Postgres {
             };
             let schema = declared.schema.clone().filter(|schema| !schema.is_empty());
             create_schema(session, &TableName { schema, name: declared.name.clone() }).await?;
-            // Another task may be creating it.
+            // Another task may be creating it, or a newer table may have taken its name.
             let create = format!("SAVEPOINT levada; CREATE TYPE {name} AS ENUM ({})", list(labels));
             match session.run(&format!("type {name} can't be created"), &create).await {
                 Err(error) if matches!(error.code(), Some("23505" | "42710")) => {
                     run(session, "ROLLBACK TO levada").await?;
-                    return Enum::load(session, &name).await?.map(|_| true).ok_or_else(|| error.into());
+                    return Ok(Enum::load(session, &name).await?.is_some());
                 }
                 created => return Ok(created.map(|()| true)?),
             }
@@ -81,7 +83,11 @@ impl DeclaredTypes for Postgres {
         Ok(partitions::root(&connection.session, table).await?)
     }
 
-    async fn follow_partitions(connection: &mut Connection, table: &TableName, partitions: &[Partition]) -> Result<()> {
+    async fn follow_partitions(
+        connection: &mut Connection,
+        table: &TableName,
+        partitions: &[Partition],
+    ) -> Result<bool> {
         Ok(partitions::follow(&connection.session, table, partitions).await?)
     }
 }

@@ -108,6 +108,7 @@ impl Mirroring for Postgres {
         key: &[String],
     ) -> Result<()> {
         create_schema(&connection.session, name).await?;
+        free_name(&connection.session, name).await?;
         let mut parts: Vec<_> = columns.iter().map(|column| column.sql(Backend::Postgres)).collect();
         parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", list(key))));
         let sql = format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "));
@@ -191,7 +192,26 @@ pub(super) async fn create_schema(session: &Session, table: &TableName) -> Resul
     Ok(())
 }
 
+/// Renames an enum type that has the name of a new table. The source has dropped it, and the sink drops no type.
+async fn free_name(session: &Session, table: &TableName) -> Result<()> {
+    let query = format!(
+        "SELECT format('ALTER TYPE %s RENAME TO %I;', t.oid::regtype, left(typname, 12) || '_old' || t.oid), pg_has_role(typowner, 'USAGE') \
+         FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace WHERE typtype = 'e' AND typname = {} AND nspname = {}",
+        literal(&table.name),
+        table.schema.as_deref().map_or_else(|| "current_schema()".to_owned(), literal)
+    );
+    match session.rows("types can't be looked up", &query).await?.first().and_then(|row| row.get(0).zip(row.get(1))) {
+        None => Ok(()),
+        Some((sql, "t")) => run(session, sql).await,
+        Some((sql, _)) => {
+            let error = TableError::table(format!("an enum type has the name of table {table}"));
+            Err(Failure::stop(error.with_remedy(Remedy::sql("Run in the target", sql))))
+        }
+    }
+}
+
 async fn rename(session: &Session, table: &Table, new: &TableName) -> Result<()> {
+    free_name(session, new).await?;
     let mut current = table.name.clone();
     if let Some(schema) = new.schema.as_ref().filter(|_| new.schema != current.schema) {
         create_schema(session, new).await?;
@@ -261,9 +281,10 @@ async fn retype(session: &Session, table: &Table, name: &str, sql_type: &str, is
     }
     check_views(session, table, name, "given another type").await?;
     let (column, alter) = (identifier(name), format!("ALTER TABLE {} ALTER {}", table.sql, identifier(name)));
-    for value in [format!("{column}::{sql_type}"), format!("{column}::text::{sql_type}")] {
+    let without_default = format!("{alter} DROP DEFAULT, ALTER {column}");
+    for (start, via) in [(&alter, ""), (&alter, "::text"), (&without_default, "::text")] {
         run(session, "SAVEPOINT levada").await?;
-        match run(session, &format!("{alter} TYPE {sql_type} USING {value}")).await {
+        match run(session, &format!("{start} TYPE {sql_type} USING {column}{via}::{sql_type}")).await {
             // A value, a constraint or the default does not fit, or there is no such cast.
             Err(Failure::Server(error))
                 if error
@@ -279,7 +300,7 @@ async fn retype(session: &Session, table: &Table, name: &str, sql_type: &str, is
     if !is_key {
         run(session, &format!("{alter} DROP NOT NULL")).await?;
     }
-    run(session, &format!("{alter} DROP DEFAULT, ALTER {column} TYPE {sql_type} USING NULL")).await
+    run(session, &format!("{without_default} TYPE {sql_type} USING NULL")).await
 }
 
 /// Whether an enforced foreign key references a table. Fails if one has an action: tables are not written in step, so it could

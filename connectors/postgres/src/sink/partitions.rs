@@ -18,7 +18,7 @@ const DUPLICATE_TABLE: &str = "42P07";
 
 /// Needs an open transaction. A partition that the server rejects is left out: another one may hold its rows, and otherwise
 /// the first row stops the table with a remedy.
-pub(super) async fn follow(session: &Session, table: &TableName, partitions: &[Partition]) -> Result<()> {
+pub(super) async fn follow(session: &Session, table: &TableName, partitions: &[Partition]) -> Result<bool> {
     let query = format!(
         "SELECT CASE WHEN level > 0 THEN c.relname END, {}, relid, c.relnamespace::regnamespace, parentrelid, \
          pg_get_expr(c.relpartbound, 0) FROM pg_partition_tree(to_regclass({})) JOIN pg_class c ON c.oid = relid",
@@ -26,6 +26,7 @@ pub(super) async fn follow(session: &Session, table: &TableName, partitions: &[P
         literal(&quoted(table))
     );
     let tree = session.rows(&format!("the partitions of table {table} can't be listed"), &query).await?;
+    let mut has_created = false;
     for partition in partitions {
         let parent =
             tree.iter().find(|row| row.get(0) == partition.parent.as_deref() && row.get(1) == Some(&partition.key));
@@ -37,6 +38,7 @@ pub(super) async fn follow(session: &Session, table: &TableName, partitions: &[P
             let sql = format!("CREATE TABLE {schema}.{} PARTITION OF {parent} {bounds}", identifier(&name));
             let created =
                 session.run(&format!("`{sql}` failed"), &format!("SAVEPOINT levada; {sql}; RELEASE levada")).await;
+            has_created |= created.is_ok();
             let Err(error) = created else { break };
             if !error.code().is_some_and(|code| ["22", "23", "42"].iter().any(|class| code.starts_with(class))) {
                 return Err(error);
@@ -48,7 +50,7 @@ pub(super) async fn follow(session: &Session, table: &TableName, partitions: &[P
             }
         }
     }
-    Ok(())
+    Ok(has_created)
 }
 
 /// If a table is a partition: the root of its tree, and the statement that detaches it.

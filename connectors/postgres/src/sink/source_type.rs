@@ -3,6 +3,7 @@
 //! A description comes from a topic, so DDL gets only known types, names from the target's catalog, and quoted names from it.
 
 use crate::{
+    datatype::C_MONEY_SCALE,
     error::Result,
     quoting::{identifier, literal},
 };
@@ -111,10 +112,11 @@ impl Need {
                 literal(name)
             ),
             Self::Enum { schema, name, sql } => format!(
-                "SELECT name FROM (VALUES ({}::text)) v (name) LEFT JOIN pg_namespace n ON nspname = coalesce(nullif({}, ''), current_schema()) \
+                "SELECT name FROM (VALUES ({0}::text)) v (name) LEFT JOIN pg_namespace n ON nspname = coalesce(nullif({1}, ''), current_schema()) \
                  WHERE CASE WHEN n.oid IS NULL THEN {creates_enums} AND has_database_privilege(current_database(), 'CREATE') \
                  WHEN NOT has_schema_privilege(n.oid, 'USAGE') THEN false \
-                 ELSE coalesce((SELECT typtype = 'e' FROM pg_type WHERE typnamespace = n.oid AND typname = {}), \
+                 WHEN {1} = '' AND EXISTS (SELECT FROM pg_type WHERE typname = {2} AND typnamespace = 'pg_catalog'::regnamespace) THEN false \
+                 ELSE coalesce((SELECT typtype = 'e' FROM pg_type WHERE typnamespace = n.oid AND typname = {2}), \
                  {creates_enums} AND has_schema_privilege(n.oid, 'CREATE')) END",
                 literal(sql),
                 literal(schema),
@@ -153,9 +155,17 @@ impl Available {
         Ok(Self(names))
     }
 
-    /// One choice for each column.
-    pub(crate) fn choose(&self, table: &Description) -> Vec<Choice> {
-        table.columns.iter().map(|column| self.column(table, column)).collect()
+    /// One choice for each column. `money_scale` has the decimal places of the target's `money`.
+    pub(crate) fn choose(&self, table: &Description, money_scale: Option<u8>) -> Vec<Choice> {
+        let choose = |column: &ColumnDescription| {
+            let Some(brackets) = column.sql_type.strip_prefix("money") else { return self.column(table, column) };
+            if money_scale == column.declared.as_ref().and_then(|declared| declared.scale).or(Some(C_MONEY_SCALE)) {
+                return Choice::default();
+            }
+            let sql = if brackets.is_empty() { "numeric" } else { "numeric[]" };
+            Choice { sql_type: Some(sql.to_owned()), loss: Some(Loss::Type("money".to_owned())) }
+        };
+        table.columns.iter().map(choose).collect()
     }
 
     fn column(&self, table: &Description, column: &ColumnDescription) -> Choice {

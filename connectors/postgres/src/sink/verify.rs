@@ -30,6 +30,9 @@ impl Verify for Postgres {
         let name = &table.columns[column].kind.name;
         match kind_of(name) {
             Kind::Timestamp if !self.settings.utc && name != "timestamptz" => Kind::LocalTimestamp,
+            _ if let (Some(scale), "money") = (self.money_scale.get(), name.as_str()) => {
+                Kind::Other(format!("money({scale})"))
+            }
             // Arrays and ranges show their instants in the session's zone.
             Kind::Other(name) if !self.settings.utc => Kind::Other(format!("{name} in {}", self.settings.zone)),
             kind => kind,

@@ -138,6 +138,13 @@ impl Encoder {
     pub(super) fn write(&self, value: &Value, text: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         text.clear();
         match (&self.form, value) {
+            (Form::Plain, Value::String(number)) if self.is_number_field => {
+                self.string(number.as_bytes(), out).map_err(|error| {
+                    EncodeError::new(format!(
+                        "{error}. To keep every number, make the column text in mirror.column.types"
+                    ))
+                })
+            }
             (Form::Plain, Value::String(string)) => self.string(string.as_bytes(), out),
             // The query source's forms of `BIT`: bytes with the highest bit first, and up to eight bits in a signed byte.
             (Form::Plain, Value::Bytes(bytes)) if self.column == Kind::Bit => self.bits(bytes.iter(), out),

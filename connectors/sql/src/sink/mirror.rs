@@ -156,14 +156,20 @@ async fn run(connection: &mut Connection, sql: String) -> Result<()> {
     connection.run(&format!("`{sql}` failed"), &sql).await.map(drop)
 }
 
-/// A `MODIFY` clause replaces a column's whole definition, so the rest of it is taken from the table's DDL.
-fn with_nullability(backend: Backend, table: &Table, name: &str, not_null: bool) -> Result<String> {
+/// A column's quoted name, its type and the rest of its definition, from the table's DDL.
+fn definition<'t>(backend: Backend, table: &'t Table, name: &str) -> Result<(String, &'t str, &'t str)> {
     let column = table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
     let quoted = backend.quote(column.map_or(name, |column| &column.name));
     let rest = table.version.split_once(&format!("\n  {quoted} ")).and_then(|(_, rest)| rest.lines().next());
     let rest = rest.ok_or_else(|| Error::Altered(table.name.to_string()))?.trim_end_matches(',');
-    // The labels of an ENUM or a SET may contain the words below.
+    // The labels of an ENUM or a SET may contain any word.
     let (declared, rest) = rest.split_at(type_length(rest));
+    Ok((quoted, declared, rest))
+}
+
+/// A `MODIFY` clause replaces a column's whole definition, so the rest of it is taken from the table's DDL.
+fn with_nullability(backend: Backend, table: &Table, name: &str, not_null: bool) -> Result<String> {
+    let (quoted, declared, rest) = definition(backend, table, name)?;
     let rest = if not_null {
         // The constraint must precede a comment and MariaDB's check of a JSON column.
         let at = [" DEFAULT ", " COMMENT ", " CHECK "].iter().filter_map(|word| rest.find(word)).min();
@@ -190,7 +196,16 @@ async fn retype(connection: &mut Connection, table: &Table, name: &str, sql_type
     let column = table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
     let null = if column.is_some_and(|column| column.not_null) { " NOT NULL" } else { "" };
     let counter = if column.is_some_and(|column| column.numbered) { " AUTO_INCREMENT" } else { "" };
-    let quoted = backend.quote(name);
+    let (quoted, declared, rest) = definition(backend, table, name)?;
+    // With other labels or another length, the default and the comment stay if the server accepts them.
+    if declared.split_once('(').is_some_and(|(base, _)| sql_type.starts_with(&format!("{base}(")))
+        && let Some(at) = [" DEFAULT ", " COMMENT "].iter().filter_map(|word| rest.find(word)).min()
+    {
+        match run(connection, format!("{alter} MODIFY {quoted} {sql_type}{null}{counter}{}", &rest[at..])).await {
+            Err(error) if error.code().is_some() && error.class() != Class::Transient => {}
+            result => return result,
+        }
+    }
     match run(connection, format!("{alter} MODIFY {quoted} {sql_type}{null}{counter}")).await {
         Err(error) if error.class() == Class::Row && !is_key => {}
         result => return result,

@@ -75,7 +75,7 @@ impl NumericColumn {
     fn float(&self, text: &str, plain: &str, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let is_narrow = self.column.kind == Kind::Float;
         let (narrow, wide) = text.parse::<f32>().ok().zip(text.parse::<f64>().ok()).ok_or_else(out_of_range)?;
-        let stored = if is_narrow { f64::from(narrow) } else { wide };
+        let mut stored = if is_narrow { f64::from(narrow) } else { wide };
         if !stored.is_finite() {
             return Err(out_of_range());
         }
@@ -112,6 +112,11 @@ impl NumericColumn {
                 || without_trailing_zeros(&shown) == plain
                 || self.origin == Origin::Float32 && shown.parse::<f32>().map(f32::to_bits) == Ok(narrow.to_bits());
             self.require(is_kept, loss)?;
+            // The float of the column's greatest value can exceed the column's range.
+            let bound = 10_f64.powi(self.column.length.unwrap_or(0) - scale) - 10_f64.powi(-scale);
+            if is_narrow && (bound as f32).to_bits() == narrow.abs().to_bits() {
+                stored = bound.copysign(stored);
+            }
         }
         // All digits of the double, because the server compares a FLOAT column with a literal as a DOUBLE. Writing to
         // memory cannot fail.

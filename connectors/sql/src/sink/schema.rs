@@ -19,6 +19,7 @@ use levada_connector_kit::jdbc::sink::{
     field_selection::FieldSelection,
     naming::TableName,
     plan::{self, Catalog, Refresh, SchemaChange, TableDescription},
+    route::SOURCE_COLLATION,
 };
 use std::sync::Arc;
 
@@ -31,6 +32,8 @@ pub(super) struct ColumnWriter {
     pub values: Encoder,
     /// Whether the column's collation treats different strings as equal.
     pub loose: bool,
+    /// Whether it may do so for strings that are different keys in the source.
+    pub merges_keys: bool,
 }
 
 impl TableDescription for Table {
@@ -120,7 +123,8 @@ impl Catalog for Target {
         let backend = connection.map_or(self.settings.url.backend, |connection| connection.backend);
         let column = &table.columns[column];
         let values = Encoder::new(backend, self, schema, &column.kind).map_err(|error| Mismatch(error.to_string()))?;
-        Ok(ColumnWriter { quoted: backend.quote(&column.name), values, loose: column.loose })
+        let merges_keys = column.loose && schema.parameters.get(SOURCE_COLLATION) != Some(&column.collation);
+        Ok(ColumnWriter { quoted: backend.quote(&column.name), values, loose: column.loose, merges_keys })
     }
 
     fn srid_remedy(table: &Table, column: &PlanColumn, geometry: &Struct) -> Option<&'static str> {
@@ -154,5 +158,6 @@ pub(super) fn has_loose_key(plan: &Plan) -> bool {
 
 /// Whether MySQL's upsert could update a row that has another key.
 pub(super) fn may_collide(plan: &Plan) -> bool {
-    plan.table.unique_keys.iter().any(|index| index.is_prefix || !is_key(plan, index)) || has_loose_key(plan)
+    plan.table.unique_keys.iter().any(|index| index.is_prefix || !is_key(plan, index))
+        || plan.columns.iter().any(|column| column.key && column.encoder.merges_keys)
 }

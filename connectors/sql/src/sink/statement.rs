@@ -171,7 +171,7 @@ impl Values {
                 _ if literal == b"NULL" => append(out, &[name, b" IS NULL"]),
                 _ if backend == Backend::Sqlite => append(out, &[name, b"=", literal, b" COLLATE BINARY"]),
                 // Such a column stores a number that is only close to the one that it shows.
-                Kind::Float | Kind::Double if kind.scale.is_some() => {
+                Kind::Double if kind.scale.is_some() => {
                     let cast = format!(" AS DECIMAL(65,{}))", kind.scale.unwrap_or(0));
                     append(out, &[b"CAST(", name, cast.as_bytes(), b"=CAST(", literal, cast.as_bytes()]);
                 }
@@ -222,15 +222,18 @@ impl Values {
             let action = if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {}", set.join(", ")) };
             return format!(" ON CONFLICT ({}) DO {action}", keys.join(", "));
         }
-        let mut set: Vec<_> = others.map(|name| format!("{name}=VALUES({name})")).collect();
+        // With the source's collation, an equal key is the same row, and takes the new spelling.
+        let respelled =
+            keys.iter().map(|key| &key.encoder).filter(|key| key.loose && !key.merges_keys).map(|key| &key.quoted);
+        let mut set: Vec<_> = others.chain(respelled).map(|name| format!("{name}=VALUES({name})")).collect();
         let first = keys.first().map_or("", |key| &key.encoder.quoted);
         if may_collide(plan) {
             // The clause fires on any unique index, and on keys that are equal only under the collation. If it matches
             // a row with a different key, a deliberate integer overflow fails the statement. The writer then retries
             // that record with an UPDATE and an INSERT.
             let same = |key: &PlanColumn| {
-                let ColumnWriter { quoted, loose, .. } = &key.encoder;
-                if *loose {
+                let ColumnWriter { quoted, merges_keys, .. } = &key.encoder;
+                if *merges_keys {
                     format!("CAST({quoted} AS BINARY)=CAST(VALUES({quoted}) AS BINARY)")
                 } else {
                     format!("{quoted}=VALUES({quoted})")

@@ -131,13 +131,13 @@ pub trait DeclaredTypes: Catalog {
         Ok(None)
     }
 
-    /// Creates the partitions that a table lacks, if it is partitioned as its source is.
+    /// Creates the partitions that a table lacks, if it is partitioned as its source is. Returns whether it has created any.
     async fn follow_partitions(
         _connection: &mut Self::Connection,
         _table: &TableName,
         _partitions: &[Partition],
-    ) -> DriverResult<(), Self> {
-        Ok(())
+    ) -> DriverResult<bool, Self> {
+        Ok(false)
     }
 }
 

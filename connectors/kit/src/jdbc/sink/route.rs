@@ -16,6 +16,9 @@ use std::{collections::HashMap, sync::Arc};
 /// The parameter of a field's schema that has its column's type in the source, for a driver of the same database.
 pub const SOURCE_TYPE: &str = "__levada.source.type";
 
+/// The parameter that has a column's collation in the source.
+pub const SOURCE_COLLATION: &str = "__levada.source.collation";
+
 /// The parameter of a decimal whose unscaled value is what PostgreSQL's `money` stores.
 pub const MINOR_UNITS: &str = "__levada.minor.units";
 
@@ -135,6 +138,8 @@ fn typed(settings: &Settings, schema: &Arc<Schema>, column: Option<&ColumnDescri
     if column.is_some_and(|column| column.sql_type.starts_with("money") && column.declared.is_some()) {
         schema.parameters.insert(MINOR_UNITS.to_owned(), String::new());
     }
+    let collation = column.and_then(|column| column.declared.as_ref()?.collation.clone());
+    schema.parameters.extend(collation.map(|name| (SOURCE_COLLATION.to_owned(), name)));
     Arc::new(schema)
 }
 

@@ -68,7 +68,12 @@ impl Planner {
                 continue;
             }
             let (number, type_id, type_modifier) = (column.number, column.type_oid.into(), column.modifier);
-            let declared = column.declared.or_else(|| money_type(&self.types, column.type_oid, self.money_scale));
+            // The layout is stored, and labels could show hidden values (invariant 16).
+            let is_intact = self.filters().leaves_intact(&schema, &name, &column.name);
+            let declared = column
+                .declared
+                .filter(|_| is_intact)
+                .or_else(|| money_type(&self.types, column.type_oid, self.money_scale));
             identity.columns.extend(is_selected.then(|| cdc::Column {
                 number,
                 name: column.name.clone(),

@@ -25,7 +25,7 @@ use crate::jdbc::{
         field_selection::FieldSelection,
         naming::TableName,
         plan::TableDescription,
-        route::{Route, Translation, table_of},
+        route::{MINOR_UNITS, Route, Translation, table_of},
     },
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, SinkRecord};
@@ -56,8 +56,8 @@ pub(super) struct Change<'a, D: Mirroring> {
     pub gap: Option<Diagnostic>,
     /// Set if the table keeps columns that the source has lost.
     pub notice: Option<Diagnostic>,
-    /// Whether it has only added enum labels, which must be committed before the step is run again.
-    pub has_new_labels: bool,
+    /// Whether it has only added enum labels or partitions, which must be committed before the step is run again.
+    pub has_new_objects: bool,
 }
 
 impl<D: Mirroring> Change<'_, D> {
@@ -109,7 +109,7 @@ impl<D: Mirroring> Change<'_, D> {
         }
         let mut wanted = Box::pin(self.wanted(step, &translation)).await?;
         Box::pin(self.follow_objects(&translation.description, &wanted)).await?;
-        if self.has_new_labels {
+        if self.has_new_objects {
             return Ok(None);
         }
         let side = match *step {
@@ -212,8 +212,8 @@ impl<D: Mirroring> Change<'_, D> {
             })
             .collect();
         for (field, column) in fields.iter().zip(&mut columns) {
-            if column.sql_type != PLAIN_POINT && self.is_plain_point(&translation.description, field).await? {
-                PLAIN_POINT.clone_into(&mut column.sql_type);
+            if let Some(kept) = self.kept_type(&translation.description, field).await? {
+                column.sql_type = kept;
             }
         }
         let (source, mut choices) = (&translation.description, Vec::new());
@@ -268,27 +268,29 @@ impl<D: Mirroring> Change<'_, D> {
             let old = counterpart(stored, new, column).filter(|old| old.sql_type == column.sql_type);
             let own = old.and_then(|old| actual.columns.iter().find(|it| it.name == old.name)?.cast.as_ref());
             for sql_type in own.into_iter().chain([&column.sql_type]) {
-                self.has_new_labels |= D::follow_labels(self.connection, sql_type, column).await?;
+                self.has_new_objects |= D::follow_labels(self.connection, sql_type, column).await?;
             }
         }
-        if self.has_new_labels || source.partitions.is_empty() {
-            return Ok(());
+        if !self.has_new_objects && !source.partitions.is_empty() {
+            self.has_new_objects = D::follow_partitions(self.connection, &name, &source.partitions).await?;
         }
-        D::follow_partitions(self.connection, &name, &source.partitions).await
+        Ok(())
     }
 
-    /// Whether a point's column exists with PostgreSQL's own type. It keeps that type although PostGIS has a better one, because
-    /// its readers depend on it.
-    async fn is_plain_point(&mut self, new: &Description, field: &FieldSelection) -> DriverResult<bool, D> {
-        if self.backend() != Backend::Postgres || field.schema.name.as_deref() != Some(POINT) {
-            return Ok(false);
+    /// The type of an existing column in PostgreSQL that its staging column must have too. A point keeps PostgreSQL's own type
+    /// although PostGIS has a better one, because its readers depend on it. A cast from `money` would assume two decimal places.
+    async fn kept_type(&mut self, new: &Description, field: &FieldSelection) -> DriverResult<Option<String>, D> {
+        let is_money = field.schema.parameters.contains_key(MINOR_UNITS);
+        if self.backend() != Backend::Postgres || !(is_money || field.schema.name.as_deref() == Some(POINT)) {
+            return Ok(None);
         }
         let stored = self.state.target.as_ref().map_or(new, |tracked| &tracked.description);
         let described = new.columns.iter().find(|column| column.name == field.name);
         let name = described.and_then(|column| counterpart(stored, new, column)).map_or(&field.name, |old| &old.name);
-        let Some(table) = self.database.load_table(self.connection, &table_of(stored)).await? else { return Ok(false) };
+        let Some(table) = self.database.load_table(self.connection, &table_of(stored)).await? else { return Ok(None) };
         let columns = D::inspect(self.connection, &table).await?.columns;
-        Ok(columns.iter().any(|column| column.name == *name && column.cast.as_deref() == Some(PLAIN_POINT)))
+        let own = columns.into_iter().find(|column| column.name == *name).and_then(|column| column.cast);
+        Ok(own.filter(|own| is_money || own == PLAIN_POINT))
     }
 
     /// The same table under the staging table's name.

@@ -28,10 +28,12 @@ impl Candidates<'_> {
         let source_type = Some(self.fingerprint(column));
         let is_earlier = stored.map_or(!self.is_declared, |stored| stored.chosen_for.is_none());
         let is_empty = stored.is_none() || begins_reload;
+        // A renamed enum type keeps its former name, on which the column's default may depend.
+        let is_enum = column.declared.as_ref().is_some_and(|declared| declared.id != 0 && declared.labels.is_some());
         let (sql_type, chosen_for) = match (stored, self.configured) {
             (_, Some(configured)) if is_empty => (configured, source_type),
             _ if is_earlier => (self.generic, None),
-            (Some(stored), _) if !is_empty && stored.chosen_for == source_type => {
+            (Some(stored), _) if (is_enum || !is_empty) && stored.chosen_for == source_type => {
                 (stored.sql_type.as_str(), source_type)
             }
             _ => (self.configured.or(self.chosen).unwrap_or(self.generic), source_type),

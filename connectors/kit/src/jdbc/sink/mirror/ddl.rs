@@ -5,7 +5,7 @@
 
 use crate::{
     debezium::mirror::{
-        ColumnDescription, Description,
+        ColumnDescription, DeclaredType, Description,
         follow::{Changes, counterpart, order_renames},
         follower::is_replay,
     },
@@ -212,6 +212,20 @@ pub(super) fn follow(
     if is_replay(&planner.stored.description, &wanted.description) { planner.replay() } else { planner.advance() }
 }
 
+/// Whether a column has the type of an `older` one, or only more labels or characters.
+fn takes_values(now: &ColumnDescription, older: &ColumnDescription) -> bool {
+    let is_wider = |(now, older): (&DeclaredType, &DeclaredType)| {
+        let length = |it: &DeclaredType| it.arguments.first().and_then(|length| length.parse::<u32>().ok());
+        let is_alike = (&now.name, &now.charset, &now.collation, now.is_array)
+            == (&older.name, &older.charset, &older.collation, older.is_array);
+        match (&now.labels, &older.labels) {
+            (Some(labels), Some(former)) => is_alike && labels.iter().filter(|label| former.contains(label)).eq(former),
+            _ => is_alike && now.name == "varchar" && length(now) >= length(older),
+        }
+    };
+    now.sql_type == older.sql_type || now.declared.as_ref().zip(older.declared.as_ref()).is_some_and(is_wider)
+}
+
 fn key_names(description: &Description) -> Vec<String> {
     key_columns(description).map(|column| column.name.clone()).collect()
 }
@@ -248,15 +262,16 @@ impl Planner<'_> {
     fn replay(&self) -> Result<Plan, OtherKey> {
         let (today, older) = (&self.stored.description, &self.wanted.description);
         let changes = Changes::between(older, today);
-        if changes.key_changed || changes.retyped().any(|(old, _)| older.key.contains(&old.number)) {
+        let retyped = || changes.retyped().filter(|(old, now)| !takes_values(now, old));
+        if changes.key_changed || retyped().any(|(old, _)| older.key.contains(&old.number)) {
             return Err(OtherKey::Superseded);
         }
         let mut plan = Plan::new(self.stored.clone(), self.wanted);
-        plan.unwritten = changes.retyped().map(|(_, now)| now.name.clone()).collect();
+        plan.unwritten = retyped().map(|(_, now)| now.name.clone()).collect();
         plan.mapping.retain_mut(|(own, target)| match older.columns.iter().find(|column| column.name == *own) {
             None => self.column(own).is_some(),
             Some(column) => counterpart(today, older, column)
-                .filter(|now| now.sql_type == column.sql_type && self.column(&now.name).is_some())
+                .filter(|now| takes_values(now, column) && self.column(&now.name).is_some())
                 .inspect(|now| target.clone_from(&now.name))
                 .is_some(),
         });

@@ -272,7 +272,7 @@ impl Tables {
             is_in_cut,
             gap: None,
             notice: None,
-            has_new_labels: false,
+            has_new_objects: false,
         };
         let (mut step, mut mode) = (Step::Skip, WriteMode::Skipped);
         if is_in_cut {
@@ -313,7 +313,7 @@ impl Tables {
             D::finish_change(change.connection, &lock, result).await?;
             D::reset(change.connection);
         }
-        if change.has_new_labels {
+        if change.has_new_objects {
             reject_in_cut::<D>(is_in_cut)?;
             return Box::pin(self.prepare(database, connection, writer, run, false)).await;
         }
