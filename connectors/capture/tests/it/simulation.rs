@@ -204,11 +204,25 @@ fn simulate(seed: u64) {
 
 #[test]
 fn copies_become_equal_and_are_never_wrongly_called_current() {
-    (0..48).for_each(simulate);
+    // In the last seed, a sink skips to a reload that no sample has shown.
+    (0..48).chain([126]).for_each(simulate);
+}
+
+#[test]
+#[should_panic(expected = "a masked value was sent")]
+fn a_source_that_forgets_a_renamed_column_is_caught() {
+    let mut world = World::new(0);
+    world.settle();
+    world.pipeline.database.rename_column(0);
+    world.pipeline.source.stored.masks.clear();
+    world.crash();
+    world.pipeline.database.write(0, 0, 1);
+    world.settle();
 }
 
 #[test]
 #[ignore = "it takes about a minute"]
 fn the_same_holds_for_many_seeds() {
-    (48..300).for_each(simulate);
+    let failed: Vec<_> = (48..300).filter(|seed| std::panic::catch_unwind(|| simulate(*seed)).is_err()).collect();
+    assert!(failed.is_empty(), "seeds {failed:?}");
 }

@@ -30,7 +30,7 @@ pub(crate) struct Stored {
     /// By topic.
     pub records: BTreeMap<String, TableRecord>,
     offsets: BTreeMap<String, SourceOffset>,
-    masks: StoredMasks,
+    pub masks: StoredMasks,
 }
 
 #[derive(Clone)]

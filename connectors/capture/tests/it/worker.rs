@@ -178,6 +178,7 @@ impl Worker {
             target if target.gap_end_offset.is_some() => CopyCondition::Differs,
             target if target.stop.is_some() => CopyCondition::Stopped,
             target if target.diagnostic().is_some() => CopyCondition::Differs,
+            _ if copy.is_superseded_by(&pipeline.source.stored.records[&copy.topics[0]]) => CopyCondition::Stopped,
             _ => CopyCondition::Sound,
         };
         let (positions, now_ms) = (TABLES.into_iter().zip(&pipeline.targets).map(position), pipeline.database.now_ms);

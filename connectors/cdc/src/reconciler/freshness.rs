@@ -7,7 +7,10 @@
 //!
 //! All times are milliseconds of one worker's monotonic clock.
 
-use super::assessment::{KeyedSink, TableFacts};
+use super::{
+    assessment::{KeyedSink, TableFacts},
+    record::TableRecord,
+};
 use crate::{change::Revision, evidence::Probes};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -143,6 +146,12 @@ impl CopySample {
             // A reload removes the changes whose comparison has found a difference.
             differs: (facts.differs(sink) && facts.pending(sink).next().is_some()) || sink.gap_end_offset.is_some(),
         }
+    }
+
+    /// Whether a record that was read after the sink's positions shows another read. The copy then counts as
+    /// [stopped](CopyCondition::Stopped), because its sink may have skipped to that reload before it reported a stop.
+    pub fn is_superseded_by(&self, later: &TableRecord) -> bool {
+        self.followed_since != later.followed_since
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn run(herder: HerderHandle) {
         view.ages.evidence.lock().retain(|source, _| own.contains(source));
         for source in own {
             let sampler = samplers.entry(source.clone()).or_default();
-            if sampler.observe(view, &source) {
+            if sampler.observe(&herder, &source) {
                 sampler.sample(&herder, &source).await;
             }
             sampler.publish(view, &source).await;
@@ -59,11 +59,11 @@ pub(super) async fn run(herder: HerderHandle) {
 
 impl Sampler {
     /// Uses each sample whose sink's positions have been listed since. Returns whether a new sample is needed.
-    fn observe(&mut self, view: &View, source: &str) -> bool {
-        let before = self.waiting.len();
+    fn observe(&mut self, herder: &HerderHandle, source: &str) -> bool {
+        let (view, before) = (&*herder.view, self.waiting.len());
         self.waiting.retain(|sink, (sample, taken_at)| {
             let positions = view.positions(sink).filter(|positions| positions.requested_at > Some(*taken_at));
-            positions.inspect(|positions| observe(view, source, sink, sample, positions)).is_none()
+            positions.inspect(|positions| observe(herder, source, sink, sample, positions)).is_none()
                 && view.contains(sink)
         });
         before == 0 || self.waiting.len() < before
@@ -130,7 +130,14 @@ impl Sampler {
     }
 }
 
-fn observe(view: &View, source: &str, sink: &str, sample: &Sample, positions: &SinkPositions) {
+fn observe(herder: &HerderHandle, source: &str, sink: &str, sample: &Sample, positions: &SinkPositions) {
+    let view = &*herder.view;
+    let copies: BTreeMap<_, _> = sample.copies.iter().map(|copy| (copy.table.as_str(), copy)).collect();
+    let reread = herder.offset_store.tables.select(source, |record| {
+        copies
+            .get(record.table.as_str())
+            .is_some_and(|copy| copy.topics.contains(&record.topic) && copy.is_superseded_by(record))
+    });
     let position = |position: &GroupPosition| SinkPosition {
         partition: position.partition.clone(),
         committed: position.committed.unwrap_or(0),
@@ -140,8 +147,10 @@ fn observe(view: &View, source: &str, sink: &str, sample: &Sample, positions: &S
     let positions: Vec<_> = positions.partitions.iter().map(position).collect();
     let (of_source, of_sink) = (view.current_health(source), view.current_health(sink));
     let verified = view.last_verification(sink).unwrap_or_default();
-    let condition = |copy: &CopySample| {
-        if verified.differs(&copy.table) { CopyCondition::Differs } else { reported(copy, &of_source, &of_sink) }
+    let condition = |copy: &CopySample| match reported(copy, &of_source, &of_sink) {
+        _ if verified.differs(&copy.table) => CopyCondition::Differs,
+        CopyCondition::Sound if reread.iter().any(|record| record.table == copy.table) => CopyCondition::Stopped,
+        condition => condition,
     };
     let limit_ms = view.max_age_ms(sink);
     let mut all = view.ages.evidence.lock();
