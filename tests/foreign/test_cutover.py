@@ -78,7 +78,6 @@ def test_nothing_makes_a_retired_sink_write(prepared):
     mirror.node.start()
     mirror.wait(lambda: [mirror.status().get(key) for key in ("phase", "health")], ["cut over", "HEALTHY"])
     assert "already cut over" in mirror.cutover()
-    mirror.wait(lambda: mirror.status()["phase"], "cut over")
     assert "a cutover has retired the sink" in mirror.levada("verify", name, "--repair", "--yes", code=1)
     assert mirror.rest.call("PUT", f"/connectors/{sink}/stop").status < 300
     mirror.wait(lambda: mirror.rest.call("DELETE", f"/connectors/{sink}/offsets?force=true").status, 200)
@@ -175,7 +174,7 @@ def test_what_has_changed_since_the_dump_is_listed_or_carried_over(daemons, data
     source.sql("""CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
                   CREATE TABLE c (id serial PRIMARY KEY); CREATE TABLE d (id serial PRIMARY KEY); ALTER SEQUENCE c_id_seq MINVALUE -99 RESTART -99;
                   CREATE SEQUENCE vs; CREATE VIEW v AS TABLE c; ALTER VIEW v ALTER id SET DEFAULT nextval('vs'); INSERT INTO v DEFAULT VALUES;
-                  ALTER TABLE c ENABLE ROW LEVEL SECURITY; CREATE POLICY mine ON c USING (true)""")
+                  ALTER TABLE c ENABLE ROW LEVEL SECURITY; CREATE POLICY mine ON c USING (true); ALTER SEQUENCE d_id_seq MINVALUE -99""")
     target.script(source.schema())
     mirror = Mirror(daemons(NODE), source, target, "--sink-set", "field.exclude.list=notes")
     source.sql("""ALTER TABLE d ALTER id SET DEFAULT nextval('c_id_seq'); ALTER TABLE c FORCE ROW LEVEL SECURITY; ALTER POLICY mine ON c TO postgres;

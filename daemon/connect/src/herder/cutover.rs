@@ -37,7 +37,7 @@ impl Cutover {
     pub async fn expire_checks(herder: &HerderHandle, connector: &str) -> Result<(), HerderError> {
         let (statuses, checks) = (&herder.view.statuses, &herder.view.statuses.notes.cutover_checks);
         for (sink, check) in checks.all() {
-            if sink == connector || check.source == connector {
+            if !check.is_done && (sink == connector || check.source == connector) {
                 statuses.write_notes(vec![checks.set(&sink, None)]).await?;
             }
         }

@@ -73,7 +73,9 @@ impl Services {
     pub(super) fn verify(&self, name: &str, control: &Arc<Control>) -> Result<Compared> {
         let (registry, unregistered) = (self.view.registry(), Unregistered::default());
         let (plugins, sink) = (PluginStages::for_request(&registry), self.connector(name, &registry)?);
-        if self.view.current_health(name).diagnostics().any(|report| report.kind == Retirement::RETIRED) {
+        if self.view.statuses.notes.cutover_checks.get(name).is_some_and(|check| check.is_done)
+            || self.view.current_health(name).diagnostics().any(|report| report.kind == Retirement::RETIRED)
+        {
             return Err(unusable("a cutover has retired the sink, so its target is no longer a copy"));
         }
         let mut host = self.host(sink)?;

@@ -63,6 +63,8 @@ pub struct CutoverCheck {
     pub findings: BTreeSet<u32>,
     /// Whether it has also listed columns whose values were not compared.
     pub has_uncompared: bool,
+    /// Whether the cutover has happened. Only the target decides that, and the sink reports it only while it runs.
+    pub is_done: bool,
 }
 
 /// The problems of a task, for the other workers.

@@ -8,7 +8,10 @@ use crate::{
     v1::{CutoverPlan, CutoverRequest, CutoverResult, Mirror},
 };
 use axum::http::{Method, StatusCode};
-use levada_connect::{herder::Cutover, schemas::for_converters};
+use levada_connect::{
+    herder::{Cutover, CutoverCheck},
+    schemas::for_converters,
+};
 use levada_connector_api::{Config, Remedy};
 use levada_connector_cdc::mirror::cutover::{
     Activity, Comparison, CutoverSource, CutoverTarget, Finding, Inventory, Retirement, compare,
@@ -87,9 +90,7 @@ impl Steps {
                 Err(error) => (self.after_failure(error).await?, false),
             },
         };
-        // The target already rejects the running tasks. Their successors report later writes.
-        let restart = format!("/connectors/{}/restart?includeTasks=true", self.worker.sink);
-        self.api.change(Method::POST, &restart, None).await.map_err(|error| {
+        self.restart_sink().await.map_err(|error| {
             let text =
                 format!("the sink is retired, but was not restarted: {}; run the cutover again", error.message());
             RestError::new(error.status(), text)
@@ -133,6 +134,14 @@ impl Steps {
         let (database, sink) = (self.target.0, self.name.sink());
         let store = move |config: &Config| database.retire(config, &sink, &values, &retirement).map(|()| retirement);
         Ok(self.rest.herder.inspect(&self.target.1, store).await?)
+    }
+
+    /// The target already rejects the running tasks. Their successors report later writes.
+    async fn restart_sink(&self) -> Result<()> {
+        self.worker.set_check(CutoverCheck { is_done: true, ..CutoverCheck::default() }).await?;
+        self.api
+            .change(Method::POST, &format!("/connectors/{}/restart?includeTasks=true", self.worker.sink), None)
+            .await
     }
 
     /// The response to a commit may have been lost, so only the target knows the outcome.
