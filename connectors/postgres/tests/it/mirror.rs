@@ -37,11 +37,16 @@ fn text(value: &Value) -> Option<String> {
     }
 }
 
+/// A row schema's description without the partitions, which change without an announcement.
+fn versioned(row: &levada_connector_api::Schema) -> Description {
+    Description { partitions: Vec::new(), ..Description::of(row).unwrap().unwrap() }
+}
+
 impl Copy {
     fn row(&self, value: &Value) -> Option<Row> {
         let Value::Struct(row) = value else { return None };
         let Struct { schema, values } = &**row;
-        assert_eq!(Description::of(schema).unwrap().unwrap(), self.description, "it was announced");
+        assert_eq!(versioned(schema), self.description, "it was announced");
         let cell = |(field, value): (&levada_connector_api::Field, _)| {
             Some((self.description.column_of(&field.name).unwrap().number, text(value)?))
         };
@@ -51,7 +56,7 @@ impl Copy {
     fn apply(&mut self, record: &SourceRecord) {
         let mark = Reload::of(&record.headers);
         if let Some(schema) = announced_schema(&record.headers) {
-            let description = Description::of(&schema.unwrap()).unwrap().unwrap();
+            let description = versioned(&schema.unwrap());
             assert!(description.version > self.description.version || description == self.description);
             match mark {
                 Some(Reload::Begin) => self.staged = Some(Vec::new()),
@@ -387,9 +392,11 @@ fn changes_that_leave_the_same_columns_and_files_are_found() {
     );
     mirror.settle();
     assert_eq!(
-        ["parted", "zoned", "nested", "labeled"].map(|table| mirror.changes(table)),
-        [["rewrite"], ["type at"], ["label pairs"], ["label m"]]
+        ["parted", "zoned", "nested"].map(|table| mirror.changes(table)),
+        [["rewrite"], ["type at"], ["label pairs"]]
     );
+    let labeled = mirror.copies.values().find(|copy| copy.description.name == "labeled").unwrap();
+    assert_eq!((labeled.reloads.len(), labeled.lines()), (1, vec!["1|a".to_owned()]), "no description has the label b");
 }
 
 #[levada_server_test::needs_server]
