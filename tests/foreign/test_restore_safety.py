@@ -22,8 +22,10 @@ from test_restore import (  # noqa: F401
     run,
     site,
     wait_for_values,
+    wait_until_offloaded,
 )
 from test_s3 import bucket, store  # noqa: F401
+from tiering import TOPIC as TIERED
 
 
 @pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.long)], indirect=True)
@@ -205,3 +207,23 @@ def test_a_replica_from_a_backup_does_not_revive_a_deleted_key(tmp_path):
         cluster.wait_until_whole()
     finally:
         cluster.end()
+
+
+@pytest.mark.long
+def test_a_topic_that_begins_after_the_gap_is_replicated_tiered_and_restored(site):  # noqa: F811
+    original, restored, cluster, output = site.node().start(), site.node(), Cluster(site.directory), site.directory / "output"
+    assert connect.Connect(original.rest_url).create("sink", connect.file_sink(output, "later")).status == 201
+    cli(original, "backup", "create")
+    original.kill9()
+    site.restore(restored, "--takeover")
+    cluster.nodes = {1: restored.start(), 2: site.node("--join", restored.bootstrap).start()}
+    cli(restored, "backup", "resume")
+    admin.client(cluster.bootstrap).create_topics([NewTopic("later", 1, 2, config=TIERED)])["later"].result(60)
+    cli(restored, "produce", "later", "--value=first")
+    wait_until_offloaded(restored, "later")
+    levada.wait_for(lambda: all(any(node.data_dir.glob("log/later-0/*1000000001.log")) for node in cluster.nodes.values()), 120, cluster.logs)
+    levada.wait_for(lambda: output.exists() and "first" in output.read_text(), 120, cluster.logs)
+    levada.wait_for(lambda: "Nothing is wrong" in cli(restored, "why"), 120, lambda: cli(restored, "why"))
+    cli(restored, "backup", "create")
+    site.restore(rehearsal := site.node())
+    assert read(rehearsal.start(), "later") == ["first"]
