@@ -157,6 +157,7 @@ def test_the_bank_survives_a_new_leader_and_a_frozen_task(server, unique, tmp_pa
 
 
 @LONG
+@pytest.mark.timeout(1800)
 def test_a_huge_transaction_appears_at_once_through_restarts_and_in_bounded_memory(pipe):
     def crash_when(condition, what):
         levada.wait_for(condition, 600, what)
@@ -184,6 +185,16 @@ def test_a_truncation_and_its_refill_are_one_step(pipe):
             pipe.source.sql("TRUNCATE items; " + fill.format(number))
         assert len(seen) == 2, seen
     wait_for_reasons(pipe)
+
+
+@LONG
+@pytest.mark.timeout(900)
+def test_every_migration_is_followed_and_its_table_rejoins(pipe):
+    def out_of_step():
+        return dict(query(pipe.target, "SELECT source_table, reason FROM levada_consistency WHERE reason <> 'detached'"))
+
+    mirror.follow_all(pipe, source=WHOLE, sink=WHOLE)
+    levada.wait_for(lambda: not out_of_step(), 180, lambda: pipe.describe(out_of_step()))
 
 
 @LONG
