@@ -1,6 +1,6 @@
 //! How the registered databases turn the URLs and settings of a mirror into keys.
 
-use levada::node::MIRROR_DATABASES;
+use levada_daemon::node::MIRROR_DATABASES;
 use levada_rest::{
     mirrors::{Definition, InvalidMirror},
     v1::MirrorRequest,
