@@ -40,7 +40,8 @@ class MariaDbTarget(mirror.Target):
         table = f"copy.`{copy_name(schema, name)}`"
         columns = [line.split("\t")[0] for line in self.server.sql(f"SHOW COLUMNS FROM {table}", check=False).splitlines()]
         # The prefix keeps an empty string from being an empty line.
-        values = ", ".join(f"CONCAT('x', HEX(CONCAT(`{column}`)))" for column in columns)
+        values = ", ".join(f"CONCAT('x', IF(CHARSET(`{column}`) = 'binary', HEX(CONCAT(`{column}`)), HEX(CONVERT(`{column}` USING utf8mb4))))"
+                           for column in columns)
         try:
             lines = self.server.sql(f"SELECT {values} FROM {table}").splitlines()
         except AssertionError:

@@ -117,7 +117,8 @@ def test_a_plain_sink_converts_instants_in_arrays_and_rejects_what_a_column_woul
         copy.sql(f"CREATE TABLE t{index} (id int PRIMARY KEY, v {kind})")
         pipe.source.sql(f"CREATE TABLE t{index} (id int PRIMARY KEY, v text); INSERT INTO t{index} VALUES (1, '{kept}')")
     pipe.start(sink={"preset": "none", "insert.mode": "upsert", "primary.key.mode": "record_key", "collection.name.format": "${source.table}",
-                     "use.time.zone": "Asia/Tokyo", "errors.tolerance": "all", "errors.log.enable": "true", **JSON}, source=JSON)
+                     "use.time.zone": "Asia/Tokyo", "errors.tolerance": "all", "errors.log.enable": "true", "rounding.allowed": "false",
+                     "consumer.override.metadata.max.age.ms": "500", **JSON}, source=JSON)
     tables = [f"t{index}" for index in range(len(cases))]
     pipe.wait_until_equal(tables)
     levada.wait_for(lambda: copy.sql("SELECT v[1]::text FROM zoned") == [["2024-01-01 09:00:00"]], 60, lambda: str(copy.sql("TABLE zoned")))
@@ -152,6 +153,7 @@ def test_money_keeps_its_amount_or_is_reported(daemons, monkeypatch, target_loca
             pipe.source.sql(*(f"CREATE TABLE {table} AS SELECT 1980::money AS price" for table in ("created", "as_numeric", "as_money")))
             pipe.target.database.sql("CREATE TABLE as_numeric (price numeric); CREATE TABLE as_money (price money)")
             pipe.start()
+            levada.wait_for(lambda: pipe.target.read("public", "created"), 120, lambda: pipe.describe({}))
             tables = pipe.verify(4 if target_locale == "C" else 0)
             for table in ("created", "as_numeric", "as_money"):
                 is_equal = pipe.target.database.sql(f"SELECT price::numeric FROM {table}") == [[1980]]
