@@ -64,6 +64,7 @@ struct World {
     cutter: Cutter,
     /// `None` is a marker or an aborted record.
     logs: [Vec<Option<Change>>; 4],
+    /// An empty one has expired.
     cuts: Vec<Vec<u8>>,
     cut_position: usize,
     cut_committed: usize,
@@ -145,7 +146,9 @@ impl World {
             self.cut_position = offsets.end;
             for _ in 0..if self.fails(10) { 2 } else { 1 } {
                 for offset in offsets.clone() {
-                    if !self.fails(100) {
+                    if self.fails(100) {
+                        self.cuts[offset].clear();
+                    } else if !self.cuts[offset].is_empty() {
                         schedule.receive_cut(offset as i64, serde_json::from_slice(&self.cuts[offset]).unwrap());
                     }
                 }
