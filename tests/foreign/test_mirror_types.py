@@ -140,8 +140,8 @@ def test_a_signal_that_a_stopped_task_has_not_stored_is_reported(pipe):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("target_locale", ["C", "ja_JP.UTF-8"])
-def test_money_keeps_its_amount_or_is_reported(daemons, monkeypatch, target_locale):
+@pytest.mark.parametrize(("source_locale", "target_locale"), [("ja_JP.UTF-8", "C"), ("ja_JP.UTF-8", "ja_JP.UTF-8"), ("C", "ja_JP.UTF-8")])
+def test_money_keeps_its_amount_or_is_reported(daemons, monkeypatch, source_locale, target_locale):
     with tempfile.TemporaryDirectory() as locales:
         os.chmod(locales, 0o755)
         if subprocess.run(["localedef", "-i", "ja_JP", "-f", "UTF-8", f"{locales}/ja_JP.UTF-8"], check=False).returncode != 0:
@@ -149,12 +149,12 @@ def test_money_keeps_its_amount_or_is_reported(daemons, monkeypatch, target_loca
         monkeypatch.setenv("LOCPATH", locales)
         with postgres.temporary_server(fsync="off") as own:
             pipe = mirror.Mirror(own, daemons(), "shop", mirror.PostgresTarget(own, "copy"))
-            own.sql(f"ALTER DATABASE shop SET lc_monetary = 'ja_JP.UTF-8'; ALTER DATABASE copy SET lc_monetary = '{target_locale}'")
+            own.sql(f"ALTER DATABASE shop SET lc_monetary = '{source_locale}'; ALTER DATABASE copy SET lc_monetary = '{target_locale}'")
             pipe.source.sql(*(f"CREATE TABLE {table} AS SELECT 1980::money AS price" for table in ("created", "as_numeric", "as_money")))
             pipe.target.database.sql("CREATE TABLE as_numeric (price numeric); CREATE TABLE as_money (price money)")
             pipe.start()
             levada.wait_for(lambda: pipe.target.read("public", "created"), 120, lambda: pipe.describe({}))
-            tables = pipe.verify(4 if target_locale == "C" else 0)
+            tables = pipe.verify(4 if source_locale == "C" else 0)
             for table in ("created", "as_numeric", "as_money"):
                 is_equal = pipe.target.database.sql(f"SELECT price::numeric FROM {table}") == [[1980]]
-                assert is_equal == (tables[f"public.{table}"]["verdict"] == "equal") == ((table, target_locale) != ("as_money", "C"))
+                assert is_equal == (tables[f"public.{table}"]["verdict"] == "equal") == ((table, source_locale) != ("as_money", "C"))

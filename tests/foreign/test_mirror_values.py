@@ -169,16 +169,18 @@ def test_values_and_their_order_are_kept_and_a_damaged_one_is_found(servers, dae
     remarks = " ".join(pipe.verify()["keyed"]["remarks"])
     assert "a new copy would have" not in remarks and (source != target or not remarks), remarks
 
-    is_one_family = source == target or {source, target} == {"mysql", "mariadb"}
     for table in ("keyless", "keyed"):
         sides = [sorted(side.rows, key=lambda row: int(row[0])) for side in (pipe.source.read("public", table)[0], pipe.target.read("public", table))]
         for at, (kind, (_, meaning)) in enumerate(types.items(), 1):
-            convert = str if source == target or (is_one_family and kind in ("point", "geometry", "bit(16)")) else meaning or bool
+            convert = str if source == target else meaning or bool
             assert [convert(row[at]) for row in sides[1]] == [convert(row[at]) for row in sides[0]], kind
     for name, kind in columns.items():
         if kind not in UNORDERED and not re.search(rf"\b{name}\b", remarks):
             original, copied = ([int(key) for key, in run(f"SELECT id FROM keyed ORDER BY {name}, id")] for run in (pipe.source.sql, in_target))
             assert copied == original, f"{kind} has lost its order without a remark"
+    if {source, target} <= {"mysql", "mariadb"}:
+        query = f"SELECT {', '.join(f'HEX({name})' for name, kind in columns.items() if kind in ('point', 'geometry', 'bit(16)'))} FROM keyed ORDER BY id"
+        assert in_target(query) == pipe.source.sql(query)
     if source == target == "postgres":
         query = "SELECT format_type(atttypid, atttypmod), attcollation FROM pg_attribute WHERE attrelid = 'keyed'::regclass ORDER BY attnum"
         assert in_target(query) == pipe.source.sql(query)

@@ -11,6 +11,7 @@ use super::{
     fields::{Extensions, NewColumn},
     schema::{self, Column, Table},
 };
+use crate::datatype::C_MONEY_SCALE;
 use levada_connector_api::{Schema, SchemaType, Struct};
 use levada_connector_kit::jdbc::sink::{
     columns::{Columns, Mismatch},
@@ -60,7 +61,7 @@ impl Catalog for Postgres {
     async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>, Failure> {
         let table = schema::load(&connection.session, name, &self.settings).await?;
         if self.settings.mirror.is_some()
-            && table.iter().flat_map(|table| &table.columns).any(|it| it.kind.is(&["money"]))
+            && table.iter().flat_map(|table| &table.columns).any(|it| scalar(&it.kind).is(&["money"]))
         {
             money_scale(self).await?;
         }
@@ -111,7 +112,9 @@ impl Catalog for Postgres {
     ) -> Result<Encode, Mismatch> {
         let column = &table.columns[column];
         let mut encode = Encode::of(schema, &column.kind, self.settings.encoding()).map_err(Mismatch)?;
-        if schema.parameters.contains_key(MINOR_UNITS) && scalar(&column.kind).is(&["money"]) {
+        // The session's C locale reads an amount correctly only if the database has the same decimal places.
+        let is_misread = self.money_scale.get() != Some(&C_MONEY_SCALE);
+        if is_misread && schema.parameters.contains_key(MINOR_UNITS) && scalar(&column.kind).is(&["money"]) {
             encode = encode.in_minor_units();
         }
         if column.kind.composite && !self.settings.rounding {
