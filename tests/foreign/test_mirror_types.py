@@ -80,6 +80,8 @@ def test_the_checks_list_lost_types_and_a_key_overrides_them(pipe, server, tmp_p
     override = ["--sink-set", "mirror.column.types=public.t.b=decimal(9,2); public.t.typo=text"]
     text = pipe.cli("mirror", source, "--to", f"sqlite:{tmp_path}/copy.db", f"--print={tmp_path}", *override).stderr
     assert re.search(r"100 sorts before 9.*: public\.t\.a\n", text) and "public.t.typo, which is not" in text, text
+    server.sql(f"CREATE DATABASE {pipe.target.database.name}_c OWNER writer TEMPLATE template0 LOCALE 'C'")
+    assert "locale is C here and C.UTF-8 in the source" in pipe.cli("mirror", source, "--to", f"{copy}_c", f"--print={tmp_path}/c").stderr
     done = pipe.cli("mirror", source, "--to", copy, "--wait", *override)
     assert done.returncode == 0 and 'CREATE EXTENSION "citext"' in done.stderr and "public.t.p" in done.stderr, done.stderr
     assert "remark: the target lacks the extension citext" in done.stdout, done.stdout

@@ -8,13 +8,14 @@ use crate::{
     net::{SourceServer, Sql},
     sink::Available,
 };
+use levada_connector_api::Diagnostic;
 use levada_connector_cdc::mirror::{
     ColumnDescription, Description, Family,
     survey::{SourceTable, TargetSurvey},
 };
 use levada_connector_kit::jdbc::sink::{
     Settings,
-    declared::{losses, lost_default_collation},
+    declared::{TYPE_LOST, losses, lost_default_collation},
     route::place_enums,
 };
 use std::collections::HashMap;
@@ -67,6 +68,20 @@ pub(crate) async fn check_target(
     let scale = catalog::money_scale(sql).await?;
     survey.losses =
         losses(settings, tables, described.iter().map(|table| available.choose(table, Some(scale))).collect());
-    survey.losses.extend(catalog::default_collation(sql).await?.and_then(|own| lost_default_collation(tables, &own)));
+    let locale = catalog::default_collation(sql).await?;
+    survey
+        .losses
+        .extend(locale.and_then(|own| lost_default_collation(tables, &own).or_else(|| other_letters(tables, &own))));
     Ok(())
+}
+
+/// The locales C and C.UTF-8 sort alike, but only the latter knows the case of letters outside ASCII.
+fn other_letters(tables: &[SourceTable], own: &str) -> Option<Diagnostic> {
+    let is_ascii = |name: &str| matches!(name, "C" | "POSIX");
+    let source = tables.first()?.default_collation.as_deref().filter(|source| is_ascii(source) != is_ascii(own))?;
+    let text = format!(
+        "the database's locale is {own} here and {source} in the source, so ILIKE, lower and upper may give other results; create \
+         the database with the source's locale"
+    );
+    Some(Diagnostic::note(text).with_kind(TYPE_LOST))
 }
