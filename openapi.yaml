@@ -2326,7 +2326,7 @@ components:
             type: object
             required: [kind, object, message, sql]
             properties:
-              kind: {enum: [data, setting, extension, type, sequence, function, partitioning, column, not_null, default, constraint, index, foreign_key, view, trigger, policy]}
+              kind: {enum: [data, setting, locale, schema, extension, type, sequence, function, partitioning, column, not_null, default, constraint, index, foreign_key, view, trigger, policy]}
               object: {type: string}
               message: {type: string}
               sql: {type: [string, "null"]}

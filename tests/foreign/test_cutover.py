@@ -194,6 +194,51 @@ def test_what_has_changed_since_the_dump_is_listed_or_carried_over(daemons, data
 
 
 @LONG
+def test_the_statements_follow_migrations_and_a_restored_target_stays_retired(daemons, database):
+    source, target = database(), database()
+    target.server.sql(f"DROP DATABASE {target.name}")
+    target.server.sql(f"CREATE DATABASE {target.name} TEMPLATE template0 LOCALE 'C'")
+    source.sql("""CREATE TABLE c (id serial PRIMARY KEY); INSERT INTO c DEFAULT VALUES; CREATE TABLE p (id int PRIMARY KEY CHECK (id > 0), c int) PARTITION BY LIST (id);
+                  CREATE TABLE p1 PARTITION OF p DEFAULT""")
+    target.script(source.schema())
+    source.sql("""CREATE DOMAIN stars AS int CHECK (VALUE < 6); CREATE TYPE unused AS ENUM ('a'); ALTER SEQUENCE c_id_seq RENAME TO numbers;
+                  CREATE TABLE d (id int GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME d_ids) CONSTRAINT pk_d PRIMARY KEY, s stars);
+                  CREATE INDEX by_c ON p1 (c); ALTER TABLE p1 ADD CONSTRAINT to_c FOREIGN KEY (c) REFERENCES c; CREATE VIEW v AS TABLE c; CREATE SCHEMA util;
+                  CREATE FUNCTION util.f() RETURNS bigint LANGUAGE sql SECURITY DEFINER AS 'SELECT count(*) FROM v'; REVOKE ALL ON FUNCTION util.f FROM PUBLIC""")
+    mirror = Mirror(daemons(NODE), source, target)
+    target.script(mirror.cutover("--sql"))
+    assert findings(mirror) == {("locale", "of the database")}
+    assert target.sql("""SELECT has_function_privilege('public', 'util.f()', 'EXECUTE'), 'numbers'::regclass, 'by_c'::regclass, count(*)
+                         FROM pg_constraint WHERE conname IN ('pk_d', 'to_c')""") == "f|numbers|by_c|2"
+    mirror.cutover("--check", code=4)
+    mirror.cutover("--accept")
+    mirror.wait(lambda: "a cutover has retired" in mirror.sink_health())
+    mirror.node.stop()
+    fence = target.sql("SELECT conname FROM pg_constraint WHERE conname LIKE 'levada_cutover%'")
+    target.sql(f"ALTER TABLE connect_offsets DROP CONSTRAINT {fence}")
+    source.sql("DELETE FROM c")
+    mirror.node.start()
+    mirror.wait(lambda: all(text in mirror.sink_health() for text in ("no longer has its cutover", "table public.c was written to")))
+    assert target.sql("SELECT count(*) FROM c") == "1"
+
+
+@LONG
+def test_the_advised_grant_lets_an_ordinary_owner_cut_over(prepared, database):
+    mirror, source, _ = prepared
+    target = database()
+    target.sql(f"CREATE ROLE {target.name} LOGIN; ALTER DATABASE {target.name} OWNER TO {target.name}")
+    target.url = target.url.replace("postgres@", f"{target.name}@")
+    target.script(source.schema().replace("OWNER TO postgres", f"OWNER TO {target.name}"))
+    create = ["mirror", source.url, "--to", target.url, "--name", target.name]
+    grant = f"GRANT SET ON PARAMETER session_replication_role TO {target.name};"
+    assert grant in mirror.levada(*create, f"--print={mirror.node.directory}")
+    target.sql(grant)
+    mirror.levada(*create, "--wait")
+    mirror.levada("cutover", target.name, "--check")
+    mirror.levada("cutover", target.name)
+
+
+@LONG
 @pytest.mark.parametrize("origin", ["maria", "mysql"])
 def test_auto_increment_becomes_an_identity(daemons, database, origin):
     source, target = database(origin), database()

@@ -37,6 +37,7 @@ pub(super) async fn read(sql: &Sql, privilege: &str) -> Result<Inventory> {
          MAXVALUE %s START %s%s%s;', r.sql, seqtypid::regtype, seqincrement, seqmin, seqmax, seqstart, \
          CASE WHEN seqcycle THEN ' CYCLE' END, (SELECT format(' OWNED BY %s.%I', attrelid::regclass, attname) \
          FROM pg_attribute WHERE (attrelid, attnum) = (o.refobjid, o.refobjsubid))) END, \
+         'rename', format('ALTER SEQUENCE %s RENAME TO', r.sql), \
          'grant', CASE WHEN NOT (has_schema_privilege(r.relnamespace, 'USAGE') AND has_sequence_privilege(r.oid, 'SELECT') \
          AND has_sequence_privilege(r.oid, '{privilege}')) THEN format('GRANT USAGE ON SCHEMA %s TO %I; \
          GRANT %s ON SEQUENCE %s TO %2$I;', r.relnamespace::regnamespace, current_user, \

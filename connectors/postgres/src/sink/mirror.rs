@@ -2,7 +2,7 @@
 
 use super::{
     database::{Connection, Postgres},
-    failure::{Failure, classify},
+    failure::{Failure, REPLICA_GRANT, classify},
     fields::NewColumn,
     schema::{Column, Table, quoted},
     session::Session,
@@ -307,18 +307,17 @@ async fn retype(session: &Session, table: &Table, name: &str, sql_type: &str, is
 /// remove or change rows that the source wrote after the deletion.
 async fn check_references(session: &Session, table: &Table) -> Result<bool> {
     let sql = format!(
-        "SELECT conrelid::regclass, quote_ident(current_user), confdeltype NOT IN ('a', 'r') FROM pg_constraint WHERE contype = 'f' \
+        "SELECT conrelid::regclass, {REPLICA_GRANT}, confdeltype NOT IN ('a', 'r') FROM pg_constraint WHERE contype = 'f' \
          AND confrelid = {} AND current_setting('session_replication_role') <> 'replica' ORDER BY 3 DESC LIMIT 1",
         table.oid
     );
     let rows = session.rows("foreign keys can't be read", &sql).await?;
     let Some(row) = rows.first().filter(|row| row.get(2) == Some("t")) else { return Ok(!rows.is_empty()) };
-    let [child, role] = [0, 1].map(|at| row.get(at).unwrap_or_default());
+    let [child, sql] = [0, 1].map(|at| row.get(at).unwrap_or_default());
     let error = TableError::table(format!(
         "a foreign key of table {child} has an ON DELETE action, so writes to table {} could lose its rows",
         table.name
     ));
-    let sql = format!("ALTER ROLE {role} SET session_replication_role = replica;");
     Err(Failure::stop(
         error.with_remedy(Remedy::sql("Run this in the target as a superuser, and restart the task", sql)),
     ))

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MISSING: &str = "the target lacks it";
+const MISNAMED: &str = "it has another name in the target";
 
 /// A difference that a user can accept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +92,10 @@ fn finding(object: &Object, message: &str, sql: Option<String>) -> Finding {
     Finding { kind: object.kind, object: name, message: message.to_owned(), sql }
 }
 
+fn rename_sql(start: &str, name: &str) -> String {
+    format!("{start} \"{}\";", name.replace('"', "\"\""))
+}
+
 fn is_sinks_own(object: &Object) -> bool {
     object.kind == ObjectKind::Index && object.name.starts_with(NAME_PREFIX)
 }
@@ -105,26 +110,30 @@ impl Sides<'_> {
         let (mut lacking, mut missing) = (Vec::new(), Vec::new());
         for object in &self.source.objects {
             let table = object.table.as_ref().and_then(|table| self.copies.get(table).copied());
-            if object.table.is_some() != table.is_some() {
+            if object.table.is_some() != table.is_some() || (object.kind == ObjectKind::Schema && !self.has_statements)
+            {
                 continue;
             }
             let candidates = unmatched.entry(table).or_default();
             let matching = candidates.iter().enumerate().filter(|(_, other)| self.matches(object, other));
             match matching.min_by_key(|(_, other)| other.name != object.name).map(|(place, _)| place) {
-                Some(place) if self.is_same_dialect => _ = candidates.remove(place),
+                Some(place) if self.is_same_dialect => {
+                    let other = candidates.remove(place);
+                    let is_misnamed = self.has_statements && other.name != object.name && !object.is_of_partition;
+                    if let Some(rename) = other.rename.as_ref().filter(|_| is_misnamed) {
+                        missing.push(finding(object, MISNAMED, Some(rename_sql(rename, &object.name))));
+                    }
+                }
                 Some(_) => {}
                 None => lacking.push((table, object)),
             }
         }
-        let mut unpartitioned = BTreeSet::new();
+        // A table that the sink has created has no partition key, so the finding on that stands for its partitions.
+        let keys =
+            lacking.iter().filter(|(_, object)| object.kind == ObjectKind::Partitioning && !object.is_of_partition);
+        let unpartitioned: BTreeSet<_> = keys.map(|(table, _)| *table).collect();
+        lacking.retain(|(table, object)| !(object.is_of_partition && unpartitioned.contains(table)));
         for (table, object) in lacking {
-            // A table that the sink has created has no partition key, so the finding on that stands for its partitions.
-            if object.kind == ObjectKind::Partitioning {
-                if unpartitioned.contains(&table) {
-                    continue;
-                }
-                unpartitioned.extend(object.name.is_empty().then_some(table));
-            }
             missing.push(self.lack(object, unmatched.entry(table).or_default()));
         }
         let is_active =
@@ -163,8 +172,13 @@ impl Sides<'_> {
         };
         let namesake = take(&|other| (other.kind, &other.name) == (object.kind, &object.name));
         let message = if namesake.is_some() { "it is defined differently in the target" } else { MISSING };
-        // A column's statement only changes its type.
-        let is_possible = self.has_statements && (object.kind != ObjectKind::Column || namesake.is_some());
+        // A column's statement only changes its type, and a type's statement replaces none.
+        let is_possible = self.has_statements
+            && match object.kind {
+                ObjectKind::Column => namesake.is_some(),
+                ObjectKind::Type | ObjectKind::Partitioning => namesake.is_none(),
+                _ => true,
+            };
         let Some(create) = object.create.clone().filter(|_| is_possible) else { return finding(object, message, None) };
         let mut statements = Vec::from_iter(namesake.and_then(|other| other.drop.clone()));
         let stand_in = take(&|other| {
@@ -174,7 +188,7 @@ impl Sides<'_> {
         });
         match stand_in {
             Some(Object { rename: Some(rename), .. }) if !object.is_unique => {
-                statements.push(format!("{rename} \"{}\";", object.name.replace('"', "\"\"")));
+                statements.push(rename_sql(rename, &object.name));
                 return finding(object, "the sink has built it under another name", Some(statements.join(" ")));
             }
             _ => statements.extend([create].into_iter().chain(stand_in.and_then(|other| other.drop.clone()))),
@@ -207,6 +221,12 @@ impl Sides<'_> {
                 message: message.to_owned(),
                 sql,
             };
+            let only = others.values().next().filter(|_| others.len() == 1 && self.has_statements);
+            if let Some(other) = only.filter(|other| other.name != own.name) {
+                let rename = other.rename.as_ref().filter(|_| other.name.0 == own.name.0);
+                // It comes first, because a new sequence may need the old name.
+                result.findings.insert(0, finding(MISNAMED, rename.map(|start| rename_sql(start, &own.name.1))));
+            }
             if others.len() > 1 {
                 result.findings.push(finding(
                     "its columns have separate sequences in the target, which would repeat values",

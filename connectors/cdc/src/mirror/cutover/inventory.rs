@@ -23,6 +23,10 @@ pub enum ObjectKind {
     Data,
     /// A setting of the mirror or of the target that can harm the application.
     Setting,
+    /// The database's encoding and default collation.
+    Locale,
+    /// A schema.
+    Schema,
     /// An extension.
     Extension,
     /// An enum type or a domain.
@@ -59,6 +63,8 @@ impl ObjectKind {
         match self {
             Self::Data => "data",
             Self::Setting => "setting",
+            Self::Locale => "locale",
+            Self::Schema => "schema",
             Self::Extension => "extension",
             Self::Type => "type",
             Self::Sequence => "sequence",
@@ -85,6 +91,8 @@ pub struct Object {
     pub kind: ObjectKind,
     /// The table that it belongs to.
     pub table: Option<Name>,
+    /// Whether it is a partition of that table, or belongs to only one.
+    pub is_of_partition: bool,
     /// Its name, or that of its column.
     pub name: String,
     /// What identifies it in any database: the columns of an index or a key, joined by commas, and otherwise its name.
@@ -99,7 +107,7 @@ pub struct Object {
     pub create: Option<String>,
     /// The statement that drops it, if that loses no data and `create` cannot replace it.
     pub drop: Option<String>,
-    /// For an index, the start of the statement that renames it.
+    /// For an index or a constraint, the start of the statement that renames it.
     pub rename: Option<String>,
 }
 
@@ -130,6 +138,8 @@ pub struct Sequence {
     pub range: (i64, i64),
     /// The statement that creates it, unless its column does.
     pub create: Option<String>,
+    /// The start of the statement that renames it.
+    pub rename: Option<String>,
     /// The statement that grants the privileges on it that the mirror lacks.
     pub grant: Option<String>,
 }

@@ -25,6 +25,8 @@ impl Retirement {
     pub const RETIRED: DiagnosticKind = DiagnosticKind::new("retired", Impact::None);
     /// The kind of its report on a table that was written to in the source afterwards.
     pub const LATE_WRITE: DiagnosticKind = DiagnosticKind::new("write_after_cutover", Impact::MissingData);
+    /// The kind of its report on a target that has gone back to a time before the cutover.
+    pub const LOST: DiagnosticKind = DiagnosticKind::new("cutover_lost", Impact::MissingData);
 
     /// Whether a record shows a write to the source that the target lacks. A reload or a repair only repeats rows, but the first
     /// read of a new table does not.

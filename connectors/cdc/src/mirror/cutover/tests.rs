@@ -30,7 +30,7 @@ fn a_sequence_follows_its_column_and_those_of_other_tables_only_advance() {
         result.values,
         [SequenceValue::Position(name("b"), position), SequenceValue::AtLeast(name("c"), position)]
     );
-    assert_eq!(result.findings.iter().map(|finding| &*finding.object).collect::<Vec<_>>(), ["s.excluded"]);
+    assert_eq!(result.findings.iter().map(|finding| &*finding.object).collect::<Vec<_>>(), ["s.excluded", "s.a"]);
 }
 
 #[test]

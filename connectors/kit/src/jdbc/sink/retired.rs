@@ -12,12 +12,15 @@ use crate::{
     problems::Problems,
 };
 use levada_connector_api::{
-    Committed, Config, Diagnostic, ErrorKind, Projection, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorError, Diagnostic, ErrorKind, Projection, Result, SinkRecord, SinkTask,
+    SinkTaskContext, TopicPartition,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The tables whose late writes have a report of their own.
 const NAMED_TABLES: usize = 50;
+/// The metadata of a retired task's commits. It outlasts a restore of the target.
+const RETIRED_METADATA: &str = "retired";
 
 /// Creates a started task.
 pub(super) fn start<D: Mirroring>(
@@ -30,13 +33,14 @@ pub(super) fn start<D: Mirroring>(
     if database.settings().mirror.is_none() || database.settings().url.backend != Backend::Postgres {
         return Ok(task);
     }
-    Ok(Box::new(Retirable { task, database, context }))
+    Ok(Box::new(Retirable { task, database, context, is_retired: false }))
 }
 
 /// Replaces the writing task by a retired one when it cannot open its partitions because of a cutover.
 struct Retirable<D> {
     task: Box<dyn SinkTask>,
     database: D,
+    is_retired: bool,
     context: Arc<dyn SinkTaskContext>,
 }
 
@@ -53,13 +57,28 @@ impl<D: Mirroring> SinkTask for Retirable<D> {
     }
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
-        let error = match self.task.open(added, owned) {
-            Err(error) if error.kind != ErrorKind::Cancelled => error,
-            result => return result,
+        let stored = if !self.is_retired && added.iter().any(|committed| committed.metadata == RETIRED_METADATA) {
+            run_check(Box::pin(self.retirement()))?.and_then(std::result::Result::ok).ok_or_else(|| {
+                let restart = ConnectorError::retriable("a restart of the task tries again");
+                ConnectorError::retries_used_up("the cutover cannot be looked up in the target", restart)
+            })?
+        } else {
+            let error = match self.task.open(added, owned) {
+                Err(error) if error.kind != ErrorKind::Cancelled => error,
+                result => return result,
+            };
+            let Some(Ok(Some(retirement))) = run_check(Box::pin(self.retirement()))? else { return Err(error) };
+            Some(retirement)
         };
-        let Some(Ok(Some(retirement))) = run_check(Box::pin(self.retirement()))? else { return Err(error) };
         self.task.stop();
-        self.task = Box::new(Retired { retirement, late: BTreeMap::new(), context: Arc::clone(&self.context) });
+        self.is_retired = true;
+        self.task = Box::new(Retired {
+            is_lost: stored.is_none(),
+            retirement: stored.unwrap_or_default(),
+            late: BTreeMap::new(),
+            unmarked: BTreeMap::new(),
+            context: Arc::clone(&self.context),
+        });
         self.task.open(added, owned)
     }
 
@@ -106,6 +125,10 @@ impl<D: Mirroring> SinkTask for Retirable<D> {
 
 struct Retired {
     retirement: Retirement,
+    /// Whether the target no longer has it.
+    is_lost: bool,
+    /// The committed offsets that lack [`RETIRED_METADATA`].
+    unmarked: BTreeMap<TopicPartition, i64>,
     /// The offset and the table of each partition's first late write. It is never committed, so a restart finds it again.
     late: BTreeMap<TopicPartition, (i64, String)>,
     context: Arc<dyn SinkTaskContext>,
@@ -121,7 +144,10 @@ impl Retired {
             Diagnostic::degraded(text).with_kind(Retirement::LATE_WRITE).with_topic(&**topic).with_table(table)
         });
         let note = Diagnostic::note("a cutover has retired the sink, which writes nothing; remove its mirror");
-        self.context.set_diagnostics(late.chain([note.with_kind(Retirement::RETIRED)]).collect());
+        let text = "the target no longer has its cutover, as after a restore or a failover, so it may lack rows and the values of \
+                    its sequences; restore a later state of it";
+        let lost = self.is_lost.then(|| Diagnostic::degraded(text).with_kind(Retirement::LOST));
+        self.context.set_diagnostics(late.chain(lost).chain([note.with_kind(Retirement::RETIRED)]).collect());
     }
 }
 
@@ -130,7 +156,11 @@ impl SinkTask for Retired {
         Ok(())
     }
 
-    fn open(&mut self, _added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
+    fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
+        let unmarked = added.iter().filter(|committed| committed.metadata != RETIRED_METADATA);
+        self.unmarked =
+            unmarked.filter_map(|committed| Some((committed.partition.clone(), committed.offset?))).collect();
+        self.context.request_commit();
         self.late.retain(|partition, _| owned.contains(partition));
         self.report();
         self.context.resume(owned)
@@ -150,9 +180,10 @@ impl SinkTask for Retired {
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
-        let commit = |(partition, next): &(TopicPartition, i64)| {
-            (partition.clone(), self.late.get(partition).map_or(*next, |(first, _)| *next.min(first)), String::new())
-        };
-        Ok(consumed.iter().map(commit).collect())
+        let mut offsets = std::mem::take(&mut self.unmarked);
+        for (partition, next) in consumed {
+            offsets.insert(partition.clone(), self.late.get(partition).map_or(*next, |(first, _)| *next.min(first)));
+        }
+        Ok(offsets.into_iter().map(|(partition, offset)| (partition, offset, RETIRED_METADATA.to_owned())).collect())
     }
 }
