@@ -106,7 +106,7 @@ def test_the_remedies_of_doctor_suffice_for_a_target_with_the_sources_schema(ser
 
     def remedies():
         done = subprocess.run([levada.BINARY, "doctor", file], capture_output=True, text=True, timeout=60, check=False, cwd=tmp_path)
-        return re.findall(r"run: (ALTER .*?;)", " ".join(done.stdout.split()))
+        return re.findall(r"run: ((?:ALTER|GRANT) .*?;)", " ".join(done.stdout.split()))
 
     as_superuser, as_owner = remedies()
     try:
@@ -120,7 +120,7 @@ def test_the_remedies_of_doctor_suffice_for_a_target_with_the_sources_schema(ser
         pipe.wait_until_settled()
         pipe.verify()
     finally:
-        server.sql(f"ALTER ROLE {target.database.owner} RESET ALL")
+        server.sql(f"REVOKE SET ON PARAMETER session_replication_role FROM {target.database.owner}")
 
 
 def test_problems_stop_single_tables_and_the_last_one_fails_the_task(server, daemons, tmp_path):
