@@ -5,6 +5,7 @@ use super::{
     database::{DriverResult, SinkError},
     mirror::Mirroring,
     naming::TableName,
+    verify::Verify,
 };
 use crate::{jdbc::TableId, problems::Problems};
 use levada_connector_api::{Config, Result, TopicPartition, verify::Written};
