@@ -45,7 +45,7 @@ pub enum ConfigError {
 /// | `watermark.enabled` | `true` | stream time behind a repartition topic is the minimum over the upstream tasks; `false` takes the largest timestamp, as Kafka Streams does |
 /// | `watermark.interval.ms` | 500 | how often upstream tasks commit their progress, and instances read it |
 /// | `watermark.idle.ms` | 1000 | an upstream task at the end of its input no longer holds the watermark back once its time has not advanced for this long |
-/// | `metadata.max.age.ms` | 30000 (Kafka Streams: 300000) | how often added input partitions are looked for and reported |
+/// | `metadata.max.age.ms` | 30000 (Kafka Streams: 300000) | how often added input partitions are looked for and reported, and global tables are checked for missed deletions |
 /// | `replication.factor` | -1 | of internal topics |
 /// | `deserialization.exception.handler` | `LogAndFail` | `LogAndContinue` leaves out records that can't be read |
 /// | `processing.exception.handler` | `LogAndFail` | `LogAndContinue` leaves out records that an operator fails on |

@@ -1,19 +1,24 @@
 //! Global tables: loaded completely before any stream thread starts, then updated by a dedicated thread.
 
-use super::{StreamsConfig, StreamsError, instance::InstanceState, plan::PlanError};
+use super::{
+    StreamsConfig, StreamsError, freshness::Freshness, instance::InstanceState, plan::PlanError,
+    topics::tombstone_retention,
+};
 use crate::{
     outputs::Target,
-    store::{MemoryStore, StateStore},
+    store::{MemoryStore, StateStore, SyncPoint},
     task::{StoreSlot, Task},
     topology::{Body, Topics, Topology, sources},
 };
 use levada_client::{Admin, Cluster, PartitionReader, Producer, ProducerOptions, ProducerRecord, ReaderOptions};
-use levada_env::Env;
+use levada_env::{Env, Instant};
 use parking_lot::RwLock;
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 /// How long a read waits for new records.
 const WAIT: Duration = Duration::from_millis(100);
+/// Tombstones are assumed to last for this many checks. A shorter retention would cause a reload at every check.
+const MIN_RETENTION_CHECKS: u128 = 10;
 
 /// All global tables of an instance.
 pub(super) struct GlobalTables {
@@ -21,6 +26,9 @@ pub(super) struct GlobalTables {
     reader: PartitionReader,
     /// The task's input for each partition.
     inputs: HashMap<(Arc<str>, i32), usize>,
+    freshness: HashMap<(Arc<str>, i32), Freshness>,
+    /// Whether compaction may have removed a tombstone before it was read.
+    is_stale: bool,
     stores: Vec<Option<Arc<RwLock<StateStore>>>>,
     /// Present if there is a dead letter queue. Global tables commit nothing, so it has no transactions.
     dead_letters: Option<Producer>,
@@ -54,13 +62,18 @@ impl GlobalTables {
         let mut task = Task::new(topology.task_spec(&nodes), slots, 0, config.policy.clone());
         task.init()?;
         let (mut inputs, mut partitions) = (HashMap::new(), Vec::new());
+        let mut retentions = Vec::new();
+        let min_retention_ms =
+            i64::try_from(config.metadata_max_age.as_millis() * MIN_RETENTION_CHECKS).unwrap_or(i64::MAX);
         for source in sources(topology, &nodes) {
             let Body::Source { topics: Topics::List(topics), .. } = &topology.nodes[source].body else { continue };
             for topic in topics {
                 let missing = || PlanError::MissingTopic(topic.to_string());
+                let retention_ms = tombstone_retention(admin, topic, &[]).await.max(min_retention_ms);
                 for partition in 0..admin.topic(topic).await?.ok_or_else(missing)?.partitions {
                     inputs.insert((topic.clone(), partition), task.add_input(topic.clone(), partition, source));
                     partitions.push((topic.clone(), partition, None));
+                    retentions.push(((topic.clone(), partition), retention_ms));
                 }
             }
         }
@@ -73,12 +86,49 @@ impl GlobalTables {
             let options = ProducerOptions { request_timeout: config.request_timeout, ..config.producer.clone() };
             dead_letters = Some(Producer::new(connection, options).await?);
         }
-        let mut tables = Self { task, reader, inputs, stores, dead_letters, env: Env::real() };
+        let mut tables = Self {
+            task,
+            reader,
+            inputs,
+            freshness: HashMap::new(),
+            is_stale: false,
+            stores,
+            dead_letters,
+            env: Env::real(),
+        };
         let ends = tables.reader.high_watermarks().await?;
         while tables.reader.positions().iter().zip(&ends).any(|((_, _, position), end)| position.unwrap_or(0) < *end) {
             tables.follow().await?;
         }
+        let loaded = SyncPoint { time_ms: tables.env.clock.wall_ms(), end_offset: 0 };
+        for (partition, retention_ms) in retentions {
+            tables.freshness.insert(partition, Freshness::new(loaded, retention_ms, false));
+        }
         Ok(Some(tables))
+    }
+
+    /// Loads the tables again if they may have missed tombstones. Joins see the old rows until that is complete.
+    async fn reload_if_stale(&mut self, shared: &InstanceState) -> Result<(), StreamsError> {
+        let time_ms = self.env.clock.wall_ms();
+        let ends = self.reader.high_watermarks().await?;
+        for ((topic, partition, position), end_offset) in self.reader.positions().into_iter().zip(ends) {
+            if let Some(freshness) = self.freshness.get_mut(&(topic, partition)) {
+                self.is_stale |= freshness.must_rebuild(position.unwrap_or(0), SyncPoint { time_ms, end_offset });
+            }
+        }
+        if !self.is_stale {
+            return Ok(());
+        }
+        tracing::warn!("the global tables are reloaded, because a topic was recreated or may have dropped tombstones");
+        if let Some(new) =
+            Box::pin(Self::load(&shared.topology, &shared.cluster, &shared.admin, &shared.config)).await?
+        {
+            for (own, loaded) in self.stores.iter().flatten().zip(new.stores.iter().flatten()) {
+                mem::swap(&mut *own.write(), &mut *loaded.write());
+            }
+            (self.reader, self.freshness, self.is_stale) = (new.reader, new.freshness, false);
+        }
+        Ok(())
     }
 
     /// The stores, indexed by store id.
@@ -124,8 +174,20 @@ impl GlobalTables {
 /// Keeps the tables up to date until the instance stops.
 pub(super) async fn run(shared: &InstanceState, mut tables: GlobalTables) -> Result<(), StreamsError> {
     let mut stopped = shared.stopped.subscribe();
+    let mut checked_at = Instant::now();
     while !*stopped.borrow_and_update() {
         tables.follow().await?;
+        if checked_at.elapsed() >= shared.config.metadata_max_age {
+            let checked = tokio::select! {
+                checked = tables.reload_if_stale(shared) => checked,
+                _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
+            };
+            match checked {
+                Err(StreamsError::Client(error)) => tracing::debug!(%error, "the global tables are checked later"),
+                other => other?,
+            }
+            checked_at = Instant::now();
+        }
     }
     Ok(())
 }

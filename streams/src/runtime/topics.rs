@@ -87,9 +87,9 @@ pub(super) async fn prepare(
     Ok((plan, watermarks, changelogs))
 }
 
-/// The `delete.retention.ms` of a store's changelog. Without the permission to describe the topic, it is the value with
+/// The `delete.retention.ms` of a store's topic. Without the permission to describe the topic, it is the value with
 /// which the application would create the topic.
-async fn tombstone_retention(admin: &Admin, topic: &str, configs: &[(String, String)]) -> i64 {
+pub(super) async fn tombstone_retention(admin: &Admin, topic: &str, configs: &[(String, String)]) -> i64 {
     const KEY: &str = "delete.retention.ms";
     const BROKER_DEFAULT_MS: i64 = 24 * 60 * 60 * 1000;
     let described = admin.topic_configs(topic, &[KEY]).await.unwrap_or_default();

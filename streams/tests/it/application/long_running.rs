@@ -1,7 +1,7 @@
 //! What happens to an application over time: tombstones expire, and inputs are added.
 
 use super::*;
-use levada_streams::Consumed;
+use levada_streams::{Consumed, SerdeError};
 use levada_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 
 #[test]
@@ -59,4 +59,60 @@ fn added_partitions_and_matching_topics_are_reported() {
         });
         streams.close().unwrap();
     }
+}
+
+/// A value that freezes its reader for longer than tombstones last.
+#[derive(Clone)]
+struct Freezing;
+
+impl Serde for Freezing {
+    fn encode(&self, out: &mut Vec<u8>) -> Result<(), SerdeError> {
+        out.extend(b"read");
+        Ok(())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, SerdeError> {
+        if bytes == b"freeze" {
+            block_for(Duration::from_secs(1));
+        }
+        Ok(Self)
+    }
+}
+
+#[test]
+fn a_global_table_drops_a_key_that_was_deleted_while_its_instance_was_frozen() {
+    let world = World::start();
+    world.create("lines", 1);
+    let admin = Admin::new(world.transport.clone(), DEADLINE);
+    let configs = [("delete.retention.ms".to_owned(), "0".to_owned())];
+    world.runtime.block_on(admin.create_topic("rows", Some(1), Some(1), &configs)).unwrap();
+    let write = |key: &str, value: &str| {
+        world.runtime.block_on(async {
+            let mut producer = Producer::new(world.transport.clone(), ProducerOptions::default()).await.unwrap();
+            let (key, value) = (Some(key.as_bytes()), Some(value.as_bytes()));
+            producer.send(ProducerRecord { topic: "rows", key, value, ..Default::default() }).await.unwrap();
+            producer.finish().await.unwrap();
+        });
+    };
+    write("a", "plain");
+    let builder = StreamsBuilder::new();
+    let _rows = builder.global_table::<String, Freezing>("rows", "rows");
+    builder.stream::<Option<String>, String>("lines").for_each(|_, _| {});
+    let config = world.config(world.states.path()).set("metadata.max.age.ms", 100);
+    let streams = KafkaStreams::start(builder.build().unwrap(), config).unwrap();
+    let wait_for = |expected: &[&str]| {
+        wait_until("the table has exactly these keys", || {
+            streams
+                .store_rows::<String, Freezing>("rows")
+                .is_ok_and(|rows| rows.iter().map(|(key, _)| key).eq(expected))
+        });
+    };
+    wait_for(&["a"]);
+    // This leaves what compaction would leave.
+    world.runtime.block_on(admin.delete_records("rows", 0, 1)).unwrap();
+    write("b", "freeze");
+    wait_for(&["b"]);
+    write("c", "plain");
+    wait_for(&["b", "c"]);
+    streams.close().unwrap();
 }
