@@ -6,13 +6,14 @@ use super::pointer::Pointer;
 use serde_json::value::RawValue;
 
 /// The first of `pointers` whose JSON text satisfies `is_match`.
-fn find(root: &RawValue, pointers: &[&'static str], is_match: fn(&str) -> bool) -> Option<&'static str> {
+fn find(root: &RawValue, pointers: &[&'static str], is_match: impl Fn(&str) -> bool) -> Option<&'static str> {
     let value = |pointer: &str| Pointer::parse(pointer).ok()?.find(root);
     pointers.iter().copied().find(|pointer| value(pointer).is_some_and(|value| is_match(value.get())))
 }
 
 fn is_set(json: &str) -> bool {
-    !matches!(json, "null" | "false" | "0" | "\"\"" | "[]" | "{}")
+    let content = json.trim_matches(|letter: char| letter.is_whitespace() || "[]{}\"".contains(letter));
+    !matches!(content, "" | "null" | "false" | "0")
 }
 
 /// Whether a body reports a failure.
@@ -21,9 +22,9 @@ pub(super) fn is_error(root: &RawValue) -> bool {
         || find(root, &["/ok", "/success", "/status"], |json| matches!(json, "false" | "\"error\"")).is_some()
 }
 
-/// Whether a body states that it is incomplete.
-pub(super) fn has_more(root: &RawValue) -> bool {
-    find(root, &["/has_more", "/hasMore"], |json| json == "true").is_some()
+/// The pointer to a member which states that the body is incomplete.
+pub(super) fn more_flag(root: &RawValue) -> Option<&'static str> {
+    find(root, &["/has_more", "/hasMore"], |json| json == "true")
 }
 
 /// The pointer to a member that seems to lead to a further page.
@@ -37,6 +38,26 @@ pub(super) fn next_page(root: &RawValue) -> Option<&'static str> {
         "/@odata.nextLink",
         "/links/next",
         "/paging/next",
+        "/_links/next",
+        "/meta/next_page",
+        "/meta/next_cursor",
+        "/meta/next_token",
+        "/pagination/next",
+        "/pagination/next_page",
+        "/pagination/next_cursor",
+        "/response_metadata/next_cursor",
     ];
-    find(root, &pointers, is_set)
+    find(root, &pointers, is_set).or_else(|| more_flag(root))
+}
+
+/// The pointer to a total which shows that a first page with `count` records is not the only one.
+pub(super) fn larger_total(root: &RawValue, count: u64) -> Option<&'static str> {
+    let pages = ["/total_pages", "/totalPages", "/meta/total_pages", "/meta/last_page", "/pagination/total_pages"];
+    let records =
+        ["/total_count", "/totalCount", "/totalResults", "/meta/total", "/meta/total_count", "/pagination/total"];
+    let exceeds = |limit: u64| move |json: &str| json.parse::<u64>().is_ok_and(|total| total > limit);
+    find(root, &pages, exceeds(1))
+        .or_else(|| find(root, &records, exceeds(count)))
+        // A body that is itself the record may have a sum of this name.
+        .or_else(|| find(root, &["/total"], exceeds(count)).filter(|_| count > 1))
 }

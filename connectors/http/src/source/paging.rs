@@ -76,7 +76,7 @@ impl Window {
     /// The first half of the window, if `page` may be truncated and no further page can be requested.
     pub(super) fn halved(&self, position: &Position, page: &Page<'_>) -> Result<Option<Position>, BodyError> {
         let is_truncated = self.is_unpaged(position, page)
-            && (self.size == Some(page.count) || page.root.is_some_and(hints::has_more));
+            && (self.size == Some(page.count) || page.root.and_then(hints::more_flag).is_some());
         let Some((start, end)) = self.bounds(position, page.now).filter(|_| is_truncated) else { return Ok(None) };
         let length = end.saturating_sub(start);
         if length <= MIN_WINDOW_MS {
@@ -85,15 +85,24 @@ impl Window {
         Ok(Some(Position { window_end: Some(start + (length / 2).max(MIN_WINDOW_MS)), ..position.clone() }))
     }
 
-    /// The pointer to a further page that is not followed.
+    /// Where a window's first page announces a further one that is not followed, as with a wrong `pagination.pointer`.
     pub(super) fn unread_page(&self, position: &Position, page: &Page<'_>) -> Option<&'static str> {
-        page.root.filter(|_| page.count > 0 && self.is_unpaged(position, page)).and_then(hints::next_page)
+        let is_only_page = position.page.is_none() && matches!(self.next_page(position, page), Ok(None));
+        (is_only_page && page.count > 0 && !matches!(self.pages(), Paging::Single))
+            .then(|| page.sign_of_more().or_else(|| hints::larger_total(page.root?, page.count)))?
     }
 
     /// The position of the window's next page, unless `page` is its last.
     fn next_page(&self, position: &Position, page: &Page<'_>) -> Result<Option<Position>, BodyError> {
         let within = Position { at: position.page.clone(), ..Position::default() };
-        let next = self.pages().next(&within, page)?.filter(|next| within.at.as_ref() != Some(next));
+        let next = match *self.pages() {
+            // A server may limit its pages to fewer records than were requested.
+            Paging::Page { first, size: Some(_) } if page.sign_of_more().is_some() => {
+                Paging::Page { first, size: None }.next(&within, page)?
+            }
+            _ => self.pages().next(&within, page)?,
+        };
+        let next = next.filter(|next| within.at.as_ref() != Some(next));
         let window_end = self.bounds(position, page.now).map(|(_, end)| end);
         Ok(next.map(|next| Position { at: position.at.clone(), page: Some(next), window_end, ..Position::default() }))
     }
@@ -115,6 +124,13 @@ pub(super) struct Page<'a> {
     pub now: i64,
     /// Parameter of the URL that holds a secret: it is never part of a position, which is stored.
     pub secret: Option<&'a str>,
+}
+
+impl Page<'_> {
+    /// Where the response announces a further page.
+    fn sign_of_more(&self) -> Option<&'static str> {
+        link(self.headers).map(|_| "its Link header").or_else(|| hints::next_page(self.root?))
+    }
 }
 
 /// The position after a page.

@@ -402,7 +402,8 @@ impl Reader {
             secret,
         };
         if let Paging::Window(window) = &settings.paging {
-            if found.missing && found.root.is_some_and(hints::is_error) {
+            let is_error = found.root.is_some_and(hints::is_error);
+            if is_error && count == 0 {
                 return Err(BodyError::ReportedError);
             }
             if let Some(position) = window.halved(&self.position, &page)? {
@@ -410,9 +411,13 @@ impl Reader {
                 return Ok((Vec::new(), PageStep { position, more: true }));
             }
             if let Some(pointer) = window.unread_page(&self.position, &page) {
-                let cause =
-                    format!("names a further page at {pointer}, which was not read; set pagination.window.pages");
+                let cause = format!(
+                    "names a further page at {pointer}, which was not read; check pagination.window.pages and pagination.pointer"
+                );
                 self.report_incomplete("pagination.window.pages", &cause);
+            } else if is_error {
+                // The error may be permanent, or a part of the data, so a repetition might never end.
+                self.report_incomplete("url", "reports an error, so its records may be incomplete");
             } else if found.missing {
                 self.report_incomplete("record.pointer", "has no list at record.pointer, and was treated as empty");
             }

@@ -214,6 +214,21 @@ fn a_page_that_a_window_does_not_follow_is_reported() {
 }
 
 #[test]
+fn a_total_beyond_the_only_page_of_a_window_is_reported() {
+    for (members, problems) in [
+        (r#""total":3"#, 1),
+        (r#""meta":{"total_pages":2}"#, 1),
+        (r#""pagination":{"total":3}"#, 1),
+        (r#""total":2,"total_pages":1"#, 0),
+    ] {
+        let server = Server::start(move |_, _| Reply::new(200, format!(r#"{{"items":[1,2],{members}}}"#)));
+        let mut run = run(OWN, &server.url, &WINDOWS, &Offsets::default()).unwrap();
+        run.take_texts(2);
+        assert_eq!(run.context.problems().len(), problems, "{members}");
+    }
+}
+
+#[test]
 fn a_window_is_repeated_after_an_error_with_status_200() {
     let server = Server::start(|received, before| match before {
         0 => Reply::new(200, r#"{"error":"busy"}"#),
@@ -223,6 +238,38 @@ fn a_window_is_repeated_after_an_error_with_status_200() {
     let mut run = run(OWN, &server.url, &WINDOWS, &Offsets::default()).unwrap();
     assert_eq!(run.take_texts(2), ["0", "16"]);
     assert!(run.context.problems()[0].text.contains("offset 8000 has no list"));
+}
+
+#[test]
+fn an_error_repeats_a_window_without_records_and_is_reported_otherwise() {
+    let server = Server::start(|received, before| match before {
+        0 => Reply::new(200, r#"{"items":null,"errors":[{"message":"busy"}]}"#),
+        1 => Reply::new(200, r#"{"items":[],"success":false}"#),
+        3 => Reply::new(200, r#"{"items":[ ],"errors":[ ]}"#),
+        4 => Reply::new(200, r#"{"items":[16],"errors":["a shard failed"]}"#),
+        _ => Reply::new(200, format!(r#"{{"items":[{}]}}"#, number(received, "from").unwrap())),
+    });
+    let mut run = run(OWN, &server.url, &WINDOWS, &Offsets::default()).unwrap();
+    assert_eq!(run.take_texts(3), ["0", "16", "24"]);
+    assert!(run.context.problems()[0].text.contains("offset 16000 reports an error"));
+}
+
+#[test]
+fn a_window_continues_after_a_page_that_the_server_has_limited() {
+    let server = paged_windows(false);
+    let keys = [WINDOWS.as_slice(), &[("pagination.window.pages", "page"), ("pagination.size", "100")]].concat();
+    let mut run = run(OWN, &server.url, &keys, &Offsets::default()).unwrap();
+    assert_eq!(format!("[{}]", run.take_texts(16).join(",")), list(0, 16));
+    assert_eq!(run.context.problems(), []);
+}
+
+#[test]
+fn a_wrong_pointer_to_the_next_page_of_a_window_is_reported() {
+    let server = paged_windows(false);
+    let keys = [WINDOWS.as_slice(), &[("pagination.window.pages", "cursor"), ("pagination.pointer", "/nxt")]].concat();
+    let mut run = run(OWN, &server.url, &keys, &Offsets::default()).unwrap();
+    run.take_texts(6);
+    assert!(run.context.problems()[0].text.contains("offset 0 names a further page at /next"));
 }
 
 #[test]
