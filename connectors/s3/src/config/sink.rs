@@ -50,6 +50,9 @@ pub(crate) struct ObjectSettings {
     pub write: WriteOptions,
     /// Whether an unconditional write first looks for an object of another topic, because transforms may give both one name.
     pub checks_topic: bool,
+    /// Whether a write is first tried on the condition that its object is new. That also finds one that another task
+    /// writes at the same time.
+    pub tries_condition: bool,
     /// Whether objects are tagged with their range of records.
     pub range_tags: bool,
     /// Whether an object is written without those tags if the store rejects them.
@@ -107,6 +110,7 @@ fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettin
         store: store.settings(),
         objects: ObjectSettings {
             checks_topic: has_transforms(config),
+            tries_condition: objects.conditional,
             write: write_options(objects),
             range_tags: objects.tagging,
             ignore_tagging_errors: objects.on_tagging_error.eq_ignore_ascii_case("ignore"),
@@ -199,11 +203,13 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
         spill_directory: PathBuf::new(),
         threads: uploads.threads.max(1) as usize,
     };
+    let checks_topic = has_transforms(config) && !settings.latest_only;
     Ok(SinkSettings {
         store: store.settings(),
         objects: ObjectSettings {
             write: WriteOptions { encryption, ..WriteOptions::default() },
-            checks_topic: has_transforms(config) && !settings.latest_only,
+            checks_topic,
+            tries_condition: checks_topic,
             range_tags: false,
             ignore_tagging_errors: false,
             part_size: store.part_size.max(0) as usize,

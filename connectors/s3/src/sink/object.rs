@@ -242,16 +242,20 @@ impl Object {
         write: &dyn Fn(&WriteOptions) -> StoreResult<()>,
     ) -> StoreResult<bool> {
         let conditional = options.only_new;
+        // Fails for an object of another topic. Any other one is overwritten.
+        let check_topic = || self.exists_if_readable(attempts, same).map(drop);
         if !conditional && self.bucket.settings.checks_topic {
-            // Fails for an object of another topic. Any other one is overwritten.
-            self.exists_if_readable(attempts, same)?;
+            check_topic()?;
         }
+        options.only_new = self.bucket.settings.tries_condition;
         let lacks_conditional_writes = &self.bucket.lacks_conditional_writes;
-        if conditional && !lacks_conditional_writes.load(Ordering::Relaxed) {
+        if options.only_new && !lacks_conditional_writes.load(Ordering::Relaxed) {
             match attempts.persist(|| write(&options)) {
                 Err(error) if error.is_not_implemented() => {}
                 Err(error) if error.is_existing() => {
-                    if self.exists(attempts, same)? {
+                    if !conditional {
+                        check_topic()?;
+                    } else if self.exists(attempts, same)? {
                         return Ok(false);
                     }
                     options.only_new = false;
@@ -261,7 +265,7 @@ impl Object {
         }
         // If the store lacks conditional writes, compare before writing.
         let emulated = mem::take(&mut options.only_new);
-        if emulated && self.exists_if_readable(attempts, same)? {
+        if emulated && conditional && self.exists_if_readable(attempts, same)? {
             return Ok(false);
         }
         attempts.persist(|| write(&options))?;

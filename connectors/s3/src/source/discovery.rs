@@ -85,6 +85,7 @@ impl Discovery {
             }
             let sort_key = (selected.order, object.key.clone());
             let (_, lane) = self.lane(settings, &selected.lane, context)?;
+            bucket.health.note_order(&selected.topic, lane);
             let Some(priority) = lane.observe(&sort_key, &object) else { continue };
             if self.is_young(object.modified, now) {
                 // A long listing of a busy bucket always finds objects written since it began. Only those of the last

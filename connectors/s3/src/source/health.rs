@@ -1,8 +1,12 @@
 //! What a source task reports in the connector's health.
 
+use super::lane::Lane;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SourceTaskContext};
 use levada_s3::Observer;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 /// A restore has sent the records of a partition in another order than they had.
 const REORDERED: DiagnosticKind = DiagnosticKind::new("restore_reordered", Impact::WrongData);
@@ -10,7 +14,20 @@ const REORDERED: DiagnosticKind = DiagnosticKind::new("restore_reordered", Impac
 /// The task's current problems. The context takes them only as a whole.
 pub(super) struct Health {
     context: Arc<dyn SourceTaskContext>,
-    problems: Mutex<[Option<Diagnostic>; 4]>,
+    problems: Mutex<Problems>,
+}
+
+#[derive(Default)]
+struct Problems {
+    slots: [Option<Diagnostic>; 3],
+    /// By topic.
+    reordered: BTreeMap<String, Diagnostic>,
+}
+
+impl Problems {
+    fn list(&self) -> Vec<Diagnostic> {
+        self.slots.iter().flatten().chain(self.reordered.values()).cloned().collect()
+    }
 }
 
 impl Health {
@@ -39,20 +56,26 @@ impl Health {
         self.set(2, (missed > 0).then_some(gap));
     }
 
-    /// Reports that a restore has read an object whose records may belong between those of earlier ones.
-    pub(super) fn set_reordered(&self, topic: &str, key: &str) {
+    /// Reports the topic of a lane that was restored out of order, in this run or an earlier one.
+    pub(super) fn note_order(&self, topic: &str, lane: &Lane) {
+        let Some(key) = &lane.reordered else { return };
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        if problems.reordered.contains_key(topic) {
+            return;
+        }
         let report = Diagnostic::note(format!(
             "topic {topic} may be restored out of order, because the sink wrote a partition to several objects at once, such as \
              {key}. A delete or an old value can then follow a newer value; check the topic if its keys matter"
         ));
-        self.set(3, Some(report.with_kind(REORDERED).with_topic(topic)));
+        problems.reordered.insert(topic.to_owned(), report.with_kind(REORDERED).with_topic(topic));
+        self.context.set_diagnostics(problems.list());
     }
 
     fn set(&self, slot: usize, problem: Option<Diagnostic>) {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
-        if problems[slot] != problem {
-            problems[slot] = problem;
-            self.context.set_diagnostics(problems.iter().flatten().cloned().collect());
+        if problems.slots[slot] != problem {
+            problems.slots[slot] = problem;
+            self.context.set_diagnostics(problems.list());
         }
     }
 }

@@ -4,7 +4,7 @@
 //! below the watermark is recognized by its modification time. That time can be old, because S3 dates a multipart upload
 //! by its start, so each listing is also compared with a [`Checksum`] of the objects below the watermark.
 
-use crate::selection::hash;
+use crate::selection::{Selected, hash};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
 use levada_s3::Listed;
 use serde_json::{Value as Json, json};
@@ -79,6 +79,10 @@ pub(super) struct Lane {
     surplus: Option<u64>,
     /// The number of late objects that could not be identified.
     pub missed: u64,
+    /// In a restore, a lower bound of the end offset of the finished objects.
+    restored_end_offset: i64,
+    /// In a restore, the first object whose records may belong between those of earlier ones.
+    pub reordered: Option<String>,
     /// The object that is being read.
     pub current: Option<Current>,
 }
@@ -150,6 +154,15 @@ impl Lane {
         }
     }
 
+    /// Notes whether a restored object overlaps earlier ones. Objects have no offsets but their first, so they cannot be merged.
+    pub(super) fn check_order(&mut self, key: &str, selected: &Selected, records: u64) {
+        // Transaction markers and compaction can hide an overlap, and nulls are always written beside the values.
+        if selected.tombstones || selected.order < self.restored_end_offset {
+            self.reordered.get_or_insert_with(|| key.to_owned());
+        }
+        self.restored_end_offset = selected.order.saturating_add_unsigned(records).max(self.restored_end_offset);
+    }
+
     /// Marks an object as finished.
     pub(super) fn finish(&mut self, sort_key: SortKey, object: &Listed) {
         self.current = None;
@@ -192,6 +205,12 @@ impl Lane {
         if self.missed > 0 {
             offset.insert("missed".to_owned(), json!(self.missed));
         }
+        if self.restored_end_offset > 0 {
+            offset.insert("endOffset".to_owned(), json!(self.restored_end_offset));
+        }
+        if let Some(key) = &self.reordered {
+            offset.insert("reordered".to_owned(), json!(key));
+        }
         offset
     }
 
@@ -216,6 +235,8 @@ impl Lane {
             expected: offset.get("checksum").and_then(checksum).filter(|_| newest.is_some()),
             newest: newest.unwrap_or_default(),
             missed: number("missed").unwrap_or(0),
+            restored_end_offset: offset.get("endOffset").and_then(Json::as_i64).unwrap_or(0),
+            reordered: offset.get("reordered").and_then(Json::as_str).map(str::to_owned),
             current: current(),
             ..Self::default()
         }

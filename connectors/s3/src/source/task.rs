@@ -15,7 +15,6 @@ use levada_connector_api::{
 };
 use levada_formats::ValueSize;
 use std::{
-    collections::HashMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -35,8 +34,6 @@ struct Running {
     bucket: Bucket,
     discovery: Discovery,
     reading: Option<Reading>,
-    /// For each lane of a restore, a lower bound of the end offset of its finished objects.
-    restored_ends: HashMap<String, i64>,
     /// When the bucket is listed again.
     next_listing: Instant,
 }
@@ -53,15 +50,7 @@ impl SourceTask for S3SourceTask {
         let settings = Arc::new(SourceSettings::read(self.dialect, &config)?);
         let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
         let (discovery, next_listing) = (Discovery::default(), Instant::now());
-        self.running = Some(Running {
-            settings,
-            context,
-            bucket,
-            discovery,
-            reading: None,
-            restored_ends: HashMap::new(),
-            next_listing,
-        });
+        self.running = Some(Running { settings, context, bucket, discovery, reading: None, next_listing });
         Ok(())
     }
 
@@ -157,7 +146,7 @@ impl Running {
                     batch.records.push(record);
                 }
                 Ok(None) => {
-                    self.check_order(&reading);
+                    self.check_order(&reading)?;
                     let end = self.finished(&reading.candidate)?;
                     let after = batch.records.len();
                     batch.checkpoints.extend(end.checkpoints.into_iter().map(|end| Checkpoint { after, ..end }));
@@ -190,18 +179,15 @@ impl Running {
         Ok(Some(batch))
     }
 
-    /// Reports a restored object that overlaps earlier ones. Objects have no offsets but their first, so they cannot be merged.
-    fn check_order(&mut self, finished: &Reading) {
+    /// Reports a restored object that overlaps earlier ones.
+    fn check_order(&mut self, finished: &Reading) -> Result<()> {
         let Candidate { object, selected } = &finished.candidate;
-        if !matches!(self.settings.selection, Selection::Restore { .. }) {
-            return;
+        if matches!(self.settings.selection, Selection::Restore { .. }) {
+            let (_, lane) = self.discovery.lane(&self.settings, &selected.lane, &*self.context)?;
+            lane.check_order(&object.key, selected, finished.current.records);
+            self.bucket.health.note_order(&selected.topic, lane);
         }
-        let end = self.restored_ends.entry(selected.lane.clone()).or_default();
-        // Transaction markers and compaction can hide an overlap, and nulls are always written beside the values.
-        if selected.tombstones || selected.order < *end {
-            self.bucket.health.set_reordered(&selected.topic, &object.key);
-        }
-        *end = selected.order.saturating_add_unsigned(finished.current.records).max(*end);
+        Ok(())
     }
 
     /// Marks an object as finished, and returns the checkpoint.

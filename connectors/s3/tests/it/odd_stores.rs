@@ -3,7 +3,7 @@
 use crate::{
     proxy::{Fault, Proxy},
     sink::{commit_until, partition, start},
-    store::{Bucket, confluent, numbered},
+    store::{Bucket, aiven, confluent, numbered},
 };
 use levada_connector_api::{
     Config, ConnectorError, ErrorKind, Problem, Severity, Value,
@@ -209,4 +209,34 @@ fn a_customer_key_is_not_sent_with_another_kind_of_encryption() {
     run.put(&numbered(0..3)).unwrap();
     commit_until(&mut run, &mut group, &[(0, 3)]);
     run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn aivens_sink_keeps_an_object_of_another_topic_that_appears_after_its_lookup() {
+    let bucket = Bucket::new();
+    let proxy = Proxy::by_head(&bucket, |head, again| match () {
+        () if head.starts_with("HEAD") && again == 0 => Fault::Rejected(404, "NotFound"),
+        () if head.starts_with("HEAD") => Fault::Respond("ETag: \"e\"\r\nx-amz-meta-connect-topic: other\r\n", ""),
+        () => Fault::None,
+    });
+    let write = |url: &str, value: &str| {
+        let keys = [("aws.s3.endpoint", url), ("transforms", "route"), ("format.output.type", "jsonl")];
+        let config = bucket.aiven(&[&keys[..], &[("file.compression.type", "none")]].concat());
+        let mut run = start(&mut *aiven(), config, &GroupOffsets::new());
+        let mut group = GroupOffsets::new();
+        let result = run.put(&[record("t", 0, 0, Value::string(value))]).and_then(|()| {
+            eventually(|| match run.commit(&mut group) {
+                Ok(()) => group.get(&partition(0)).is_some_and(|known| known.0 == 1).then_some(Ok(())),
+                failed => Some(failed),
+            })
+        });
+        run.stop();
+        result
+    };
+    write(&bucket.url(), "first").unwrap();
+    write(&bucket.url(), "replayed").unwrap();
+    let error = write(&proxy.url(), "colliding").unwrap_err();
+    assert!(error.message.contains("has records of topic other"), "{error}");
+    assert_eq!(bucket.lines(), [r#"{"value":"replayed"}"#]);
 }

@@ -218,15 +218,18 @@ fn a_restore_reads_late_and_overwritten_objects() {
 fn a_restore_reports_objects_whose_records_were_interleaved() {
     let overlaps = |second: &str, body: &str| {
         let bucket = Bucket::new();
-        for (name, body) in [("p/t_0_0.txt", "a\nb\n"), (second, body)] {
+        let (keys, offsets) = ([("format.class", "StringFormat"), ("file.delim", "_")], Offsets::default());
+        // Each object is read by another run.
+        [("p/t_0_0.txt", "a\nb\n"), (second, body), ("p/t_1_0.txt", "d\n")].map(|(name, body)| {
             assert_eq!(bucket.request("PUT", &format!("/topics/t/{name}"), body.as_bytes()).0, 200);
-        }
-        let keys = [("format.class", "StringFormat"), ("file.delim", "_")];
-        let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
-        read(&mut run, 3);
-        run.context.problems().iter().any(|problem| problem.text.contains("out of order"))
+            let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &offsets).unwrap();
+            read(&mut run, body.lines().count());
+            let is_reported = run.context.problems().iter().any(|problem| problem.text.contains("out of order"));
+            run.stop();
+            is_reported
+        })
     };
-    assert!(!overlaps("p/t_0_2.txt", "c\n"));
-    assert!(overlaps("q/t_0_1.txt", "c\n"));
-    assert!(overlaps("tombstone/t_0_2.keys.json", "\"key\"\n"));
+    assert_eq!(overlaps("p/t_0_2.txt", "c\n"), [false; 3]);
+    assert_eq!(overlaps("q/t_0_1.txt", "c\n"), [false, true, true]);
+    assert_eq!(overlaps("tombstone/t_0_2.keys.json", "\"key\"\n"), [false, true, true]);
 }
