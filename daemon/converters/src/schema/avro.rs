@@ -10,6 +10,12 @@ use levada_registry::{Content, SchemaType};
 /// Avro, mapped as Confluent's `AvroData` maps it.
 pub(crate) struct AvroFormat {
     mapping: AvroMapping,
+    rejects_trailing_data: bool,
+}
+
+struct AvroReader {
+    schema: AvroSchema,
+    rejects_trailing_data: bool,
 }
 
 impl Format for AvroFormat {
@@ -28,7 +34,8 @@ impl Format for AvroFormat {
             keep_nulls: flag("ignore.default.for.nullables", usual.keep_nulls)?,
             ..usual
         };
-        Ok(Self { mapping })
+        // Confluent's default is false, with which a wrong schema id can yield wrong values.
+        Ok(Self { mapping, rejects_trailing_data: flag("avro.fail.on.trailing.data", true)? })
     }
 
     fn schema(&self, schema: Option<&Schema>) -> Result<(Content, Option<String>), ConvertError> {
@@ -51,10 +58,11 @@ impl Format for AvroFormat {
 
     fn reader(&self, known: &Known) -> Result<Box<dyn ReadValue>, ConvertError> {
         let avro = AvroSchema::parse(&known.content.schema, &known.used(), self.mapping)?;
-        Ok(Box::new(match known.version {
+        let schema = match known.version {
             Some(version) => avro.with_version(version),
             None => avro,
-        }))
+        };
+        Ok(Box::new(AvroReader { schema, rejects_trailing_data: self.rejects_trailing_data }))
     }
 }
 
@@ -68,15 +76,21 @@ impl WriteValue for AvroPlan {
     }
 }
 
-impl ReadValue for AvroSchema {
+impl ReadValue for AvroReader {
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError> {
         // A top-level bytes value has no length prefix.
-        let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::read(self, bytes)? };
-        Ok(SchemaAndValue { schema: self.connect(), value })
+        let (value, left) =
+            if self.schema.is_bytes() { (Value::Bytes(bytes), 0) } else { self.schema.read_prefix(bytes)? };
+        if left > 0 && self.rejects_trailing_data {
+            return Err(ConvertError::new(format!(
+                "{left} bytes remain after the value, so its schema may be wrong; avro.fail.on.trailing.data=false ignores them"
+            )));
+        }
+        Ok(SchemaAndValue { schema: self.schema.connect(), value })
     }
 
     fn pick(&self, bytes: Bytes, picker: &mut Picker<'_>) -> Option<SchemaAndValue> {
-        let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::pick(self, bytes, picker)? };
-        Some(SchemaAndValue { schema: picker.reads_any().then(|| self.connect()).flatten(), value })
+        let value = if self.schema.is_bytes() { Value::Bytes(bytes) } else { self.schema.pick(bytes, picker)? };
+        Some(SchemaAndValue { schema: picker.reads_any().then(|| self.schema.connect()).flatten(), value })
     }
 }

@@ -146,7 +146,7 @@ static COMMON: [Row; 34] = [
     ),
 ];
 
-static AVRO: [Row; 6] = [
+static AVRO: [Row; 7] = [
     (
         "connect.meta.data",
         Type::Boolean,
@@ -167,6 +167,7 @@ static AVRO: [Row; 6] = [
     ),
     ("allow.optional.map.keys", Type::Boolean, Some("false"), "Whether maps whose keys may be null are Avro maps."),
     ("flatten.singleton.unions", Type::Boolean, Some("true"), "Whether a union of one type is that type."),
+    ("avro.fail.on.trailing.data", Type::Boolean, Some("true"), "Whether bytes after a value are an error."),
     ("discard.type.doc.default", Type::Boolean, Some("false"), "Accepted without effect."),
 ];
 

@@ -325,6 +325,22 @@ fn json_schema_rejects_a_time_in_another_unit() {
 }
 
 #[test]
+fn avro_follows_chained_renames_and_rejects_a_time_for_a_timestamp() {
+    let avro = format::<AvroFormat>(&[]);
+    let renamed = json!({"type": "record", "name": "R", "fields": [
+        {"name": "b", "aliases": ["a"], "type": "int"}, {"name": "c", "aliases": ["b"], "type": "int"}]});
+    for [first, second] in [["a", "b"], ["b", "c"]] {
+        let fields = [first, second].map(|name| json!({"field": name, "type": "int32"}));
+        let given = connect(json!({"type": "struct", "fields": fields}), json!({first: 1, second: 2}));
+        assert_eq!(write(&avro, &renamed.to_string(), &given).unwrap(), [2, 4]);
+    }
+    let time = connect(json!({"type": "int64", "name": "io.debezium.time.MicroTime"}), json!(1));
+    let written = |logical: &str| write(&avro, &json!({"type": "long", "logicalType": logical}).to_string(), &time);
+    assert_eq!(written("time-micros").unwrap(), [2]);
+    assert_rejected(written("timestamp-micros"), "since midnight");
+}
+
+#[test]
 fn avro_fills_a_renamed_field_by_its_alias() {
     let registered = json!({"type": "record", "name": "R", "fields": [
         {"name": "new", "aliases": ["old"], "type": "int", "default": 0},
@@ -351,4 +367,44 @@ fn avro_keeps_enum_defaults_attributes_and_map_entries() {
         written.as_object_mut().unwrap().retain(|key, _| !key.starts_with("connect."));
         assert_eq!(written, original);
     }
+}
+
+#[test]
+fn avro_writes_a_record_to_its_own_branch_of_a_union() {
+    let avro = format::<AvroFormat>(&[]);
+    let event = |name: &str, aliases: &[&str], id: &str| json!({"type": "record", "name": name, "aliases": aliases, "fields": [{"name": "id", "type": id}]});
+    let holder = |of: Json| json!({"type": "record", "name": "R", "fields": [{"name": "e", "type": of}]}).to_string();
+    let (created, deleted) = (event("a.Created", &[], "int"), event("a.Deleted", &[], "int"));
+    let in_union = read(&avro, &holder(json!([created, deleted])), &[0, 6]).unwrap();
+    let alone = read(&avro, &holder(created), &[6]).unwrap();
+    let written = |second: Json, given| write(&avro, &holder(json!([deleted, second])), given);
+    for given in [&in_union, &alone] {
+        assert_eq!(written(event("a.Opened", &["Created"], "int"), given).unwrap(), [2, 6]);
+        assert_eq!(written(event("b.Created", &[], "int"), given).unwrap(), [2, 6]);
+        assert_rejected(written(event("a.Created", &[], "string"), given), "the Avro schema wants");
+    }
+    assert_rejected(written(event("a.Refunded", &[], "int"), &in_union), "other types");
+}
+
+#[test]
+fn protobuf_rejects_an_avro_timestamp_in_another_unit() {
+    let registered = r#"syntax = "proto3"; import "google/protobuf/timestamp.proto";
+        message R { google.protobuf.Timestamp at = 1; }"#;
+    let written = |logical: &str| {
+        let field = json!({"name": "at", "type": {"type": "long", "logicalType": logical}});
+        let schema = json!({"type": "record", "name": "R", "fields": [field]}).to_string();
+        write(&format::<ProtobufFormat>(&[]), registered, &read(&format::<AvroFormat>(&[]), &schema, &[2]).unwrap())
+    };
+    assert_eq!(written("local-timestamp-millis").unwrap(), written("timestamp-millis").unwrap());
+    for logical in ["local-timestamp-micros", "timestamp-nanos"] {
+        assert_rejected(written(logical), "google.protobuf.Timestamp");
+    }
+}
+
+#[test]
+fn bytes_after_an_avro_value_are_rejected_unless_the_key_allows_them() {
+    let key = "avro.fail.on.trailing.data";
+    assert_rejected(read(&format::<AvroFormat>(&[]), r#""int""#, b"\x04\n"), key);
+    let lenient = AvroFormat::from_config(&[(key.to_owned(), "false".to_owned())].into()).unwrap();
+    assert_eq!(payload(&read(&lenient, r#""int""#, b"\x04\n").unwrap()), json!(2));
 }

@@ -25,6 +25,11 @@ fn cut() -> FormatError {
     FormatError::file("the Avro data is damaged: a value is cut off")
 }
 
+#[cold]
+fn bad_index(count: usize, of: &str) -> FormatError {
+    FormatError::file(format!("the Avro data is damaged: an index is out of range for its {of} of {count}"))
+}
+
 impl Cursor {
     /// Starts at the first byte.
     pub(super) fn new(bytes: Bytes) -> Self {
@@ -111,12 +116,15 @@ impl Cursor {
         Ok(i64::from(byte >> 1) ^ -i64::from(byte & 1))
     }
 
+    /// Inlined, it would make [`Self::long`] too large to be inlined itself.
+    #[inline(never)]
     fn long_of_several_bytes(&mut self) -> Result<i64> {
-        let mut number = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
+        let (mut number, rest) = (0_u64, self.rest());
+        for index in 0..10_usize {
+            let (byte, shift) = (*rest.get(index).ok_or_else(cut)?, index * 7);
             number |= u64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 && (shift < 63 || byte <= 1) {
+                self.at += index + 1;
                 return Ok((number >> 1) as i64 ^ -((number & 1) as i64));
             }
         }
@@ -142,9 +150,7 @@ impl Cursor {
     #[inline]
     pub(super) fn index(&mut self, count: usize, of: &str) -> Result<usize> {
         let index = usize::try_from(self.long()?).ok().filter(|index| *index < count);
-        index.ok_or_else(|| {
-            FormatError::file(format!("the Avro data is damaged: an index is out of range for its {of} of {count}"))
-        })
+        index.ok_or_else(|| bad_index(count, of))
     }
 
     /// The next `length` bytes, shared.

@@ -20,6 +20,8 @@ pub(super) struct Node {
     pub default: Option<Value>,
     /// The former names of this field.
     pub aliases: Vec<String>,
+    /// The former full names of its type.
+    pub type_aliases: Arc<[String]>,
 }
 
 #[derive(Debug)]
@@ -83,12 +85,16 @@ impl AvroSchema {
 
     /// Reads a single value that spans all of `bytes`.
     pub fn read(&self, bytes: Bytes) -> Result<Value> {
-        let mut cursor = Cursor::new(bytes);
-        let value = self.0.value(&mut cursor)?;
-        match cursor.left() {
-            0 => Ok(value),
-            left => Err(FormatError::file(format!("{left} bytes remain after the value"))),
+        match self.read_prefix(bytes)? {
+            (value, 0) => Ok(value),
+            (_, left) => Err(FormatError::file(format!("{left} bytes remain after the value"))),
         }
+    }
+
+    /// Reads the value at the start of `bytes`, and returns it with the number of bytes that remain.
+    pub fn read_prefix(&self, bytes: Bytes) -> Result<(Value, usize)> {
+        let mut cursor = Cursor::new(bytes);
+        Ok((self.0.value(&mut cursor)?, cursor.left()))
     }
 
     /// As [`Self::read`], but builds only what `picker` reads. After `None`, [`Self::read`] has the value or the error.
@@ -117,6 +123,12 @@ fn is_null(cursor: &mut Cursor, null: i64) -> Result<bool> {
 }
 
 impl Node {
+    /// Whether Avro resolves a type of this name to this one: by an alias, or by the name without its namespace.
+    pub(super) fn resolves(&self, name: &str) -> bool {
+        self.type_aliases.iter().any(|alias| alias == name)
+            || self.schema.name.as_deref().is_some_and(|own| own.rsplit('.').next() == name.rsplit('.').next())
+    }
+
     /// As [`Self::value`], into a [`slot`].
     #[inline]
     fn field(&self, cursor: &mut Cursor, slot: &mut Value) -> Result<()> {

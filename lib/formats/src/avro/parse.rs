@@ -114,7 +114,7 @@ impl Mapper<'_> {
             _ => return self.union_struct(nodes, null.is_some()),
         };
         let form = Arc::new(Form::Optional(null, Arc::clone(inner)));
-        Ok(Arc::new(Node { schema: Arc::new(schema), form, default: inner.default.clone(), aliases: Vec::new() }))
+        Ok(Arc::new(Node { schema: Arc::new(schema), form, ..(**inner).clone() }))
     }
 
     fn union_struct(&mut self, nodes: Vec<Arc<Node>>, optional: bool) -> Result<Arc<Node>> {
@@ -195,7 +195,9 @@ impl Mapper<'_> {
                 (schema, Form::Fixed(*size as usize))
             }
         };
-        self.finish(schema, form, &named.attributes)
+        let mut node = self.finish(schema, form, &named.attributes)?;
+        Arc::make_mut(&mut node).type_aliases = named.aliases.as_slice().into();
+        Ok(node)
     }
 
     fn symbols(&mut self, named: &Named, symbols: &[String], default: Option<&String>) -> Result<(Schema, Form)> {
@@ -308,7 +310,13 @@ impl Mapper<'_> {
 }
 
 fn node_of(schema: Schema, form: Form) -> Arc<Node> {
-    Arc::new(Node { schema: Arc::new(schema), form: Arc::new(form), default: None, aliases: Vec::new() })
+    Arc::new(Node {
+        schema: Arc::new(schema),
+        form: Arc::new(form),
+        default: None,
+        aliases: Vec::new(),
+        type_aliases: Arc::default(),
+    })
 }
 
 /// The name of a parameter of the enum with this full name.

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{FormatError, Result, embedded_json};
 use levada_connector_api::{Schema, SchemaType, Str, Value};
-use std::{collections::HashMap, iter, sync::Arc};
+use std::{collections::HashMap, iter, mem, sync::Arc};
 
 /// The plan for one pair of an Avro schema and a Connect schema.
 #[derive(Debug)]
@@ -296,6 +296,11 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
             let fits = |(at, branch): (usize, &Arc<Node>)| Some((at as i64, step(branch, schema, mapping).ok()?));
             let mut ranked: Vec<_> = branches.iter().enumerate().collect();
             ranked.retain(|(_, branch)| !matches!(*branch.form, Form::Null));
+            // Another record might accept the struct too, but it would have another meaning.
+            let is_own = |branch: &Node| schema.name.as_deref().is_some_and(|name| branch.resolves(name));
+            if schema.kind == Struct && branches.iter().any(|branch| is_own(branch)) {
+                ranked.retain(|(_, branch)| is_own(branch));
+            }
             ranked.sort_by_key(|(_, branch)| (branch.schema.kind != schema.kind, branch.schema.name != schema.name));
             let (branch, step) = ranked.into_iter().find_map(fits).ok_or_else(|| mismatch(node, schema))?;
             What::Optional(null.unwrap_or(-1), branch, Box::new(step))
@@ -333,9 +338,15 @@ fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMappi
             own_fields.entry(name).or_insert((index, own));
         }
     }
+    // After renames from `a` to `b` and from `b` to `c`, the field `b` of a record that still has `a` is now `c`.
+    let aliases = || fields.iter().flat_map(|avro| &avro.aliases);
+    let is_older = aliases().any(|alias| own_fields.contains_key(alias) && node.schema.field(alias).is_none());
+    let has_moved = |name: &String| is_older && aliases().any(|alias| alias == name);
     let mut slots = Vec::with_capacity(fields.len());
     for (avro, field) in fields.iter().zip(&node.schema.fields) {
-        if let Some(&(index, own)) = iter::once(&field.name).chain(&avro.aliases).find_map(|name| own_fields.get(name))
+        let preferred = avro.aliases.iter().filter(|_| has_moved(&field.name));
+        if let Some(&(index, own)) =
+            preferred.chain(iter::once(&field.name)).chain(&avro.aliases).find_map(|name| own_fields.get(name))
         {
             let step = step(avro, &own.schema, mapping).map_err(|error| error.in_path(&own.name))?;
             slots.push(Slot::Field(index, Str::from(own.name.as_str()), step));
@@ -356,18 +367,28 @@ fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMappi
     Ok(slots)
 }
 
-/// The branches of a union in the order of the struct's fields: by their names, or by position if a name differs.
+/// The branches of a union in the order of the struct's fields: each by its name or alias, or else by its position.
 fn union(node: &Node, branches: &[Arc<Node>], schema: &Schema, mapping: AvroMapping) -> Result<What> {
     let null = branches.iter().position(|branch| matches!(*branch.form, Form::Null)).map(|at| at as i64);
     let others = branches.iter().enumerate().filter(|(_, branch)| !matches!(*branch.form, Form::Null));
     let others: Vec<(usize, &Arc<Node>)> = others.collect();
+    let other_types = || FormatError::record("the record's union has other types than that of the Avro schema");
     if others.len() != schema.fields.len() {
-        return Err(FormatError::record("the record's union has other types than that of the Avro schema"));
+        return Err(other_types());
     }
-    let named = |name: &str| others.get(node.schema.fields.iter().position(|field| field.name == name)?).copied();
-    let by_name: Option<Vec<_>> = schema.fields.iter().map(|field| named(&field.name)).collect();
+    let mut is_taken = vec![false; others.len()];
     let mut steps = Vec::with_capacity(others.len());
-    for (field, (at, branch)) in schema.fields.iter().zip(by_name.unwrap_or(others)) {
+    for (position, field) in schema.fields.iter().enumerate() {
+        let by_type = || {
+            let name = field.schema.name.as_deref()?;
+            iter::once(position).chain(0..others.len()).find(|index| others[*index].1.resolves(name))
+        };
+        let by_name = node.schema.fields.iter().position(|branch| branch.name == field.name);
+        let index = by_name.or_else(by_type).unwrap_or(position);
+        if mem::replace(&mut is_taken[index], true) {
+            return Err(other_types());
+        }
+        let (at, branch) = others[index];
         let inner = Schema { optional: false, ..(*field.schema).clone() };
         steps.push((at as i64, step(branch, &inner, mapping).map_err(|error| error.in_path(&field.name))?));
     }

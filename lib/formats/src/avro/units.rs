@@ -39,7 +39,9 @@ fn unit(schema: &Schema) -> Option<String> {
     if is_decimal(schema) {
         return Some(format!("a Decimal of scale {}", schema.scale().unwrap_or(0)));
     }
-    time_unit(schema).map(str::to_owned)
+    let is_time_of_day = schema.name.as_deref().is_some_and(|name| name.ends_with("Time"))
+        || schema.parameters.get(LOGICAL_TYPE).is_some_and(|logical| logical.starts_with("time-"));
+    time_unit(schema).map(|unit| if is_time_of_day { format!("{unit} since midnight") } else { unit.to_owned() })
 }
 
 /// The unit in which a date, time or timestamp is counted, by its Connect, Debezium or Avro logical type.

@@ -56,8 +56,8 @@ pub enum Kind {
 pub struct Named {
     /// The full name.
     pub name: String,
-    /// Full names.
-    pub(super) aliases: Vec<String>,
+    /// Its former full names.
+    pub aliases: Vec<String>,
     /// `doc`.
     pub doc: Option<String>,
     /// Other attributes.

@@ -2,6 +2,7 @@
 
 use crate::{ConvertError, schema::fields::Typed};
 use levada_connector_api::{Schema, SchemaType, Value, java_text, logical};
+use levada_formats::avro::time_unit;
 use levada_java::{calendar, decimal};
 use prost_reflect::{DynamicMessage, Kind, Value as Proto};
 use std::{array, borrow::Cow};
@@ -65,7 +66,12 @@ impl Logical {
     /// The values of the message's fields, from number 1; `None` if the value is not of the type of `target`.
     pub(super) fn fields(self, typed: Typed, target: &Schema) -> Option<Parts> {
         // A number with another schema name, such as Debezium's microsecond types, has a different unit.
-        if !typed.name().is_empty() && Some(typed.name()) != target.name.as_deref() {
+        // So may a number without a name, if it has one of Avro's logical types.
+        let has_other_unit = match typed.name() {
+            "" => typed.schema.and_then(time_unit).is_some_and(|unit| Some(unit) != time_unit(target)),
+            name => Some(name) != target.name.as_deref(),
+        };
+        if has_other_unit {
             return None;
         }
         let int32s = |parts: [i64; 4]| {
