@@ -1,10 +1,12 @@
 """`levada mirror` beside PostgreSQL's own subscription, between two servers with pgbench's tables.
 
 Each side gets new servers. CPU is the whole machine's, so it includes both servers and pgbench. The last part puts a relay before
-each server, which delays the bytes without limiting their rate."""
+each server, which delays the bytes without limiting their rate. Each part runs once."""
 import argparse
+import bisect
 import concurrent.futures
 import contextlib
+import functools
 import os
 import pathlib
 import subprocess
@@ -21,13 +23,21 @@ LIMIT = 900.0
 ROWS_PER_SCALE = 100_000
 CHANGES_PER_TRANSACTION = 4
 RATE = 100
-STEADY_SECONDS = 15
+STEADY_SECONDS = 12
 READS = 2000
 ROUND_TRIP_SECONDS = 0.03
 CHANGING_TABLES = 100
 LAG_SAMPLES = 10
 # Every transaction of pgbench adds the same amount to a teller and to a branch.
 IS_PARTIAL = "SELECT (SELECT sum(tbalance) FROM pgbench_tellers) <> (SELECT sum(bbalance) FROM pgbench_branches)"
+LOW_LATENCY = "mirror.commit.interval.ms=0"
+LARGE_FACTOR = 10
+# Notes the newest transaction each millisecond. Polling from Python would take much of the CPU from what is measured.
+OBSERVER = """CREATE OR REPLACE FUNCTION pg_temp.observe(seconds int) RETURNS TABLE (newest bigint, seen float8) LANGUAGE plpgsql AS $$ BEGIN
+    WHILE clock_timestamp() < now() + make_interval(secs => seconds) LOOP
+        RETURN QUERY SELECT max(id), date_part('epoch', clock_timestamp()) FROM pgbench_history;
+        PERFORM pg_sleep(0.001);
+    END LOOP; END $$"""
 
 
 def url(port: int) -> str:
@@ -74,8 +84,10 @@ class Mirror:
     def resume(self) -> None:
         self.run("mirrors", "resume", "bench")
 
+    def report_memory(self, **size: int) -> None:
+        figure("mirror", who=self.name, what="memory", **size, peak_rss_mb=round(memory_mb("VmHWM", self.node.pid)))
+
     def close(self) -> None:
-        figure("mirror", who=self.name, peak_rss_mb=round(memory_mb("VmHWM", self.node.pid)))
         self.node.stop()
 
 
@@ -88,7 +100,7 @@ def server(name: str) -> Iterator[Any]:
     open_above(home)
     # By default, a subscription waits up to 5 s before it starts a worker.
     started = postgres.Server(home / "pg", shared_buffers="512MB", max_wal_size="8GB", autovacuum="off", checkpoint_timeout="1h",
-                              wal_retrieve_retry_interval="50ms")
+                              wal_retrieve_retry_interval="50ms", track_commit_timestamp="on")
     try:
         yield started
     finally:
@@ -146,41 +158,60 @@ def catch_up(side: Side, source: Any, copy: Any, transactions: int) -> None:
            cpu_s_per_million=(machine_cpu_seconds() - cpu) / changes * 1e6)
 
 
+def latencies_ms(source: Any, observed: list[list[Any]]) -> list[float]:
+    """The time from each commit until the observer saw it, in ascending order. Both servers have the same clock."""
+    keys = [key for key, _ in observed]
+    commits = session(source, "postgres").run(
+        f"SELECT id, date_part('epoch', pg_xact_commit_timestamp(xmin)) FROM pgbench_history WHERE id > {keys[0]} AND id <= {keys[-1]}")
+    return sorted((observed[bisect.bisect_left(keys, key)][1] - committed) * 1000 for key, committed in commits)
+
+
 def steady(name: str, source: Any, copy: Any) -> None:
-    """The CPU has a run of its own, so that it does not include the reads."""
-    load = ("-n", f"-R{RATE}", f"-T{STEADY_SECONDS}")
-    cpu = machine_cpu_seconds()
-    pgbench(source, *load)
-    percent = (machine_cpu_seconds() - cpu) / STEADY_SECONDS * 100
-    writer, partial = session(source, "postgres"), 0
-    waits: list[float] = []
+    """The reads, the CPU and the latency each have a run of their own. The first also warms up."""
+    load = (source, "-n", f"-R{RATE}", f"-T{STEADY_SECONDS}")
+    partial: list[bool] = []
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        running = pool.submit(pgbench, source, *load)
-        for _ in range(READS):
-            partial += copy.run(IS_PARTIAL)[0][0]
+        running = pool.submit(pgbench, *load)
+        while len(partial) < READS and not running.done():
+            partial.append(copy.run(IS_PARTIAL)[0][0])
             time.sleep(0.002)
-        while not running.done():
-            # Spreads the commits over any interval of the other side.
-            time.sleep(len(waits) % 23 * 0.004)
-            [[key]] = writer.run("INSERT INTO pgbench_history (delta) VALUES (0) RETURNING id")
-            committed = time.monotonic()
-            wait_for_row(copy, "pgbench_history", f"id = {key}", 0.0005)
-            waits.append((time.monotonic() - committed) * 1000)
         running.result()
-    figure("mirror", who=name, what=f"{RATE} transactions/s", cpu_percent=round(percent), p50_ms=median(waits), reads=READS, partial_reads=partial)
+        cpu = machine_cpu_seconds()
+        pgbench(*load)
+        percent = (machine_cpu_seconds() - cpu) / STEADY_SECONDS * 100
+        copy.run(OBSERVER)
+        running = pool.submit(pgbench, *load)
+        waits = latencies_ms(source, copy.run(f"SELECT * FROM pg_temp.observe({STEADY_SECONDS + 1})"))
+        running.result()
+    figure("mirror", who=name, what=f"{RATE} transactions/s", cpu_percent=round(percent, 1), p50_ms=round(median(waits), 1),
+           p99_ms=round(waits[len(waits) * 99 // 100], 1), reads=len(partial), partial_reads=sum(partial))
 
 
-def compare(kind: type[Side], scale: int, transactions: int) -> None:
+@contextlib.contextmanager
+def filled_servers(scale: int) -> Iterator[tuple[Any, Any]]:
     with server("source") as source, server("target") as target:
         pgbench(source, "-i", "-IdtGvp", f"-s{scale}")
         source.sql("ALTER TABLE pgbench_history ADD id bigserial PRIMARY KEY; CHECKPOINT")
-        with contextlib.closing(kind(source, target)) as side:
-            copy = session(target, "postgres")
-            first_copy(side, source, target, scale * ROWS_PER_SCALE)
-            time.sleep(3)
-            catch_up(side, source, copy, transactions)
-            time.sleep(3)
-            steady(side.name, source, copy)
+        yield source, target
+
+
+def compare(kind: type[Side], scale: int, transactions: int) -> None:
+    with filled_servers(scale) as (source, target), contextlib.closing(kind(source, target)) as side:
+        copy = session(target, "postgres")
+        first_copy(side, source, target, scale * ROWS_PER_SCALE)
+        time.sleep(3)
+        catch_up(side, source, copy, transactions)
+        steady(side.name, source, copy)
+        if isinstance(side, Mirror):
+            side.run("mirrors", "edit", "bench", "--source-set", LOW_LATENCY, "--yes")
+            steady(f"{side.name}, {LOW_LATENCY}", source, copy)
+            side.report_memory(rows=scale * ROWS_PER_SCALE)
+
+
+def large_copy(scale: int) -> None:
+    with filled_servers(scale) as (source, target), contextlib.closing(Mirror(source, target)) as side:
+        first_copy(side, source, target, scale * ROWS_PER_SCALE)
+        side.report_memory(rows=scale * ROWS_PER_SCALE)
 
 
 def distance(tables: int) -> None:
@@ -194,19 +225,27 @@ def distance(tables: int) -> None:
         for name in names:
             wait_for_row(copy, name, "id = 10", 0.1)
         figure("mirror", what="first copy", round_trip_ms=ROUND_TRIP_SECONDS * 1000, tables=tables, seconds=time.monotonic() - began)
+        wait(lambda: copy.run("SELECT count(*) FROM levada_consistency WHERE in_step") == [[tables]], 0.1)
+        figure("mirror", what="all in step", round_trip_ms=ROUND_TRIP_SECONDS * 1000, tables=tables, seconds=time.monotonic() - began)
         changing, waits = names[:CHANGING_TABLES], []
         for key in range(-LAG_SAMPLES, 0):
             writer.run("; ".join(f"INSERT INTO {name} VALUES ({key})" for name in changing))
             committed = time.monotonic()
-            for name in changing:
-                wait_for_row(copy, name, f"id = {key}", 0.01)
+            wait_for_row(copy, changing[-1], f"id = {key}", 0.01)
+            wait(functools.partial(copy.run, " INTERSECT ".join(f"SELECT 1 FROM {name} WHERE id = {key}" for name in changing)), 0.01)
             waits.append(time.monotonic() - committed)
         figure("mirror", what="lag", round_trip_ms=ROUND_TRIP_SECONDS * 1000, tables=len(changing), p50_s=median(waits), max_s=max(waits))
+        began = time.monotonic()
+        side.run("verify", "bench", "--timeout", f"{LIMIT:.0f}s")
+        figure("mirror", what="verification", round_trip_ms=ROUND_TRIP_SECONDS * 1000, tables=tables, seconds=time.monotonic() - began)
+        side.report_memory(tables=tables)
 
 
 def main(options: argparse.Namespace) -> None:
-    for _ in range(options.runs):
+    if options.scale:
         for kind in (Subscription, Mirror) if options.peer else (Mirror,):
             compare(kind, options.scale, options.backlog)
+        if options.large:
+            large_copy(options.scale * LARGE_FACTOR)
     if options.tables:
         distance(options.tables)

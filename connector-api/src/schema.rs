@@ -50,7 +50,7 @@ pub enum SchemaType {
 }
 
 /// A schema. Shared by reference (`Arc`) between all records it describes.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 #[expect(clippy::struct_field_names, reason = "Connect's own names")]
 pub struct Schema {
     /// The type.
@@ -73,6 +73,14 @@ pub struct Schema {
     pub key_schema: Option<Arc<Schema>>,
     /// Element schema of an array, value schema of a map.
     pub value_schema: Option<Arc<Schema>>,
+}
+
+/// Records share their schemas, and `Arc` compares addresses first only for types that are `Eq`.
+impl PartialEq for Schema {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other) || self.has_equal_parts(other)
+    }
 }
 
 /// A field of a struct schema. Its index is its position in [`Schema::fields`].
@@ -141,7 +149,16 @@ impl Schema {
     }
 
     /// Index and field of that name in a struct schema.
+    #[inline]
     pub fn field(&self, name: &str) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
+    }
+
+    fn has_equal_parts(&self, other: &Self) -> bool {
+        let Self { kind, optional, default, name, version, doc, parameters, fields, key_schema, value_schema } = other;
+        (&self.kind, &self.optional, &self.default, &self.name, &self.version)
+            == (kind, optional, default, name, version)
+            && (&self.doc, &self.parameters, &self.fields) == (doc, parameters, fields)
+            && (&self.key_schema, &self.value_schema) == (key_schema, value_schema)
     }
 }

@@ -174,6 +174,12 @@ pub trait SinkTaskContext: Send + Sync {
         None
     }
 
+    /// Whether a worker of an earlier release may take over this task, as during a rolling upgrade. The task must then store
+    /// nothing that the earlier release would misread. Only built-in connectors get `true`.
+    fn has_older_workers(&self) -> bool {
+        false
+    }
+
     /// Reports a failure outside of any call, such as that of a background thread. The task stops, also while it is idle or
     /// paused, and becomes FAILED with this error; the restart policy applies.
     fn raise_error(&self, error: ConnectorError) {

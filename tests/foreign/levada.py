@@ -62,6 +62,12 @@ def wait_for(condition, timeout, what):
         time.sleep(0.05)
 
 
+def extract(archive, directory):
+    """Extracts a tar archive, with its owners if this runs as root. Debian 12's Python lacks the filters of `tarfile`."""
+    os.makedirs(directory, exist_ok=True)
+    subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
+
+
 class External:
     """A broker (and Connect worker) somebody else runs: Apache Kafka as the oracle of these suites."""
 

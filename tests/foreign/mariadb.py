@@ -13,7 +13,8 @@ class Server:
     def __init__(self, home: pathlib.Path, *options: str) -> None:
         self.port, self.home = levada.free_port(), home
         home.mkdir(parents=True, exist_ok=True)
-        self.install(home, *options)
+        # A starting server deletes the temporary tables of all others that share its tmpdir.
+        self.install(home, f"--tmpdir={home}", *options)
         self.start()
         self.sql("CREATE DATABASE copy")
 

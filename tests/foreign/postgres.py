@@ -83,7 +83,8 @@ __all__ = ["BIN", "Server"]
 def temporary_server(**settings):
     """An unfriendly server in a new directory that the user postgres can reach. Both end with the block."""
     with tempfile.TemporaryDirectory(prefix="levada-pg-") as home:
-        server = Server(home, **UNFRIENDLY | settings)
+        # Tests kill processes, never the machine, so no data needs to reach the disk.
+        server = Server(home, **UNFRIENDLY | {"fsync": "off"} | settings)
         try:
             server.sql("ALTER ROLE postgres SET statement_timeout = 0; ALTER ROLE postgres SET idle_in_transaction_session_timeout = 0")
             yield server

@@ -166,6 +166,51 @@ def test_another_key_and_an_unreadable_large_value_are_reported(daemons, pg):  #
     eventually(lambda: "could not be read" in cli(pipe.daemon, "why").stdout, True, pipe.worker)
 
 
+@pytest.mark.long
+def test_an_equal_database_copy_does_not_hide_outdated_files(daemons, pg):  # noqa: F811
+    def remarks():
+        return [one["remarks"] for one in pipe.worker.get("/v1/connectors/shop/table-changes").body]
+
+    def are_files_outdated():
+        return "its copy of copy.t is out of date" in pipe.worker.get("/v1/connectors/lake/health").text
+
+    pg.sql("CREATE DATABASE target")
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+    pipe = Pipeline(daemons(), pg)
+    sink = {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "topics": "shop.copy.t", "connection.username": "postgres",
+            "connection.url": f"jdbc:postgresql://127.0.0.1:{pg.port}/target", "insert.mode": "upsert", "primary.key.mode": "record_key",
+            "schema.evolution": "basic", "key.converter": "AvroConverter", "value.converter": "AvroConverter"}
+    pipe.expect("t", "id", [(1,)])
+    assert pipe.worker.create("copy", sink).status == 201
+    pg.sql("ALTER TABLE copy.t ADD n int NOT NULL DEFAULT 7; INSERT INTO copy.t VALUES (2)")
+    eventually(remarks, [["the files of sink lake may be out of date"]], pipe.worker)
+    assert cli(pipe.daemon, "verify", "copy").returncode == 0
+    assert pipe.changed_tables() == {"t"}
+    pg.sql("ALTER TABLE copy.t RENAME n TO m")
+    eventually(are_files_outdated, True, pipe.worker)
+    assert cli(pipe.daemon, "resync", "shop").returncode == 0
+    eventually(lambda: current_rows(pipe.directory("t"), "COLUMNS('^(id|m)$')"), [(1, 7), (2, 7)], pipe.worker)
+    eventually(are_files_outdated, False, pipe.worker)
+
+
+def test_a_worker_that_joins_a_node_keeps_the_format_of_its_topics(daemons, workers, pg):  # noqa: F811
+    def owners():
+        tasks = [task for name in ("shop", "lake") for task in rest.get(f"/connectors/{name}/status").body["tasks"]]
+        return len({task["worker_id"] for task in tasks if task["state"] == "RUNNING"})
+
+    pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+    node = daemons()
+    rejected = workers(node.bootstrap, ["schema.registry.enable=false"], group=[])
+    rejected.spawn()
+    assert rejected.process.wait(90) == 2 and "another format" in rejected.log_tail()
+    rest, out = create(node, shop=source(pg), lake=FILES | {"path": str(node.directory / "out")}), node.directory / "out/shop.public.t"
+    eventually(lambda: current_rows(out, "id"), [(1,)], rest)
+    workers(node.bootstrap, group=[]).start()
+    eventually(owners, 2, rest)
+    pg.sql("ALTER TABLE t ADD n int; INSERT INTO t VALUES (2, 2)")
+    eventually(lambda: current_rows(out, "id"), [(1,), (2,)], rest)
+
+
 def test_topics_that_are_routed_to_one_name_replace_no_file(daemons, store, bucket, tmp_path):  # noqa: F811
     def send(topic):
         producer.produce(topic, json.dumps(topic), timestamp=now_ms)

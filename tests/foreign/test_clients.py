@@ -14,7 +14,6 @@ from drivers import records
 from drivers.registry import DRIVERS
 
 PARTITIONS = 6
-BULK = 100_000
 CODECS = [(driver.name, codec) for driver in DRIVERS.values() for codec in driver.codecs]
 
 
@@ -25,15 +24,16 @@ def base_timestamp(count):
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("name", "codec"), CODECS, ids=[f"{n}-{c}" for n, c in CODECS])
-def test_every_record_comes_back_once_and_in_key_order(broker, unique, tmp_path, name, codec):
+def test_every_record_comes_back_once_and_in_key_order(broker, unique, tmp_path, rounds, name, codec):
+    count = 100_000 if rounds > 1 else 20_000
     driver, topic = DRIVERS[name], unique(f"bulk-{name}-{codec}")
     admin.create_topic(broker.bootstrap, topic, PARTITIONS)
-    base_ts = base_timestamp(BULK)
-    made = driver.run("produce", bootstrap=broker.bootstrap, topic=topic, codec=codec, **{"from": 0}, to=BULK, base_ts=base_ts)
-    assert made == {"acked": BULK}
+    base_ts = base_timestamp(count)
+    made = driver.run("produce", bootstrap=broker.bootstrap, topic=topic, codec=codec, **{"from": 0}, to=count, base_ts=base_ts)
+    assert made == {"acked": count}
     driver.run("consume", bootstrap=broker.bootstrap, topic=topic, out=tmp_path / "rows")
     rows = records.read_rows(tmp_path / "rows")
-    records.assert_exactly_once(rows, 0, BULK)
+    records.assert_exactly_once(rows, 0, count)
     records.assert_key_order(rows)
     records.assert_dense_offsets(rows, PARTITIONS)
     if name != "kcat":

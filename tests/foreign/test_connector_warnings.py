@@ -32,8 +32,12 @@ def test_every_plugin_has_a_schema_that_accepts_the_examples_and_rejects_mistake
     files = [json.loads(path.read_text()) for path in EXAMPLES.glob("**/*.json")]
     files = [file for file in files if isinstance(file, dict) and "config" in file]
     assert len(files) > 5
-    for file in files:
-        jsonschema.validate(file, worker.get(f"/v1/plugins/{file['config']['connector.class']}/schema?file=true").body)
+    for name in {file["config"]["connector.class"] for file in files}:
+        schema = worker.get(f"/v1/plugins/{name}/schema?file=true").body
+        jsonschema.Draft202012Validator.check_schema(schema)
+        for file in files:
+            if file["config"]["connector.class"] == name:
+                jsonschema.Draft202012Validator(schema).validate(file)
     validator = jsonschema.Draft202012Validator(worker.get("/v1/plugins/PostgresSink/schema").body)
     valid = {"connector.class": "PostgresSink", "topics": "t", "connection.url": "jdbc:postgresql://db/x", "connection.username": "u",
              "insert.mode": "UPSERT", "tasks.max": "${env:TASKS}"}

@@ -1,6 +1,5 @@
 """Apache Kafka's console tools (kafka-topics, kafka-console-producer and so on, run by their main classes)."""
 import json
-import os
 import re
 import subprocess
 
@@ -8,7 +7,7 @@ import pytest
 
 import admin
 import levada
-from drivers.registry import JAVA_OPTIONS
+from drivers.registry import java_command
 
 TOOLS = {
     "kafka-topics": "org.apache.kafka.tools.TopicCommand",
@@ -27,8 +26,7 @@ TOOLS = {
 
 def run(tool, *options, stdin=None, timeout=90):
     """Runs a tool and returns its stdout; a non-zero exit or an error on stdout fails the test."""
-    environment = {**os.environ, "CLASSPATH": f"{levada.TOOLS}/kafka/libs/*"}
-    done = subprocess.run(["java", *JAVA_OPTIONS, TOOLS[tool], *map(str, options)], input=stdin, text=True, env=environment,
+    done = subprocess.run([*java_command(TOOLS[tool]), *map(str, options)], input=stdin, text=True,
                           capture_output=True, timeout=timeout, preexec_fn=levada.die_with_parent)
     words = f"{tool} {options}\n{done.stdout[-3000:]}\n{done.stderr[-3000:]}"
     assert done.returncode == 0, f"exit {done.returncode}: {words}"

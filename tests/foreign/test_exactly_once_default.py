@@ -148,7 +148,7 @@ def test_a_worker_without_a_broker_is_at_least_once_unless_it_is_enabled(broker,
 @pytest.mark.long
 def test_a_node_runs_its_tasks_of_a_connector_whose_owner_has_no_transactions(daemons, workers, scratch):
     node = daemons(["group.initial.rebalance.delay.ms=1500"])
-    worker = workers(node.bootstrap, group=[]).start()
+    worker = workers(node.bootstrap, ["exactly.once.source.support=disabled"], group=[]).start()
     owners_of_shared = set()
     # The worker of task 0 owns the connector. Where that task goes depends on when the worker has joined.
     for count, name in enumerate("abcd", 1):

@@ -1,5 +1,8 @@
 """With `mirror.consistency=transaction`, a reader of the target sees only states that the source had (invariant 19)."""
+import concurrent.futures
 import contextlib
+import itertools
+import json
 import os
 import select
 import signal
@@ -8,8 +11,8 @@ import socketserver
 import threading
 
 import pytest
-from confluent_kafka import OFFSET_END, TopicPartition
-from confluent_kafka.admin import AdminClient, OffsetSpec
+from confluent_kafka import OFFSET_END, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 import bank
 import cluster
@@ -287,3 +290,96 @@ def test_the_sink_recovers_from_expired_cuts_a_restored_target_and_a_reset(pipe,
         assert pipe.rest.call("DELETE", f"/connectors/{SINK}/offsets").status == 200
         assert not query(pipe.target, "SELECT 1 FROM levada_consistency")
     recovered()
+
+
+@LONG
+def test_a_table_is_out_of_step_during_its_resynchronization(pipe):
+    started(pipe, KEYED.format(t="items"), KEYED.format(t="other"))
+    with pipe.source.connect() as locker, concurrent.futures.ThreadPoolExecutor() as pool:
+        locker.run("BEGIN; LOCK items")
+        resync = pool.submit(run, pipe, 0, "resync", SOURCE, "items")
+        try:
+            wait_for_reasons(pipe, items="resynchronizing")
+        finally:
+            locker.run("COMMIT")
+        resync.result()
+    wait_for_reasons(pipe)
+
+
+@LONG
+def test_a_table_whose_replay_lacks_values_is_not_in_step_for_a_single_commit(pipe):
+    started(pipe, KEYED.format(t="items"))
+    pipe.source.sql("ALTER TABLE items ALTER a TYPE int USING length(a)")
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+    with pipe.stopped(SINK):
+        assert pipe.rest.call("DELETE", f"/connectors/{SINK}/offsets").status == 200
+        pipe.target.database.sql("ALTER TABLE levada_consistency ADD CHECK (NOT in_step)")
+    wait_for_reasons(pipe, items="unverified")
+    assert "levada_consistency_in_step_check" not in pipe.node.log_tail(100000)
+
+
+def test_cuts_continue_their_numbers_after_the_clock_steps_back_and_follow_a_recreated_topic(pipe):
+    started(pipe, KEYED.format(t="items"))
+    servers, topic, future = {"bootstrap.servers": pipe.node.bootstrap}, f"{mirror.PREFIX}.public.items", 1 << 60
+    admin, producer = AdminClient(servers), Producer({**servers, "transactional.id": "earlier"})
+    with pipe.stopped(SOURCE):
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce(CUTS, json.dumps({"sequence": future}))
+        producer.commit_transaction()
+    levada.wait_for(lambda: query(pipe.target, "SELECT cut_sequence FROM levada_position")[0][0] > future, 60, "a higher number")
+    with pipe.stopped(SINK):
+        admin.delete_topics([topic])[topic].result()
+        admin.create_topics([NewTopic(topic, 1)])[topic].result()
+        assert pipe.rest.call("DELETE", f"/connectors/{SINK}/offsets").status == 200
+    pipe.source.sql("UPDATE items SET n = 0 WHERE id = 1")
+    pipe.wait_until_equal()
+    wait_for_reasons(pipe)
+
+
+@LONG
+def test_a_mirror_of_single_tables_needs_no_access_to_the_states_of_another_mirror(pipe, server):
+    server.sql("CREATE TABLE levada_consistency (connector text)", pipe.target.database.name)
+    pipe.source.sql(KEYED.format(t="items"))
+    pipe.start()
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+
+
+@LONG
+def test_a_cut_that_keeps_losing_its_connection_is_reported(pipe):
+    started(pipe, KEYED.format(t="items"))
+    pipe.target.database.sql("""CREATE FUNCTION quit() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NEW; END';
+        CREATE TRIGGER quit AFTER INSERT ON items FOR EACH ROW WHEN (NEW.id = 200) EXECUTE FUNCTION quit();
+        ALTER TABLE items ENABLE ALWAYS TRIGGER quit""")
+    # That row is not in the first slice.
+    pipe.source.sql("INSERT INTO items SELECT g, repeat('x', 100000) FROM generate_series(10, 200) g")
+    levada.wait_for(lambda: "terminating connection" in str(pipe.health(SINK)["causes"]), 90, lambda: pipe.describe({}))
+    pipe.target.database.sql("DROP TRIGGER quit ON items")
+    pipe.wait_until_equal()
+
+
+@LONG
+def test_a_table_that_fails_in_every_cut_stays_out_and_is_named(pipe):
+    def is_named():
+        key = next(keys)
+        pipe.source.sql(f"INSERT INTO parent VALUES ({key}); INSERT INTO child VALUES ({key})")
+        pipe.wait_until_equal()
+        return "child stays out of step" in str(pipe.health(SINK))
+
+    keys = itertools.count(10)
+    started(pipe, KEYED.format(t="child"), KEYED.format(t="parent"))
+    pipe.target.database.sql("ALTER TABLE child ADD FOREIGN KEY (id) REFERENCES parent")
+    levada.wait_for(is_named, 90, lambda: pipe.describe({}))
+    wait_for_reasons(pipe, child="catching_up")
+
+
+@LONG
+def test_a_transaction_across_many_tables_waits_in_the_log(pipe):
+    names = [f"t{number}" for number in range(40)]
+    started(pipe, *(f"CREATE TABLE {name} (id int PRIMARY KEY, body text)" for name in names))
+    with watching(pipe, "SELECT " + " + ".join(f"(SELECT count(*) FROM {name})" for name in names), (4000,)) as seen:
+        pipe.source.sql("; ".join(f"INSERT INTO {name} SELECT g, repeat('x', 100000) FROM generate_series(1, 100) g" for name in names))
+    assert seen == {(0,), (4000,)} and pipe.node.peak_memory_mb() < 300

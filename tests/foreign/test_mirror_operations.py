@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
+import connect
 import levada
 from test_mirror_command import (  # noqa: F401
     ESCAPED,
@@ -119,10 +120,13 @@ def test_one_command_serves_a_mirror_and_continues_it(shop):
         output = serve("until you stop")
         assert f"Mirror {shop.name} {verb}" in output and verified(output)["orders"] == rows, output
 
-    def is_paused():
-        return "PAUSED" in shop.levada("mirrors", LEVADA_URL=addresses[0].replace("--rest-listen=", "http://"))
+    def check_paused():
+        url = addresses[0].replace("--rest-listen=", "http://")
+        levada.wait_for(lambda: "PAUSED" in shop.levada("mirrors", LEVADA_URL=url), 120, log.read_text)
+        events = connect.Connect(url).get(f"/v1/connectors/{shop.name}-source/events")
+        assert events.status == 200 and "task is running" not in str(events.body), events
 
-    serve("lacks these rules of the command: public.orders.item", "--mask-columns", "public.orders.item", check=lambda: levada.wait_for(is_paused, 120, log.read_text))
+    serve("lacks these rules of the command: public.orders.item", "--mask-columns", "public.orders.item", check=check_paused)
 
 
 def check_both_themes(view, picture):

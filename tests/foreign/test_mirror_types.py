@@ -1,4 +1,5 @@
 """Declared types in a PostgreSQL copy, a target that has its source's schema, and the comparison of the catalogs."""
+import json
 import os
 import re
 import subprocess
@@ -129,16 +130,65 @@ def test_a_plain_sink_converts_instants_in_arrays_and_rejects_what_a_column_woul
         levada.wait_for(lambda reason=reason: reason in pipe.node.log_path.read_text(), 60, reason)
 
 
-@pytest.mark.long
-def test_a_signal_that_a_stopped_task_has_not_stored_is_reported(pipe):
+@pytest.mark.parametrize("preset", ["mirror", pytest.param("changes", marks=pytest.mark.long)])
+def test_the_labels_of_a_masked_enum_are_not_stored_and_a_rename_is_noticed(pipe, preset):
+    def offsets():
+        return str(pipe.rest.get(f"/connectors/{SOURCE}/offsets").body)
+
+    pipe.source.sql("CREATE TYPE illness AS ENUM ('measles', 'mumps')", "CREATE TABLE cases (id int PRIMARY KEY, v illness)",
+                    "INSERT INTO cases VALUES (1, 'mumps')")
+    pipe.create(SOURCE, {**pipe.source_config(), **JSON, "preset": preset, "publication.autocreate.mode": "filtered",
+                         "column.mask.hash.SHA-256.with.salt.pepper": "public.cases.v"})
+    levada.wait_for(lambda: "label_versions" in offsets() and pipe.health(SOURCE)["health"] == "HEALTHY", 60, offsets)
+    pipe.source.sql("ALTER TYPE illness RENAME VALUE 'mumps' TO 'rubella'")
+    levada.wait_for(lambda: "an enum value of column v" in offsets(), 60, offsets)
+    record = pipe.cli("consume", f"{mirror.PREFIX}.public.cases", "-o", "json")
+    assert "fields" in record.stdout and not re.search("measles|mumps|rubella", offsets() + record.stdout), record
+
+
+def test_signals_that_are_skipped_in_a_recreated_topic_are_reported(pipe):
+    def send(message):
+        signal = {"key": mirror.PREFIX, "value": json.dumps({"type": "log", "data": {"message": message}})}
+        assert pipe.rest.call("POST", "/v1/topics/signals/records", {"records": [signal]}).status == 200
+
+    def findings():
+        return str(pipe.health(SOURCE)["findings"])
+
+    pipe.source.sql(mirror.KEYED.format(t="items"))
+    pipe.create(SOURCE, {**pipe.source_config(), "signal.enabled.channels": "kafka", "signal.kafka.topic": "signals"})
+    levada.wait_for(lambda: pipe.rest.get(f"/connectors/{SOURCE}/offsets").body["offsets"], 60, findings)
+    pipe.cli("topics", "create", "signals").check_returncode()
+    send("first")
+    levada.wait_for(lambda: "signal" in str(pipe.rest.get(f"/connectors/{SOURCE}/offsets").body), 60, findings)
+    assert "was replaced" not in findings()
+    with pipe.stopped(SOURCE):
+        assert pipe.rest.call("DELETE", "/v1/topics/signals").status < 300
+        pipe.cli("topics", "create", "signals").check_returncode()
+        send("skipped")
+    levada.wait_for(lambda: "signal topic signals was replaced" in findings(), 60, findings)
+
+
+@pytest.mark.parametrize("ending", ["crash", pytest.param("stop", marks=pytest.mark.long)])
+def test_a_signal_that_a_task_has_not_stored_is_reported(pipe, ending):
+    def send():
+        return pipe.rest.call("POST", f"/v1/connectors/{SOURCE}/snapshot", {"data-collections": ["public.items"]}).body["id"]
+
+    def findings():
+        return str(pipe.health(SOURCE).get("findings"))
+
     pipe.source.sql(mirror.KEYED.format(t="items"))
     with pipe.source.connect() as writer:
         # The slot is not created while this transaction is open, so the task takes no signal.
         writer.run("BEGIN; DELETE FROM items")
         pipe.create(SOURCE, pipe.source_config())
-        sent = pipe.rest.call("POST", f"/v1/connectors/{SOURCE}/snapshot", {"data-collections": ["public.items"]}).body
-        with pipe.stopped(SOURCE):
-            levada.wait_for(lambda: sent["id"] in str(pipe.health(SOURCE)["findings"]), 60, lambda: str(pipe.health(SOURCE)))
+        lost = send()
+        assert lost not in findings()
+        if ending == "crash":
+            pipe.crash()
+        else:
+            with pipe.stopped(SOURCE):
+                pass
+        levada.wait_for(lambda: lost in findings(), 60, findings)
 
 
 @pytest.mark.long

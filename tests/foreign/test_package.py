@@ -5,7 +5,6 @@ import pathlib
 import re
 import shutil
 import subprocess
-import tarfile
 
 import pytest
 
@@ -14,30 +13,32 @@ import levada
 
 
 @pytest.fixture(scope="module", autouse=True)
-def packages(external, tmp_path_factory):
+def packages(external, rounds, tmp_path_factory):
     """The directory with the packages of the binary under test."""
     if external:
         pytest.skip("is about Levada's own packages")
     directory = tmp_path_factory.mktemp("packages")
     options = {"LEVADA_BIN": str(levada.BINARY.resolve()), "LEVADA_PACKAGE_DIR": str(directory), "LEVADA_PACKAGE_COMPRESSION_LEVEL": "1"}
+    if rounds == 1:
+        # xz takes long for a development build. `make test-long` uses it.
+        options["LEVADA_PACKAGE_DEB_COMPRESSOR"] = "none"
     subprocess.run([levada.ROOT / "scripts/package.sh"], env=os.environ | options, check=True)
     yield directory
     shutil.rmtree(directory)
 
 
-@pytest.fixture(params=["tar.gz", "deb"])
-def tree(request, packages, tmp_path):
+@pytest.fixture(scope="module", params=["tar.gz", "deb"])
+def tree(request, packages, tmp_path_factory):
     """The root of what a package holds. It is removed afterwards, because each copy of a development build takes over 200 MB."""
     (package,) = packages.glob(f"*.{request.param}")
-    root = tmp_path / "root"
+    root = tmp_path_factory.mktemp("root")
     if request.param == "deb":
         if not shutil.which("dpkg-deb"):
             pytest.skip("no dpkg-deb here")
         subprocess.run(["dpkg-deb", "-x", package, root], check=True, timeout=60)
         yield root
     else:
-        with tarfile.open(package) as archive:
-            archive.extractall(root, filter="data")
+        levada.extract(package, root)
         (inside,) = root.iterdir()
         yield inside
     shutil.rmtree(root)

@@ -1,7 +1,8 @@
 """The two promises to people who run an older release: their data opens whole, and nothing that they use is gone."""
+import copy
+import functools
 import json
 import subprocess
-import tarfile
 
 import pytest
 import requests
@@ -15,7 +16,7 @@ RELEASES = sorted(path for path in (levada.ROOT / "tests/released").iterdir() if
 STRING = "org.apache.kafka.connect.storage.StringConverter"
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture(scope="module", autouse=True)
 def own_binary(external):
     if external:
         pytest.skip("is about Levada's own releases")
@@ -31,8 +32,7 @@ def test_its_data_opens_whole(release, end, tmp_path):
     expected = json.loads((release / f"expected-{end}.json").read_text())
     directory = tmp_path / "levada"
     directory.mkdir()
-    with tarfile.open(release / f"data-{end}.tar.xz") as archive:
-        archive.extractall(directory, filter="data")
+    levada.extract(release / f"data-{end}.tar.xz", directory)
     # With the defaults, as the release ran.
     daemon = levada.Daemon(directory).start()
     try:
@@ -73,15 +73,21 @@ def connectors_are_as_they_were(daemon, expected):
                         f"{name} stands where it stood")
 
 
+@functools.cache
 def parses(arguments):
     """Whether the binary knows every command and flag in `arguments`. Nothing runs: a flag lacks its value, or help is printed."""
     done = subprocess.run([str(levada.BINARY), *arguments.split(), "--help"], capture_output=True, text=True, timeout=30, check=False)
     return done.returncode == 0 or "a value is required" in done.stderr
 
 
-def test_nothing_that_it_offered_is_gone(release, broker):
+@pytest.fixture(scope="module")
+def surface(broker):
+    return released.surface(levada.BINARY, levada.ROOT / "openapi.yaml", broker.rest_url)
+
+
+def test_nothing_that_it_offered_is_gone(release, surface):
     old = json.loads((release / "surface.json").read_text())
-    new = released.surface(levada.BINARY, levada.ROOT / "openapi.yaml", broker.rest_url)
+    new = copy.deepcopy(surface)
     # Former names are hidden aliases: the help does not list them, but they parse.
     for command, flags in old["flags"].items():
         if parses(command):

@@ -1,7 +1,6 @@
 """The data directories of a released three-node cluster open whole, and its connectors resume without loss or duplicates."""
 import json
 import subprocess
-import tarfile
 
 import pyarrow.parquet
 import pytest
@@ -38,8 +37,7 @@ def expected(request, external, tmp_path):
     """Runs the archived cluster in `tmp_path`, and returns what the release itself read from it."""
     if external:
         pytest.skip("is about Levada's own releases")
-    with tarfile.open(request.param) as archive:
-        archive.extractall(tmp_path, filter="data")
+    levada.extract(request.param, tmp_path)
     nodes = []
     try:
         for number, host in enumerate(HOSTS):

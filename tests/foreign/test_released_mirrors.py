@@ -8,7 +8,6 @@ import shutil
 import signal
 import sqlite3
 import subprocess
-import tarfile
 
 import pg8000.native
 import pytest
@@ -63,13 +62,11 @@ def node(request, external):
         fcntl.flock(stack.enter_context(HOME.with_suffix(".lock").open("w")), fcntl.LOCK_EX)
         shutil.rmtree(HOME, ignore_errors=True)
         stack.callback(shutil.rmtree, HOME)
-        with tarfile.open(request.param) as archive:
-            # This filter keeps the owner and the mode of PostgreSQL's directory.
-            archive.extractall(HOME, filter="tar")
+        levada.extract(request.param, HOME)
         stack.enter_context(running(POSTGRES, "-D", "pg", "-h", HOST, f"--port={POSTGRES_PORT}", "--unix_socket_directories=", "--wal_level=logical",
                                     "--max_replication_slots=20", stop=signal.SIGQUIT, user="postgres" if os.geteuid() == 0 else None))
         stack.enter_context(running(mariadb.Server.program, "--no-defaults", "--user=root", f"--datadir={HOME}/mariadb", f"--socket={HOME}/socket",
-                                    f"--bind-address={HOST}", f"--port={MARIADB_PORT}", "--skip-name-resolve", "--innodb-log-file-size=8M",
+                                    f"--tmpdir={HOME}", f"--bind-address={HOST}", f"--port={MARIADB_PORT}", "--skip-name-resolve", "--innodb-log-file-size=8M",
                                     "--server-id=1", "--log-bin=binlog", "--binlog-format=ROW", "--binlog-row-metadata=FULL"))
         levada.wait_for(are_databases_up, 90, "both databases respond")
         # The archived records must not expire.

@@ -13,6 +13,7 @@ import admin
 import iceberg_servers
 import levada
 from cluster import Cluster
+from drivers.registry import java_command
 from iceberg_readers import S3_KEY, S3_REGION, S3_SECRET
 from prometheus import Page
 from test_ui import View, browser  # noqa: F401 (a fixture)
@@ -164,7 +165,7 @@ def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
     write_transactions(node.bootstrap, range(2))
     wait_until_offloaded(node, 22)
     for time, offset in [("earliest", 0), ("earliest-local", 22), ("latest-tiered", 21), ("earliest-pending-upload", 22)]:
-        command = ["java", "-cp", f"{levada.TOOLS}/kafka/libs/*", "org.apache.kafka.tools.GetOffsetShell",
+        command = [*java_command("org.apache.kafka.tools.GetOffsetShell"),
                    "--bootstrap-server", node.bootstrap, "--topic", "orders", "--time", time]
         assert subprocess.run(command, capture_output=True, text=True, timeout=120, check=True).stdout.strip() == f"orders:0:{offset}"
 

@@ -1,6 +1,5 @@
 """Transactions with clients that others wrote: commit, abort, fencing, offsets, time-out, tools, and kill -9 at any moment. librdkafka speaks
 the first protocol, Java's client the second one (KIP-890)."""
-import os
 import random
 import subprocess
 import time
@@ -10,7 +9,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 import admin
 import levada
-from drivers.registry import JAVA_OPTIONS
+from drivers.registry import java_command
 from test_console_tools import TOOLS, run
 
 TOOLS.setdefault("kafka-transactions", "org.apache.kafka.tools.TransactionsCommand")
@@ -119,8 +118,7 @@ def test_javas_client_copies_exactly_once_and_is_fenced_and_timed_out(broker, un
         admin.create_topic(broker.bootstrap, topic, 1)
     plain = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0})
     send(plain, source, [str(i) for i in range(200)])
-    environment = {**os.environ, "CLASSPATH": f"{levada.TOOLS}/java:{levada.TOOLS}/kafka/libs/*"}
-    done = subprocess.run(["java", *JAVA_OPTIONS, "Transactions", broker.bootstrap, source, target, name], text=True, env=environment,
+    done = subprocess.run([*java_command("Transactions"), broker.bootstrap, source, target, name], text=True,
                           capture_output=True, timeout=150, preexec_fn=levada.die_with_parent)
     assert done.returncode == 0, f"{done.stdout}\n{done.stderr[-5000:]}"
     copied, fenced, overdue = done.stdout.splitlines()

@@ -125,6 +125,8 @@ pub struct BrokerConfig {
     /// The topics in which this process's Connect worker keeps its state. The node sets this, not a broker key. Like
     /// internal topics, they may use the disk reserve, and neither they nor their records can be deleted.
     pub worker_topics: BTreeSet<String>,
+    /// The settings that other workers on those topics have to share. The node sets this too.
+    pub worker_settings: BTreeMap<String, String>,
     /// The `host:port` of a node in the cluster that this one belongs to or joins. Not set by a broker key.
     pub join: Option<String>,
     /// How many of the comma-separated nodes at `join` must be empty to found a cluster. `None` never founds one.
@@ -229,6 +231,7 @@ impl BrokerConfig {
             transactions_topic_replication_factor: v.int("transaction.state.log.replication.factor") as i16,
             transactions_topic_segment_bytes: v.int("transaction.state.log.segment.bytes") as i32,
             worker_topics: BTreeSet::new(),
+            worker_settings: BTreeMap::new(),
             join: None,
             initial_nodes: None,
             join_secret: None,

@@ -35,9 +35,15 @@ pub(super) fn handle(
     let detail = Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let mut values = 0;
     let describe = |resource: DescribeConfigsResource| {
-        let described = if values < MAX_VALUES { entries(services, ctx, &resource) } else { Err(too_much()) };
+        let described = if values >= MAX_VALUES {
+            Err(too_much())
+        } else if let Some(settings) = worker_settings(services, ctx, &resource) {
+            Ok(settings)
+        } else {
+            entries(services, ctx, &resource).map(|entries| pick(&resource, entries, detail))
+        };
         let (error_code, error_message, configs) = match described {
-            Ok(entries) => (ErrorCode::None, None, pick(&resource, entries, detail)),
+            Ok(configs) => (ErrorCode::None, None, configs),
             Err((code, text)) => (code, Some(text), Vec::new()),
         };
         values += configs.len();
@@ -62,6 +68,31 @@ pub(super) fn handle(
         results: request.resources.into_iter().filter(first).map(describe).collect(),
         ..DescribeConfigsResponse::default()
     }
+}
+
+/// The settings of the node's worker, if a request for one of its topics names any. The topic need not exist yet.
+fn worker_settings(
+    services: &Services,
+    ctx: &RequestContext,
+    requested: &DescribeConfigsResource,
+) -> Option<Vec<DescribeConfigsResourceResult>> {
+    let (keys, name) = (requested.configuration_keys.as_ref()?, requested.resource_name.as_str());
+    let is_topic = matches!(ConfigResource::from_wire(requested.resource_type, name), Some(ConfigResource::Topic(_)));
+    if !is_topic || !services.config.worker_topics.contains(name) {
+        return None;
+    }
+    let named = services.config.worker_settings.iter().filter(|(key, _)| keys.contains(key));
+    let settings: Vec<_> = named
+        .map(|(key, value)| DescribeConfigsResourceResult {
+            name: key.clone(),
+            value: Some(value.clone()),
+            read_only: true,
+            ..DescribeConfigsResourceResult::default()
+        })
+        .collect();
+    (!settings.is_empty()
+        && services.authorizer.allows(&ctx.principal, Operation::DescribeConfigs, Resource::topic(name)))
+    .then_some(settings)
 }
 
 fn too_much() -> (ErrorCode, String) {

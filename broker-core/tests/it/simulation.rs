@@ -252,13 +252,23 @@ fn watched(seed: u64, ignore_syncs: bool, watch: Option<&mut Watch<'_>>) -> Resu
     runtime.block_on(live_and_crash(seed, ignore_syncs, watch))
 }
 
-#[test]
-fn no_acknowledged_record_is_lost_over_a_thousand_seeds() {
-    for seed in 0..1000 {
+fn check_seeds(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         if let Err(what) = simulate(seed, false) {
             panic!("seed {seed}: {what}");
         }
     }
+}
+
+#[test]
+fn no_acknowledged_record_is_lost() {
+    check_seeds(0..200);
+}
+
+#[test]
+#[ignore = "uses a core for about a minute"]
+fn no_acknowledged_record_is_lost_over_a_thousand_seeds() {
+    check_seeds(0..1000);
 }
 
 #[test]

@@ -52,10 +52,16 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
 /// What the publication may have omitted. Those changes are still missing after the restriction has ended (invariant 17).
 fn republished(before: &Table, after: &Table) -> Option<Change> {
     let differs = |old: Option<u64>, new: Option<u64>| old.zip(new).is_some_and(|(old, new)| old != new);
+    let entries = |table: &Table| table.indirect_entries.iter().copied().chain(table.entry).collect::<BTreeSet<_>>();
+    let (old, new) = (entries(before), entries(after));
     let (certainty, text) = if before.restriction.is_some() && before.restriction != after.restriction {
         (Likely, "its publication has omitted some operations or rows")
     } else if differs(before.entry, after.entry) {
         (Likely, "it has left its publication for a while, or has another row filter or column list there")
+    } else if !old.is_empty() && !new.is_empty() && old.is_disjoint(&new) {
+        // An entry of its own may have overlapped the other one.
+        let certainty = if before.entry.or(after.entry).is_some() { Possible } else { Likely };
+        (certainty, "it may have left its publication for a while, with its schema or its partitioned table")
     } else if differs(before.publication_version, after.publication_version) {
         (Possible, "its publication was altered, and may have omitted some operations")
     } else {

@@ -55,6 +55,8 @@ pub struct Scan {
     pub tables: BTreeMap<String, (String, Table)>,
     /// The ids of the tables whose changes are sent only since someone has added them to the stream.
     pub added_later: BTreeSet<u64>,
+    /// Those of them that were probed and are empty, but have had rows.
+    pub emptied: BTreeSet<u64>,
     /// Whether the source reads each table that takes a name in full, after a truncation. That is then no change to report.
     pub reloads_new: bool,
     /// How it relates to earlier events.
@@ -259,6 +261,11 @@ impl Histories {
         for (name, (topic, table)) in &scan.tables {
             let (known, mut changes) = (self.tables.get(name), self.changes(name, table, scan));
             changes.retain(|change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation)));
+            if known.is_none() && scan.emptied.contains(&table.id) {
+                let text = "rows were written and removed about when its capture began, and its topic may lack their events; \
+                            add a new table to the publication in the transaction that creates it";
+                changes.push(Change::new(Notice, "emptied", text));
+            }
             let is_same = |known: &History| {
                 known.identity.as_ref() == Some(table) && known.topic == *topic && known.announced.is_empty()
             };

@@ -32,6 +32,9 @@ pub struct Table {
     /// The id of its entry in the publication. It gets another one when it is added again.
     #[serde(skip_serializing_if = "is_default")]
     pub entry: Option<u64>,
+    /// A value for each schema and each partitioned ancestor through which it is published. It changes after an interruption.
+    #[serde(skip_serializing_if = "is_default")]
+    pub indirect_entries: BTreeSet<u64>,
     /// A value that changes with the publication's operations, also if that is undone.
     #[serde(skip_serializing_if = "is_default")]
     pub publication_version: Option<u64>,
@@ -52,6 +55,9 @@ pub struct Column {
     /// The labels of the enum types in its values, and the attribute numbers of the composite ones, by their ids.
     #[serde(skip_serializing_if = "is_default")]
     pub labels: BTreeMap<u64, String>,
+    /// For a masked column, whose labels must not be stored (invariant 16), a value that changes with each of them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub label_versions: BTreeMap<u64, String>,
     /// Whether it has a default or another expression that produces values.
     #[serde(skip_serializing_if = "is_default")]
     pub has_default: bool,
@@ -70,7 +76,15 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl Column {
     /// Whether a label of its enum type has another name in `later`.
     pub(crate) fn is_relabeled_in(&self, later: &Self) -> bool {
-        self.labels.iter().any(|(id, label)| later.labels.get(id).is_some_and(|now| now != label))
+        [(&self.labels, &later.labels), (&self.label_versions, &later.label_versions)]
+            .iter()
+            .any(|(old, new)| old.iter().any(|(id, label)| new.get(id).is_some_and(|now| now != label)))
+    }
+
+    /// Whether a label was added or renamed.
+    pub(crate) fn has_other_labels_in(&self, later: &Self) -> bool {
+        let [old, new] = [self, later].map(|column| column.labels.keys().chain(column.label_versions.keys()));
+        old.ne(new) || self.is_relabeled_in(later)
     }
 }
 

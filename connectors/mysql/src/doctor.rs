@@ -269,28 +269,28 @@ async fn check_tables(
         found.warn(TABLES, Diagnostic::note(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED));
     }
     session.execute("SET SESSION lock_wait_timeout = 1").await.during("setting up a session")?;
-    let (mut unreadable, mut plans) = (Vec::new(), Vec::new());
+    let (mut probed, mut probes, mut plans) = (Vec::new(), Vec::new(), Vec::new());
     // The tables that column rules name are checked first.
     let rules = raw.iter().filter(|(key, _)| key.starts_with("column."));
     let rules = rules.map(|(_, patterns)| patterns.to_lowercase()).collect::<Vec<_>>().join(",");
-    let mut checked: Vec<_> = tables.iter().collect();
+    let mut checked = tables.clone();
     checked.sort_by_cached_key(|name| !mentions(&rules, &name.table));
-    for name in checked.into_iter().take(CHECKED_TABLES) {
-        let planned = server::describe(session, name, false)
-            .await
-            .and_then(|table| table.map(|table| planner.of_definition(&table)).transpose());
-        match planned {
+    checked.truncate(CHECKED_TABLES);
+    for (described, name) in server::describe_all(session, &checked).await?.into_iter().zip(&checked) {
+        match described.and_then(|table| table.map(|table| planner.of_definition(&table)).transpose()) {
             Ok(Some(table)) => {
-                let sql = table.select(&Selection { limit: Some(0), ..Selection::default() })?;
-                let is_unreadable =
-                    session.query(&sql).await.during("reading a table").is_err_and(|error| error.is_denied());
-                unreadable.extend(is_unreadable.then_some(name));
+                probes.push(table.select(&Selection { limit: Some(0), ..Selection::default() })?);
+                probed.push(name);
                 plans.push(table);
             }
             Ok(None) => {}
             Err(Error::Setup(reason)) => found.error(TABLES, Diagnostic::note(reason).with_table(name.to_string())),
             Err(error) => return Err(error),
         }
+    }
+    let mut unreadable: Vec<&TableName> = Vec::new();
+    for (rows, name) in session.query_all(&probes).await.during("reading a table")?.into_iter().zip(probed) {
+        unreadable.extend(rows.during("reading a table").is_err_and(|error| error.is_denied()).then_some(name));
     }
     let mut columns = planner.scope.filters.redaction.matched_columns();
     columns.extend(plans.iter().flat_map(|table| checked_columns(table, config)));

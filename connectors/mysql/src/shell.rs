@@ -1,6 +1,7 @@
 //! Executes the machine's commands: it owns the sessions, the stream and the clocks.
 
 use crate::{
+    binlog::{TableName, mapped_table},
     config::SourceConfig,
     error::{During, Error, Result},
     event::Origin,
@@ -8,6 +9,7 @@ use crate::{
     net::{BinlogStream, Session},
     position::LogPosition,
     server::{self, Jobs, Server, Viewer},
+    table::Definition,
 };
 use levada_connector_api::{Config, Diagnostic, Gauge, Remedy, SourceTaskContext, TaskSignal};
 use levada_connector_capture::{
@@ -16,6 +18,7 @@ use levada_connector_capture::{
 };
 use levada_connector_kit::problems::Problems;
 use std::{
+    collections::HashMap,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -34,6 +37,8 @@ const REPLICA: &str = "replica";
 const DELAY: &str = "delay";
 /// The server cannot send the binlog from the requested position.
 const CANNOT_SEND: u16 = 1236;
+/// The further tables that are described with a requested one. The stream stalls meanwhile.
+const MAX_DESCRIBED_AHEAD: usize = 49;
 
 /// The configuration and services of a task, which outlast its shells.
 pub(crate) struct Settings {
@@ -87,6 +92,8 @@ struct Stream {
     has_had_turn: bool,
     /// For how long the shell has waited in vain. The time of a pause does not count.
     silence: Duration,
+    /// Definitions that were read after the buffered events had arrived, and so are recent enough for them.
+    definitions: HashMap<TableName, Result<Option<Definition>>>,
 }
 
 /// A machine, and its connections to one server.
@@ -176,6 +183,7 @@ impl Shell {
         let Some(stream) = &mut self.stream else { return Ok(true) };
         let mut event = stream.events.next_buffered();
         if let Ok(None) = event {
+            stream.definitions.clear();
             // Jobs and the stream take turns.
             if std::mem::take(&mut stream.has_had_turn)
                 && let Some(finished) = if_ready(self.jobs.next()).await
@@ -267,6 +275,22 @@ impl Shell {
         Ok(())
     }
 
+    /// Describes a table together with those that the buffered events will need, so that a backlog costs few round trips.
+    async fn describe(&mut self, name: &TableName) -> Result<Option<Definition>> {
+        const WHAT: &str = "a table's definition";
+        let Self { settings, machine, server, control, stream, .. } = self;
+        let Some(stream) = stream else { return settings.watched(WHAT, server::describe(control, name, false)).await };
+        if !stream.definitions.contains_key(name) {
+            let buffered = stream.events.peek().filter_map(|event| mapped_table(event, server.flavor));
+            let mut names = machine.unplanned_tables(buffered);
+            names.retain(|other| other != name && !stream.definitions.contains_key(other));
+            let names: Vec<_> = names.into_iter().take(MAX_DESCRIBED_AHEAD).chain([name.clone()]).collect();
+            let definitions = settings.watched(WHAT, server::describe_all(control, &names)).await?;
+            stream.definitions.extend(names.into_iter().zip(definitions));
+        }
+        stream.definitions.remove(name).unwrap_or(Ok(None))
+    }
+
     async fn execute(&mut self, command: Command) -> Result<()> {
         let Self { settings, machine, server, control, .. } = self;
         match command {
@@ -274,7 +298,13 @@ impl Shell {
                 self.stream = None;
                 let events = settings.watched("the binlog", server.dump(start.clone())).await?;
                 machine.connected(&start, events.has_checksums());
-                self.stream = Some(Stream { events, has_events: false, has_had_turn: false, silence: Duration::ZERO });
+                self.stream = Some(Stream {
+                    events,
+                    has_events: false,
+                    has_had_turn: false,
+                    silence: Duration::ZERO,
+                    definitions: HashMap::new(),
+                });
             }
             Command::Disconnect => {
                 self.stream = None;
@@ -282,9 +312,8 @@ impl Shell {
             }
             Command::Sleep(time) => sleep(time).await,
             Command::Describe(name) => {
-                let definition =
-                    settings.watched("a table's definition", server::describe(control, &name, false)).await?;
-                machine.described(name, definition);
+                let definition = self.describe(&name).await?;
+                self.machine.described(name, definition);
             }
             Command::ListTables => {
                 let scope = machine.scope().clone();

@@ -29,7 +29,7 @@ pub(crate) struct PagedRead<'a> {
 }
 
 impl PagedRead<'_> {
-    /// Passes each line to `each`. It ends at the key that was the greatest at its start, however fast rows are added.
+    /// Passes each line to `each`. It ends at the key that was the greatest after its first page, however fast rows are added.
     pub(crate) async fn run(&self, sql: &Sql, mut each: impl FnMut(&Bytes) -> Result<()>) -> Result<()> {
         let Self { columns, from, page_rows, .. } = self;
         let (action, condition) = ("the table can't be read", self.condition.unwrap_or("true"));
@@ -40,13 +40,10 @@ impl PagedRead<'_> {
         let names: Vec<_> = self.key.iter().map(|(name, _)| identifier(name)).collect();
         let (key, descending) = (names.join(", "), names.join(" DESC, "));
         let query = format!("SELECT {key} FROM {from} WHERE ({condition}) ORDER BY {descending} DESC LIMIT 1");
-        let Some(row) = sql.row(action, &query).await? else { return Ok(()) };
-        let greatest: Vec<_> = (0..names.len()).map(|index| literal(row.get(index).unwrap_or_default())).collect();
-        let (greatest, mut after) = (greatest.join(", "), String::new());
+        let (mut until, mut after) = (String::new(), String::new());
         loop {
             let copy = format!(
-                "COPY (SELECT {columns} FROM {from} WHERE ({condition}) AND ({key}) <= ({greatest}){after} \
-                 ORDER BY {key} LIMIT {page_rows}) TO STDOUT"
+                "COPY (SELECT {columns} FROM {from} WHERE ({condition}){until}{after} ORDER BY {key} LIMIT {page_rows}) TO STDOUT"
             );
             let (mut rows, mut last) = (0, Bytes::new());
             let take = async |line: Bytes| {
@@ -57,6 +54,12 @@ impl PagedRead<'_> {
             sql.copy_out(action, &copy, take).await?;
             if rows < *page_rows {
                 return Ok(());
+            }
+            if until.is_empty() {
+                let Some(row) = sql.row(action, &query).await? else { return Ok(()) };
+                let greatest: Vec<_> =
+                    (0..names.len()).map(|index| literal(row.get(index).unwrap_or_default())).collect();
+                until = format!(" AND ({key}) <= ({})", greatest.join(", "));
             }
             let value = |(_, place): &(&str, usize)| literal(&line_field(&last, *place).unwrap_or_default());
             after = format!(" AND ({key}) > ({})", self.key.iter().map(value).collect::<Vec<_>>().join(", "));

@@ -13,6 +13,7 @@ use levada_connector_kit::{
 
 /// MySQL's error for an unknown table.
 const NO_SUCH_TABLE: u32 = 1146;
+const RESTORE_ZONE: &str = "SET time_zone = @levada_zone";
 /// Storage engines that cannot roll back.
 const NOT_TRANSACTIONAL: [&str; 7] = ["MyISAM", "MRG_MyISAM", "MRG_MYISAM", "Aria", "MEMORY", "CSV", "ARCHIVE"];
 
@@ -132,25 +133,28 @@ pub(crate) async fn version(connection: &mut Connection, name: &TableName) -> Re
         );
         return Ok(connection.rows(&action, sql).await?.first().filter(|row| !row.is_null(0)).map(|row| row.text(0)));
     }
+    match connection.rows(&action, version_sql(&quoted(connection.backend, name))).await {
+        Err(error) if error.code() == Some(NO_SUCH_TABLE) => connection.run(&action, RESTORE_ZONE).await.map(|_| None),
+        rows => Ok(rows?.first().map(version_in)),
+    }
+}
+
+/// MySQL's statements that return one row for [`version_in`].
+pub(crate) fn version_sql(table: &str) -> String {
     // The server prints the default of a `TIMESTAMP` column in the session's zone, which differs inside a transaction.
-    let restore = "SET time_zone = @levada_zone";
-    let (utc, table) = (session_zone::UTC, quoted(connection.backend, name));
-    let sql = format!("SET @levada_zone = @@time_zone; SET time_zone = {utc}; SHOW CREATE TABLE {table}; {restore}");
-    let rows = match connection.rows(&action, sql).await {
-        Err(error) if error.code() == Some(NO_SUCH_TABLE) => {
-            return connection.run(&action, restore).await.map(|_| None);
-        }
-        rows => rows?,
-    };
+    let utc = session_zone::UTC;
+    format!("SET @levada_zone = @@time_zone; SET time_zone = {utc}; SHOW CREATE TABLE {table}; {RESTORE_ZONE}")
+}
+
+/// The [`version`] in a row of `SHOW CREATE TABLE`.
+pub(crate) fn version_in(row: &Row) -> String {
+    let ddl = row.text(1);
+    let (columns, options) = ddl.split_at(ddl.rfind("\n) ENGINE=").unwrap_or(ddl.len()));
     // The next auto-increment value is among the table's options, and changes with every insert.
-    Ok(rows.first().map(|row| row.text(1)).map(|ddl| {
-        let options = ddl.rfind("\n) ENGINE=").unwrap_or(ddl.len());
-        let (columns, options) = ddl.split_at(options);
-        let kept: Vec<_> = options.split(' ').filter(|option| !option.starts_with("AUTO_INCREMENT=")).collect();
-        let own = format!("  KEY `{NAME_PREFIX}");
-        let columns = columns.split(",\n").filter(|line| !line.starts_with(&own)).collect::<Vec<_>>().join(",\n");
-        format!("{columns}{}", kept.join(" "))
-    }))
+    let kept: Vec<_> = options.split(' ').filter(|option| !option.starts_with("AUTO_INCREMENT=")).collect();
+    let own = format!("  KEY `{NAME_PREFIX}");
+    let columns = columns.split(",\n").filter(|line| !line.starts_with(&own)).collect::<Vec<_>>().join(",\n");
+    format!("{columns}{}", kept.join(" "))
 }
 
 /// The columns of a table or view; none if it does not exist.

@@ -77,6 +77,12 @@ pub(crate) async fn run(connection: &mut Connection, action: &str, sql: String) 
     Ok(matched)
 }
 
+/// The statements with their offsets, unless they need the changes of the zone that [`run`] makes.
+pub(crate) async fn rendered(connection: &mut Connection, action: &str, sql: &str) -> Result<Option<String>> {
+    let values = if sql.contains(OFFSET) { resolve(connection, action, &tokens(sql)).await? } else { Vec::new() };
+    Ok(values.iter().all(|value| !value.is_ambiguous).then(|| render(sql, 0..sql.len(), &values, None)))
+}
+
 /// No literal of the sink contains a backslash, so quotes always pair up.
 fn tokens(sql: &str) -> Vec<Token> {
     let (mut tokens, mut quote, mut depth, mut opened, mut literal) = (Vec::new(), None, 0, 0, 0..0);

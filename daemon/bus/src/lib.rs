@@ -83,6 +83,9 @@ pub trait BusAdmin: Send + Sync {
     /// Names of all topics.
     fn list_topics(&self) -> BoxFuture<'_, Result<Vec<String>>>;
 
+    /// The names and ids of those `topics` that exist and have an id.
+    fn topic_ids<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<Vec<(String, String)>>>;
+
     /// End offset (exclusive) of each partition, in order.
     fn end_offsets(&self, partitions: &[TopicPartition]) -> BoxFuture<'_, Result<Vec<i64>>>;
 

@@ -31,7 +31,7 @@ pub(crate) async fn execute(
         return Err(wrong("data-collections", "it must name the tables to read, as [\"schema.table\"]"));
     }
     data.entry("type").or_insert_with(|| "incremental".into());
-    signal(&rest, params.get(0), "execute-snapshot", data)
+    signal(&rest, params.get(0), "execute-snapshot", data).await
 }
 
 /// `POST /v1/connectors/{connector}/snapshot/{action}`.
@@ -54,7 +54,7 @@ pub(crate) async fn action(
     if action != "stop" && data.contains_key("data-collections") {
         return Err(wrong("data-collections", "only stop accepts it; omit it"));
     }
-    signal(&rest, params.get(0), &format!("{action}-snapshot"), data)
+    signal(&rest, params.get(0), &format!("{action}-snapshot"), data).await
 }
 
 fn wrong(key: &str, fix: &str) -> RestError {
@@ -92,8 +92,8 @@ fn is_word(value: &Value, word: &str) -> bool {
     value.as_str().is_some_and(|text| text.eq_ignore_ascii_case(word))
 }
 
-/// Passes the signal to the connector's tasks, and returns its id.
-fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) -> Result<Response, RestError> {
+/// Passes the signal to the connector's tasks, and returns its id once a crash can no longer lose it without a report.
+async fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) -> Result<Response, RestError> {
     let view = rest.herder.view();
     if !view.contains(name) {
         return Err(not_found(name));
@@ -120,6 +120,7 @@ fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) ->
         return Err(RestError::new(status, format!("Connector {name} can't be signalled: {rejection}; {fix}.")));
     }
     view.events().add(name, "signal", None, format!("{kind} requested, id {id}"));
+    view.flush_reports().await;
     Ok((StatusCode::ACCEPTED, Json(SignalAccepted { id, connector: name.to_owned(), kind: kind.to_owned() }))
         .into_response())
 }

@@ -9,6 +9,7 @@ use crate::{
     config::{Settings, keys},
     node::{Node, NodeError},
 };
+use levada_connect::herder::ConnectorFilter;
 use levada_env::{
     Env, Instant, memory,
     signal::{HangUp, StopSignal},
@@ -31,11 +32,16 @@ pub(super) fn run(arguments: &ServeArgs) -> Result<(), CliError> {
         }
         return config::print(&settings, Output::Table, false);
     }
-    run_node(settings, &arguments.inputs, &|_| Box::pin(async { Ok(()) }))
+    run_node(settings, &arguments.inputs, None, &|_| Box::pin(async { Ok(()) }))
 }
 
-/// Runs a node until a signal ends it.
-pub(super) fn run_node(settings: Settings, flags: &Flags, job: Job<'_>) -> Result<(), CliError> {
+/// Runs a node until a signal ends it. It pauses the connectors that `paused` selects before they run.
+pub(super) fn run_node(
+    settings: Settings,
+    flags: &Flags,
+    paused: Option<ConnectorFilter>,
+    job: Job<'_>,
+) -> Result<(), CliError> {
     levada_env::process::raise_open_files_limit();
     let env = Env::real();
     let format = if settings.get(keys::node::LOG_FORMAT) == "json" { LogFormat::Json } else { LogFormat::Text };
@@ -59,7 +65,7 @@ pub(super) fn run_node(settings: Settings, flags: &Flags, job: Job<'_>) -> Resul
         .enable_all()
         .build()
         .map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
-    let outcome = runtime.block_on(serve(env, settings, logs, flags, job));
+    let outcome = runtime.block_on(serve(env, settings, logs, flags, paused, job));
     // Hung plugin code must not delay the exit.
     runtime.shutdown_background();
     outcome
@@ -77,13 +83,20 @@ fn release_memory_periodically() {
     }
 }
 
-async fn serve(env: Env, settings: Settings, logs: LogControl, flags: &Flags, job: Job<'_>) -> Result<(), CliError> {
+async fn serve(
+    env: Env,
+    settings: Settings,
+    logs: LogControl,
+    flags: &Flags,
+    paused: Option<ConnectorFilter>,
+    job: Job<'_>,
+) -> Result<(), CliError> {
     let no_signals = |cause| CliError::environment(format!("cannot install signal handlers: {cause}"));
     let mut signals = StopSignal::install().map_err(no_signals)?;
     let mut hang_up = HangUp::install().map_err(no_signals)?;
     let limit = settings.get(keys::node::SHUTDOWN_TIMEOUT_MS);
     let node = tokio::select! {
-        node = Node::start(env, settings.clone(), logs.clone()) => node.map_err(cli_error)?,
+        node = Node::start(env, settings.clone(), logs.clone(), paused) => node.map_err(cli_error)?,
         // No request has been acknowledged yet, so it is safe to exit at once.
         name = signals.recv() => {
             tracing::info!("{name} during startup: exiting");

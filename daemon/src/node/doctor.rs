@@ -1,6 +1,6 @@
 //! Checks connector configurations without running a node: for `levada doctor`.
 
-use super::{NodeError, external, plugins, worker};
+use super::{NodeError, capabilities::Capabilities, external, plugins, worker};
 use crate::config::Settings;
 use levada_connect::{
     pipeline::{self, End, Profile},
@@ -21,8 +21,8 @@ impl Doctor {
     pub(crate) async fn open(env: &Env, settings: &Settings) -> Result<Self, NodeError> {
         let registry = plugins::registry(env, settings).await?;
         let providers = worker::providers(env, settings)?;
-        let has_broker = external::servers(env, settings).is_none();
-        let options = worker::options(env, settings, String::new(), providers, None, has_broker)?;
+        let defaults = external::servers(env, settings).map_or(Capabilities::NODE, |_| Capabilities::EXTERNAL);
+        let options = worker::options(env, settings, String::new(), providers, None, defaults)?;
         Ok(Self { registry, options })
     }
 

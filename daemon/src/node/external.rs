@@ -1,13 +1,13 @@
 //! Uses an external Kafka cluster as the worker's log: detects that from the settings, and makes the first connection.
 
-use super::{NodeError, log::Log};
+use super::{NodeError, capabilities::Capabilities, log::Log};
 use crate::config::{Settings, Source, Table, external_servers, keys};
 use levada_bus::{
     Bus,
     external::{ClientKeys, Security, SettingsError},
     native::Transports,
 };
-use levada_client::{Cluster, call};
+use levada_client::{Admin, Cluster, call};
 use levada_env::{
     Env,
     time::{self, Duration, Instant},
@@ -60,6 +60,7 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
     let addresses = servers.join(",");
     let metadata = first_metadata(&cluster, &addresses).await?;
     reject_topics_of_another_group(&cluster, &*bus, settings).await?;
+    let defaults = Capabilities::discover(&Admin::new(Arc::new(cluster), START_TIMEOUT), settings).await?;
     Ok(Log {
         broker: None,
         bus,
@@ -67,6 +68,7 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
         dial,
         cluster_id: metadata.cluster_id.unwrap_or_default(),
         replication_factor: metadata.brokers.len().clamp(1, 3) as i16,
+        defaults,
         addresses: format!("{addresses} (external)"),
     })
 }

@@ -1,6 +1,6 @@
 //! The log that a node's worker uses: the broker of this process, or an external Kafka cluster.
 
-use super::cluster;
+use super::{capabilities::Capabilities, cluster};
 use crate::config::{Settings, keys};
 use levada_broker::Broker;
 use levada_bus::{
@@ -24,6 +24,8 @@ pub(super) struct Log {
     pub cluster_id: String,
     /// Replaces the default of the worker's `*.storage.replication.factor`.
     pub replication_factor: i16,
+    /// What the worker offers unless its settings say otherwise.
+    pub defaults: Capabilities,
     /// Where the brokers listen, for the log line at the start.
     pub addresses: String,
 }
@@ -47,6 +49,7 @@ impl Log {
             dial,
             cluster_id: broker.cluster_id().to_string(),
             replication_factor: if can_use_default { -1 } else { 1 },
+            defaults: Capabilities::NODE,
             addresses: listeners.join(", "),
             broker: Some(broker),
         }

@@ -5,6 +5,7 @@
 
 mod address;
 mod backups;
+mod capabilities;
 mod cluster;
 mod cluster_health;
 mod crash_loop;
@@ -39,7 +40,7 @@ use levada_broker::{
     quorum::recovered,
 };
 use levada_connect::{
-    herder::{Herder, HerderHandle, Workload},
+    herder::{ConnectorFilter, Herder, HerderHandle, Workload},
     history::History,
     schemas::SchemaRegistry,
     task::{AbandonedThreads, TaskRuntime},
@@ -91,8 +92,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node. When this returns, the log is open and the REST API responds.
-    pub async fn start(env: Env, settings: Settings, logs: LogControl) -> Result<Self, NodeError> {
+    /// Starts the node. When this returns, the log is open and the REST API responds. The stored connectors that
+    /// `paused` selects are paused before they run.
+    pub async fn start(
+        env: Env,
+        settings: Settings,
+        logs: LogControl,
+        paused: Option<ConnectorFilter>,
+    ) -> Result<Self, NodeError> {
         let address = RestAddress::from_settings(&settings)?;
         let connectors = startup_connectors::load(&settings)?;
         let registry = Arc::new(plugins::registry(&env, &settings).await?);
@@ -145,7 +152,7 @@ impl Node {
         plugins::save_cache(&registry).await;
         let providers = worker::providers(&env, &settings)?;
         let mut options =
-            worker::options(&env, &settings, advertised.clone(), providers, Some(&*log.bus), broker.is_some())?;
+            worker::options(&env, &settings, advertised.clone(), providers, Some(&*log.bus), log.defaults)?;
         worker::default_replication_factor(&mut options, &settings, log.replication_factor);
         local_files::NodeFiles::new(&env, &settings).install();
         let crash_watch = crash_loop::CrashWatch::start(&env, &settings);
@@ -155,7 +162,7 @@ impl Node {
         let converters = Arc::new(worker::ConverterCatalog);
         let workload = group::first_workload(&env, &settings, &log);
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());
-        let herder = herder.on_workload(workload);
+        let herder = herder.on_workload(workload).pausing(paused);
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
         let image = broker.as_ref().map(Broker::image).unwrap_or_default();
         let schemas = schemas.with_reserved_ids(recovered::reserved_schema_ids(&image));
@@ -347,6 +354,7 @@ fn broker_config(settings: &Settings, given: &BTreeMap<String, String>) -> Resul
         NodeError::Config(lines.join("\n"))
     })?;
     config.worker_topics = worker::topics(settings);
+    config.worker_settings = capabilities::Capabilities::published(settings);
     config.security.jwks_client = Some(Arc::new(jwks::HttpJwksClient));
     Ok(config)
 }

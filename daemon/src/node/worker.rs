@@ -2,6 +2,7 @@
 
 use super::{
     NodeError,
+    capabilities::Capabilities,
     local_files::{NodeFiles, ProviderReader},
 };
 use crate::config::{Key as SettingKey, Prefix, Settings, Text, keys};
@@ -10,7 +11,7 @@ use levada_connect::{
     config_provider::Providers,
     store::TopicSpec,
     task::TaskTimes,
-    validate::{Converters, ExactlyOnceSources, Policy, Restrictions, USUAL_CONFIG_TOPIC},
+    validate::{Converters, Policy, Restrictions, USUAL_CONFIG_TOPIC},
     worker::{ClientDefaults, ConverterDefaults, RestartPolicy, WorkerOptions},
 };
 use levada_connector_api::{
@@ -49,10 +50,11 @@ pub(super) fn options(
     worker_id: String,
     providers: Providers,
     bus: Option<&dyn Bus>,
-    has_broker: bool,
+    defaults: Capabilities,
 ) -> Result<WorkerOptions, NodeError> {
     let expiration = settings.get(keys::broker::TRANSACTIONAL_ID_EXPIRATION_MS);
     let times = TaskTimes::default();
+    let Capabilities { has_registry, exactly_once_sources } = defaults.with_settings(settings);
     Ok(WorkerOptions {
         worker_id,
         providers,
@@ -93,11 +95,11 @@ pub(super) fn options(
         policy: Policy {
             client_override: settings.get(keys::worker::CONNECTOR_CLIENT_CONFIG_OVERRIDE_POLICY).to_owned(),
             topic_creation: settings.get(keys::worker::TOPIC_CREATION_ENABLE),
-            exactly_once_sources: exactly_once_sources(settings, has_broker),
+            exactly_once_sources,
             worker_group: settings.get(keys::worker::GROUP_ID).to_owned(),
             restrictions: restrictions(env, settings),
             is_offline: false,
-            has_registry: settings.get(keys::worker::SCHEMA_REGISTRY_ENABLE).unwrap_or(has_broker),
+            has_registry,
         },
         restart: restart_policy(settings),
         topic_tracking: settings.get(keys::worker::TOPIC_TRACKING_ENABLE),
@@ -113,15 +115,6 @@ fn restrictions(env: &Env, settings: &Settings) -> Restrictions {
         files: Some(Arc::new(NodeFiles::new(env, settings))),
         config_topics: vec![name(CONFIG_TOPIC), USUAL_CONFIG_TOPIC.to_owned()],
         state_topics: vec![name(OFFSET_TOPIC), name(STATUS_TOPIC)],
-    }
-}
-
-/// On an external Kafka the default is Kafka Connect's: the cluster may have no transactions, or no permissions for them.
-fn exactly_once_sources(settings: &Settings, has_broker: bool) -> ExactlyOnceSources {
-    match settings.get(keys::worker::EXACTLY_ONCE_SOURCE_SUPPORT) {
-        Some("enabled") => ExactlyOnceSources::Enabled,
-        None if has_broker => ExactlyOnceSources::ByDefault,
-        _ => ExactlyOnceSources::Disabled,
     }
 }
 

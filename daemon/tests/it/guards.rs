@@ -14,6 +14,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
+/// Runs the test `name` in a child process, unless this is that child. The file policy belongs to the process, so under
+/// `cargo test` the nodes of other tests would replace it, or be restricted by it.
+fn ran_in_child(name: &str) -> bool {
+    const IS_CHILD: &str = "LEVADA_TEST_IS_CHILD";
+    if std::env::var_os(IS_CHILD).is_some() {
+        return false;
+    }
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = child.args(["--exact", &format!("guards::{name}")]).env(IS_CHILD, "1").output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
+    true
+}
+
 async fn assert_rejected(rest: &str, config: Value, reason: &str) {
     let (status, body) = request(rest, "PUT", "/connectors/rejected/config", Some(&config)).await;
     assert!(status == 400 && body.contains(reason), "{config}: {status} {body}");
@@ -37,6 +51,9 @@ async fn raw(rest: &str, path: &str, headers: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
+    if ran_in_child("connectors_reach_neither_the_nodes_files_nor_the_workers_topics") {
+        return;
+    }
     let home = tempfile::tempdir().unwrap();
     let (data, rest) = (home.path().join("data"), format!("127.0.0.1:{}", free_port()));
     let node = start(&data, &rest).await.unwrap();
@@ -87,6 +104,9 @@ async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restrictions_apply_to_stored_connectors() {
+    if ran_in_child("restrictions_apply_to_stored_connectors") {
+        return;
+    }
     let home = tempfile::tempdir().unwrap();
     let (data, rest) = (home.path().join("data"), format!("127.0.0.1:{}", free_port()));
     let allowed = home.path().join("allowed");

@@ -35,7 +35,7 @@ pub(crate) async fn start(data_dir: &Path, rest: &str) -> Result<Node, NodeError
 pub(crate) async fn start_with(data_dir: &Path, rest: &str, extra: &[(&str, &str)]) -> Result<Node, NodeError> {
     let env = Env::real();
     let logs = LogControl::detached(env.clock.clone());
-    Node::start(env, settings(data_dir, rest, extra), logs).await
+    Node::start(env, settings(data_dir, rest, extra), logs, None).await
 }
 
 pub(crate) async fn eventually<F: Future<Output = bool>>(what: &str, condition: impl Fn() -> F) {

@@ -53,7 +53,9 @@ class Driver:
 
 def java_command(main_class):
     """A JVM with Kafka's jars and our compiled driver on the class path."""
-    return ("java", *JAVA_OPTIONS, "-cp", f"{levada.TOOLS}/java:{levada.TOOLS}/kafka/libs/*", main_class)
+    # The archive applies only if the class path begins with its jars. The JVM's warnings about it would go to stdout.
+    archive = (f"-XX:SharedArchiveFile={levada.TOOLS}/kafka/clients.jsa", "-Xlog:disable")
+    return ("java", *JAVA_OPTIONS, *archive, "-cp", f"{levada.TOOLS}/kafka/libs/*:{levada.TOOLS}/java", main_class)
 
 
 DRIVERS = {

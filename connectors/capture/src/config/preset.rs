@@ -1,7 +1,8 @@
 //! The key `preset`: the defaults that it selects, and the keys that contradict it.
 
 use levada_connector_api::{Config, ConnectorConfig, Preset, config::KeyError};
-use levada_connector_cdc::consistency::config::TRANSACTION;
+use levada_connector_cdc::consistency::config::{TRANSACTION, commit_interval_of};
+use std::time::Duration;
 
 /// The defaults of both presets, for every source.
 const EXACT: [(&str, &str); 6] = [
@@ -54,7 +55,7 @@ pub struct PresetConfig {
     #[config(key = "mirror.consistency", default = "table", one_of("table", "transaction"), group = "Preset")]
     pub consistency: String,
     /// With `preset=mirror`, the least time between two commits to the topics. A longer one costs less CPU, and adds latency. The
-    /// default is 100 with `mirror.consistency=transaction`, and otherwise 0. Specific to Levada.
+    /// default is 140 with `mirror.consistency=transaction`, and otherwise 0. Specific to Levada.
     #[config(key = "mirror.commit.interval.ms", min = 0, max = 5000, importance = "low", group = "Preset")]
     pub commit_interval_ms: Option<i32>,
 }
@@ -63,6 +64,12 @@ impl PresetConfig {
     /// Whether the source marks the boundaries between its transactions.
     pub fn marks_boundaries(&self) -> bool {
         self.is_mirror() && self.consistency.trim().eq_ignore_ascii_case(TRANSACTION)
+    }
+
+    /// The time for which the worker collects transactions for one commit, if it does.
+    pub fn commit_interval(&self) -> Option<Duration> {
+        commit_interval_of(self.commit_interval_ms.map(i32::unsigned_abs), self.marks_boundaries())
+            .filter(|_| self.is_mirror())
     }
 
     /// Whether it is `mirror`.

@@ -107,6 +107,8 @@ impl Treatment {
     /// type must not reveal a masked string, so its `field` is then always null.
     pub fn mask(&self, length: Option<usize>, field: &mut Schema) -> Option<Mask> {
         let mask = self.mask.clone()?.fitted(length)?;
+        // The labels of an enum are the values that the mask hides (invariant 16).
+        field.parameters.retain(|name, _| name != "allowed");
         if field.kind == SchemaType::String || matches!(mask, Mask::Truncate(_)) {
             return Some(mask);
         }

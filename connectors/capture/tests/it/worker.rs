@@ -40,7 +40,13 @@ impl Pipeline {
             gap_end_offset,
             obstacle,
         }];
-        Some(TableFacts { record: self.source.stored.records.get(TABLES[table])?.clone(), is_mirror: true, own, sinks })
+        Some(TableFacts {
+            record: self.source.stored.records.get(TABLES[table])?.clone(),
+            is_mirror: true,
+            own,
+            sinks,
+            logs: Vec::new(),
+        })
     }
 }
 

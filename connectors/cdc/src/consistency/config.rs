@@ -11,7 +11,8 @@ pub const TRANSACTION: &str = "transaction";
 pub const TABLE: &str = "table";
 /// The sink's key for its source's `topic.prefix`.
 pub const PREFIX_KEY: &str = "mirror.topic.prefix";
-const DEFAULT_COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+/// The median latency is half of this, plus the time of both commits.
+const DEFAULT_COMMIT_INTERVAL: Duration = Duration::from_millis(140);
 
 fn value<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
     config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
@@ -33,9 +34,14 @@ pub fn has_transforms(config: &Config) -> bool {
 
 /// The time for which a mirror's source collects transactions for one commit, if it does.
 pub fn commit_interval(config: &Config) -> Option<Duration> {
-    let given = value(config, "mirror.commit.interval.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
-    let interval = given.or(is_requested(config).then_some(DEFAULT_COMMIT_INTERVAL))?;
-    (Preset::Mirror.is_selected(config) && !interval.is_zero()).then_some(interval)
+    let given = value(config, "mirror.commit.interval.ms").and_then(|ms| ms.parse().ok());
+    commit_interval_of(given, is_requested(config)).filter(|_| Preset::Mirror.is_selected(config))
+}
+
+/// The same, from the values of a mirror's keys.
+pub fn commit_interval_of(given_ms: Option<u32>, keeps_transactions: bool) -> Option<Duration> {
+    let given = given_ms.map(|ms| Duration::from_millis(ms.into()));
+    given.or(keeps_transactions.then_some(DEFAULT_COMMIT_INTERVAL)).filter(|interval| !interval.is_zero())
 }
 
 /// The topic of a source's cuts. It lies outside the prefix, so no table can take it, and no consumer of the tables reads it.
@@ -50,6 +56,13 @@ pub fn cut_topic_of_sink(config: &Config) -> Option<String> {
         .split_at(subscription.find(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_').unwrap_or(0));
     let derived = (!start.is_empty() && rest.trim_start_matches('\\').starts_with('.')).then_some(start);
     value(config, PREFIX_KEY).or(derived).filter(|_| is_selected(config)).map(cut_topic)
+}
+
+/// The error if a configuration turns on whole transactions, while a worker of an earlier release would ignore that.
+pub fn conflict_with_older_workers(stored: &Config, config: &Config) -> Option<KeyError> {
+    let reason = "a worker runs an earlier release, which splits transactions; upgrade all nodes first, or use table \
+                  (--consistency table)";
+    (is_selected(config) && !is_selected(stored)).then(|| KeyError::invalid(KEY, TRANSACTION, reason))
 }
 
 /// The keys with which a connector could not keep transactions whole, if it is asked to.

@@ -5,13 +5,16 @@ use levada_connector_api::{Checkpoint, SourcePartition};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, LazyLock},
 };
 
 /// The header that lists the unchanged large values which the source has read from the live table. They may be newer than
 /// the event, so a copy that is in step keeps its own.
 pub const RESELECTED_HEADER: &str = "__levada.reselected";
+
+/// A larger cut is split, so that it stays well below the default `max.message.bytes`.
+pub(super) const MAX_RECORD_BYTES: usize = if cfg!(test) { 200 } else { 256 << 10 };
 
 /// The partition of the checkpoints that are boundaries. The worker does not store them.
 static BOUNDARY: LazyLock<Arc<SourcePartition>> =
@@ -30,6 +33,8 @@ pub struct Boundary {
     pub cascaded: Vec<u64>,
     /// The ids of the tables whose copies skip changes of rows that were already deleted when the source read their values.
     pub incomplete: Vec<u64>,
+    /// The qualified names of the tables whose rows an incremental snapshot has yet to send again.
+    pub resending: BTreeSet<String>,
 }
 
 impl Boundary {
@@ -55,6 +60,8 @@ pub enum Reason {
     Detached,
     /// It may have changed without events, and no comparison has found it equal yet.
     Unverified,
+    /// The source sends its rows again, in place.
+    Resynchronizing,
     /// A foreign key can change its rows without events.
     Cascade,
     /// The target has rejected its records.
@@ -81,7 +88,7 @@ impl Reason {
 
     /// Whether the table is written outside the cuts' transactions. A mere doubt is no reason to split its transactions.
     pub(super) fn excludes(self) -> bool {
-        !matches!(self, Self::Unverified | Self::Cascade)
+        !matches!(self, Self::Unverified | Self::Resynchronizing | Self::Cascade)
     }
 }
 
@@ -103,7 +110,8 @@ pub struct Membership {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cut {
-    /// One more than that of the previous cut. Each run of a task begins with its time in microseconds.
+    /// One more than that of the previous cut. Each run of a task begins with its time in microseconds, unless the topic has a
+    /// higher number.
     pub sequence: i64,
     /// Whether it lists all topics and tables. Otherwise it lists those that have changed since the previous cut.
     #[serde(skip_serializing_if = "is_default")]
@@ -117,6 +125,15 @@ pub struct Cut {
     /// The table of each topic that has one.
     #[serde(skip_serializing_if = "is_default")]
     pub tables: BTreeMap<String, Membership>,
+    /// The id of each topic, if it is known. An offset says nothing about a recreated topic.
+    #[serde(skip_serializing_if = "is_default")]
+    pub topic_ids: BTreeMap<String, String>,
+    /// The index of this record, if the cut needs several.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) part: u32,
+    /// Whether a further record of the cut follows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_continued: bool,
 }
 
 impl Cut {
@@ -125,9 +142,49 @@ impl Cut {
         if next.is_full {
             *self = next;
         } else {
-            (self.sequence, self.position, self.time_ms) = (next.sequence, next.position, next.time_ms);
-            self.offsets.extend(next.offsets);
-            self.tables.extend(next.tables);
+            (self.sequence, self.position, self.time_ms) = (next.sequence, next.position.clone(), next.time_ms);
+            self.extend(next);
         }
     }
+
+    /// Adds the entries of another cut or part.
+    pub(super) fn extend(&mut self, other: Self) {
+        self.offsets.extend(other.offsets);
+        self.tables.extend(other.tables);
+        self.topic_ids.extend(other.topic_ids);
+    }
+
+    /// The end offset of a topic, unless it is that of another topic with the same name.
+    pub(super) fn end_offset(&self, topic: &str, id: Option<&String>) -> Option<i64> {
+        let is_same = id.zip(self.topic_ids.get(topic)).is_none_or(|(own, listed)| own == listed);
+        self.offsets.get(topic).copied().filter(|_| is_same)
+    }
+
+    /// The values of its records, which must be written in one transaction.
+    pub fn into_values(self) -> Vec<Vec<u8>> {
+        let (mut values, mut pending) = (Vec::new(), vec![self]);
+        while let Some(mut cut) = pending.pop() {
+            (cut.part, cut.is_continued) = (values.len() as u32, !pending.is_empty());
+            let value = serde_json::to_vec(&cut).unwrap_or_default();
+            if value.len() <= MAX_RECORD_BYTES || cut.offsets.len().max(cut.tables.len()).max(cut.topic_ids.len()) <= 1
+            {
+                values.push(value);
+            } else {
+                let rest = Self {
+                    sequence: cut.sequence,
+                    offsets: second_half(&mut cut.offsets),
+                    tables: second_half(&mut cut.tables),
+                    topic_ids: second_half(&mut cut.topic_ids),
+                    ..Self::default()
+                };
+                pending.extend([rest, cut]);
+            }
+        }
+        values
+    }
+}
+
+fn second_half<V>(entries: &mut BTreeMap<String, V>) -> BTreeMap<String, V> {
+    let middle = entries.keys().nth(entries.len().div_ceil(2)).cloned();
+    middle.map(|middle| entries.split_off(&middle)).unwrap_or_default()
 }

@@ -7,7 +7,10 @@ use crate::{
     reconciler::{Review, TableRecord},
 };
 use levada_connector_api::{Checkpoint, SourceOffset, SourcePartition};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// The intervals of full cuts, where a sink can begin, while topics move and while none does.
 const BUSY_INTERVAL: Duration = Duration::from_secs(10);
@@ -24,8 +27,11 @@ pub struct Cutter {
     is_between: bool,
     /// The copies by their tables' names.
     copies: BTreeMap<String, (TableRecord, TableCopy)>,
+    /// The copies that have changed since the last review, without effect on any other.
+    unreviewed: BTreeSet<String>,
     tables: BTreeMap<String, Membership>,
     offsets: BTreeMap<String, i64>,
+    topic_ids: BTreeMap<String, String>,
     /// What has changed since the last cut.
     delta: Cut,
     review_at: Duration,
@@ -34,9 +40,10 @@ pub struct Cutter {
 
 impl Cutter {
     /// The cutter of a task that starts with these offsets. Its first cut is full, because earlier commits may have ended inside a
-    /// transaction.
-    pub fn new(prefix: String, stored: &[(SourcePartition, SourceOffset)], wall_ms: i64) -> Self {
-        let mut cutter = Self { prefix, sequence: wall_ms.saturating_mul(1000), ..Self::default() };
+    /// transaction. `last` is the last record of the cuts' topic: the numbers must grow even if the clock has stepped back.
+    pub fn new(prefix: String, stored: &[(SourcePartition, SourceOffset)], wall_ms: i64, last: Option<&[u8]>) -> Self {
+        let last: Cut = last.and_then(|value| serde_json::from_slice(value).ok()).unwrap_or_default();
+        let mut cutter = Self { prefix, sequence: wall_ms.saturating_mul(1000).max(last.sequence), ..Self::default() };
         for (partition, offset) in stored {
             cutter.note_copy(partition, offset);
         }
@@ -45,8 +52,16 @@ impl Cutter {
 
     fn note_copy(&mut self, partition: &SourcePartition, offset: &SourceOffset) {
         if let Some(record) = TableRecord::parse(partition, offset).filter(|record| record.server == self.prefix) {
-            self.copies.insert(record.table.clone(), (record, TableCopy::from_offset(offset.clone())));
-            self.review_at = Duration::ZERO;
+            let copy = TableCopy::from_offset(offset.clone());
+            let keeps_topic = matches!(copy.phase, Phase::Following | Phase::Reloading)
+                && self.tables.get(&record.topic).is_some_and(|known| known.table == record.table);
+            // A review of all tables after the read of each would have quadratic cost.
+            if keeps_topic {
+                self.unreviewed.insert(record.table.clone());
+            } else {
+                self.review_at = Duration::ZERO;
+            }
+            self.copies.insert(record.table.clone(), (record, copy));
         }
     }
 
@@ -56,7 +71,8 @@ impl Cutter {
             self.note_copy(&checkpoint.partition, &checkpoint.offset);
             return false;
         };
-        if boundary.cascaded != self.boundary.cascaded || boundary.incomplete != self.boundary.incomplete {
+        let Boundary { cascaded, incomplete, resending, .. } = &self.boundary;
+        if (cascaded, incomplete, resending) != (&boundary.cascaded, &boundary.incomplete, &boundary.resending) {
             self.review_at = Duration::ZERO;
         }
         (self.boundary, self.is_between) = (boundary, true);
@@ -72,9 +88,10 @@ impl Cutter {
     /// Notes the end of an acknowledged batch. A broker may not return it for a batch that was resent.
     pub fn acknowledged(&mut self, topic: &str, end_offset: Option<i64>) {
         let known = self.delta.offsets.entry(topic.to_owned()).or_default();
-        match end_offset {
-            Some(end_offset) => *known = end_offset.max(*known),
-            None => self.full_at = Duration::ZERO,
+        *known = end_offset.unwrap_or(0).max(*known);
+        // A topic that has not grown was recreated, and has a new id.
+        if end_offset <= self.offsets.get(topic).copied() {
+            self.full_at = Duration::ZERO;
         }
     }
 
@@ -85,11 +102,17 @@ impl Cutter {
 
     /// Updates which tables are in step. Call it before each cut. `own` returns the source's review of a table.
     pub fn review(&mut self, now: Duration, own: impl Fn(&TableRecord) -> Review) {
-        if !self.is_between || now < self.review_at {
+        let is_full = now >= self.review_at;
+        if !self.is_between || (!is_full && self.unreviewed.is_empty()) {
             return;
         }
-        let mut tables = BTreeMap::new();
-        for (record, copy) in self.copies.values().filter(|(_, copy)| copy.phase != Phase::Vacated) {
+        let (unreviewed, mut tables) = (std::mem::take(&mut self.unreviewed), BTreeMap::new());
+        let copies: Vec<_> = if is_full {
+            self.copies.values().collect()
+        } else {
+            unreviewed.iter().filter_map(|name| self.copies.get(name)).collect()
+        };
+        for (record, copy) in copies.into_iter().filter(|(_, copy)| copy.phase != Phase::Vacated) {
             let reason = self.reason(record, copy, &own);
             if reason != Some(Reason::Detached) || !tables.contains_key(&record.topic) {
                 let table = Membership { table: record.table.clone(), reason, exceptions: copy.reselected_columns() };
@@ -97,13 +120,18 @@ impl Cutter {
             }
         }
         let may_rejoin = |table: &Membership| !matches!(table.reason, None | Some(Reason::Detached | Reason::Cascade));
-        self.review_at = if tables.values().any(may_rejoin) { now + REVIEW_INTERVAL } else { Duration::MAX };
-        if self.tables.keys().any(|topic| !tables.contains_key(topic)) {
+        let review_at = if tables.values().any(may_rejoin) { now + REVIEW_INTERVAL } else { Duration::MAX };
+        if is_full && self.tables.keys().any(|topic| !tables.contains_key(topic)) {
             self.full_at = Duration::ZERO;
         }
         let changed = tables.iter().filter(|(topic, table)| self.tables.get(*topic) != Some(*table));
         self.delta.tables.extend(changed.map(|(topic, table)| (topic.clone(), table.clone())));
-        self.tables = tables;
+        if is_full {
+            (self.tables, self.review_at) = (tables, review_at);
+        } else {
+            self.tables.extend(tables);
+            self.review_at = self.review_at.min(review_at);
+        }
     }
 
     fn reason(&self, record: &TableRecord, copy: &TableCopy, own: impl Fn(&TableRecord) -> Review) -> Option<Reason> {
@@ -114,6 +142,7 @@ impl Cutter {
         }
         match record.has_changes().then(|| record.doubt(&own(record))).flatten() {
             Some(certainty) if certainty > Certainty::Possible => Some(Reason::Changed),
+            _ if self.boundary.resending.contains(&record.table) => Some(Reason::Resynchronizing),
             _ if self.boundary.cascaded.contains(&copy.table_id) => Some(Reason::Cascade),
             _ if self.boundary.incomplete.contains(&copy.table_id) => Some(Reason::Unverified),
             doubt => (doubt.is_some() || copy.has_unreported_change()).then_some(Reason::Unverified),
@@ -145,12 +174,24 @@ impl Cutter {
         existing
     }
 
+    /// The topics that the next cut lists for the first time.
+    pub fn new_topics(&self) -> Vec<String> {
+        self.delta.offsets.keys().filter(|topic| !self.offsets.contains_key(*topic)).cloned().collect()
+    }
+
+    /// Takes the ids of topics whose present end offsets the next cut has.
+    pub fn identify(&mut self, ids: Vec<(String, String)>) {
+        self.delta.topic_ids.extend(ids);
+    }
+
     /// The cut at the last boundary. All records must be acknowledged, and `ends` read afterwards.
     pub fn cut(&mut self, ends: Option<Vec<(String, i64)>>, now: Duration) -> Cut {
         let mut cut = std::mem::take(&mut self.delta);
         let interval = if cut.offsets.is_empty() { IDLE_INTERVAL } else { BUSY_INTERVAL };
         self.offsets.extend(cut.offsets.clone());
+        self.topic_ids.extend(cut.topic_ids.clone());
         if let Some(ends) = ends {
+            cut.topic_ids.clone_from(&self.topic_ids);
             for (topic, end) in ends {
                 let end = end.max(cut.offsets.get(&topic).copied().unwrap_or(0));
                 self.offsets.insert(topic, end);
@@ -161,7 +202,7 @@ impl Cutter {
             self.full_at = Duration::MAX;
         }
         self.full_at = self.full_at.min(now + interval);
-        self.sequence += 1;
+        self.sequence = self.sequence.saturating_add(1);
         Cut { sequence: self.sequence, position: self.boundary.position.clone(), time_ms: self.boundary.time_ms, ..cut }
     }
 }

@@ -44,6 +44,8 @@ pub(super) struct Inbox {
     /// The sequence number of the previous cut, and the offset of the last full one.
     chain: Option<(i64, i64)>,
     ends: BTreeMap<String, i64>,
+    /// The cut whose further records are awaited, with the offset of its first.
+    partial: Option<(i64, Cut)>,
 }
 
 impl Inbox {
@@ -51,8 +53,22 @@ impl Inbox {
         Self { newest: applied, ..Self::default() }
     }
 
-    /// Takes the topic's next cut. After a lost one, it waits for a full cut. Cuts may be repeated.
-    pub(super) fn push(&mut self, offset: i64, cut: Cut) {
+    /// Returns the cut that a record completes, with the offset of its first record.
+    fn assemble(&mut self, offset: i64, record: Cut) -> Option<(i64, Cut)> {
+        match (record.part.checked_sub(1), &mut self.partial) {
+            (None, partial) => *partial = Some((offset, record)),
+            (Some(previous), Some((_, cut))) if (cut.sequence, cut.part) == (record.sequence, previous) => {
+                (cut.part, cut.is_continued) = (record.part, record.is_continued);
+                cut.extend(record);
+            }
+            _ => {}
+        }
+        self.partial.take_if(|(_, cut)| !cut.is_continued)
+    }
+
+    /// Takes the topic's next record. After a lost one, it waits for a full cut. Records may be repeated.
+    pub(super) fn push(&mut self, offset: i64, record: Cut) {
+        let Some((offset, cut)) = self.assemble(offset, record) else { return };
         let is_replay = offset < self.newest.offset && cut.sequence <= self.newest.sequence;
         let resume_offset = match self.chain {
             _ if cut.is_full => offset,

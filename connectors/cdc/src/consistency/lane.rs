@@ -60,11 +60,13 @@ pub struct Flow {
 
 #[derive(Debug)]
 pub(super) struct Lane<R> {
-    /// Records with their sizes.
+    /// Records with their sizes, which are 0 until [`Self::measure`].
     records: VecDeque<(R, usize)>,
     pub bytes: usize,
     /// All records below this offset were received.
     pub position: i64,
+    /// The id of its topic, if that is known.
+    pub topic_id: Option<String>,
     /// Its end in the current cut, if that lists it.
     pub limit: Option<i64>,
     /// No record from this offset on was written.
@@ -89,6 +91,7 @@ impl<R: Record> Lane<R> {
             records: VecDeque::new(),
             bytes: 0,
             position,
+            topic_id: None,
             limit: None,
             written_end,
             is_member,
@@ -103,9 +106,16 @@ impl<R: Record> Lane<R> {
 
     pub(super) fn push(&mut self, record: R) {
         if record.offset() >= self.position {
-            let bytes = record.bytes();
-            (self.position, self.bytes) = (record.offset() + 1, self.bytes + bytes);
-            self.records.push_back((record, bytes));
+            self.position = record.offset() + 1;
+            self.records.push_back((record, 0));
+        }
+    }
+
+    /// Counts the new records. That visits all their values, so it is left out for records that are written without waiting.
+    pub(super) fn measure(&mut self) {
+        for (record, bytes) in self.records.iter_mut().rev().take_while(|(_, bytes)| *bytes == 0) {
+            *bytes = record.bytes().max(1);
+            self.bytes += *bytes;
         }
     }
 

@@ -140,6 +140,13 @@ impl<R: Record> Schedule<R> {
         }
     }
 
+    /// Takes the ids of the topics that the consumer reads.
+    pub fn identify(&mut self, id_of: impl Fn(&str) -> Option<String>) {
+        for (topic, lane) in &mut self.lanes {
+            lane.topic_id = id_of(topic);
+        }
+    }
+
     /// Takes the cut at an offset of the cuts' topic.
     pub fn receive_cut(&mut self, offset: i64, cut: Cut) {
         self.inbox.push(offset, cut);
@@ -157,14 +164,20 @@ impl<R: Record> Schedule<R> {
         lane.position = lane.position.max(position);
     }
 
+    /// The next action if it is an [`Action::Alone`]. A sink may collect these, and write them at the same time.
+    pub fn next_alone(&mut self) -> Option<(Arc<str>, Vec<R>)> {
+        if self.phase != Phase::Applied {
+            return None;
+        }
+        let (topic, lane) = self.lanes.iter_mut().find(|(_, lane)| !lane.is_blocked && lane.ready().len() > 0)?;
+        self.turn = self.turn.saturating_sub(lane.ready().len());
+        Some((Arc::clone(topic), lane.take_ready()))
+    }
+
     /// The next action. After `None`, the sink carries out [`Self::take_flows`], and receives more.
     pub fn next_action(&mut self, obstacles: &Obstacles) -> Option<Action<R>> {
-        if self.phase == Phase::Applied
-            && let Some((topic, lane)) =
-                self.lanes.iter_mut().find(|(_, lane)| !lane.is_blocked && lane.ready().len() > 0)
-        {
-            self.turn = self.turn.saturating_sub(lane.ready().len());
-            return Some(Action::Alone(Arc::clone(topic), lane.take_ready()));
+        if let Some((topic, records)) = self.next_alone() {
+            return Some(Action::Alone(topic, records));
         }
         let is_behind = |lane: &Lane<R>| !lane.is_blocked && !lane.is_evicted && lane.is_incomplete();
         if self.phase == Phase::Applied
@@ -189,11 +202,12 @@ impl<R: Record> Schedule<R> {
             None if self.phase == Phase::Initial => return false,
             None => {}
         }
-        let Cut { offsets, tables, .. } = &self.current.cut;
+        let cut = &self.current.cut;
         for (topic, lane) in &mut self.lanes {
             let was_current = lane.is_member || lane.is_caught_up();
-            lane.limit = offsets.get(&**topic).copied();
-            let is_allowed = tables
+            lane.limit = cut.end_offset(topic, lane.topic_id.as_ref());
+            let is_allowed = cut
+                .tables
                 .get(&**topic)
                 .is_some_and(|table| !table.reason.iter().chain(obstacles.get(topic)).any(|reason| reason.excludes()));
             lane.is_member = was_current && is_allowed && !lane.is_blocked && Some(lane.written_end) <= lane.limit;
@@ -220,17 +234,22 @@ impl<R: Record> Schedule<R> {
     }
 
     fn slice(&mut self, obstacles: &Obstacles) -> Option<Slice<R>> {
-        let (mut is_complete, mut bytes) = (true, 0);
+        let mut is_complete = true;
         for lane in self.lanes.values_mut().filter(|lane| lane.is_member) {
             // If the transaction has written the table already, the sink rejects that record, and rolls back.
             if lane.rollback_offset.is_none() && lane.ready().any(|(record, _)| record.alters_table()) {
                 lane.is_member = false;
             } else {
                 is_complete &= !lane.is_incomplete();
-                bytes += lane.ready().map(|(_, bytes)| bytes).sum::<usize>();
             }
         }
-        if !is_complete && bytes < LANE_BYTES {
+        let ready_bytes = |lane: &mut Lane<R>| {
+            lane.measure();
+            lane.ready().map(|(_, bytes)| bytes).sum::<usize>()
+        };
+        if !is_complete
+            && self.lanes.values_mut().filter(|lane| lane.is_member).map(ready_bytes).sum::<usize>() < LANE_BYTES
+        {
             return None;
         }
         let mut records = Vec::new();
@@ -328,6 +347,7 @@ impl<R: Record> Schedule<R> {
 
     /// The commands for the consumer.
     pub fn take_flows(&mut self) -> Vec<Flow> {
+        self.lanes.values_mut().for_each(Lane::measure);
         let mut bytes = self.bytes();
         if bytes > MAX_BYTES {
             let mut lanes: Vec<_> = self.lanes.values_mut().collect();

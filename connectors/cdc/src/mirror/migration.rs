@@ -40,7 +40,8 @@ pub(super) fn describe(before: &Table, after: &Table) -> Vec<String> {
             clauses.push(format!("column {name} was added"));
             continue;
         };
-        let is_retyped = (old.type_id, old.type_modifier, &old.labels) != (new.type_id, new.type_modifier, &new.labels);
+        let is_retyped =
+            (old.type_id, old.type_modifier) != (new.type_id, new.type_modifier) || old.has_other_labels_in(new);
         clauses.extend((old.name != *name).then(|| format!("column {} was renamed to {name}", old.name)));
         clauses.extend(is_retyped.then(|| format!("the type of column {name} changed")));
         clauses.extend((old.mask != new.mask).then(|| format!("the mask of column {name} changed")));

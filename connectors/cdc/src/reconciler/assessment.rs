@@ -39,6 +39,15 @@ pub struct KeyedSink {
     pub obstacle: Option<Obstacle>,
 }
 
+/// A sink that writes a table's changes to files. Nothing compares those, so only sending the rows again corrects them.
+#[derive(Clone, Debug)]
+pub struct ChangeLog {
+    /// The connector.
+    pub name: String,
+    /// See [`KeyedSink::is_direct`].
+    pub is_direct: bool,
+}
+
 /// Why a sink's copy does not become equal by a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
@@ -59,6 +68,8 @@ pub struct TableFacts {
     pub own: Review,
     /// The sinks that keep it by key.
     pub sinks: Vec<KeyedSink>,
+    /// The sinks with `preset=changes`.
+    pub logs: Vec<ChangeLog>,
 }
 
 /// The result for one table.
@@ -191,6 +202,17 @@ impl TableFacts {
                 names_possible |= worst == Possible;
             } else if can_compare {
                 report.remarks.push(format!("the copy in sink {name} is being compared"));
+            }
+        }
+        let unsent = self.open().filter(|change| change.revision > self.own.sent && change.certainty != Possible);
+        if let Some(worst) = unsent.map(|change| change.certainty).max() {
+            for ChangeLog { name, is_direct } in &self.logs {
+                since = since.min(self.own.sent);
+                if *is_direct && worst == Certain {
+                    report.outdated_sinks.push(name.clone());
+                } else {
+                    report.remarks.push(format!("the files of sink {name} may be out of date"));
+                }
             }
         }
         let is_named = |change: &&Change| change.revision > since && (names_possible || change.certainty != Possible);

@@ -366,7 +366,7 @@ mod tests {
         let record = TableRecord::parse(partition.as_object().unwrap(), &offset).unwrap();
         let review = Review::settled(record.revision);
         let sink = KeyedSink { name: "s".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() };
-        let facts = TableFacts { record, is_mirror: true, own: Review::default(), sinks: Vec::new() };
+        let facts = TableFacts { record, is_mirror: true, own: Review::default(), sinks: Vec::new(), logs: Vec::new() };
         CopySample::new(&facts, &sink, vec!["t".to_owned()])
     }
 

@@ -23,7 +23,7 @@ mod status;
 mod tests;
 
 pub use crate::change::Revision;
-pub use assessment::{Assessment, KeyedSink, Obstacle, TableFacts};
+pub use assessment::{Assessment, ChangeLog, KeyedSink, Obstacle, TableFacts};
 pub use freshness::{CopyCondition, CopyFreshness, CopySample, Freshness, Sample, SinkPosition, Stage};
 pub use record::TableRecord;
 pub use report::{ChangedTable, OutdatedCopy};

@@ -22,7 +22,7 @@ pub struct ChangedTable {
     pub causes: Vec<String>,
     /// What users should know, but no resynchronization corrects.
     pub notices: Vec<String>,
-    /// The sinks that keep the table by key and whose copy is out of date.
+    /// The sinks whose copy of the table is out of date.
     pub outdated_sinks: Vec<String>,
     /// What is known of each other sink's copy, while that is not found equal.
     pub remarks: Vec<String>,

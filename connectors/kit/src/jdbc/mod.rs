@@ -3,6 +3,7 @@
 
 mod drivers;
 pub mod query;
+mod recent;
 pub mod registration;
 mod runtime;
 mod selector;
@@ -11,6 +12,7 @@ mod table_id;
 mod url;
 
 pub use drivers::{Driver, Drivers, NewSink, NewSource, sinks, sources};
+pub use recent::RecentSession;
 pub use runtime::{CHECK_TIMEOUT, run_check, runtime};
 pub use table_id::TableId;
 pub use url::{Backend, JdbcUrl, split_port};

@@ -96,9 +96,7 @@ impl TextFallback {
             let has_no_type = self.planner.target == Target::Parquet
                 && matches!(column.limited, Limited::Decimal(_, scale) if scale > DIGITS);
             // A malformed value has no text either. The writer rejects it.
-            if has_no_type
-                || self.names.contains(name)
-                || (plan.apply(value).is_err() && column.limited.text(value).is_ok())
+            if has_no_type || self.names.contains(name) || (!plan.accepts(value) && column.limited.text(value).is_ok())
             {
                 column.native = None;
                 let schema = Arc::make_mut(textual.get_or_insert_with(|| Arc::clone(&row.schema)));

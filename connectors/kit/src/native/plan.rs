@@ -197,6 +197,16 @@ fn nested_json() -> Schema {
 }
 
 impl Plan {
+    /// Whether [`Self::apply`] would succeed. An ordinary decimal is not converted for this.
+    pub(super) fn accepts(&self, value: &Value) -> bool {
+        match (&self.step, value) {
+            (Step::Array(plan), Value::Array(items)) => items.iter().all(|item| plan.accepts(item)),
+            (&Step::Rescale(from, scale), _) if from.widened(value, scale, DIGITS).is_some() => true,
+            (&Step::Bounded { from, scale, digits }, _) if from.widened(value, scale, digits).is_some() => true,
+            _ => self.apply(value).is_ok(),
+        }
+    }
+
     /// Converts a value of the schema that the plan was made for.
     pub(super) fn apply(&self, value: &Value) -> Result<Value, FieldError> {
         let part = |plan: &Option<Self>, value: &Value| match plan {

@@ -8,7 +8,7 @@ use super::{
     payload::{Fragments, HEADER_BYTES, Payload, bounded},
     query::{self, QueryKind},
     rows::{Encoding, Rows, RowsKind},
-    statement::Statement,
+    statement::{Statement, TableName},
     table_map::TableMap,
 };
 use crate::{
@@ -22,6 +22,7 @@ use levada_connector_api::Str;
 // The types of the events that frame the others.
 const ROTATE: u8 = 4;
 pub(crate) const FORMAT_DESCRIPTION: u8 = 15;
+const TABLE_MAP: u8 = 19;
 const HEARTBEAT: u8 = 27;
 const TRANSACTION_PAYLOAD: u8 = 40;
 const HEARTBEAT_V2: u8 = 41;
@@ -51,6 +52,13 @@ impl Header {
         let (timestamp, code, server_id) = (reader.u32()?, reader.u8()?, reader.u32()?);
         Ok(Self { timestamp, code, server_id, size: reader.u32()?, end_position: reader.u32()?, flags: reader.u16()? })
     }
+}
+
+/// The table that a raw event maps, if it is a table map. Its checksum is not verified.
+pub(crate) fn mapped_table(event: &[u8], flavor: Flavor) -> Option<TableName> {
+    Header::parse(event).ok().filter(|header| header.code == TABLE_MAP)?;
+    let map = TableMap::parse(&Bytes::copy_from_slice(event.get(HEADER_BYTES..)?), flavor, true).ok()?;
+    Some(TableName { database: map.database.to_string(), table: map.table.to_string() })
 }
 
 /// The state of one stream.
@@ -225,7 +233,7 @@ impl Decoder {
             18 => self.query(body, QueryKind::LoadData)?,
             165 => self.query(body, QueryKind::Compressed)?,
             16 => Body::Commit,
-            19 => Body::TableMap(TableMap::parse(body, self.flavor, self.signs_years)?),
+            TABLE_MAP => Body::TableMap(TableMap::parse(body, self.flavor, self.signs_years)?),
             23..=25 => rows(by_offset(23), V1)?,
             30..=32 => rows(by_offset(30), V2)?,
             39 => rows(Update, Partial)?,

@@ -21,7 +21,7 @@ pub(crate) mod tests;
 mod tokens;
 
 pub(crate) use alteration::{Alteration, alterations};
-pub(crate) use decoder::{Decoder, FILE_IN_USE, FORMAT_DESCRIPTION};
+pub(crate) use decoder::{Decoder, FILE_IN_USE, FORMAT_DESCRIPTION, mapped_table};
 pub(crate) use error::BinlogError;
 pub(crate) use event::{Body, Event};
 pub(crate) use expression::{computed_columns, sole_table};

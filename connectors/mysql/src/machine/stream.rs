@@ -390,6 +390,16 @@ impl Machine {
         }
     }
 
+    /// The tables whose definitions will be needed, among those of the received events and the `buffered` ones.
+    pub(crate) fn unplanned_tables(&self, buffered: impl Iterator<Item = TableName>) -> BTreeSet<TableName> {
+        let mut names: BTreeSet<_> = self.transactions.upcoming_tables().chain(buffered).collect();
+        names.retain(|name| {
+            let key = (name.database.as_str().into(), name.table.as_str().into());
+            !self.capture.plans.contains_key(&key) && self.scope().has_table(name)
+        });
+        names
+    }
+
     pub(crate) fn described(&mut self, name: TableName, definition: Option<Definition>) {
         self.capture.definitions.insert(name, definition);
     }
@@ -499,6 +509,7 @@ impl Machine {
             time_ms: offset.ts_sec.map_or(self.capture.now_ms(), |seconds| seconds.saturating_mul(1000)),
             reached: None,
             incomplete: Vec::new(),
+            resending: offset.incremental.tables.iter().map(|request| request.table.clone()).collect(),
             cascaded: history.tracker.cascades().map(|(_, id, ..)| id).collect(),
         })
     }

@@ -6,7 +6,7 @@
 
 use super::{command::Command, start::start_at};
 use crate::{
-    binlog::{Body, Event, Gtid, Query, Statement, Xid},
+    binlog::{Body, Event, Gtid, Query, Statement, TableName, Xid},
     config::SourceConfig,
     error::{Error, Result},
     event::Moment,
@@ -174,6 +174,15 @@ impl Transactions {
             sources: Some(config.binlog.sources()).filter(|it| !it.is_all() && config.binlog.filters_rows_by_source),
             includes_query: config.binlog.include_query,
         }
+    }
+
+    /// The tables that the next steps change.
+    pub(super) fn upcoming_tables(&self) -> impl Iterator<Item = TableName> {
+        const MAX_STEPS: usize = 4096;
+        self.steps.iter().take(MAX_STEPS).filter_map(|step| {
+            let Step::Item(Item { event: Event { body: Body::TableMap(map), .. }, .. }) = step else { return None };
+            Some(TableName { database: map.database.to_string(), table: map.table.to_string() })
+        })
     }
 
     /// Prepares for a new stream that starts at `position`.

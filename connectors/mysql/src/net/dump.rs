@@ -129,6 +129,11 @@ impl BinlogStream {
         self.packets.buffered()?.map_or(Ok(None), |message| self.event(message))
     }
 
+    /// The events that [`Self::next_buffered`] will return.
+    pub(crate) fn peek(&self) -> impl Iterator<Item = &[u8]> {
+        self.packets.peek().filter_map(|message| message.strip_prefix(&[0]))
+    }
+
     fn event(&mut self, mut message: Bytes) -> Result<Option<Bytes>, NetError> {
         if message.first() == Some(&0) {
             message.advance(1);

@@ -30,6 +30,7 @@ const OTHER_SERVICE: NetError =
     NetError::Protocol { reason: "the server is neither MySQL nor MariaDB; check database.hostname and database.port" };
 
 struct Greeting<'a> {
+    connection_id: u32,
     capabilities: u32,
     nonce: Vec<u8>,
     method: &'a [u8],
@@ -42,7 +43,7 @@ impl<'a> Greeting<'a> {
             return Err(OTHER_SERVICE);
         }
         let _version = reader.terminated();
-        let _connection_id = reader.u32()?;
+        let connection_id = reader.u32()?;
         let mut nonce = reader.take(9)?[..8].to_vec();
         let low = reader.u16()?;
         let _collation_and_status = reader.take(3)?;
@@ -50,11 +51,12 @@ impl<'a> Greeting<'a> {
         let nonce_length = usize::from(reader.u8()?);
         let _reserved = reader.take(10)?;
         nonce.extend_from_slice(reader.take(nonce_length.saturating_sub(8).max(13))?);
-        Ok(Self { capabilities, nonce, method: reader.terminated() })
+        Ok(Self { connection_id, capabilities, nonce, method: reader.terminated() })
     }
 }
 
-pub(super) async fn connect(options: &ConnectOptions) -> Result<Packets, NetError> {
+/// Returns the connection, and its id according to the greeting.
+pub(super) async fn connect(options: &ConnectOptions) -> Result<(Packets, u32), NetError> {
     let tls = tls::connector(options)?;
     let address = options.address();
     let tcp = dial(options).await.map_err(|source| NetError::Connect { address: address.clone(), source })?;
@@ -87,7 +89,7 @@ pub(super) async fn connect(options: &ConnectOptions) -> Result<Packets, NetErro
         match exchange.receive(&packets.read().await?)? {
             Step::Send(message) => packets.write(&message).await?,
             Step::Wait => {}
-            Step::Done => return Ok(packets),
+            Step::Done => return Ok((packets, greeting.connection_id)),
         }
     }
     Err(NetError::Protocol { reason: "the server does not finish authentication" })

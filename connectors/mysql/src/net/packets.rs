@@ -77,6 +77,17 @@ impl Packets {
         Ok(None)
     }
 
+    /// The messages that have arrived, up to the first one with several packets. They stay in the buffer.
+    pub(super) fn peek(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest: &[u8] = if self.unfinished.is_empty() { &self.buffer } else { &[] };
+        std::iter::from_fn(move || {
+            let (&[low, middle, high, _], body) = rest.split_first_chunk::<4>()?;
+            let (packet, after) = body.split_at_checked(u32::from_le_bytes([low, middle, high, 0]) as usize)?;
+            rest = after;
+            (packet.len() < FULL_PACKET).then_some(packet)
+        })
+    }
+
     /// Waits for the next message. It is safe to cancel.
     pub(super) async fn read(&mut self) -> Result<Bytes, NetError> {
         loop {
@@ -101,17 +112,35 @@ impl Packets {
         self.write(message).await
     }
 
+    /// Sends several requests at once.
+    pub(super) async fn commands(&mut self, messages: &[Vec<u8>]) -> Result<(), NetError> {
+        let mut framed = Vec::new();
+        for message in messages {
+            self.sequence = 0;
+            self.frame(message, &mut framed);
+        }
+        self.send(&framed).await
+    }
+
     pub(super) async fn write(&mut self, message: &[u8]) -> Result<(), NetError> {
         let mut framed = Vec::with_capacity(message.len() + 8);
+        self.frame(message, &mut framed);
+        self.send(&framed).await
+    }
+
+    fn frame(&mut self, message: &[u8], framed: &mut Vec<u8>) {
         let end = message.len().is_multiple_of(FULL_PACKET).then_some(&[][..]);
         for packet in message.chunks(FULL_PACKET).chain(end) {
             framed.extend_from_slice(&(packet.len() as u32 | u32::from(self.sequence) << 24).to_le_bytes());
             framed.extend_from_slice(packet);
             self.sequence = self.sequence.wrapping_add(1);
         }
+    }
+
+    async fn send(&mut self, framed: &[u8]) -> Result<(), NetError> {
         let transport = &mut self.transport;
         let send = async {
-            transport.write_all(&framed).await?;
+            transport.write_all(framed).await?;
             transport.flush().await
         };
         let sent = within(self.timeout, Instant::now(), send).await;

@@ -12,7 +12,7 @@ use crate::{
     flavor::{Flavor, ServerVersion},
     reader::Reader,
 };
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 use tokio::time::timeout;
 
 const COM_QUIT: u8 = 0x01;
@@ -20,6 +20,9 @@ const COM_QUERY: u8 = 0x03;
 /// The largest result that is collected in memory (invariant 9).
 const MAX_RESULT_BYTES: usize = 256 << 20;
 const MAX_COLUMNS: usize = 1 << 16;
+/// Pipelined statements must fit the sockets' buffers, because the server reads none while it waits to send a result.
+const MAX_PIPELINED_BYTES: usize = 32 << 10;
+const PIPELINED_QUERIES: usize = 100;
 /// Makes results independent of the server's defaults. Strings arrive in their column's character set, as in the binary
 /// log. The long write timeout lets the reader apply backpressure.
 const SETTINGS: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', sql_mode = '', \
@@ -40,6 +43,10 @@ pub(crate) struct Session {
     state: State,
     affected_rows: u64,
     server: ServerVersion,
+    /// The statements that were sent, and whose results have not been started.
+    pipelined: VecDeque<String>,
+    /// Whether no proxy interprets the protocol, once that is known. One may lose a request that precedes the last response.
+    is_direct: Option<bool>,
 }
 
 impl Session {
@@ -50,12 +57,14 @@ impl Session {
     }
 
     async fn open(options: &ConnectOptions) -> Result<Self, NetError> {
-        let mut packets = handshake::connect(options).await?;
+        let (mut packets, id) = handshake::connect(options).await?;
         packets.max_bytes = options.max_packet_bytes;
         let server = ServerVersion::parse("");
-        let mut session = Self { packets, state: State::Idle, affected_rows: 0, server };
+        let mut session =
+            Self { packets, state: State::Idle, affected_rows: 0, server, pipelined: VecDeque::new(), is_direct: None };
         // The greeting's version may be that of a proxy.
-        let version = session.query("SELECT VERSION()").await?;
+        let version = session.query("SELECT VERSION(), CONNECTION_ID()").await?;
+        session.is_direct = (version.first().and_then(|row| row.number::<u32>(1)) != Some(id)).then_some(false);
         session.server = ServerVersion::parse(version.first().and_then(|row| row.text(0)).unwrap_or_default());
         let specific = match session.server.flavor {
             // The binary log has a generated primary key, even if the catalog hides it.
@@ -102,11 +111,70 @@ impl Session {
         Ok(rows)
     }
 
+    /// Sends statements ahead of the calls that run them, so that they share a round trip. Those calls must follow in the same
+    /// order. A statement that gets no call may run all the same, so it must be harmless.
+    pub(crate) async fn pipeline(&mut self, statements: Vec<String>) -> Result<(), NetError> {
+        self.skip_until(None).await?;
+        if self.is_direct.is_none() {
+            // Aurora has a proxy of its own.
+            self.is_direct = Some(self.query("SHOW GLOBAL VARIABLES LIKE 'aurora_version'").await?.is_empty());
+        }
+        if self.is_direct == Some(true) {
+            let mut bytes = 0;
+            self.pipelined.extend(statements.into_iter().take_while(|sql| {
+                bytes += sql.len();
+                bytes <= MAX_PIPELINED_BYTES
+            }));
+            let messages: Vec<_> = self.pipelined.iter().map(String::as_str).map(query_message).collect();
+            self.state = State::Broken;
+            self.packets.commands(&messages).await?;
+            self.state = State::Idle;
+        }
+        Ok(())
+    }
+
+    /// Runs queries with small results in few round trips. Each has its own result if the server rejects it.
+    pub(crate) async fn query_all(&mut self, queries: &[String]) -> Result<Vec<Result<Vec<Row>, NetError>>, NetError> {
+        let mut results = Vec::new();
+        for chunk in queries.chunks(PIPELINED_QUERIES) {
+            self.pipeline(chunk.to_vec()).await?;
+            for sql in chunk {
+                match self.query(sql).await {
+                    Err(error) if error.code().is_none() => return Err(error),
+                    result => results.push(result),
+                }
+            }
+        }
+        Ok(results)
+    }
+
+    /// Discards the unread results before that of the statement `wanted`. Returns whether that one was sent already.
+    async fn skip_until(&mut self, wanted: Option<&str>) -> Result<bool, NetError> {
+        while self.next_row().await?.is_some() {}
+        while let Some(sql) = self.pipelined.pop_front() {
+            if Some(sql.as_str()) == wanted {
+                return Ok(true);
+            }
+            let mut skipped = self.start_result(None).await.map(drop);
+            while self.state == State::Rows {
+                skipped = self.next_row().await.map(drop);
+            }
+            if self.state == State::Broken {
+                skipped?;
+            }
+        }
+        Ok(false)
+    }
+
     /// Starts a query, and returns the names of its columns. The unread rows of an earlier query are skipped.
     pub(crate) async fn start_query(&mut self, sql: &str) -> Result<Vec<String>, NetError> {
-        while self.next_row().await?.is_some() {}
+        let is_sent = self.skip_until(Some(sql)).await?;
+        self.start_result((!is_sent).then_some(sql)).await
+    }
+
+    async fn start_result(&mut self, unsent: Option<&str>) -> Result<Vec<String>, NetError> {
         (self.state, self.affected_rows) = (State::Broken, 0);
-        let columns = self.request(sql).await;
+        let columns = self.request(unsent).await;
         self.state = match &columns {
             Ok(columns) if !columns.is_empty() => State::Rows,
             Ok(_) | Err(NetError::Server(_)) => State::Idle,
@@ -115,8 +183,10 @@ impl Session {
         columns
     }
 
-    async fn request(&mut self, sql: &str) -> Result<Vec<String>, NetError> {
-        self.packets.command(&[&[COM_QUERY], sql.as_bytes()].concat()).await?;
+    async fn request(&mut self, unsent: Option<&str>) -> Result<Vec<String>, NetError> {
+        if let Some(sql) = unsent {
+            self.packets.command(&query_message(sql)).await?;
+        }
         let response = self.packets.read().await?;
         let mut reader = Reader::new(&response);
         let count = reader.count()?;
@@ -173,9 +243,13 @@ impl Session {
 
     /// Ends the session in a way that the server does not log as an aborted connection.
     pub(crate) async fn close(mut self) {
-        if self.state == State::Idle {
+        if self.state == State::Idle && self.skip_until(None).await.is_ok() {
             // The connection is dropped in any case.
             let _ = self.packets.command(&[COM_QUIT]).await;
         }
     }
+}
+
+fn query_message(sql: &str) -> Vec<u8> {
+    [&[COM_QUERY], sql.as_bytes()].concat()
 }

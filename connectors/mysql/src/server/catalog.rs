@@ -14,6 +14,8 @@ use std::collections::BTreeSet;
 const IS_TABLE: &str = "TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')";
 /// Errors for an unknown database or table.
 pub(super) const UNKNOWN_CODES: [u16; 2] = [1049, 1146];
+/// The tables whose definitions share a round trip.
+const PIPELINED_TABLES: usize = 25;
 
 /// The captured tables that the user may see.
 pub(crate) async fn list_tables(session: &mut Session, scope: &Scope) -> Result<Vec<Listed>> {
@@ -54,31 +56,68 @@ pub(super) fn spellings(name: &str) -> Vec<TableName> {
     name.match_indices('.').map(split).collect()
 }
 
+/// The queries of [`read_definition`].
+pub(super) fn definition_queries(name: &TableName) -> [String; 4] {
+    let is_it = format!("TABLE_SCHEMA = {} AND TABLE_NAME = {}", quote_text(&name.database), quote_text(&name.table));
+    [
+        format!(
+            "SELECT TABLE_TYPE, TABLE_COLLATION, TABLE_COMMENT, TABLE_ROWS, CREATE_TIME, ENGINE \
+             FROM information_schema.TABLES WHERE {is_it} AND {IS_TABLE}"
+        ),
+        format!(
+            "SELECT {CATALOG_COLUMNS}, COLUMN_KEY FROM information_schema.COLUMNS WHERE {is_it} ORDER BY ORDINAL_POSITION"
+        ),
+        format!(
+            "SELECT TABLE_NAME, NON_UNIQUE, INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME FROM information_schema.STATISTICS \
+             WHERE {is_it} AND INDEX_NAME = 'PRIMARY' ORDER BY SEQ_IN_INDEX"
+        ),
+        // Unlike a query, this statement does not queue behind a migration.
+        format!("SHOW CREATE TABLE {}", quote_table(&name.database, &name.table)),
+    ]
+}
+
 /// The definition of a table, unless it does not exist.
 pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: bool) -> Result<Option<Definition>> {
+    session.pipeline(definition_queries(name).into()).await.during(&format!("describing table {name}"))?;
+    read_definition(session, name, with_ddl).await
+}
+
+/// Like [`describe`] for each table. Only an [`Error::Setup`] concerns a single one.
+pub(crate) async fn describe_all(
+    session: &mut Session,
+    names: &[TableName],
+) -> Result<Vec<Result<Option<Definition>>>> {
+    let mut definitions = Vec::new();
+    for names in names.chunks(PIPELINED_TABLES) {
+        let queries = names.iter().flat_map(definition_queries).collect();
+        session.pipeline(queries).await.during("describing the tables")?;
+        for name in names {
+            match read_definition(session, name, false).await {
+                Err(error) if !matches!(error, Error::Setup(_)) => return Err(error),
+                definition => definitions.push(definition),
+            }
+        }
+    }
+    Ok(definitions)
+}
+
+pub(super) async fn read_definition(
+    session: &mut Session,
+    name: &TableName,
+    with_ddl: bool,
+) -> Result<Option<Definition>> {
     let action = &format!("describing table {name}");
-    let is_it = format!("TABLE_SCHEMA = {} AND TABLE_NAME = {}", quote_text(&name.database), quote_text(&name.table));
-    let sql = format!(
-        "SELECT TABLE_TYPE, TABLE_COLLATION, TABLE_COMMENT, TABLE_ROWS, CREATE_TIME, ENGINE \
-         FROM information_schema.TABLES WHERE {is_it} AND {IS_TABLE}"
-    );
-    let Some(table) = session.query(&sql).await.during(action)?.pop() else { return Ok(None) };
-    let sql = format!(
-        "SELECT {CATALOG_COLUMNS}, COLUMN_KEY FROM information_schema.COLUMNS WHERE {is_it} ORDER BY ORDINAL_POSITION"
-    );
+    let [table_query, column_query, key_query, ddl_query] = definition_queries(name);
+    let Some(table) = session.query(&table_query).await.during(action)?.pop() else { return Ok(None) };
     let (mut columns, mut primary_key) = (Vec::new(), Vec::new());
-    for row in session.query(&sql).await.during(action)? {
+    for row in session.query(&column_query).await.during(action)? {
         let fields: Vec<_> = row.fields().collect();
         primary_key.extend((fields.last() == Some(&Some(b"PRI".as_slice()))).then_some(columns.len()));
         let column = Column::from_catalog(session.server().flavor, &fields);
         columns.push(column.map_err(|error| Error::Setup(format!("{action}: {error}")))?);
     }
     if primary_key.len() > 1 {
-        let sql = format!(
-            "SELECT TABLE_NAME, NON_UNIQUE, INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME FROM information_schema.STATISTICS \
-             WHERE {is_it} AND INDEX_NAME = 'PRIMARY' ORDER BY SEQ_IN_INDEX"
-        );
-        let mut parts = session.query(&sql).await.during(action)?;
+        let mut parts = session.query(&key_query).await.during(action)?;
         if parts.is_empty() {
             // The first suitable unique index is the key, and only this statement shows the order of the indexes.
             let sql = format!("SHOW INDEX FROM {} WHERE Non_unique = 0", quote_table(&name.database, &name.table));
@@ -89,9 +128,7 @@ pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: 
         }
         primary_key = in_key_order(primary_key, &columns, &parts);
     }
-    // Unlike a query, this statement does not queue behind a migration.
-    let sql = format!("SHOW CREATE TABLE {}", quote_table(&name.database, &name.table));
-    let (create, is_partial) = match session.query(&sql).await.during(action) {
+    let (create, is_partial) = match session.query(&ddl_query).await.during(action) {
         Err(error) if error.is_denied() => (None, true),
         Err(error) if error.code().is_some_and(|code| UNKNOWN_CODES.contains(&code)) => return Ok(None),
         rows => {

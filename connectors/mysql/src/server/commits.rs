@@ -11,6 +11,9 @@ use tokio::time::{Instant, sleep};
 
 const ACTION: &str = "waiting for running commits";
 pub(super) const COMMIT_POLL: Duration = Duration::from_millis(2);
+/// The queries with which [`await_commits`] begins.
+pub(super) const OWNED_GTIDS: &str = "SELECT @@global.gtid_owned, @@global.binlog_order_commits";
+pub(super) const ANONYMOUS_COMMITS: &str = "SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'";
 
 pub(super) fn commits_are_slow() -> Error {
     Error::Busy(
@@ -29,15 +32,14 @@ pub(super) async fn await_commits(session: &mut Session, log: &LogPosition, wait
     let (deadline, mut owners, mut has_anonymous) = (Instant::now() + wait, None::<Vec<String>>, true);
     let (mut counted_until, mut later) = (log.clone(), 0);
     loop {
-        let rows = session.query("SELECT @@global.gtid_owned, @@global.binlog_order_commits").await.during(ACTION)?;
+        let rows = session.query(OWNED_GTIDS).await.during(ACTION)?;
         let [owned, is_ordered] = [0, 1].map(|index| rows.first().and_then(|row| row.text(index)).unwrap_or_default());
         // Each has the form NUMBER#THREAD.
         let current: Vec<_> = owned.split([':', ',']).filter(|part| part.contains('#')).map(str::to_owned).collect();
         let owners = owners.get_or_insert_with(|| current.clone());
         owners.retain(|owner| current.contains(owner));
         if has_anonymous {
-            let rows =
-                session.query("SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'").await.during(ACTION)?;
+            let rows = session.query(ANONYMOUS_COMMITS).await.during(ACTION)?;
             has_anonymous = rows.first().and_then(|row| row.number::<u64>(1)).is_some_and(|count| count > later);
         }
         if owners.is_empty() && !has_anonymous {

@@ -15,12 +15,16 @@ fn position_of(row: &Row) -> Option<LogPosition> {
     Some(LogPosition { file: row.text(0)?.into(), offset: row.number(1)? })
 }
 
-/// The file, the position, `binlog_do_db` and `binlog_ignore_db`. `None` if the server has no binlog.
-pub(super) async fn log_status(session: &mut Session) -> Result<Option<Row>> {
+/// The statement of [`log_status`] and [`log_end`].
+pub(super) fn status_query(session: &Session) -> &'static str {
     let server = session.server();
     let is_renamed = server.flavor == Flavor::MySql && server.number >= (8, 2, 0);
-    let sql = if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" };
-    Ok(session.query(sql).await.during(READING)?.pop())
+    if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }
+}
+
+/// The file, the position, `binlog_do_db` and `binlog_ignore_db`. `None` if the server has no binlog.
+pub(super) async fn log_status(session: &mut Session) -> Result<Option<Row>> {
+    Ok(session.query(status_query(session)).await.during(READING)?.pop())
 }
 
 /// The end of the binlog.

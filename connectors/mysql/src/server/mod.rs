@@ -15,7 +15,7 @@ mod replication;
 mod scan;
 mod view;
 
-pub(crate) use catalog::{describe, list_names, list_tables};
+pub(crate) use catalog::{describe, describe_all, list_names, list_tables};
 pub(crate) use facts::{Server, facts};
 pub(crate) use hidden::find_vanished;
 pub(crate) use indexes::index_parts;

@@ -2,11 +2,11 @@
 
 use super::{
     affected::find_affected,
-    catalog::{describe, spellings},
-    commits::{COMMIT_POLL, await_commits},
+    catalog::{definition_queries, read_definition, spellings},
+    commits::{ANONYMOUS_COMMITS, COMMIT_POLL, OWNED_GTIDS, await_commits},
     facts::Server,
     lock::LockPolicy,
-    log::{is_unchanged, log_end},
+    log::{is_unchanged, log_end, status_query},
     view::{BEGIN, END, OPENING, begin_on_mariadb},
 };
 use crate::{
@@ -77,8 +77,10 @@ impl Queries<'_> {
 
     async fn part(&mut self, table: &str, sql: Option<&str>, max_bytes: usize) -> Result<Outcome> {
         let mut page = Ok(Page::default());
+        let mut describing: Vec<_> = spellings(table).iter().flat_map(definition_queries).collect();
+        describing.push(status_query(&self.session).to_owned());
         if let Some(sql) = sql {
-            self.begin().await?;
+            self.begin_before([vec![sql.to_owned(), END.to_owned()], describing].concat()).await?;
             page = match self.select(sql, max_bytes).await {
                 Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
                 page => page,
@@ -87,10 +89,12 @@ impl Queries<'_> {
             if !page.as_ref().is_ok_and(|page| page.is_last) {
                 std::mem::replace(&mut self.session, connect(self.server).await?).close().await;
             }
+        } else {
+            self.session.pipeline(describing).await.during(READING)?;
         }
         let mut definition = None;
         for name in spellings(table) {
-            definition = definition.or(describe(&mut self.session, &name, false).await?.map(Box::new));
+            definition = definition.or(read_definition(&mut self.session, &name, false).await?.map(Box::new));
         }
         Ok(Outcome::Part { definition, page, end: log_end(&mut self.session).await? })
     }
@@ -151,13 +155,21 @@ impl Queries<'_> {
     }
 
     async fn begin(&mut self) -> Result<Bounds> {
-        let session = &mut self.session;
+        self.begin_before(Vec::new()).await
+    }
+
+    /// Begins a view, and pipelines the statements that come `next`.
+    async fn begin_before(&mut self, next: Vec<String>) -> Result<Bounds> {
+        let (status, session) = (status_query(&self.session), &mut self.session);
         if self.server.flavor == Flavor::MariaDb {
             let log = begin_on_mariadb(session, self.streamed.clone(), COMMIT_WAIT).await?;
+            session.pipeline(next).await.during(OPENING)?;
             return Ok(Bounds { from: log.clone(), until: log });
         }
+        session.pipeline([status, OWNED_GTIDS, ANONYMOUS_COMMITS].map(str::to_owned).into()).await.during(OPENING)?;
         let from = log_end(session).await?;
         await_commits(session, &from, COMMIT_WAIT).await?;
+        session.pipeline([vec![BEGIN.to_owned(), status.to_owned()], next].concat()).await.during(OPENING)?;
         session.execute(BEGIN).await.during(OPENING)?;
         Ok(Bounds { from, until: log_end(session).await? })
     }

@@ -1,7 +1,7 @@
 //! Scans the catalog for the tables' identities, and for the foreign keys whose actions the binlog omits.
 
 use super::{
-    catalog::{describe, list_names, list_tables},
+    catalog::{describe_all, list_names, list_tables},
     facts::LOCK_TIMEOUT,
     hidden::excluded_layouts,
     indexes::index_parts,
@@ -13,9 +13,9 @@ use crate::{
     history::{Action, Reference},
     machine::{CatalogScan, ScanRequest},
     net::{Row, Session, quote_name, quote_text},
-    table::{Scope, quote_table},
+    table::{Definition, Scope, quote_table},
 };
-use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that one scan describes. The stream stalls meanwhile.
 const MAX_DESCRIBED: usize = 250;
@@ -29,9 +29,10 @@ pub(crate) async fn scan(session: &mut Session, scope: &Scope, request: &ScanReq
     scan.names = list_names(session, scope).await?;
     scan.layouts = excluded_layouts(session, scope, &scan.names).await?;
     let unknown: Vec<_> = scan.listed.keys().filter(|name| !request.known.contains(*name)).cloned().collect();
-    for name in unknown.iter().take(MAX_DESCRIBED) {
-        match describe(session, name, false).await {
-            Ok(Some(definition)) => scan.described.push((definition, request.probes && is_empty(session, name).await?)),
+    let chosen: Vec<_> = unknown.iter().take(MAX_DESCRIBED).cloned().collect();
+    for (definition, name) in describe_all(session, &chosen).await?.into_iter().zip(&chosen) {
+        match definition {
+            Ok(Some(definition)) => scan.described.push((definition, false)),
             Ok(None) => {
                 let reason = format!("the catalog shows no column of table {name}; GRANT SELECT on it, or exclude it");
                 scan.unusable.push((name.clone(), reason));
@@ -40,8 +41,11 @@ pub(crate) async fn scan(session: &mut Session, scope: &Scope, request: &ScanReq
             Err(error) => return Err(error),
         }
     }
+    if request.probes && !scan.described.is_empty() {
+        mark_empty(session, &mut scan.described).await?;
+    }
     if request.reads_indexes {
-        scan.indexes = index_parts(session, unknown.iter().take(MAX_DESCRIBED).cloned()).await?;
+        scan.indexes = index_parts(session, chosen.into_iter()).await?;
     }
     if unknown.len() <= MAX_DESCRIBED {
         let databases = scan.listed.keys().map(|name| name.database.clone()).collect();
@@ -51,13 +55,16 @@ pub(crate) async fn scan(session: &mut Session, scope: &Scope, request: &ScanReq
     Ok(scan)
 }
 
-/// Whether a table certainly has no rows. It does not wait for long behind a migration.
-async fn is_empty(session: &mut Session, name: &TableName) -> Result<bool> {
+/// Marks the tables that certainly have no rows. It does not wait for long behind a migration.
+async fn mark_empty(session: &mut Session, tables: &mut [(Definition, bool)]) -> Result<()> {
     const ACTION: &str = "checking whether a table has rows";
     session.execute("SET SESSION lock_wait_timeout = 1").await.during(ACTION)?;
-    let rows = session.query(&format!("SELECT 1 FROM {} LIMIT 1", quote_table(&name.database, &name.table))).await;
-    session.execute(LOCK_TIMEOUT).await.during(ACTION)?;
-    Ok(rows.is_ok_and(|rows| rows.is_empty()))
+    let probe = |name: &TableName| format!("SELECT 1 FROM {} LIMIT 1", quote_table(&name.database, &name.table));
+    let probes: Vec<_> = tables.iter().map(|(table, _)| probe(&table.name)).collect();
+    for (rows, (_, is_empty)) in session.query_all(&probes).await.during(ACTION)?.into_iter().zip(tables) {
+        *is_empty = rows.is_ok_and(|rows| rows.is_empty());
+    }
+    session.execute(LOCK_TIMEOUT).await.during(ACTION).map(drop)
 }
 
 /// The foreign keys with an action, in these databases and in those that they reference. There are none if the server logs the
@@ -88,16 +95,20 @@ async fn references(session: &mut Session, database: &str) -> Result<Vec<Referen
          FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = {} AND REFERENCED_TABLE_NAME IS NOT NULL",
         quote_text(database)
     );
-    let (mut found, mut definitions) = (Vec::new(), BTreeMap::new());
-    for row in session.query(&sql).await.during(READING_KEYS)? {
+    let (mut found, mut definitions) = (Vec::new(), BTreeMap::<&str, String>::new());
+    let keys = session.query(&sql).await.during(READING_KEYS)?;
+    let children: BTreeSet<_> = keys.iter().filter_map(|row| row.text(0)).collect();
+    let queries: Vec<_> =
+        children.iter().map(|child| format!("SHOW CREATE TABLE {}", quote_table(database, child))).collect();
+    for (rows, child) in session.query_all(&queries).await.during(READING_KEYS)?.into_iter().zip(children) {
+        let ddl = |row: &Row| Some((child, String::from_utf8_lossy(row.bytes(1)?).into_owned()));
+        definitions.extend(rows.ok().and_then(|rows| rows.first().and_then(ddl)));
+    }
+    for row in &keys {
         let text = |index| row.text(index).unwrap_or_default().to_owned();
         let child = TableName { database: database.to_owned(), table: text(0) };
-        if let Entry::Vacant(entry) = definitions.entry(child.clone()) {
-            let rows = session.query(&format!("SHOW CREATE TABLE {}", quote_table(database, &child.table))).await;
-            let ddl = |row: &Row| Some(String::from_utf8_lossy(row.bytes(1)?).into_owned());
-            entry.insert(rows.ok().and_then(|rows| rows.first().and_then(ddl)));
-        }
-        let (on_delete, on_update) = actions(definitions[&child].as_deref().unwrap_or_default(), &text(5));
+        let (on_delete, on_update) =
+            actions(definitions.get(child.table.as_str()).map_or("", String::as_str), &text(5));
         if (on_delete, on_update) != (Action::Nothing, Action::Nothing) {
             let (column, parent_column) = (text(1).to_lowercase(), text(4).to_lowercase());
             let parent = TableName { database: text(2), table: text(3) };

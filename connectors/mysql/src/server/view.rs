@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep};
 
 pub(super) const OPENING: &str = "starting a snapshot";
 pub(super) const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
+const SNAPSHOT_POSITION: &str = "SHOW SESSION STATUS LIKE 'Binlog\\_snapshot\\_%'";
 /// The servers accept no shorter lock timeout.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 /// MariaDB would write a committed savepoint to its binlog, under a GTID that stops a strict replica (invariant 14).
@@ -226,8 +227,9 @@ pub(super) async fn begin_on_mariadb(
 ) -> Result<LogPosition> {
     let deadline = Instant::now() + wait;
     while Instant::now() < deadline {
+        session.pipeline([BEGIN, SNAPSHOT_POSITION].map(str::to_owned).into()).await.during(OPENING)?;
         session.execute(BEGIN).await.during(OPENING)?;
-        let rows = session.query("SHOW SESSION STATUS LIKE 'Binlog\\_snapshot\\_%'").await.during(OPENING)?;
+        let rows = session.query(SNAPSHOT_POSITION).await.during(OPENING)?;
         let status = |suffix: &str| rows.iter().find(|row| row.text(0).is_some_and(|name| name.ends_with(suffix)));
         let log = LogPosition {
             file: status("_file").and_then(|row| row.text(1)).unwrap_or_default().into(),

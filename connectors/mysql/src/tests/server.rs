@@ -7,18 +7,10 @@ use crate::{
     net::{ConnectOptions, DumpRequest, DumpStart, NetError, Session, TlsMode},
 };
 use levada_connector_api::Value;
-use std::{
-    env,
-    fs::{self, File},
-    net::TcpListener,
-    path::{Path, PathBuf},
-    process::{Child, Command},
-    time::{Duration, Instant},
-};
-use tempfile::TempDir;
+use levada_mysql_server::Product;
+use std::time::Duration;
 
-const OPTIONS: [&str; 10] = [
-    "--bind-address=127.0.0.1",
+const OPTIONS: [&str; 9] = [
     "--innodb-buffer-pool-size=32M",
     "--innodb-flush-log-at-trx-commit=0",
     "--sync-binlog=0",
@@ -31,95 +23,29 @@ const OPTIONS: [&str; 10] = [
     "--default-time-zone=+05:00",
 ];
 
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 pub(super) struct Server {
     pub flavor: Flavor,
     /// Those of the user root.
     pub options: ConnectOptions,
     /// Its default database is `d`.
     pub session: Session,
-    _process: Process,
-    _home: TempDir,
-}
-
-fn succeed(command: &mut Command) {
-    let output =
-        command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run scripts/setup-test-tools.sh"));
-    assert!(output.status.success(), "{command:?}: {output:?}");
-}
-
-/// An initialized data directory, which all tests copy.
-fn template(name: &str, initialize: &mut Command) -> PathBuf {
-    let directory = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tmp");
-    fs::create_dir_all(&directory).unwrap();
-    let (lock, path) = (File::create(directory.join(format!("{name}.lock"))).unwrap(), directory.join(name));
-    lock.lock().unwrap();
-    if !path.exists() {
-        let partial = TempDir::new_in(directory).unwrap();
-        succeed(initialize.arg(format!("--datadir={}/data", partial.path().display())));
-        fs::rename(partial.path().join("data"), &path).unwrap();
-    }
-    path
+    _process: levada_mysql_server::Server,
 }
 
 impl Server {
     pub(super) async fn start(flavor: Flavor, more: &[String]) -> Self {
-        let (program, template, specific): (PathBuf, _, &[&str]) = if flavor == Flavor::MariaDb {
-            let specific = &["--innodb-log-file-size=4M", "--binlog-format=ROW"];
-            let install = ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force"];
-            let template = template("mariadb", Command::new("mariadb-install-db").args(install).arg(specific[0]));
-            ("/usr/sbin/mariadbd".into(), template, specific)
+        let (product, specific): (_, &[&str]) = if flavor == Flavor::MariaDb {
+            (Product::MariaDb, &["--binlog-format=ROW"])
         } else {
-            let installed = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/mysql/bin/mysqld");
-            let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
-            assert!(
-                program.exists(),
-                "{} does not exist; install MySQL, and set LEVADA_TEST_MYSQLD",
-                program.display()
-            );
-            let specific = &[
-                "--innodb-redo-log-capacity=8M",
-                "--mysqlx=OFF",
-                "--performance-schema=OFF",
-                "--gtid-mode=ON",
-                "--enforce-gtid-consistency=ON",
-            ];
-            let install = ["--no-defaults", "--user=root", "--initialize-insecure", specific[0]];
-            let template = template("mysql", Command::new(&program).args(install));
-            (program, template, specific)
+            (Product::MySql, &["--gtid-mode=ON", "--enforce-gtid-consistency=ON"])
         };
-        let directory = TempDir::new().unwrap();
-        let home = directory.path().display();
-        succeed(Command::new("cp").arg("-r").arg(template).arg(format!("{home}/data")));
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let mut command = Command::new(program);
-        command.args(["--no-defaults", "--user=root"]).args(OPTIONS).args(specific).args(more);
-        command.args([format!("--datadir={home}/data"), format!("--socket={home}/socket"), format!("--port={port}")]);
-        command.args([format!("--log-error={home}/log"), format!("--tmpdir={home}")]);
-        let mut process = Process(command.spawn().unwrap());
-        let options = ConnectOptions { tls: TlsMode::Disabled, ..ConnectOptions::new("127.0.0.1", port, "root", "") };
-        let start = Instant::now();
-        let session = loop {
-            match Session::connect(&options).await {
-                Ok(session) => break session,
-                Err(error) => assert!(
-                    error.is_transient() && process.0.try_wait().unwrap().is_none() && start.elapsed().as_secs() < 120,
-                    "{error}: {:?}",
-                    fs::read_to_string(directory.path().join("log"))
-                ),
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+        let arguments = OPTIONS.iter().chain(specific).copied().chain(more.iter().map(String::as_str));
+        let process = levada_mysql_server::Server::new(product, arguments);
+        let options =
+            ConnectOptions { tls: TlsMode::Disabled, ..ConnectOptions::new("127.0.0.1", process.port(), "root", "") };
+        let session = Session::connect(&options).await.unwrap();
         assert_eq!(session.server().flavor, flavor);
-        let mut server = Self { flavor, options, session, _process: process, _home: directory };
+        let mut server = Self { flavor, options, session, _process: process };
         server.run("CREATE DATABASE d CHARACTER SET utf8mb4;\nUSE d").await;
         server
     }

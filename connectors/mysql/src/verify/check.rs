@@ -22,6 +22,7 @@ use levada_connector_api::{
 };
 use levada_connector_capture::{envelope::SnapshotMark, logical::missing, offset::partition, repair};
 use levada_connector_cdc::mirror::Phase;
+use levada_connector_kit::jdbc::RecentSession;
 use serde_json::{Value as Json, json};
 use std::{
     cell::RefCell,
@@ -36,7 +37,7 @@ const BATCH_ROWS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 const READING: &str = "reading a table";
 
-/// Opens a session for each call, because minutes may pass between two calls.
+/// Opens a session for each call, because minutes may pass between two calls. Only consecutive scans share one.
 pub(crate) struct Verifier {
     config: SourceConfig,
     raw: Config,
@@ -46,6 +47,7 @@ pub(crate) struct Verifier {
     tables: HashMap<String, Table>,
     /// The tables' identities when the last barrier was reached.
     tracker: RefCell<Tracker>,
+    session: RecentSession<Session>,
     runtime: Runtime,
 }
 
@@ -114,11 +116,18 @@ impl Verifier {
             tracker: RefCell::new(Tracker::load(&config, &[])),
             raw: raw.clone(),
             tables: HashMap::new(),
+            session: RecentSession::default(),
             runtime: levada_connector_kit::jdbc::runtime()?,
             config,
             pin: ServerPin { class, server: None },
             emitter,
         })
+    }
+
+    fn end_scans(&mut self) {
+        if let Some(session) = self.session.take() {
+            self.runtime.block_on(session.close());
+        }
     }
 
     fn position<'a>(&self, offsets: &'a StoredOffsets) -> Option<&'a SourceOffset> {
@@ -195,13 +204,14 @@ impl Verifier {
 
 impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
+        self.end_scans();
         let scope = &self.planner.scope;
         let definitions = self.runtime.block_on(Box::pin(async {
             let (mut session, mut definitions) = (open(&self.config, &self.pin).await?, Vec::new());
-            for listed in
-                server::list_tables(&mut session, scope).await?.iter().filter(|it| scope.has_history(&it.name))
-            {
-                definitions.extend(server::describe(&mut session, &listed.name, false).await?);
+            let listed = server::list_tables(&mut session, scope).await?.into_iter();
+            let names: Vec<_> = listed.map(|it| it.name).filter(|name| scope.has_history(name)).collect();
+            for definition in server::describe_all(&mut session, &names).await? {
+                definitions.extend(definition?);
             }
             session.close().await;
             Ok::<_, Error>(definitions)
@@ -213,6 +223,7 @@ impl SourceCheck for Verifier {
     }
 
     fn barrier(&mut self) -> api::Result<Json> {
+        self.end_scans();
         Ok(self.runtime.block_on(Box::pin(async {
             let (server, mut session) = Server::open(&self.config, self.pin.class).await?;
             let end = server::log_end(&mut session).await?;
@@ -267,40 +278,49 @@ impl SourceCheck for Verifier {
     ) -> api::Result<()> {
         let (filter, table) = (self.override_of(name).map(str::to_owned), find(&self.tables, name)?);
         let (runtime, emitter, filter) = (&self.runtime, &mut self.emitter, filter.as_deref());
-        let (source, mut session) =
-            (source(emitter, table), runtime.block_on(Box::pin(open(&self.config, &self.pin)))?);
-        let (mut after, mut until, is_paged) = (None, None, !table.primary_key.is_empty() && filter.is_none());
-        if is_paged {
-            // The scan ends at the key that is the greatest now, however fast rows are added.
-            let sql = table.select(&Selection { is_descending: true, limit: Some(1), ..Selection::default() })?;
-            let Some(last) = runtime.block_on(session.query(&sql)).during(READING)?.pop() else { return Ok(()) };
-            until = Some(table.key_texts(&last));
-        }
-        loop {
-            let (limit, until) = (is_paged.then_some(page_rows), until.as_deref());
-            let sql =
-                table.select(&Selection { filter, after: after.as_deref(), until, limit, ..Selection::default() })?;
-            runtime.block_on(session.start_query(&sql)).during(READING)?;
+        let mut session = match runtime.block_on(self.session.reuse(Session::close)) {
+            Some(session) => session,
+            None => runtime.block_on(Box::pin(open(&self.config, &self.pin)))?,
+        };
+        let source = source(emitter, table);
+        // This runs outside the runtime, because a sink or a converter may block on a runtime of its own.
+        let mut take = |row: &net::Row| -> api::Result<()> {
+            let mut texts = Row::with_capacity(table.columns.len(), row.packet().len());
+            for ((column, codec), value) in table.columns.iter().zip(&table.codecs).zip(row.fields()) {
+                let shown = value.and_then(|value| codec.shown(value));
+                text::push(column, shown.as_ref().map(String::as_bytes).or(value), &mut texts);
+            }
+            each(snapshot_event(emitter, table, table.decode(row)?, source.clone())?, texts)
+        };
+        let limit = (!table.primary_key.is_empty() && filter.is_none()).then_some(page_rows);
+        let (mut after, mut until) = (None::<Vec<String>>, None::<Vec<String>>);
+        let outcome = 'pages: loop {
+            let page =
+                Selection { filter, after: after.as_deref(), until: until.as_deref(), limit, ..Selection::default() };
+            runtime.block_on(session.start_query(&table.select(&page)?)).during(READING)?;
             let (mut count, mut is_finished) = (0, false);
             while !is_finished {
-                // `each` runs outside the runtime, because a sink or a converter may block on a runtime of its own.
                 let (rows, is_last) = runtime.block_on(fetch(&mut session))?;
-                for row in &rows {
-                    let mut texts = Row::with_capacity(table.columns.len(), row.packet().len());
-                    for ((column, codec), value) in table.columns.iter().zip(&table.codecs).zip(row.fields()) {
-                        let shown = value.and_then(|value| codec.shown(value));
-                        text::push(column, shown.as_ref().map(String::as_bytes).or(value), &mut texts);
-                    }
-                    each(snapshot_event(emitter, table, table.decode(row)?, source.clone())?, texts)?;
+                match rows.iter().try_for_each(&mut take) {
+                    // A probe cancels its scan at the first row.
+                    Err(error) if is_last => break 'pages Err(error),
+                    taken => taken?,
                 }
                 after = rows.last().map(|row| table.key_texts(row)).or(after);
                 (count, is_finished) = (count + rows.len(), is_last);
             }
-            if !is_paged || count < page_rows {
-                runtime.block_on(session.close());
-                return Ok(());
+            if limit.is_none_or(|limit| count < limit) {
+                break Ok(());
             }
-        }
+            if until.is_none() {
+                // The scan ends at the key that is the greatest now, however fast rows are added.
+                let sql = table.select(&Selection { is_descending: true, limit: Some(1), ..Selection::default() })?;
+                let Some(last) = runtime.block_on(session.query(&sql)).during(READING)?.pop() else { break Ok(()) };
+                until = Some(table.key_texts(&last));
+            }
+        };
+        self.session.keep(session);
+        outcome
     }
 
     fn example(&mut self, name: &str) -> api::Result<SourceRecord> {

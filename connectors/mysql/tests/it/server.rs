@@ -1,18 +1,13 @@
 //! A private server with a binlog, and sessions of the `mariadb` client on it.
 
+use levada_mysql_server::Product;
+pub(crate) use levada_mysql_server::wait_for;
 use std::{
-    env,
-    fs::{self, File},
     io::{BufRead, BufReader, Read, Write},
-    net::TcpListener,
-    path::{Path, PathBuf},
-    process::{Child, ChildStdout, Command, Stdio},
-    time::{Duration, Instant},
+    process::{Child, ChildStdout, Stdio},
 };
-use tempfile::TempDir;
 
-const OPTIONS: [&str; 11] = [
-    "--bind-address=127.0.0.1",
+const OPTIONS: [&str; 10] = [
     "--innodb-buffer-pool-size=32M",
     "--innodb-flush-log-at-trx-commit=2",
     "--sync-binlog=0",
@@ -25,87 +20,25 @@ const OPTIONS: [&str; 11] = [
     // The server skips this for administrators, so only the source's sessions begin with these settings.
     "--init-connect=SET wait_timeout = 5, completion_type = CHAIN /*M! , max_statement_time = 2, idle_transaction_timeout = 1 */",
 ];
-const MARIADB_OPTIONS: [&str; 2] = ["--innodb-log-file-size=16M", "--log-slave-updates"];
-const MYSQL_OPTIONS: [&str; 5] = [
-    "--innodb-redo-log-capacity=16M",
-    "--mysqlx=OFF",
-    "--performance-schema=OFF",
-    "--gtid-mode=ON",
-    "--enforce-gtid-consistency=ON",
-];
 
 pub(crate) struct Server {
     pub is_mysql: bool,
     pub port: u16,
-    program: PathBuf,
-    options: Vec<String>,
-    home: TempDir,
-    process: Option<Child>,
-}
-
-pub(crate) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !done() {
-        assert!(start.elapsed() < Duration::from_secs(120), "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-fn succeed(command: &mut Command) {
-    let output =
-        command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run scripts/setup-test-tools.sh"));
-    assert!(output.status.success(), "{command:?}: {output:?}");
-}
-
-fn target() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target")
-}
-
-/// An initialized data directory, which all tests copy.
-fn template(name: &str, initialize: &mut Command) -> PathBuf {
-    let directory = target().join("tmp");
-    fs::create_dir_all(&directory).unwrap();
-    let (lock, path) = (File::create(directory.join(format!("{name}.lock"))).unwrap(), directory.join(name));
-    lock.lock().unwrap();
-    if !path.exists() {
-        let partial = TempDir::new_in(directory).unwrap();
-        let data = partial.path().join("data");
-        succeed(initialize.arg(format!("--datadir={}", data.display())));
-        // It holds MySQL's UUID, which every copy must generate for itself.
-        let _ = fs::remove_file(data.join("auto.cnf"));
-        fs::rename(data, &path).unwrap();
-    }
-    path
+    process: levada_mysql_server::Server,
 }
 
 impl Server {
     pub(crate) fn mariadb(options: &[&str]) -> Self {
-        let install = ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force"];
-        let template =
-            template("mariadb-cdc", Command::new("mariadb-install-db").args(install).arg(MARIADB_OPTIONS[0]));
-        Self::new("/usr/sbin/mariadbd".into(), false, &template, &[&MARIADB_OPTIONS, options].concat())
+        Self::new(Product::MariaDb, &["--log-slave-updates"], options)
     }
 
     pub(crate) fn mysql(options: &[&str]) -> Self {
-        let installed = || target().join("test-tools/mysql/bin/mysqld");
-        let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
-        assert!(program.exists(), "{} does not exist; install MySQL, and set LEVADA_TEST_MYSQLD", program.display());
-        let install = ["--no-defaults", "--user=root", "--initialize-insecure", "--skip-log-bin", MYSQL_OPTIONS[0]];
-        let template = template("mysql-cdc", Command::new(&program).args(install));
-        Self::new(program, true, &template, &[&MYSQL_OPTIONS, options].concat())
+        Self::new(Product::MySql, &["--gtid-mode=ON", "--enforce-gtid-consistency=ON"], options)
     }
 
-    fn new(program: PathBuf, is_mysql: bool, template: &Path, options: &[&str]) -> Self {
-        let home = TempDir::new().unwrap();
-        let path = home.path().display();
-        succeed(Command::new("cp").arg("-r").arg(template).arg(format!("{path}/data")));
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let own = [format!("datadir={path}/data"), format!("socket={path}/socket"), format!("log-error={path}/log")];
-        let own =
-            own.into_iter().chain([format!("tmpdir={path}"), format!("port={port}"), format!("server-id={port}")]);
-        let options = own.map(|option| format!("--{option}")).chain(options.iter().map(ToString::to_string)).collect();
-        let mut server = Self { is_mysql, port, program, options, home, process: None };
-        server.start();
+    fn new(product: Product, specific: &[&str], options: &[&str]) -> Self {
+        let process = levada_mysql_server::Server::new(product, OPTIONS.iter().chain(specific).chain(options).copied());
+        let server = Self { is_mysql: product == Product::MySql, port: process.port(), process };
         // It has only the documented privileges. A replica creates the same user for itself.
         server.sql(
             "SET sql_log_bin = 0; CREATE USER levada@'127.0.0.1';
@@ -115,41 +48,24 @@ impl Server {
     }
 
     pub(crate) fn start(&mut self) {
-        let mut command = Command::new(&self.program);
-        self.process =
-            Some(command.args(["--no-defaults", "--user=root"]).args(OPTIONS).args(&self.options).spawn().unwrap());
-        wait_for("the server starts", || {
-            let has_ended = self.process.as_mut().unwrap().try_wait().unwrap().is_some();
-            assert!(!has_ended, "{:?}", fs::read_to_string(self.home.path().join("log.err")));
-            self.client().args(["-e", "SELECT 1"]).output().unwrap().status.success()
-        });
+        self.process.start();
     }
 
     /// Ends the server with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
-    }
-
-    fn client(&self) -> Command {
-        let mut command = Command::new("mariadb");
-        command.args(["--no-defaults", "-uroot", "--batch", "--skip-column-names", "--unbuffered"]);
-        command.arg("--default-character-set=utf8mb4").arg("--socket").arg(self.home.path().join("socket"));
-        command
+        self.process.kill();
     }
 
     /// Runs statements in a new session. Each row of the result is its values joined by `|`.
     pub(crate) fn sql(&self, sql: &str) -> Vec<String> {
-        let output = self.client().args(["-e", sql]).output().unwrap();
+        let output = self.process.client().args(["-e", sql]).output().unwrap();
         assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).lines().map(|line| line.replace('\t', "|")).collect()
     }
 
     /// Whether the server rejects a statement.
     pub(crate) fn fails(&self, sql: &str) -> bool {
-        !self.client().args(["-e", sql]).output().unwrap().status.success()
+        !self.process.client().args(["-e", sql]).output().unwrap().status.success()
     }
 
     /// Runs statements in the database `d`.
@@ -170,7 +86,7 @@ impl Server {
 
     /// A session in the database `d` that stays open.
     pub(crate) fn session(&self) -> Session {
-        let mut client = self.client().arg("d").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut client = self.process.client().arg("d").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         Session { output: BufReader::new(client.stdout.take().unwrap()), client }
     }
 
@@ -182,12 +98,6 @@ impl Server {
             self.sql(&format!("PURGE BINARY LOGS TO '{}'", files.last().unwrap().split('|').next().unwrap()));
             files.len() == 1
         });
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) const IDENTIFICATION: &str = "json_build_object('oid', c.oid::int8, \
      WHERE l.relkind IN ('r', 'p') AND l.relreplident <> 'f'))";
 
 /// The key and the replica identities of a table.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Identification {
     /// The table's OID.
     pub oid: u32,
@@ -40,7 +40,7 @@ pub(crate) struct Identification {
 }
 
 /// A unique index that is not deferrable.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Key {
     /// The OID of its constraint, which survives a `REINDEX`, or else its own.
     pub id: u64,
@@ -51,7 +51,7 @@ pub(crate) struct Key {
 }
 
 /// A column of a [`Key`].
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct KeyColumn {
     /// Its `attnum`.
     pub number: i32,
@@ -59,7 +59,7 @@ pub(crate) struct KeyColumn {
     is_generated: bool,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 struct Part {
     schema: String,
     name: String,

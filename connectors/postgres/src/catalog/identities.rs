@@ -1,4 +1,4 @@
-//! The identities of the published tables: OIDs, column numbers and file nodes. Only the probe for rows takes a table lock.
+//! The identities of the published tables: OIDs, column numbers and file nodes. Only the probes for rows take a table lock.
 
 use super::{
     Identification, TableId,
@@ -23,7 +23,7 @@ const PROBE_TIME: Duration = Duration::from_secs(2);
 const ACTION: &str = "the tables' identities can't be read";
 
 /// A published table.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct TableIdentity {
     pub oid: u64,
     pub schema: String,
@@ -41,6 +41,9 @@ pub(crate) struct TableIdentity {
     pub restriction: Option<String>,
     /// The OID of its entry in the publication.
     pub entry: Option<u64>,
+    /// See [`indirect_entries`].
+    #[serde(default)]
+    pub indirect_entries: BTreeSet<u64>,
     /// The transaction that last wrote the publication's catalog row.
     pub publication_version: Option<u64>,
     /// Whether tables other than partitions inherit from it.
@@ -51,7 +54,7 @@ pub(crate) struct TableIdentity {
 }
 
 /// What a mirror needs to know of a table besides its columns.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct MirrorFacts {
     /// The highest column number so far.
     pub highest: i32,
@@ -65,7 +68,7 @@ pub(crate) struct MirrorFacts {
 }
 
 /// A published column.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct ColumnIdentity {
     pub number: i32,
     pub name: String,
@@ -80,13 +83,30 @@ pub(crate) struct ColumnIdentity {
     /// Whether it is a generated column that the publication does not send.
     pub is_unsent: bool,
     /// The labels of the enum types in its values, and the attribute numbers of the composite ones, by OID.
-    pub labels: Option<BTreeMap<u64, String>>,
+    pub labels: Option<Labels>,
     /// What a mirror declares about its type.
     pub declared: Option<DeclaredType>,
 }
 
+/// Each label with a version that does not reveal it.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Labels(BTreeMap<u64, (String, String)>);
+
+impl Labels {
+    /// A column with the labels if its values are sent unchanged, and otherwise with their versions (invariant 16).
+    pub(crate) fn into_column(self, is_intact: bool) -> levada_connector_cdc::Column {
+        let mut column = levada_connector_cdc::Column::default();
+        if is_intact {
+            column.labels.extend(self.0.into_iter().map(|(id, (label, _))| (id, label)));
+        } else {
+            column.label_versions.extend(self.0.into_iter().map(|(id, (_, version))| (id, version)));
+        }
+        column
+    }
+}
+
 /// A unique index.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct KeyIdentity {
     pub columns: BTreeSet<i32>,
     pub is_deferrable: bool,
@@ -165,9 +185,10 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
         "CASE WHEN a.atttypid >= 16384 THEN (WITH RECURSIVE inside(oid) AS (SELECT a.atttypid UNION \
          SELECT unnest(ARRAY[t.typbasetype, t.typelem] || ARRAY(SELECT f.atttypid FROM pg_attribute f \
          WHERE f.attrelid = t.typrelid AND f.attnum > 0)) FROM inside JOIN pg_type t USING (oid)) \
-         SELECT json_object_agg(id::int8, label) FROM (SELECT e.oid AS id, {label} AS label FROM inside \
+         SELECT json_object_agg(id::int8, ARRAY[label, coalesce(version, label)]) \
+         FROM (SELECT e.oid AS id, {label} AS label, e.xmin::text AS version FROM inside \
          JOIN pg_enum e ON e.enumtypid = inside.oid UNION ALL SELECT t.oid, ARRAY(SELECT f.attnum FROM pg_attribute f \
-         WHERE f.attrelid = t.typrelid AND f.attnum > 0 AND NOT f.attisdropped ORDER BY 1)::text FROM inside \
+         WHERE f.attrelid = t.typrelid AND f.attnum > 0 AND NOT f.attisdropped ORDER BY 1)::text, NULL FROM inside \
          JOIN pg_type t USING (oid) WHERE t.typtype = 'c') parts) END"
     );
     let declared = if is_mirror { DECLARED_TYPE } else { "NULL" };
@@ -187,18 +208,37 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
          FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid \
          AND i.indpred IS NULL AND i.indexprs IS NULL \
          ORDER BY (c.relreplident = 'i' AND i.indisreplident) DESC, i.indisprimary DESC, i.indisreplident DESC, x.relname LIMIT 1";
+    let indirect = indirect_entries(version);
     // The planner overestimates the recursive queries, and would spend far longer on compiling them than on running them.
     format!(
         "SET LOCAL jit = off; \
          SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
          'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
-         'entry', r.oid::int8, 'publication_version', p.xmin::text::int8, \
+         'entry', r.oid::int8, 'indirect_entries', {indirect}, 'publication_version', p.xmin::text::int8, \
          'has_children', c.relkind = 'r' AND EXISTS (SELECT FROM pg_inherits h WHERE h.inhparent = c.oid), \
          'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'restriction', {restriction}, 'mirror', {mirror}) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_publication p ON p.pubname = {} \
          LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid CROSS JOIN LATERAL ({leaves}) leaves \
          WHERE c.oid = ANY ('{{{oids}}}'::oid[]) ORDER BY n.nspname, c.relname",
         literal(publication)
+    )
+}
+
+/// An array with the OID of each entry of the publication `p` that includes the table `c` through an ancestor or a schema. The
+/// table can leave those for a while too, so the ids of the transactions that have attached and moved it are added.
+fn indirect_entries(version: u32) -> String {
+    let schemas = if version >= 150_000 {
+        " UNION ALL SELECT s.oid::int8 + up.attached + d.xmin::text::int8 FROM up, LATERAL (SELECT xmin, refobjid FROM pg_depend \
+         WHERE classid = 'pg_class'::regclass AND objid = up.id AND refclassid = 'pg_namespace'::regclass OFFSET 0) d \
+         JOIN pg_publication_namespace s ON s.pnnspid = d.refobjid WHERE s.pnpubid = p.oid"
+    } else {
+        ""
+    };
+    format!(
+        "ARRAY(WITH RECURSIVE up(id, attached) AS (SELECT c.oid, 0::int8 UNION ALL SELECT i.inhparent, \
+         up.attached + i.xmin::text::int8 FROM up, LATERAL (SELECT inhparent, xmin FROM pg_inherits WHERE inhrelid = up.id \
+         OFFSET 0) i WHERE c.relispartition) SELECT e.oid::int8 + up.attached FROM up, LATERAL (SELECT oid FROM pg_publication_rel \
+         WHERE prrelid = up.id AND prpubid = p.oid OFFSET 0) e WHERE up.id <> c.oid{schemas})"
     )
 }
 
@@ -247,4 +287,21 @@ pub(crate) async fn empty_relations(sql: &Sql, oids: &BTreeSet<u64>) -> Result<B
         }
     }
     Ok(empty)
+}
+
+/// The tables among `oids` that may have had rows. A truncation resets the size, and the statistics are late, so both count.
+pub(crate) async fn written_tables(sql: &Sql, oids: &BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+    if oids.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let array = oids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+    let query = format!(
+        "SET LOCAL lock_timeout = 200; SELECT DISTINCT id FROM unnest('{{{array}}}'::oid[]) id, \
+         LATERAL (SELECT id UNION SELECT relid::oid FROM pg_partition_tree(id)) tree (part) \
+         WHERE pg_stat_get_tuples_inserted(part) > 0 OR pg_relation_size(part) > 0"
+    );
+    match sql.rows("a table can't be probed for rows", &query).await {
+        Err(Error::Server { .. }) => Ok(oids.clone()),
+        rows => rows?.iter().map(|row| number(row, 0)).collect(),
+    }
 }

@@ -318,11 +318,25 @@ impl Publication {
 
     /// Records the row filter and column list of each table, so that a snapshot reads no more than the stream sends. As
     /// in the stream, they do not apply to a table whose whole schema is also published.
-    pub(crate) async fn restrict(&self, sql: &Sql, version: u32, mut tables: Vec<TableInfo>) -> Result<Vec<TableInfo>> {
-        if version < 150_000 || tables.is_empty() {
-            return Ok(tables);
+    pub(crate) async fn restrict(
+        &self,
+        sql: &Sql,
+        version: u32,
+        oids: &[u32],
+        tables: impl Future<Output = Result<Vec<TableInfo>>>,
+    ) -> Result<Vec<TableInfo>> {
+        let (mut tables, mut parts) = tokio::try_join!(biased; tables, self.published_parts(sql, version, oids))?;
+        for table in &mut tables {
+            table.published = parts.remove(&table.oid).unwrap_or_default();
         }
-        let oids: Vec<_> = tables.iter().map(|table| table.oid.to_string()).collect();
+        Ok(tables)
+    }
+
+    async fn published_parts(&self, sql: &Sql, version: u32, oids: &[u32]) -> Result<BTreeMap<u32, PublishedPart>> {
+        if version < 150_000 || oids.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let oids: Vec<_> = oids.iter().map(u32::to_string).collect();
         let query = format!(
             "SELECT r.prrelid, pg_get_expr(r.prqual, r.prrelid), (SELECT json_agg(a.attname) FROM pg_attribute a \
              WHERE a.attrelid = r.prrelid AND a.attnum = ANY (r.prattrs)) \
@@ -337,10 +351,7 @@ impl Publication {
             let columns = optional(&row, 2).map(|names| texts(Some(names)));
             parts.insert(number(&row, 0)?, PublishedPart { rows: optional(&row, 1).map(str::to_owned), columns });
         }
-        for table in &mut tables {
-            table.published = parts.remove(&table.oid).unwrap_or_default();
-        }
-        Ok(tables)
+        Ok(parts)
     }
 
     /// The statement that adds a table.

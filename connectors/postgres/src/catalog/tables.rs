@@ -3,6 +3,7 @@
 use super::{number, optional, text, texts};
 use crate::{error::Result, net::Sql, quoting::TableId};
 use std::collections::HashMap;
+use tokio_postgres::SimpleQueryRow;
 
 /// Whether the column `a` cannot have nulls. Since PostgreSQL 18, old rows keep theirs under a constraint that is `NOT VALID`.
 pub(super) const HAS_NO_NULLS: &str = "(a.attnotnull AND NOT EXISTS (SELECT FROM pg_constraint nn WHERE nn.conrelid = a.attrelid \
@@ -129,8 +130,8 @@ pub(super) async fn list_tables(sql: &Sql, by_root: bool, alone: Option<&str>) -
 }
 
 /// Parses rows of OID, schema and table name.
-fn numbered<T: FromIterator<(u32, TableId)>>(rows: &[tokio_postgres::SimpleQueryRow]) -> Result<T> {
-    let table = |row: &tokio_postgres::SimpleQueryRow| {
+fn numbered<T: FromIterator<(u32, TableId)>>(rows: &[SimpleQueryRow]) -> Result<T> {
+    let table = |row: &SimpleQueryRow| {
         let id = TableId { schema: text(row, 1)?.to_owned(), name: text(row, 2)?.to_owned() };
         Ok((number(row, 0)?, id))
     };
@@ -167,8 +168,8 @@ pub(crate) async fn unlogged(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
 }
 
 /// Parses rows of two schemas and table names.
-fn pairs(rows: &[tokio_postgres::SimpleQueryRow]) -> Result<Vec<(TableId, TableId)>> {
-    let id = |row: &tokio_postgres::SimpleQueryRow, at: usize| -> Result<TableId> {
+fn pairs(rows: &[SimpleQueryRow]) -> Result<Vec<(TableId, TableId)>> {
+    let id = |row: &SimpleQueryRow, at: usize| -> Result<TableId> {
         Ok(TableId { schema: text(row, at)?.to_owned(), name: text(row, at + 1)?.to_owned() })
     };
     rows.iter().map(|row| Ok((id(row, 0)?, id(row, 2)?))).collect()
@@ -204,9 +205,11 @@ async fn infos(sql: &Sql, oids: &[u32], size: &str) -> Result<Vec<TableInfo>> {
     for oids in oids.chunks(TABLES_AT_ONCE) {
         let array = oids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
         let array = format!("'{{{array}}}'::oid[]");
-        let mut infos = heads(sql, &array, size).await?;
-        columns(sql, &array, &mut infos).await?;
-        keys(sql, &array, &mut infos).await?;
+        let queries =
+            async { tokio::try_join!(biased; heads(sql, &array, size), columns(sql, &array), keys(sql, &array)) };
+        let (mut infos, columns, keys) = Box::pin(queries).await?;
+        add_columns(columns, &mut infos)?;
+        add_keys(keys, &mut infos)?;
         all.extend(oids.iter().filter_map(|oid| infos.remove(oid)));
     }
     Ok(all)
@@ -246,14 +249,18 @@ async fn heads(sql: &Sql, oids: &str, size: &str) -> Result<HashMap<u32, TableIn
     Ok(infos)
 }
 
-async fn columns(sql: &Sql, oids: &str, infos: &mut HashMap<u32, TableInfo>) -> Result<()> {
+async fn columns(sql: &Sql, oids: &str) -> Result<Vec<SimpleQueryRow>> {
     let query = format!(
         "SELECT a.attname, a.atttypid, a.atttypmod, {HAS_NO_NULLS}, pg_get_expr(d.adbin, d.adrelid), a.attgenerated <> '', \
          a.attgenerated = 's', a.attnum, a.attidentity <> '', format_type(a.atttypid, a.atttypmod), a.attrelid \
          FROM pg_attribute a LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
          WHERE a.attrelid = ANY ({oids}) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum"
     );
-    for row in sql.rows("columns can't be read", &query).await? {
+    sql.rows("columns can't be read", &query).await
+}
+
+fn add_columns(rows: Vec<SimpleQueryRow>, infos: &mut HashMap<u32, TableInfo>) -> Result<()> {
+    for row in rows {
         let Some(info) = infos.get_mut(&number(&row, 10)?) else { continue };
         let generated = text(&row, 5)? == "t";
         info.columns.push(CatalogColumn {
@@ -272,7 +279,7 @@ async fn columns(sql: &Sql, oids: &str, infos: &mut HashMap<u32, TableInfo>) -> 
     Ok(())
 }
 
-async fn keys(sql: &Sql, oids: &str, infos: &mut HashMap<u32, TableInfo>) -> Result<()> {
+async fn keys(sql: &Sql, oids: &str) -> Result<Vec<SimpleQueryRow>> {
     let query = format!(
         "SELECT i.indisprimary, i.indisreplident, \
          (SELECT json_agg(a.attname ORDER BY k.n) FROM unnest(i.indkey) WITH ORDINALITY k(attnum, n) \
@@ -281,7 +288,11 @@ async fn keys(sql: &Sql, oids: &str, infos: &mut HashMap<u32, TableInfo>) -> Res
          WHERE i.indrelid = ANY ({oids}) AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL \
          ORDER BY i.indrelid, c.relname"
     );
-    for row in sql.rows("keys can't be read", &query).await? {
+    sql.rows("keys can't be read", &query).await
+}
+
+fn add_keys(rows: Vec<SimpleQueryRow>, infos: &mut HashMap<u32, TableInfo>) -> Result<()> {
+    for row in rows {
         let Some(info) = infos.get_mut(&number(&row, 3)?) else { continue };
         let columns = texts(optional(&row, 2));
         if text(&row, 0)? == "t" {

@@ -179,12 +179,15 @@ impl TableChanges {
                 captured.omissions.extend(other_key);
                 captured.column_versions = versions;
                 // A table with a new entry is read again.
-                captured.entry = None;
+                if captured.entry.take().is_some() {
+                    captured.indirect_entries.clear();
+                }
             }
             scan.tables.insert(name, (topic, captured));
         }
         let doubtful = self.histories().relations_to_probe(&scan);
         let empty = catalog::empty_relations(sql, &doubtful).await?;
+        scan.emptied = catalog::written_tables(sql, &(&empty & &scan.added_later)).await?;
         let is_selected =
             |name: &str| name.split_once('.').is_some_and(|(schema, name)| scanner.filters.table(schema, name));
         self.histories().observe(&scan, &empty, is_selected, now_ms());
@@ -215,12 +218,14 @@ impl Scanner {
             key,
             restriction,
             entry,
+            indirect_entries,
             publication_version,
             has_children,
             ..
         } = identity;
         let configured = self.filters.key_columns(&schema, &name).unwrap_or_default();
-        let mut table = Table { id: oid, files, restriction, entry, publication_version, ..Table::default() };
+        let mut table =
+            Table { id: oid, files, restriction, entry, indirect_entries, publication_version, ..Table::default() };
         table.omissions.extend(has_children.then(|| INHERITED_ROWS.to_owned()));
         table.key =
             columns.iter().filter(|column| configured.contains(&column.name)).map(|column| column.number).collect();
@@ -243,15 +248,15 @@ impl Scanner {
                      types as bytes"
                 ));
             } else {
+                let is_intact = self.filters.leaves_intact(&schema, &name, own);
                 table.columns.push(Column {
                     number: column.number,
                     name: column.name,
                     type_id: column.type_oid.into(),
                     type_modifier: column.modifier,
-                    labels: column.labels.unwrap_or_default(),
                     has_default: column.has_default,
                     is_filled: column.is_filled,
-                    mask: None,
+                    ..column.labels.unwrap_or_default().into_column(is_intact)
                 });
             }
         }

@@ -11,6 +11,7 @@ use crate::{
     datatype,
     error::{Error, Result},
     event::{Moment, SnapshotMark},
+    net::Sql,
     offset::{self, Position},
     paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
     quoting::identifier,
@@ -23,6 +24,7 @@ use levada_connector_api::{
 };
 use levada_connector_capture::{repair, signal::Signal};
 use levada_connector_cdc::mirror::{Copies, Phase};
+use levada_connector_kit::jdbc::RecentSession;
 use serde_json::Value as Json;
 use std::{
     cell::RefCell,
@@ -36,13 +38,14 @@ use tokio::runtime::Runtime;
 const BATCH_LINES: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Opens a session for each call, because minutes may pass between two calls.
+/// Opens a session for each call, because minutes may pass between two calls. Only consecutive scans share one.
 pub(crate) struct Verifier {
     config: SourceConfig,
     capture: Capture,
     tables: HashMap<String, (TableInfo, Table)>,
     /// The offsets of a mirror's copies when the last barrier was reached, by table name.
     copies: RefCell<BTreeMap<String, SourceOffset>>,
+    session: RecentSession<Sql>,
     runtime: Runtime,
 }
 
@@ -55,6 +58,7 @@ impl Verifier {
             capture,
             tables: HashMap::new(),
             copies: RefCell::default(),
+            session: RecentSession::default(),
             runtime: levada_connector_kit::jdbc::runtime()?,
         })
     }
@@ -92,6 +96,7 @@ async fn open(config: &SourceConfig) -> Result<Database<'_>> {
 fn read_lines(
     runtime: &Runtime,
     config: &SourceConfig,
+    session: &mut RecentSession<Sql>,
     read: &PagedRead<'_>,
     each: &mut dyn FnMut(&Bytes) -> api::Result<()>,
 ) -> api::Result<()> {
@@ -108,7 +113,15 @@ fn read_lines(
             bytes = 0;
             send(std::mem::take(&mut lines))
         };
-        runtime.block_on(Box::pin(async { read.run(&open(config).await?.sql, take).await }))?;
+        let sql = runtime.block_on(Box::pin(async {
+            let sql = match session.reuse(async |sql| drop(sql)).await {
+                Some(sql) => sql,
+                None => open(config).await?.sql,
+            };
+            read.run(&sql, take).await?;
+            Ok::<_, Error>(sql)
+        }))?;
+        session.keep(sql);
         send(lines)
     };
     thread::scope(|scope| {
@@ -173,6 +186,7 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
 
 impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
+        self.session.take();
         let (config, planner) = (&self.config, &mut self.capture.planner);
         planner.copies = Copies::load(self.copies.borrow().clone());
         let planned = self.runtime.block_on(Box::pin(async {
@@ -191,7 +205,13 @@ impl SourceCheck for Verifier {
     }
 
     fn barrier(&mut self) -> api::Result<Json> {
-        let end = self.runtime.block_on(Box::pin(async { open(&self.config).await?.end_of_log().await }))?;
+        self.session.take();
+        let end = self.runtime.block_on(Box::pin(async {
+            let database = open(&self.config).await?;
+            let end = database.end_of_log().await?;
+            // The request for a flush is sent only while the runtime runs.
+            database.sql.execute("the log can't be written out", "SELECT").await.map(|()| end)
+        }))?;
         Ok(end.0.into())
     }
 
@@ -242,7 +262,7 @@ impl SourceCheck for Verifier {
         }
         let columns = names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
         let read = PagedRead { columns, from: &from, condition: info.published.rows.as_deref(), key, page_rows };
-        read_lines(&self.runtime, &self.config, &read, &mut |line| {
+        read_lines(&self.runtime, &self.config, &mut self.session, &read, &mut |line| {
             let decoded = table.decode_line(line).map_err(|error| Error::Data(error.to_string()))?;
             let mut row = Row::with_capacity(names.len(), line.len());
             split_line(line, &mut row);

@@ -8,6 +8,8 @@ use crate::{
 use levada_connector_cdc::mirror::cutover::{Inventory, Object, ObjectKind};
 use serde::de::DeserializeOwned;
 
+/// The sequences that one transaction reads or sets. Each takes an entry of the server's lock table.
+pub(super) const SEQUENCES_PER_QUERY: usize = 200;
 /// Without a search path, both sides print qualified names. `members` are the objects of extensions.
 const COMMON: &str = "SET LOCAL search_path = ''; SET LOCAL jit = off; SET LOCAL lock_timeout = '5s'; \
     WITH schemas AS (SELECT oid, nspname FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'), \

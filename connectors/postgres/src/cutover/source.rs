@@ -1,6 +1,6 @@
 //! The source's side of a cutover. It only reads.
 
-use super::inventory;
+use super::inventory::{self, SEQUENCES_PER_QUERY};
 use crate::{
     catalog::{number, text},
     config::SourceConfig,
@@ -12,8 +12,6 @@ use levada_connector_api::{self as api, Config, ConnectorConfig, Diagnostic};
 use levada_connector_cdc::mirror::cutover::{Activity, CutoverSource, Inventory, Name, Object, ObjectKind, Position};
 use std::collections::BTreeMap;
 
-/// The sequences that one transaction reads. Each takes an entry of the server's lock table.
-const SEQUENCES_PER_QUERY: usize = 200;
 /// Every role sees these columns. A transaction gets an id with its first write, and autovacuum has no user.
 const WRITERS: &str = "SELECT format('a write transaction of role %s is open in process %s', usename, pid) FROM pg_stat_activity \
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usename IS NOT NULL \

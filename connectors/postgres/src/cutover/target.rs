@@ -1,6 +1,6 @@
 //! The target's side of a cutover: it sets the sequences, and stores the retirement.
 
-use super::inventory;
+use super::inventory::{self, SEQUENCES_PER_QUERY};
 use crate::{
     catalog::{number, text},
     error::{Error, Result},
@@ -15,8 +15,6 @@ use levada_connector_cdc::mirror::cutover::{
 use levada_connector_kit::jdbc::sink::{Dialect, Settings, retirement::Fence, route::target_name};
 use std::time::Duration;
 
-/// The sequences that one transaction sets. Each takes an entry of the server's lock table.
-const SEQUENCES_PER_QUERY: usize = 200;
 const NO_FENCE: &str = "a cutover needs the sink's exactly.once.mode=transaction; remove that key";
 /// A role may have got this setting for the sink's sake, and then keeps it for the application.
 const REPLICA_ROLES: &str = "SELECT json_build_object('kind', 'setting', 'name', 'session_replication_role of ' || who, \
@@ -34,9 +32,7 @@ async fn connect(settings: &Settings) -> Result<Sql> {
     let (connection, login) =
         jdbc::connection(&settings.url, settings.user.as_deref(), settings.password.clone(), Duration::ZERO)
             .ok_or_else(|| Error::Setup("connection.url: no user is given; set connection.username".to_owned()))?;
-    let escaped = |path: &str| format!("-c search_path={} ", path.replace('\\', "\\\\").replace(' ', "\\ "));
-    let path = settings.url.get("currentSchema").map(escaped).unwrap_or_default();
-    let options = format!("{path}{}", settings.url.get("options").unwrap_or_default());
+    let options = jdbc::session_options(&settings.url, []);
     Box::pin(connect_to_primary(&Dialer::new(&connection)?, &login, None, &options)).await
 }
 

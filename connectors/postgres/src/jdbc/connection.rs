@@ -8,6 +8,14 @@ use levada_connector_api::config::{ConfigEnum, Secret};
 use levada_connector_kit::jdbc::JdbcUrl;
 use std::time::Duration;
 
+/// The options for the startup message: `settings`, and then those of the URL, which so take precedence.
+pub(crate) fn session_options<'a>(url: &'a JdbcUrl, settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    let settings = settings.into_iter().chain(url.get("currentSchema").map(|schema| ("search_path", schema)));
+    let options =
+        settings.map(|(name, value)| format!("-c {name}={}", value.replace('\\', "\\\\").replace(' ', "\\ ")));
+    options.chain(url.get("options").map(str::to_owned)).collect::<Vec<_>>().join(" ")
+}
+
 /// The server's address and the credentials. The user and password keys take precedence over the URL, and the database
 /// defaults to the user's name. Returns `None` if no user is given.
 pub(crate) fn connection(

@@ -3,4 +3,4 @@
 mod connection;
 pub(crate) mod messages;
 
-pub(crate) use connection::connection;
+pub(crate) use connection::{connection, session_options};

@@ -1,4 +1,7 @@
 //! The SQL client over our own streams, so that hosts and TLS are the same for every session.
+//!
+//! A query is sent when its future is first polled. So the queries of a `join!(biased; ..)` run in its order, and share one round
+//! trip. A function that is joined like this has to start all its queries at once.
 
 use super::{Dialer, Negotiated, SESSION, Stream, pooled::Pooled, session::Credentials};
 use crate::{
@@ -6,9 +9,12 @@ use crate::{
     error::{Error, Result},
 };
 use bytes::Bytes;
-use futures_util::Stream as _;
+use futures_util::{FutureExt as _, Stream as _};
 use std::{future::poll_fn, io, pin::pin, task::Poll, time::Duration};
-use tokio::task::JoinHandle;
+use tokio::{
+    sync::Mutex,
+    task::{JoinHandle, coop::unconstrained},
+};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, Statement, config as client};
 
 /// The lock that a statement takes on a table.
@@ -26,6 +32,10 @@ pub(crate) struct Sql {
     driver: JoinHandle<()>,
     timeout: Option<Duration>,
     pooled: Option<Pooled>,
+    /// Behind a pooler, queries take turns, because it may release the server connection after the first response.
+    turn: Mutex<()>,
+    /// The text and the result of [`Self::prepare_copy`].
+    prepared_copy: Mutex<Option<(String, Statement)>>,
 }
 
 impl Drop for Sql {
@@ -107,7 +117,8 @@ impl Sql {
             }
             other => other?,
         };
-        let mut sql = Self { client, driver, timeout, pooled: None };
+        let mut sql =
+            Self { client, driver, timeout, pooled: None, turn: Mutex::default(), prepared_copy: Mutex::default() };
         if sql.row("the session can't be prepared", Pooled::IS_DIRECT).await?.is_none() {
             sql.pooled = Some(Pooled::new(&options));
         }
@@ -116,6 +127,8 @@ impl Sql {
 
     /// Rows of a query, values as text; `action` names it in errors.
     pub(crate) async fn rows(&self, action: &str, sql: &str) -> Result<Vec<SimpleQueryRow>> {
+        // Without `unconstrained`, the runtime could defer this query's place in the queue.
+        let _turn = if self.pooled.is_some() { Some(unconstrained(self.turn.lock()).await) } else { None };
         let with_settings = self.pooled.as_ref().map(|pooled| pooled.query(sql));
         let query = self.client.simple_query(with_settings.as_deref().unwrap_or(sql));
         let response = match self.timeout {
@@ -143,6 +156,12 @@ impl Sql {
     /// Executes statements that return no rows.
     pub(crate) async fn execute(&self, action: &str, sql: &str) -> Result<()> {
         self.rows(action, sql).await.map(drop)
+    }
+
+    /// Sends a statement whose outcome does not matter. Later statements still follow it.
+    pub(crate) async fn send(&self, action: &str, sql: &str) -> Result<()> {
+        let executed = self.execute(action, sql);
+        if self.pooled.is_some() { executed.await } else { executed.now_or_never().unwrap_or(Ok(())) }
     }
 
     /// Executes DDL in one transaction, with a short lock timeout (invariant 14). The error after that time is retriable.
@@ -206,6 +225,15 @@ impl Sql {
         self.client.is_closed()
     }
 
+    /// Saves the next [`Self::copy_out`] a round trip, if it has this text. That call reports any error.
+    pub(crate) async fn prepare_copy(&self, sql: String) {
+        if self.pooled.is_none()
+            && let Ok(Ok(statement)) = self.with_idle_timeout("", self.client.prepare(&sql)).await
+        {
+            *self.prepared_copy.lock().await = Some((sql, statement));
+        }
+    }
+
     /// Runs `COPY ... TO STDOUT` and hands each row's bytes, without its line end, to `each`.
     pub(crate) async fn copy_out(
         &self,
@@ -219,7 +247,11 @@ impl Sql {
     }
 
     async fn copy_rows(&self, action: &str, sql: &str, mut each: impl AsyncFnMut(Bytes) -> Result<()>) -> Result<()> {
-        let stream = self.with_idle_timeout(action, self.client.copy_out(sql)).await?;
+        let prepared = self.prepared_copy.lock().await.take().filter(|(text, _)| text == sql);
+        let stream = match prepared {
+            Some((_, statement)) => self.with_idle_timeout(action, self.client.copy_out(&statement)).await?,
+            None => self.with_idle_timeout(action, self.client.copy_out(sql)).await?,
+        };
         let stream = stream.map_err(|error| Error::sql(action, &error))?;
         let mut stream = pin!(stream);
         loop {

@@ -35,8 +35,6 @@ impl Settings {
 
     /// The session options from the URL.
     pub(super) fn session_options(&self) -> String {
-        let escaped = |value: &str| value.replace('\\', "\\\\").replace(' ', "\\ ");
-        let path = self.url.get("currentSchema").map(|schema| format!("-c search_path={}", escaped(schema)));
-        path.into_iter().chain(self.url.get("options").map(str::to_owned)).collect::<Vec<_>>().join(" ")
+        jdbc::session_options(&self.url, [])
     }
 }

@@ -8,7 +8,7 @@ use super::{
         domain::{Domain, MAX_PRECISION},
     },
     failure::Failure,
-    fields::{Extensions, NewColumn},
+    fields::{EXTENSION_TYPES, Extensions, NewColumn},
     schema::{self, Column, Table},
 };
 use crate::datatype::C_MONEY_SCALE;
@@ -74,7 +74,10 @@ impl Catalog for Postgres {
         fields: &[&FieldSelection],
         _all: &[FieldSelection],
     ) -> Result<Vec<NewColumn>, Failure> {
-        let extensions = schema::extensions(&connection.session).await?;
+        let mut extensions = Extensions::new();
+        if fields.iter().any(|field| depends_on_extensions(field, &self.settings)) {
+            extensions = schema::extensions(&connection.session).await?;
+        }
         fields.iter().map(|field| Ok(new_column(field, &self.settings, &extensions)?)).collect()
     }
 
@@ -117,8 +120,8 @@ impl Catalog for Postgres {
         if is_misread && schema.parameters.contains_key(MINOR_UNITS) && scalar(&column.kind).is(&["money"]) {
             encode = encode.in_minor_units();
         }
-        if column.kind.composite && !self.settings.rounding {
-            encode = encode.with_attributes(&column.attributes);
+        if let Some(literal) = column.literal.as_ref().filter(|_| !self.settings.rounding) {
+            encode = encode.checking(literal);
         }
         if column.is_domain || !table.copies {
             encode.omit_widen_hint();
@@ -168,6 +171,14 @@ fn too_narrow<'a>(settings: &Settings, table: &'a Table, wanted: &[FieldSelectio
         Some((column, Domain::of_column(scalar(&column.kind)).widened(needed)? + brackets))
     };
     wanted.iter().filter_map(wider).collect()
+}
+
+/// Whether the installed extensions decide the type of a field's column.
+fn depends_on_extensions(field: &FieldSelection, settings: &Settings) -> bool {
+    let all: Extensions = EXTENSION_TYPES.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect();
+    let [with, without] =
+        [all, Extensions::new()].map(|it| new_column(field, settings, &it).ok().map(|column| column.sql));
+    with != without
 }
 
 /// The column that a field would get.

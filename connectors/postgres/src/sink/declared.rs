@@ -13,16 +13,26 @@ use super::{
     source_type::{Available, enum_name},
 };
 use crate::net::literal;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use levada_connector_api::Remedy;
 use levada_connector_cdc::mirror::{ColumnDescription, Description, Partition};
 use levada_connector_kit::jdbc::sink::{
     database::SinkError,
-    declared::{Choice, DeclaredTypes},
+    declared::{Choice, DeclaredTypes, ExpectedType},
     mirror::TableError,
     naming::TableName,
 };
 
 type Result<T> = std::result::Result<T, Failure>;
+
+async fn other_type(session: &Session, table: &Table, expected: ExpectedType<'_>) -> Result<Option<String>> {
+    let ExpectedType { index, sql_type, labels } = expected;
+    let column = &table.columns[index];
+    let other = super::mirror::other_type(session, table, column, sql_type).await?;
+    let (None, Some(labels)) = (&other, labels) else { return Ok(other) };
+    let found = Enum::load(session, &column.kind.sql).await?.filter(|found| found.labels != labels);
+    Ok(found.map(|found| format!("{} with other labels or another order ({})", found.name, list(&found.labels))))
+}
 
 impl DeclaredTypes for Postgres {
     async fn choose_types(&self, connection: &mut Connection, table: &Description) -> Result<Vec<Choice>> {
@@ -32,18 +42,19 @@ impl DeclaredTypes for Postgres {
         Ok(Available::load(std::slice::from_ref(table), self.settings.evolve, rows).await?.choose(table, scale))
     }
 
-    async fn other_type(
+    async fn other_types(
         connection: &mut Connection,
         table: &Table,
-        index: usize,
-        sql_type: &str,
-        labels: Option<&[String]>,
-    ) -> Result<Option<String>> {
-        let (session, column) = (&connection.session, &table.columns[index]);
-        let other = super::mirror::other_type(session, table, column, sql_type).await?;
-        let (None, Some(labels)) = (&other, labels) else { return Ok(other) };
-        let found = Enum::load(session, &column.kind.sql).await?.filter(|found| found.labels != labels);
-        Ok(found.map(|found| format!("{} with other labels or another order ({})", found.name, list(&found.labels))))
+        columns: &[ExpectedType<'_>],
+    ) -> Result<Vec<Option<String>>> {
+        let session = &*connection.session;
+        // A pooler may release its server connection after the first response.
+        let pipelined = if session.keeps_state() { columns.len().max(1) } else { 1 };
+        stream::iter(columns)
+            .map(|expected| other_type(session, table, *expected))
+            .buffered(pipelined)
+            .try_collect()
+            .await
     }
 
     async fn follow_labels(connection: &mut Connection, sql_type: &str, column: &ColumnDescription) -> Result<bool> {

@@ -1,8 +1,8 @@
 //! Decides which upserts are copied directly into their table.
 //!
-//! An upsert that meets no existing row is an insert, and COPY inserts fastest. So the upserts into a table that was empty are
-//! copied under a savepoint. If the server rejects them, they are rolled back and upserted, as are all later ones. The table's
-//! unique index, and not its emptiness, makes the result correct: other tasks may write to the table at the same time.
+//! An upsert that meets no existing row is an insert, and COPY inserts fastest. So snapshot rows, and the upserts into a table that
+//! was empty, are copied under a savepoint. If the server rejects them, they are rolled back and upserted, as are all later ones.
+//! The table's unique index, and not its emptiness, makes the result correct: other tasks may write to the table at the same time.
 
 use super::{encode::ColumnType, schema::Table, session::Session};
 use crate::{error::Result, net::literal};
@@ -20,7 +20,7 @@ const MAX_SCANNED_BYTES: u64 = 64 << 20;
 pub(super) enum Load {
     /// The table was not checked yet. The session has upserted this many rows, in batches that were too small for COPY.
     Unchecked(usize),
-    /// The table was empty, and COPY has not failed since.
+    /// COPY has not failed yet.
     Running,
     /// Rows are upserted.
     Ended,

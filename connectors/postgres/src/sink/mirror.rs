@@ -4,6 +4,7 @@ use super::{
     database::{Connection, Postgres},
     failure::{Failure, REPLICA_GRANT, classify},
     fields::NewColumn,
+    late_key,
     schema::{Column, Table, quoted},
     session::Session,
     source_type::COLLATION_NAME,
@@ -13,6 +14,7 @@ use crate::{
     error::LOCK_NOT_AVAILABLE,
     net::{identifier, literal},
 };
+use futures_util::future::join;
 use levada_connector_api::Remedy;
 use levada_connector_kit::jdbc::{
     Backend,
@@ -75,9 +77,10 @@ impl Mirroring for Postgres {
              WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
             table.oid
         );
-        let mut actual =
-            Actual { is_referenced: check_references(&connection.session, table).await?, ..Actual::default() };
-        for row in connection.session.rows(&format!("table {} can't be looked up", table.name), &sql).await? {
+        let (session, action) = (&connection.session, format!("table {} can't be looked up", table.name));
+        let (is_referenced, rows) = join(check_references(session, table), session.rows(&action, &sql)).await;
+        let mut actual = Actual { is_referenced: is_referenced?, ..Actual::default() };
+        for row in rows? {
             let column = table.columns.iter().find(|column| Some(column.name.as_str()) == row.get(0));
             let column = column.ok_or_else(|| table.altered())?;
             actual.key.extend((row.get(2) == Some("t")).then(|| column.name.clone()));
@@ -107,12 +110,22 @@ impl Mirroring for Postgres {
         columns: &[Definition],
         key: &[String],
     ) -> Result<()> {
-        create_schema(&connection.session, name).await?;
-        free_name(&connection.session, name).await?;
+        // At most one of them has more to do than its lookup.
+        let (created, freed) =
+            join(create_schema(&connection.session, name), free_name(&connection.session, name)).await;
+        created.and(freed)?;
         let mut parts: Vec<_> = columns.iter().map(|column| column.sql(Backend::Postgres)).collect();
         parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", list(key))));
         let sql = format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "));
         Ok(connection.session.run(&format!("table {name} can't be created"), &sql).await?)
+    }
+
+    async fn may_defer_key(&self, connection: &mut Connection) -> Result<bool> {
+        Ok(late_key::is_possible(&connection.session, &self.settings).await?)
+    }
+
+    async fn build_key(connection: &mut Connection, table: &Table, key: Vec<String>) -> Result<()> {
+        Ok(late_key::build(&connection.session, table, &list(&key)).await?)
     }
 
     async fn alter(connection: &mut Connection, table: &Table, alteration: &Alteration) -> Result<()> {

@@ -13,13 +13,16 @@ use levada_connector_kit::jdbc::{
     runtime,
     sink::{
         database::SinkError,
-        ledger::{Claim, ClaimedRow, OffsetStore, OffsetTable, OffsetUpdate},
+        ledger::{Claim, ClaimRequest, OffsetRows, OffsetStore, OffsetTable, OffsetUpdate, SESSION_STEP},
     },
 };
-use std::collections::BTreeMap;
 use tokio_postgres::SimpleQueryRow;
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// How a claim of the row `o` stores a topic id. A row that has an offset keeps its id, so that a recreated topic is detected.
+const SET_TOPIC_ID: &str = ", topic_id = CASE WHEN o.next_offset = 0 THEN coalesce(EXCLUDED.topic_id, o.topic_id) \
+    ELSE coalesce(o.topic_id, EXCLUDED.topic_id) END";
 
 impl OffsetStore for Postgres {
     const MAX_UPDATES: usize = usize::MAX;
@@ -45,85 +48,56 @@ impl OffsetStore for Postgres {
     async fn claim(
         connection: &mut Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-        initial: i64,
-        topic_id: Option<&str>,
-    ) -> Result<Option<ClaimedRow>> {
-        let (column, value, kept, returned) = match topic_id {
-            None => ("", String::new(), String::new(), ""),
-            Some(id) => (", topic_id", format!(", {}", literal(id)), set_topic_id("EXCLUDED.topic_id"), ", topic_id"),
-        };
+        requests: &[ClaimRequest<'_>],
+    ) -> Result<OffsetRows> {
+        let (name, connector) = (quoted(&table.name), literal(&table.connector));
+        let given = values(requests.iter().map(|request| {
+            let id = request.topic_id.as_deref().map_or_else(|| "NULL".to_owned(), literal);
+            (request.partition, format!(", {}, {}, {id}", request.initial.is_some(), request.initial.unwrap_or(0)))
+        }));
+        let (column, value, kept) =
+            if table.has_topic_ids { (", topic_id", ", s.id", SET_TOPIC_ID) } else { ("", "", "") };
         let sql = format!(
-            "INSERT INTO {} AS o (connector, topic, partition, next_offset, epoch{column}) \
-                 VALUES ({}, {}, {}, {initial}, 1{value}) \
-                 ON CONFLICT (connector, topic, partition) DO UPDATE SET epoch = o.epoch + 1{kept} \
-                 RETURNING next_offset, epoch{returned}",
-            quoted(&table.name),
-            literal(&table.connector),
-            literal(&partition.topic),
-            partition.partition
+            "INSERT INTO {name} AS o (connector, topic, partition, next_offset, epoch{column}) \
+             SELECT {connector}, s.t, s.p, s.initial, 1{value} FROM {given} AS s(t, p, inserts, initial, id) \
+             WHERE s.inserts OR EXISTS (SELECT FROM {name} AS o WHERE {}) \
+             ON CONFLICT (connector, topic, partition) DO UPDATE SET epoch = o.epoch + 1{kept} RETURNING {}",
+            matches(table),
+            columns(table)
         );
-        let rows = connection
-            .session
-            .rows(&format!("partition {}-{} can't be claimed", partition.topic, partition.partition), &sql)
-            .await?;
-        Ok(rows.first().and_then(|row| Some((claim_of(row)?, topic_id.and_then(|_| row.get(2)).map(str::to_owned)))))
-    }
-
-    async fn claim_existing(
-        connection: &mut Connection,
-        table: &OffsetTable,
-        partitions: &[(&TopicPartition, Option<String>)],
-    ) -> Result<BTreeMap<TopicPartition, ClaimedRow>> {
-        let value = |(partition, id): &(&TopicPartition, Option<String>)| {
-            let id = id.as_deref().map_or_else(|| "NULL".to_owned(), literal);
-            format!("({}, {}, {id})", literal(&partition.topic), partition.partition)
-        };
-        let (kept, returned) =
-            if table.has_topic_ids { (set_topic_id("s.id"), "o.topic_id") } else { (String::new(), "NULL") };
-        let sql = format!(
-            "UPDATE {} AS o SET epoch = o.epoch + 1{kept} FROM (VALUES {}) AS s(t, p, id) \
-             WHERE o.connector = {} AND o.topic = s.t AND o.partition = s.p \
-             RETURNING o.next_offset, o.epoch, {returned}, o.topic, o.partition",
-            quoted(&table.name),
-            partitions.iter().map(value).collect::<Vec<_>>().join(", "),
-            literal(&table.connector)
-        );
-        let claimed = |row: &SimpleQueryRow| {
-            let partition = TopicPartition { topic: row.get(3)?.into(), partition: row.get(4)?.parse().ok()? };
-            Some((partition, (claim_of(row)?, row.get(2).map(str::to_owned))))
-        };
-        Ok(connection.session.rows("partitions can't be claimed", &sql).await?.iter().filter_map(claimed).collect())
+        read(connection, "partitions can't be claimed", &sql).await
     }
 
     async fn reclaim(
         connection: &mut Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-        held: Claim,
-        epoch: i64,
-    ) -> Result<Option<Claim>> {
-        let sql = format!(
-            "UPDATE {} SET epoch = {epoch} WHERE {} AND epoch IN ({}, {epoch}) AND next_offset >= {} \
-             RETURNING next_offset, epoch",
-            quoted(&table.name),
-            row(table, partition),
-            held.epoch,
-            held.next
+        held: &[(TopicPartition, Claim)],
+    ) -> Result<OffsetRows> {
+        let given = values(
+            held.iter().map(|(partition, held)| (partition, format!(", {}, {}::bigint", held.next, held.epoch))),
         );
-        match connection.session.rows("offsets can't be claimed again", &sql).await?.first() {
-            Some(updated) => Ok(claim_of(updated)),
-            None => Self::read_offset(connection, table, partition).await,
+        let sql = format!(
+            "UPDATE {} AS o SET epoch = s.e + {SESSION_STEP} FROM {given} AS s(t, p, n, e) \
+             WHERE {} AND o.epoch IN (s.e, s.e + {SESSION_STEP}) AND o.next_offset >= s.n RETURNING {}",
+            quoted(&table.name),
+            matches(table),
+            columns(table)
+        );
+        let rows = read(connection, "offsets can't be claimed again", &sql).await?;
+        if rows.len() == held.len() {
+            return Ok(rows);
         }
+        Self::read_offsets(connection, table, &held.iter().map(|(partition, _)| partition).collect::<Vec<_>>()).await
     }
 
-    async fn read_offset(
+    async fn read_offsets(
         connection: &mut Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-    ) -> Result<Option<Claim>> {
-        let sql = format!("SELECT next_offset, epoch FROM {} WHERE {}", quoted(&table.name), row(table, partition));
-        Ok(connection.session.rows("offsets can't be read", &sql).await?.first().and_then(claim_of))
+        partitions: &[&TopicPartition],
+    ) -> Result<OffsetRows> {
+        let (name, given) = (quoted(&table.name), values(partitions.iter().map(|it| (*it, String::new()))));
+        let sql = format!("SELECT {} FROM {name} AS o, {given} AS s(t, p) WHERE {}", columns(table), matches(table));
+        read(connection, "offsets can't be read", &sql).await
     }
 
     async fn update_offsets(
@@ -233,10 +207,30 @@ async fn add_topic_ids(session: &Session, offsets: &OffsetTable) -> bool {
     }
 }
 
-/// The condition for a partition's row.
-fn row(table: &OffsetTable, partition: &TopicPartition) -> String {
-    let (connector, topic) = (literal(&table.connector), literal(&partition.topic));
-    format!("connector = {connector} AND topic = {topic} AND partition = {}", partition.partition)
+/// A `VALUES` list. Each row has a topic, a partition, and the further values that come with it.
+fn values<'a>(rows: impl Iterator<Item = (&'a TopicPartition, String)>) -> String {
+    let rows: Vec<_> =
+        rows.map(|(it, further)| format!("({}, {}{further})", literal(&it.topic), it.partition)).collect();
+    format!("(VALUES {})", rows.join(", "))
+}
+
+/// The condition that joins the offset table `o` with the [`values`] `s`.
+fn matches(table: &OffsetTable) -> String {
+    format!("o.connector = {} AND o.topic = s.t AND o.partition = s.p", literal(&table.connector))
+}
+
+/// The columns that [`read`] expects.
+fn columns(table: &OffsetTable) -> String {
+    format!("o.topic, o.partition, o.next_offset, o.epoch, {}", if table.has_topic_ids { "o.topic_id" } else { "NULL" })
+}
+
+async fn read(connection: &Connection, action: &str, sql: &str) -> Result<OffsetRows> {
+    let parse = |row: &SimpleQueryRow| {
+        let partition = TopicPartition { topic: row.get(0)?.into(), partition: row.get(1)?.parse().ok()? };
+        let claim = Claim { next: row.get(2)?.parse().ok()?, epoch: row.get(3)?.parse().ok()? };
+        Some((partition, (claim, row.get(4).map(str::to_owned))))
+    };
+    Ok(connection.session.rows(action, sql).await?.iter().filter_map(parse).collect())
 }
 
 fn array<T: ToString>(items: impl Iterator<Item = T>) -> Vec<u8> {
@@ -246,16 +240,4 @@ fn array<T: ToString>(items: impl Iterator<Item = T>) -> Vec<u8> {
 /// Topic names contain only letters, digits, `.`, `_` and `-`, so quoting needs no escapes.
 fn topics<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Vec<u8> {
     array(partitions.map(|partition| format!("\"{}\"", partition.topic.replace(['"', '\\'], ""))))
-}
-
-/// The assignment by which a claim of the row `o` stores the topic id `new`. A row that has an offset keeps its id, so that a
-/// recreated topic is detected.
-fn set_topic_id(new: &str) -> String {
-    format!(
-        ", topic_id = CASE WHEN o.next_offset = 0 THEN coalesce({new}, o.topic_id) ELSE coalesce(o.topic_id, {new}) END"
-    )
-}
-
-fn claim_of(row: &SimpleQueryRow) -> Option<Claim> {
-    Some(Claim { next: row.get(0)?.parse().ok()?, epoch: row.get(1)?.parse().ok()? })
 }

@@ -71,7 +71,7 @@ fn described(column: &NewColumn) -> Column {
         identity: false,
         loose: false,
         is_enum: false,
-        attributes: Vec::new(),
+        literal: None,
     }
 }
 

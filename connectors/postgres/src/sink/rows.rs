@@ -7,6 +7,7 @@ use super::{
     schema::Table,
 };
 use levada_connector_api::{SinkRecord, Struct, Value};
+use levada_connector_cdc::mirror::follower::is_snapshot;
 use levada_connector_kit::jdbc::sink::event::{Change, Placeholder, is_placeholder, removed_row, unsent};
 use std::{collections::HashMap, sync::Arc};
 
@@ -50,13 +51,17 @@ pub(super) struct Rows {
     /// For each column, whether it has no time zone but its values have an offset.
     pub instants: Vec<bool>,
     pub mode: InsertMode,
+    /// Whether the first row comes from a snapshot, whose rows are usually new.
+    pub is_snapshot: bool,
     deletes: bool,
     arena: Vec<u8>,
     cells: Vec<Cell>,
     actions: Vec<RowAction>,
+    /// The rows by key. It stays empty while the keys ascend, because none can repeat then.
     index: HashMap<Box<[u8]>, usize>,
     fresh: Vec<(usize, Cell)>,
     key: Vec<u8>,
+    greatest_key: Vec<u8>,
 }
 
 impl Rows {
@@ -68,6 +73,7 @@ impl Rows {
             keys,
             instants,
             mode,
+            is_snapshot: false,
             deletes,
             arena: Vec::new(),
             cells: Vec::new(),
@@ -75,6 +81,7 @@ impl Rows {
             index: HashMap::new(),
             fresh: Vec::new(),
             key: Vec::new(),
+            greatest_key: Vec::new(),
         }
     }
 
@@ -128,6 +135,7 @@ impl Rows {
         change: &Change<'_>,
         placeholder: &Placeholder,
     ) -> Result<(), String> {
+        self.is_snapshot |= self.actions.is_empty() && is_snapshot(record);
         if plan.is_keyless
             && let Some(before) = removed_row(record)?
         {
@@ -268,8 +276,14 @@ impl Rows {
             if cell.len >= NULL.len {
                 return Err(format!("the record has no value for a key column of table {}", self.table.name));
             }
-            self.key.extend_from_slice(&cell.len.to_le_bytes());
-            self.key.extend_from_slice(self.arena.get(cell.start..cell.start + cell.len as usize).unwrap_or_default());
+            push_key(self.arena.get(cell.start..cell.start + cell.len as usize).unwrap_or_default(), &mut self.key);
+        }
+        if self.index.is_empty() {
+            if self.key > self.greatest_key {
+                std::mem::swap(&mut self.key, &mut self.greatest_key);
+                return Ok(None);
+            }
+            self.index = (0..self.len()).map(|row| (self.key_of(row), row)).collect();
         }
         if let Some(row) = self.index.get(self.key.as_slice()) {
             return Ok(Some(*row));
@@ -278,9 +292,19 @@ impl Rows {
         Ok(None)
     }
 
-    /// The encoded key of the first row. Plain inserts have none.
+    fn key_of(&self, row: usize) -> Box<[u8]> {
+        let mut key = Vec::new();
+        for column in &*self.keys {
+            if let CellText::Text(text) = self.cell(row, *column) {
+                push_key(text, &mut key);
+            }
+        }
+        key.into()
+    }
+
+    /// The encoded key of the first row.
     pub(crate) fn first_key(&self) -> Option<Box<[u8]>> {
-        self.index.iter().find(|(_, row)| **row == 0).map(|(key, _)| key.clone())
+        (!self.actions.is_empty()).then(|| self.key_of(0))
     }
 
     /// The rows to delete and the rows to insert afterwards. Without a key, a deletion cancels an equal row that is still
@@ -310,44 +334,38 @@ impl Rows {
 
     /// The selected rows in key order, so that tasks that write the same rows do not deadlock.
     pub(super) fn sorted(&self, wanted: impl Fn(RowAction) -> bool) -> Vec<usize> {
-        let mut rows: Vec<_> = (0..self.len()).filter(|row| wanted(self.action(*row))).collect();
-        if self.mode != InsertMode::Insert || self.deletes {
-            rows.sort_by(|a, b| {
-                let texts = |row: usize| {
-                    self.keys.iter().map(move |column| match self.cell(row, *column) {
-                        CellText::Text(text) => (text.len(), text),
-                        _ => (0, &[][..]),
-                    })
-                };
-                texts(*a).cmp(texts(*b))
-            });
+        let is_wanted = |row: &usize| wanted(self.action(*row));
+        if self.index.is_empty() {
+            return (0..self.len()).filter(is_wanted).collect();
         }
-        rows
+        let mut rows: Vec<_> =
+            self.index.iter().map(|(key, row)| (&**key, *row)).filter(|(_, row)| is_wanted(row)).collect();
+        rows.sort_unstable();
+        rows.into_iter().map(|(_, row)| row).collect()
     }
 
     /// Groups rows by the columns that they set, and keeps the order within each group.
     pub(super) fn groups(&self, rows: &[usize]) -> Vec<(Vec<usize>, Vec<usize>)> {
+        let stride = self.table.columns.len();
+        let is_set = |row: usize| self.cells.iter().skip(row * stride).take(stride).map(|cell| cell.len != UNSET.len);
         let mut groups: Vec<(Vec<usize>, Vec<usize>)> = Vec::new();
         let mut places: HashMap<Vec<usize>, usize> = HashMap::new();
-        let mut set = Vec::new();
-        let mut last: Option<usize> = None;
-        for row in rows {
-            set.clear();
-            set.extend((0..self.table.columns.len()).filter(|column| self.cell(*row, *column) != CellText::Unset));
-            let place = match last.filter(|last| groups.get(*last).is_some_and(|(columns, _)| *columns == set)) {
-                Some(last) => last,
-                None => *places.entry(set.clone()).or_insert_with(|| {
-                    groups.push((set.clone(), Vec::new()));
-                    groups.len() - 1
-                }),
-            };
-            last = Some(place);
-            if let Some((_, rows)) = groups.get_mut(place) {
-                rows.push(*row);
-            }
+        for run in rows.chunk_by(|a, b| is_set(*a).eq(is_set(*b))) {
+            let set = is_set(run[0]).enumerate().filter_map(|(column, is_set)| is_set.then_some(column)).collect();
+            let place = *places.entry(set).or_insert_with_key(|set| {
+                groups.push((set.clone(), Vec::new()));
+                groups.len() - 1
+            });
+            groups[place].1.extend_from_slice(run);
         }
         groups
     }
+}
+
+/// Appends a column to an encoded key. The length comes first, so that whole numbers sort by their values.
+fn push_key(text: &[u8], key: &mut Vec<u8>) {
+    key.extend_from_slice(&(text.len() as u32).to_be_bytes());
+    key.extend_from_slice(text);
 }
 
 #[cfg(test)]
@@ -371,7 +389,7 @@ mod tests {
             identity: false,
             loose: false,
             is_enum: false,
-            attributes: Vec::new(),
+            literal: None,
         };
         let name = TableName { schema: None, name: "t".to_owned() };
         let columns = ["k", "a", "b"].map(column).into();
@@ -472,6 +490,17 @@ mod tests {
         assert_eq!(shown(&rows), ["Delete x 3 4", "Write y 5 2", "Delete z - -"]);
         let groups = rows.groups(&rows.sorted(|action| action == RowAction::Write));
         assert_eq!(groups, [(vec![0, 1, 2], vec![0])]);
+    }
+
+    #[test]
+    fn finds_a_repeated_key_after_ascending_ones() {
+        let after = |last| {
+            let changes = [("9", Some(set("a", "b"))), ("10", Some(set("c", "d"))), (last, Some(set("x", "?")))];
+            shown(&run(InsertMode::Upsert, &changes))
+        };
+        assert_eq!(after("9"), ["Write 9 x b", "Write 10 c d"]);
+        assert_eq!(after("10"), ["Write 9 a b", "Write 10 x d"]);
+        assert_eq!(after("8"), ["Write 8 x -", "Write 9 a b", "Write 10 c d"]);
     }
 
     #[test]

@@ -4,8 +4,9 @@ pub(super) mod version;
 
 use super::{
     config::{InsertMode, Settings},
-    encode::ColumnType,
+    encode::{ColumnType, Literal},
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
+    nested_types,
     session::Session,
 };
 use crate::{
@@ -37,8 +38,8 @@ pub(super) struct Column {
     pub loose: bool,
     /// Whether its type is an enum.
     pub is_enum: bool,
-    /// The types of its attributes, if it is a composite.
-    pub attributes: Vec<ColumnType>,
+    /// The parts of its type that could round a value.
+    pub literal: Option<Literal>,
 }
 
 /// A table.
@@ -100,20 +101,27 @@ pub(super) async fn load(session: &Session, name: &TableName, settings: &Setting
         Some(schema) => format!("n.nspname = {}", literal(schema)),
         None => "n.nspname = ANY(current_schemas(false))".to_owned(),
     };
-    let query = |condition: &str| {
-        format!(
-            "SELECT c.oid, n.nspname, c.relname, c.relkind, {} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-             WHERE c.relkind IN ('r', 'p', 'v', 'f') AND {place} AND {condition} \
-             ORDER BY array_position(current_schemas(false), n.nspname)",
-            version_sql("c.oid")
-        )
+    // The version is read before the columns, so that a concurrent change makes the description outdated instead of wrong.
+    let look_up = async |condition: String| -> Result<(Vec<SimpleQueryRow>, Vec<SimpleQueryRow>)> {
+        let candidates = format!(
+            "FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p', 'v', 'f') \
+             AND {place} AND {condition} ORDER BY array_position(current_schemas(false), n.nspname)"
+        );
+        let sql = format!(
+            "SELECT c.oid, n.nspname, c.relname, c.relkind, {}, {} {candidates}; {}",
+            version_sql("c.oid"),
+            has_only_own_rows_sql(settings),
+            columns_sql(&format!("(SELECT c.oid {candidates} LIMIT 1)"))
+        );
+        let is_table = |row: &SimpleQueryRow| row.columns().first().is_some_and(|column| column.name() == "oid");
+        Ok(session.rows(&action, &sql).await?.into_iter().partition(is_table))
     };
     // Only the first query can use an index.
     let wanted = literal(&name.name);
-    let mut rows = session.rows(&action, &query(&format!("c.relname = {wanted}"))).await?;
+    let (mut rows, mut column_rows) = look_up(format!("c.relname = {wanted}")).await?;
     if rows.is_empty() && !is_exact {
         let condition = format!("lower(c.relname::text COLLATE \"default\") = lower({wanted} COLLATE \"default\")");
-        rows = session.rows(&action, &query(&condition)).await?;
+        (rows, column_rows) = look_up(condition).await?;
     }
     let Some(first) = rows.first().filter(|first| !is_exact || first.get(2) == Some(&name.name)) else {
         return Ok(None);
@@ -126,8 +134,8 @@ pub(super) async fn load(session: &Session, name: &TableName, settings: &Setting
     let oid = number(first, 0)?;
     let found = TableName { schema: Some(text(first, 1)?.to_owned()), name: text(first, 2)?.to_owned() };
     let copies = matches!(text(first, 3)?, "r" | "p");
-    let columns = columns(session, &action, oid).await?;
-    let spares_children = text(first, 3)? == "r" && has_only_own_rows(session, &action, oid, settings).await?;
+    let columns = columns(session, &action, &column_rows).await?;
+    let spares_children = text(first, 3)? == "r" && text(first, 5)? == "t";
     Ok(Some(Table {
         oid,
         version: text(first, 4)?.to_owned(),
@@ -139,22 +147,19 @@ pub(super) async fn load(session: &Session, name: &TableName, settings: &Setting
     }))
 }
 
-/// Whether all rows that the sink writes to an ordinary table are stored in that table. An upsert sees no other rows, but a
+/// Whether all rows that the sink writes to the ordinary table `c` are stored in it. An upsert sees no other rows, but a
 /// trigger, a rule or TimescaleDB may route new ones to its children. A mirror gets each child's rows from the child's topic.
-async fn has_only_own_rows(session: &Session, action: &str, oid: u32, settings: &Settings) -> Result<bool> {
-    if settings.insert_mode != InsertMode::Upsert {
-        return Ok(false);
-    }
-    let sql = format!(
-        "SELECT relhasrules OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 4 > 0 AND NOT tgisinternal), \
-         EXISTS (SELECT FROM pg_extension WHERE extname = 'timescaledb') FROM pg_class c WHERE oid = {oid}"
-    );
-    let rows = session.rows(action, &sql).await?;
-    let [may_route, has_timescale] = [0, 1].map(|at| rows.first().is_some_and(|row| row.get(at) == Some("t")));
-    Ok(!has_timescale && (settings.mirror.is_some() || !may_route))
+fn has_only_own_rows_sql(settings: &Settings) -> String {
+    format!(
+        "{} AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'timescaledb') AND ({} OR NOT c.relhasrules \
+         AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 4 > 0 AND NOT tgisinternal))",
+        settings.insert_mode == InsertMode::Upsert,
+        settings.mirror.is_some()
+    )
 }
 
-async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column>> {
+/// The query for the columns of a relation. `oid` is an expression.
+fn columns_sql(oid: &str) -> String {
     // Resolves a type's domains to the base type, and to the modifier that one of them declares. Without the limit, the planner
     // expects so many rows that it compiles the query.
     let base = |of: &str| {
@@ -166,27 +171,29 @@ async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column
     };
     let (own, element) = (base("a.atttypid"), base("b.typelem"));
     // Catalog columns that older servers lack are read through JSON, which returns null for them.
-    let query = format!(
+    format!(
         "SELECT a.attname, b.typname, format_type(b.oid, -1), greatest(a.atttypmod, r.modifier, q.modifier), e.typname, format_type(e.oid, -1), \
          a.attnotnull OR t.typnotnull, a.atthasdef OR t.typdefault IS NOT NULL, \
          coalesce(to_jsonb(a)->>'attgenerated', ''), coalesce(to_jsonb(a)->>'attidentity', ''), b.typtype, \
          b.typname IN ('citext', 'bpchar') OR coalesce((SELECT to_jsonb(l)->>'collisdeterministic' = 'false' \
            FROM pg_collation l WHERE l.oid = a.attcollation), false), format_type(a.atttypid, a.atttypmod), \
-         b.oid <> t.oid OR coalesce(e.oid <> b.typelem, false), b.typrelid \
+         b.oid <> t.oid OR coalesce(e.oid <> b.typelem, false), \
+         CASE WHEN b.oid >= 16384 AND (coalesce(e.typtype, b.typtype) IN ('c', 'r', 'm') OR e.typcategory = 'A') THEN b.oid END \
          FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
          CROSS JOIN {own} r JOIN pg_type b ON b.oid = r.id \
          LEFT JOIN {element} q ON b.typcategory = 'A' LEFT JOIN pg_type e ON e.oid = q.id \
          WHERE a.attrelid = {oid} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
-    );
-    let rows = session.rows(action, &query).await?;
+    )
+}
+
+async fn columns(session: &Session, action: &str, rows: &[SimpleQueryRow]) -> Result<Vec<Column>> {
     let mut all = Vec::with_capacity(rows.len());
-    for row in &rows {
+    for row in rows {
         let mut own = column(row)?;
-        // The server rejects a composite type that contains itself.
-        if own.kind.composite {
-            let attributes = Box::pin(columns(session, action, number(row, 14)?)).await?;
-            own.attributes = attributes.into_iter().map(|attribute| attribute.kind).collect();
-        }
+        own.literal = match row.get(14) {
+            Some(_) => nested_types::load(session, action, number(row, 14)?).await?,
+            None => Literal::of(&own.kind),
+        };
         all.push(own);
     }
     Ok(all)
@@ -219,7 +226,7 @@ fn column(row: &SimpleQueryRow) -> Result<Column> {
         generated: !generated.is_empty(),
         identity: identity == "a",
         is_enum: text(row, 10)? == "e",
-        attributes: Vec::new(),
+        literal: None,
         loose: text(row, 11)? == "t",
     })
 }

@@ -3,10 +3,14 @@
 use super::config::Settings;
 use crate::{
     error::{Error, Result},
+    jdbc,
     net::{self, Dialer, Pooled, Role, SESSION},
 };
 use bytes::{Buf, Bytes, BytesMut};
-use futures_util::{Sink as _, future::maybe_done};
+use futures_util::{
+    Sink as _,
+    future::{join, maybe_done},
+};
 use std::{
     borrow::Cow,
     collections::HashMap,
@@ -192,34 +196,26 @@ impl Session {
     pub(super) async fn execute(&self, action: &str, sql: &str, parameters: &[Vec<u8>]) -> Result<u64> {
         let failed = |error| Error::sql(action, &error);
         let texts: Vec<_> = parameters.iter().map(|text| Text(text)).collect();
-        if !self.keeps_state() {
-            let typed: Vec<_> = texts.iter().map(|text| (text as &(dyn ToSql + Sync), Type::TEXT)).collect();
-            return self.client.execute_typed(sql, &typed).await.map_err(failed);
+        let known = self.statements().get(sql).cloned();
+        if let Some(statement) = known {
+            let texts: Vec<_> = texts.iter().map(|text| text as &(dyn ToSql + Sync)).collect();
+            return self.client.execute(&statement, &texts).await.map_err(failed);
         }
-        let statement = self.statement(action, sql, parameters.len()).await?;
-        let texts: Vec<_> = texts.iter().map(|text| text as &(dyn ToSql + Sync)).collect();
-        self.client.execute(&statement, &texts).await.map_err(failed)
+        let typed: Vec<_> = texts.iter().map(|text| (text as &(dyn ToSql + Sync), Type::TEXT)).collect();
+        let unnamed = self.client.execute_typed(sql, &typed);
+        if !self.keeps_state() {
+            return unnamed.await.map_err(failed);
+        }
+        // The first execution does not wait until the statement is prepared for the next one.
+        let (prepared, count) = join(self.statement(action, sql, parameters.len()), unnamed).await;
+        prepared.and(count.map_err(failed))
     }
 
-    /// Runs statements in order, with one round trip to prepare the new ones and one to run all. `awaits` gets the number that
-    /// comes with the statement which the server is working on.
+    /// Runs statements in order, in one round trip. `awaits` gets the number that comes with the statement which the server is
+    /// working on.
     pub(super) async fn pipeline(&self, requests: &[(usize, Request)], awaits: impl Fn(usize)) -> Result<()> {
-        for requests in requests.chunks(MAX_STATEMENTS / 2) {
-            let awaits = |index: usize| awaits(requests[index].0);
-            if self.keeps_state() {
-                // A statement that had to be prepared again would be overtaken by the next.
-                if self.statements().len() + requests.len() > MAX_STATEMENTS {
-                    self.statements().retain(|sql, _| requests.iter().any(|(_, request)| request.sql == *sql));
-                }
-                in_order(
-                    requests.iter().map(|(_, it)| self.statement(&it.action, &it.sql, it.parameters.len())),
-                    awaits,
-                )
-                .await?;
-            }
-            in_order(requests.iter().map(|(_, it)| self.execute(&it.action, &it.sql, &it.parameters)), awaits).await?;
-        }
-        Ok(())
+        let executions = requests.iter().map(|(_, it)| self.execute(&it.action, &it.sql, &it.parameters));
+        in_order(executions, |index| awaits(requests[index].0)).await
     }
 
     fn statements(&self) -> MutexGuard<'_, HashMap<String, Statement>> {
@@ -320,15 +316,8 @@ fn limits(settings: &Settings) -> [(&'static str, String); 6] {
 /// The session options for the startup message. The user's options come last, and so take precedence.
 fn options(settings: &Settings) -> String {
     let limits = limits(settings);
-    let escaped = |value: &str| value.replace('\\', "\\\\").replace(' ', "\\ ");
-    let mut options: Vec<_> = SESSION
-        .into_iter()
-        .filter(|(name, _)| *name != "timezone" && !limits.iter().any(|(limit, _)| limit == name))
-        .chain(limits.iter().map(|(name, value)| (*name, value.as_str())))
-        .chain([("timezone", settings.zone.as_str())])
-        .chain(settings.url.get("currentSchema").map(|schema| ("search_path", schema)))
-        .map(|(name, value)| format!("-c {name}={}", escaped(value)))
-        .collect();
-    options.extend(settings.url.get("options").map(str::to_owned));
-    options.join(" ")
+    let common =
+        SESSION.into_iter().filter(|(name, _)| *name != "timezone" && !limits.iter().any(|(limit, _)| limit == name));
+    let own = limits.iter().map(|(name, value)| (*name, value.as_str())).chain([("timezone", settings.zone.as_str())]);
+    jdbc::session_options(&settings.url, common.chain(own))
 }

@@ -78,6 +78,10 @@ impl WritePath for Postgres {
         encode(self, connection, batch, range).await.map(|(_, encoded, end)| (encoded, end))
     }
 
+    fn bytes(part: &Encoded) -> usize {
+        part.steps.iter().map(|step| if let Step::Rows(rows) = step { rows.bytes() } else { 0 }).sum()
+    }
+
     async fn begin_rows(&self, connection: &mut Connection) -> Result<(), Failure> {
         let sql = format!("{BEGIN}{MIRROR_LOCK_TIMEOUT}; SET CONSTRAINTS ALL DEFERRED");
         Ok(connection.session.run("a transaction can't begin", &sql).await?)

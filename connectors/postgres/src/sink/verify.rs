@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    net::{Dialer, connect_to_primary, identifier, literal},
+    net::{Dialer, Sql, connect_to_primary, identifier, literal},
     paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
     table::length_and_scale,
 };
@@ -26,6 +26,8 @@ use std::time::Duration;
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Verify for Postgres {
+    type Reader = Sql;
+
     fn kind(&self, table: &Table, column: usize) -> Kind {
         let name = &table.columns[column].kind.name;
         match kind_of(name) {
@@ -72,13 +74,26 @@ impl Verify for Postgres {
         Ok(values)
     }
 
-    async fn scan(&self, scan: Scan<'_, Table>, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<(), Failure> {
-        let (table, dialer) = (scan.table, Dialer::new(&self.settings.connection)?);
+    async fn open_reader(&self) -> Result<Sql, Failure> {
+        let dialer = Dialer::new(&self.settings.connection)?;
         let options = self.settings.url.get("options").unwrap_or_default();
         let mut sql = connect_to_primary(&dialer, &self.settings.login, Some(READ_TIMEOUT), options).await?;
         let action = "the session can't be prepared";
         sql.set(action, &READ_ONLY).await?;
         sql.set(action, &[&format!("timezone = {}", literal(&self.settings.zone))]).await?;
+        Ok(sql)
+    }
+
+    async fn close_reader(reader: Sql) {
+        drop(reader);
+    }
+
+    async fn scan(
+        sql: &mut Sql,
+        scan: Scan<'_, Table>,
+        each: &mut dyn FnMut(&Row) -> Result<()>,
+    ) -> Result<(), Failure> {
+        let (table, action) = (scan.table, "the table's key can't be read");
         let names: Vec<_> = scan.keys.iter().map(|key| table.columns[*key].name.as_str()).collect();
         // Pages would skip the duplicates of a key that is not unique.
         let unique = format!(
@@ -97,7 +112,7 @@ impl Verify for Postgres {
         let columns = scan.columns.iter().map(column).collect::<Vec<_>>().join(", ");
         let read = PagedRead { columns, from: &table.rows_sql(), condition: None, key, page_rows: scan.page_rows };
         let (mut row, mut failure) = (Row::default(), None);
-        let outcome = read.run(&sql, |line| {
+        let outcome = read.run(sql, |line| {
             row.clear();
             split_line(line, &mut row);
             each(&row).map_err(|error| {

@@ -17,7 +17,6 @@ use crate::{
     error::Result,
     net::{identifier, literal},
 };
-use bytes::{BufMut, BytesMut};
 
 /// The row counts from which COPY is faster, directly and through a staging table (measured by `examples/sink.rs`).
 const COPY_ROWS: usize = 200;
@@ -28,8 +27,6 @@ const COPY_BYTES: usize = 4 << 20;
 const UNNEST_ROWS: usize = 2000;
 /// The size of one chunk of COPY data.
 const PIECE: usize = 128 << 10;
-/// The maximum number of staging tables. At this number all are dropped (invariant 9).
-const MAX_STAGES: usize = 128;
 /// The types whose values are equal if their text is.
 const COMPARABLE: [&str; 16] = [
     "bool",
@@ -316,10 +313,10 @@ impl Writer<'_> {
 
     async fn group(&mut self, rows: &Rows, columns: &[usize], group: &[usize], verb: Verb) -> Result<()> {
         let layout = StatementLayout { rows, columns };
-        let bytes: usize = group.iter().map(|row| layout.weight(*row)).sum();
+        let bytes = || group.iter().map(|row| layout.weight(*row)).sum::<usize>();
         // A transaction-mode pooler keeps neither COPY's prepared statement nor staging tables.
         let may_copy = self.copy && self.session.keeps_state();
-        let is_worth_copying = |least: usize| may_copy && (group.len() >= least || bytes >= COPY_BYTES);
+        let is_worth_copying = |least: usize| may_copy && (group.len() >= least || bytes() >= COPY_BYTES);
         if is_worth_copying(COPY_ROWS) && rows.table.copies && !columns.iter().any(|column| layout.instant(*column)) {
             if verb == Verb::Insert {
                 return self.copy_into_table(&layout, group).await;
@@ -332,7 +329,7 @@ impl Writer<'_> {
             self.loads.upserted(&rows.table, group.len());
         }
         if !is_worth_copying(STAGE_ROWS) {
-            return self.unnest(&layout, group, verb, bytes).await;
+            return self.unnest(&layout, group, verb, bytes()).await;
         }
         let stage = self.stage(&layout).await?;
         if !self.stages.used.insert(stage.clone()) {
@@ -363,7 +360,9 @@ impl Writer<'_> {
         let (begun, has_same_effect) = futures_util::future::join(session.run(&action, &begin), has_same_effect).await;
         begun?;
         let may_copy = match (has_same_effect?, load) {
-            (true, Load::Unchecked(written)) => first_load::was_empty(session, &action, table, written).await?,
+            (true, Load::Unchecked(written)) if !layout.rows.is_snapshot => {
+                first_load::was_empty(session, &action, table, written).await?
+            }
             (has_same_effect, _) => has_same_effect,
         };
         if may_copy {
@@ -409,10 +408,9 @@ impl Writer<'_> {
         if let Some(known) = self.stages.known.get(&key) {
             return Ok(known.clone());
         }
-        if self.stages.known.len() >= MAX_STAGES {
+        if self.stages.is_full() {
             self.session.run("staging tables can't be dropped", "DISCARD TEMP").await?;
-            self.stages.known.clear();
-            self.stages.fresh.clear();
+            self.stages.dropped_all();
         }
         self.stages.count += 1;
         let name = format!("pg_temp.levada_stage_{}", self.stages.count);
@@ -428,12 +426,12 @@ impl Writer<'_> {
     async fn copy(&mut self, layout: &StatementLayout<'_>, group: &[usize], sql: &str) -> Result<()> {
         let mut rows = group.iter();
         let next = || {
-            let mut piece = BytesMut::with_capacity(PIECE + PIECE / 4);
+            let mut piece = Vec::with_capacity(PIECE + PIECE / 4);
             while piece.len() < PIECE {
                 let Some(row) = rows.next() else { break };
                 line(layout, *row, &mut piece);
             }
-            Ok(if piece.is_empty() { None } else { Some(piece.freeze()) })
+            Ok(if piece.is_empty() { None } else { Some(piece.into()) })
         };
         self.session.copy_in(&action(layout.rows), sql, next).await.map(drop)
     }
@@ -444,35 +442,39 @@ fn action(rows: &Rows) -> String {
 }
 
 /// Appends a row in COPY's text format.
-fn line(layout: &StatementLayout<'_>, row: usize, out: &mut BytesMut) {
+fn line(layout: &StatementLayout<'_>, row: usize, out: &mut Vec<u8>) {
     for (index, column) in layout.columns.iter().enumerate() {
         if index > 0 {
-            out.put_u8(b'\t');
+            out.push(b'\t');
         }
         match layout.rows.cell(row, *column) {
             CellText::Text(text) => escaped(text, out),
-            _ => out.put_slice(b"\\N"),
+            _ => out.extend_from_slice(b"\\N"),
         }
     }
-    out.put_u8(b'\n');
+    out.push(b'\n');
 }
 
-fn escaped(text: &[u8], out: &mut BytesMut) {
+fn escaped(text: &[u8], out: &mut Vec<u8>) {
+    // Without an early exit, this check is vectorized.
+    if text.iter().fold(0_u8, |found, byte| found | u8::from(*byte <= b'\r') | u8::from(*byte == b'\\')) == 0 {
+        return out.extend_from_slice(text);
+    }
     let special = |byte: &u8| matches!(byte, b'\\' | b'\t' | b'\n' | b'\r');
     let mut rest = text;
     while let Some(at) = rest.iter().position(special) {
         let (before, after) = rest.split_at(at);
-        out.put_slice(before);
+        out.extend_from_slice(before);
         let letter = match after.first() {
             Some(b'\t') => b't',
             Some(b'\n') => b'n',
             Some(b'\r') => b'r',
             _ => b'\\',
         };
-        out.put_slice(&[b'\\', letter]);
+        out.extend_from_slice(&[b'\\', letter]);
         rest = after.get(1..).unwrap_or_default();
     }
-    out.put_slice(rest);
+    out.extend_from_slice(rest);
 }
 
 /// The statement that a preview shows for the first row.
@@ -493,7 +495,7 @@ mod tests {
 
     #[test]
     fn copy_escapes_field_and_row_separators() {
-        let mut out = BytesMut::new();
+        let mut out = Vec::new();
         escaped(b"a\tb\nc\rd\\e", &mut out);
         assert_eq!(&out[..], b"a\\tb\\nc\\rd\\\\e");
     }

@@ -179,3 +179,18 @@ fn validation_rejects_other_post_processors() {
     let errors = PostgresSource::default().info().config_def.check(&config).unwrap_err();
     assert!(errors.to_string().contains("again.type must be"), "{errors}");
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_key_change_into_the_row_filter_keeps_large_values() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int PRIMARY KEY, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
+         INSERT INTO t VALUES (1, repeat('x', 9000)); CREATE PUBLICATION dbz_publication FOR TABLE t WHERE (id > 1)",
+    );
+    let mut run = server.source(&[NO_DATA, ("publication.autocreate.mode", "disabled")], &Offsets::default());
+    wait_for_slot(&server, &mut run);
+    server.sql("UPDATE t SET id = 2");
+    assert_eq!(after(&run.take(1).unwrap()[0]), json!({"id": 2, "big": "x".repeat(9000)}));
+    run.stop();
+}

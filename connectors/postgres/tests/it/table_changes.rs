@@ -104,15 +104,18 @@ fn a_running_source_finds_truncations_shifted_keys_and_new_tables() {
     run.take(3).unwrap();
     wait_for_slot(&server, &mut run);
     server.sql("TRUNCATE t; UPDATE shifted SET id = id + 1; CREATE TABLE unused (id int PRIMARY KEY)");
+    server.sql("CREATE TABLE outbox (id int PRIMARY KEY); INSERT INTO outbox VALUES (1); DELETE FROM outbox");
     server.sql("CREATE TABLE loaded (id int PRIMARY KEY); INSERT INTO loaded VALUES (1)");
     commit_until(&mut run, "all are found", || {
         changes(&offsets, "t").len() == 2
             && history(&offsets, "loaded").is_some()
             && history(&offsets, "unused").is_some()
+            && history(&offsets, "outbox").is_some()
     });
     assert!(changes(&offsets, "t").contains(&"likely truncate".to_owned()));
     assert_eq!(changes(&offsets, "shifted"), ["notice deferrable", "likely shift"]);
     assert_eq!(changes(&offsets, "loaded"), ["likely new"]);
+    assert_eq!(changes(&offsets, "outbox"), ["notice emptied"]);
     assert!(changes(&offsets, "unused").is_empty());
 
     let text =
@@ -155,4 +158,45 @@ fn what_a_publication_has_omitted_for_a_while_is_found() {
         assert_eq!(changes(&offsets, table), [expected]);
     }
     run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_table_that_has_left_the_publication_with_its_root_or_its_schema_is_found() {
+    let server = Server::newer(&[]);
+    server.sql(
+        "CREATE SCHEMA other; CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1);
+         CREATE TABLE moved (LIKE a INCLUDING ALL); CREATE TABLE root (LIKE a INCLUDING ALL) PARTITION BY LIST (id);
+         CREATE TABLE one PARTITION OF root FOR VALUES IN (1); CREATE TABLE two PARTITION OF root FOR VALUES IN (2);
+         CREATE PUBLICATION roots FOR TABLE a, root; CREATE PUBLICATION schemas FOR TABLES IN SCHEMA public",
+    );
+    let by_root = [
+        ("one", "ALTER TABLE root DETACH PARTITION one; ALTER TABLE root ATTACH PARTITION one FOR VALUES IN (1)"),
+        ("two", "@ DROP TABLE root; @ ADD TABLE root"),
+    ];
+    let by_schema = [
+        (
+            "moved",
+            "ALTER TABLE moved SET SCHEMA other; ALTER TABLE other.moved SET SCHEMA public; ALTER TABLE a ADD n int",
+        ),
+        ("a", "@ DROP TABLES IN SCHEMA public; @ ADD TABLES IN SCHEMA public"),
+    ];
+    for (name, steps) in [("roots", by_root), ("schemas", by_schema)] {
+        let keys = [("publication.autocreate.mode", "disabled"), ("publication.name", name), ("slot.name", name)];
+        let offsets = Offsets::default();
+        let mut run = server.source(&keys, &offsets);
+        run.take(1).unwrap();
+        commit_until(&mut run, "it streams", || server.streams() == 1);
+        for (table, statements) in steps {
+            run.stop();
+            crate::server::until("the slot is free", || server.streams() == 0);
+            assert!(changes(&offsets, table).is_empty(), "{table}");
+            server.sql(&statements.replace('@', &format!("ALTER PUBLICATION {name}")));
+            run = server.source(&keys, &offsets);
+            commit_until(&mut run, "the scan is stored", || !changes(&offsets, table).is_empty());
+            assert_eq!(changes(&offsets, table), ["likely restricted"]);
+        }
+        run.stop();
+        crate::server::until("the slot is free", || server.streams() == 0);
+    }
 }

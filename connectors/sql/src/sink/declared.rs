@@ -15,7 +15,7 @@ use levada_connector_kit::{
     debezium::mirror::{Description, Family},
     jdbc::{
         Backend,
-        sink::declared::{Choice, DeclaredTypes},
+        sink::declared::{Choice, DeclaredTypes, ExpectedType},
     },
 };
 use std::collections::BTreeSet;
@@ -27,21 +27,22 @@ impl DeclaredTypes for Target {
         Ok(choose(&server(connection, &[table]).await?, table))
     }
 
-    async fn other_type(
+    async fn other_types(
         connection: &mut Connection,
         table: &Table,
-        index: usize,
-        sql_type: &str,
-        _labels: Option<&[String]>,
-    ) -> Result<Option<String>> {
-        let (column, backend) = (&table.columns[index], connection.backend);
-        let (actual, collation) = (&column.kind.declared, column.collation.as_str());
-        let has_collation =
-            sql_type.rsplit_once(" COLLATE ").is_none_or(|(_, name)| backend == Backend::Sqlite || name == collation);
-        let is_same = has_collation && comparable(backend, actual) == comparable(backend, sql_type);
-        Ok((!is_same)
-            .then(|| if collation.is_empty() { actual.clone() } else { format!("{actual} COLLATE {collation}") }))
+        columns: &[ExpectedType<'_>],
+    ) -> Result<Vec<Option<String>>> {
+        Ok(columns.iter().map(|expected| other_type(connection.backend, table, expected)).collect())
     }
+}
+
+fn other_type(backend: Backend, table: &Table, expected: &ExpectedType<'_>) -> Option<String> {
+    let (column, sql_type) = (&table.columns[expected.index], expected.sql_type);
+    let (actual, collation) = (&column.kind.declared, column.collation.as_str());
+    let has_collation =
+        sql_type.rsplit_once(" COLLATE ").is_none_or(|(_, name)| backend == Backend::Sqlite || name == collation);
+    let is_same = has_collation && comparable(backend, actual) == comparable(backend, sql_type);
+    (!is_same).then(|| if collation.is_empty() { actual.clone() } else { format!("{actual} COLLATE {collation}") })
 }
 
 /// A type without its character set, and without what the servers spell in their own ways.

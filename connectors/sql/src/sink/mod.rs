@@ -13,6 +13,7 @@ mod encode;
 mod mirror;
 mod numeric;
 mod offsets;
+mod pipeline;
 mod preview;
 mod rebuild;
 mod replay;

@@ -11,7 +11,7 @@ use crate::{
 use levada_connector_api::{ConnectorError, TopicPartition};
 use levada_connector_kit::jdbc::{
     Backend,
-    sink::ledger::{Claim, OffsetStore, OffsetTable, OffsetUpdate},
+    sink::ledger::{Claim, ClaimRequest, OffsetRows, OffsetStore, OffsetTable, OffsetUpdate, SESSION_STEP},
 };
 
 /// Builds statements for a connector's rows.
@@ -37,6 +37,16 @@ impl Statements {
     fn row(&self, topic: &str, partition: impl Into<i64>) -> String {
         let (topic, partition) = (literal::string(self.backend, topic), partition.into());
         format!("connector = {} AND topic = {topic} AND `partition` = {partition}", self.connector)
+    }
+
+    /// The query for [`read`].
+    fn select<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> String {
+        let rows: Vec<_> = partitions.map(|it| self.row(&it.topic, it.partition)).collect();
+        format!(
+            "SELECT topic, `partition`, next_offset, epoch, topic_id FROM {} WHERE {}",
+            self.table,
+            rows.join(" OR ")
+        )
     }
 
     /// Inserts a row at `next`, or raises the epoch of the existing one and applies `changes`.
@@ -72,53 +82,52 @@ impl OffsetStore for Target {
     async fn claim(
         connection: &mut Connection,
         table: &OffsetTable,
-        TopicPartition { topic, partition }: &TopicPartition,
-        initial: i64,
-        topic_id: Option<&str>,
-    ) -> Result<Option<(Claim, Option<String>)>> {
-        let statements = Statements::new(connection, table);
-        let (table, row) = (&statements.table, statements.row(topic, *partition));
-        let action = format!("partition {topic}-{partition} cannot be claimed");
-        connection.begin().await?;
-        connection.run(&action, statements.upsert(topic, i64::from(*partition), initial, "")).await?;
-        if let Some(id) = topic_id {
-            let id = literal::string(statements.backend, id);
-            let sql =
-                format!("UPDATE {table} SET topic_id = {id} WHERE {row} AND (next_offset = 0 OR topic_id IS NULL)");
-            connection.run(&action, sql).await?;
+        requests: &[ClaimRequest<'_>],
+    ) -> Result<OffsetRows> {
+        let (statements, mut sql) = (Statements::new(connection, table), Vec::new());
+        for ClaimRequest { partition: TopicPartition { topic, partition }, initial, topic_id } in requests {
+            let (table, row) = (&statements.table, statements.row(topic, *partition));
+            sql.push(match initial {
+                Some(initial) => statements.upsert(topic, i64::from(*partition), *initial, ""),
+                None => format!("UPDATE {table} SET epoch = epoch + 1 WHERE {row}"),
+            });
+            if let Some(id) = topic_id {
+                let id = literal::string(statements.backend, id);
+                sql.push(format!(
+                    "UPDATE {table} SET topic_id = {id} WHERE {row} AND (next_offset = 0 OR topic_id IS NULL)"
+                ));
+            }
         }
-        let rows =
-            connection.rows(&action, format!("SELECT next_offset, epoch, topic_id FROM {table} WHERE {row}")).await?;
-        connection.run(&action, "COMMIT").await?;
-        Ok(rows.first().and_then(|row| Some((claim_of(row)?, Some(row.text(2))))))
+        sql.extend([statements.select(requests.iter().map(|request| request.partition)), "COMMIT".to_owned()]);
+        connection.begin().await?;
+        read(connection, "partitions cannot be claimed", sql.join(";")).await
     }
 
     async fn reclaim(
         connection: &mut Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-        held: Claim,
-        epoch: i64,
-    ) -> Result<Option<Claim>> {
+        held: &[(TopicPartition, Claim)],
+    ) -> Result<OffsetRows> {
         let statements = Statements::new(connection, table);
-        let row = statements.row(&partition.topic, partition.partition);
-        let sql = format!(
-            "UPDATE {} SET epoch = {epoch} WHERE {row} AND epoch = {} AND next_offset >= {}",
-            statements.table, held.epoch, held.next
-        );
-        connection.run("offsets cannot be claimed again", sql).await?;
-        Self::read_offset(connection, table, partition).await
+        let update = |(partition, Claim { next, epoch }): &(TopicPartition, Claim)| {
+            let (table, row) = (&statements.table, statements.row(&partition.topic, partition.partition));
+            format!(
+                "UPDATE {table} SET epoch = epoch + {SESSION_STEP} WHERE {row} AND epoch = {epoch} AND next_offset >= {next}"
+            )
+        };
+        let mut sql: Vec<_> = held.iter().map(update).collect();
+        sql.extend([statements.select(held.iter().map(|(partition, _)| partition)), "COMMIT".to_owned()]);
+        connection.begin().await?;
+        read(connection, "offsets cannot be claimed again", sql.join(";")).await
     }
 
-    async fn read_offset(
+    async fn read_offsets(
         connection: &mut Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-    ) -> Result<Option<Claim>> {
-        let statements = Statements::new(connection, table);
-        let row = statements.row(&partition.topic, partition.partition);
-        let sql = format!("SELECT next_offset, epoch FROM {} WHERE {row}", statements.table);
-        Ok(connection.rows("offsets cannot be read", sql).await?.first().and_then(claim_of))
+        partitions: &[&TopicPartition],
+    ) -> Result<OffsetRows> {
+        let sql = Statements::new(connection, table).select(partitions.iter().copied());
+        read(connection, "offsets cannot be read", sql).await
     }
 
     async fn update_offsets(
@@ -175,6 +184,10 @@ impl OffsetStore for Target {
     }
 }
 
-fn claim_of(row: &Row) -> Option<Claim> {
-    Some(Claim { next: row.number(0)?, epoch: row.number(1)? })
+async fn read(connection: &mut Connection, action: &str, sql: String) -> Result<OffsetRows> {
+    let parse = |row: &Row| {
+        let partition = TopicPartition { topic: row.text(0).into(), partition: row.number(1)?.try_into().ok()? };
+        Some((partition, (Claim { next: row.number(2)?, epoch: row.number(3)? }, Some(row.text(4)))))
+    };
+    Ok(connection.rows(action, sql).await?.iter().filter_map(parse).collect())
 }

@@ -28,6 +28,8 @@ use levada_connector_kit::jdbc::{
 const ACTION: &str = "the table cannot be read";
 
 impl Verify for Target {
+    type Reader = Connection;
+
     fn kind(&self, table: &Table, column: usize) -> Kind {
         let column = &table.columns[column].kind;
         match column.kind {
@@ -78,12 +80,19 @@ impl Verify for Target {
         Ok(values)
     }
 
+    async fn open_reader(&self) -> Result<Connection> {
+        self.endpoint().connect(Access::Read, None).await
+    }
+
+    async fn close_reader(reader: Connection) {
+        reader.close().await;
+    }
+
     async fn scan(
-        &self,
+        connection: &mut Connection,
         scan: Scan<'_, Table>,
         each: &mut dyn FnMut(&Row) -> levada_connector_api::Result<()>,
     ) -> Result<()> {
-        let mut connection = self.endpoint().connect(Access::Read, None).await?;
         let (table, backend) = (scan.table, connection.backend);
         let columns: Vec<_> = scan.columns.iter().map(|column| column.map(|index| &table.columns[index])).collect();
         let selected =
@@ -127,7 +136,6 @@ impl Verify for Target {
             }
             after = format!(" WHERE {condition}");
         }
-        connection.close().await;
         Ok(())
     }
 

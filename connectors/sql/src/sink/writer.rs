@@ -1,6 +1,7 @@
 //! Writes records in one transaction.
 
 use super::{
+    pipeline::Pipeline,
     replay,
     script::{Script, Step},
     statement::Values,
@@ -24,6 +25,7 @@ const IDLE_TIMEOUT: &str = ", wait_timeout = 120";
 /// A transaction that is ready to run.
 pub(super) struct Prepared {
     steps: Vec<Step>,
+    bytes: usize,
     /// The descriptions that it relies on.
     tables: Vec<Arc<Table>>,
     /// The index after its last record.
@@ -44,6 +46,10 @@ impl WritePath for Target {
         Ok((prepared, end))
     }
 
+    fn bytes(part: &Prepared) -> usize {
+        part.bytes
+    }
+
     async fn begin_rows(&self, connection: &mut Connection) -> Result<()> {
         begin_with(connection, IDLE_TIMEOUT).await
     }
@@ -53,11 +59,16 @@ impl WritePath for Target {
         parts: Vec<Prepared>,
         awaits: &dyn Fn(Option<usize>),
     ) -> Result<()> {
+        let mut pipeline = Pipeline::new(awaits);
         for (index, Prepared { steps, tables, .. }) in parts.into_iter().enumerate() {
-            awaits(Some(index));
-            run_steps(connection, steps).await?;
-            verify(connection, &tables).await?;
+            if !pipeline.push(connection, index, &steps, &tables).await? {
+                pipeline.flush(connection).await?;
+                awaits(Some(index));
+                run_steps(connection, steps).await?;
+                verify(connection, &tables).await?;
+            }
         }
+        pipeline.flush(connection).await?;
         awaits(None);
         Ok(())
     }
@@ -74,7 +85,7 @@ impl WritePath for Target {
         range: Range<usize>,
     ) -> Result<Outcome> {
         connection.check_file()?;
-        let Prepared { steps, tables, end } = prepare(self, connection, batch, range.clone()).await?;
+        let Prepared { steps, tables, end, .. } = prepare(self, connection, batch, range.clone()).await?;
         let (offsets, can_collide) =
             (batch.offsets(range.start..end), tables.iter().any(|table| replay::can_collide(self, table)));
         if can_collide {
@@ -134,7 +145,7 @@ async fn prepare(
     for (index, reason) in invalid {
         batch.report(index, &reason)?;
     }
-    Ok(Prepared { steps: script.finish(), tables, end })
+    Ok(Prepared { bytes: script.bytes(), steps: script.finish(), tables, end })
 }
 
 async fn commit(

@@ -1,26 +1,19 @@
 //! A private database for each test, and a client for it.
 
 use levada_connector_api::Config;
+pub(crate) use levada_mysql_server::wait_for;
+use levada_mysql_server::{Product, Server};
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, MySqlConnection, Row as _,
     mysql::MySqlConnectOptions, raw_sql, sqlite::SqliteConnectOptions,
 };
-use std::{
-    cell::RefCell,
-    env,
-    fs::{self, File},
-    net::TcpListener,
-    path::{Path, PathBuf},
-    process::{Child, Command},
-    time::{Duration, Instant},
-};
+use std::{cell::RefCell, path::PathBuf};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-const MARIADB: &str = "/usr/sbin/mariadbd";
 /// Options for a small, fast server. It is neither strict nor in UTC, so the connectors must set both.
 const OPTIONS: [&str; 7] = [
-    "--bind-address=127.0.0.1",
+    "--skip-log-bin",
     "--innodb-buffer-pool-size=16M",
     "--innodb-flush-log-at-trx-commit=0",
     "--max-allowed-packet=1M",
@@ -28,53 +21,11 @@ const OPTIONS: [&str; 7] = [
     "--default-time-zone=+05:00",
     "--character-set-server=latin1",
 ];
-const SMALL_LOG: &str = "--innodb-log-file-size=4M";
 
 pub(crate) struct Database {
-    server: Option<Server>,
+    server: Option<RefCell<Server>>,
     pub home: TempDir,
     pub runtime: Runtime,
-}
-
-struct Server {
-    program: PathBuf,
-    arguments: Vec<String>,
-    port: u16,
-    process: RefCell<Option<Child>>,
-}
-
-impl Drop for Database {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-pub(crate) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !done() {
-        assert!(start.elapsed() < Duration::from_secs(120), "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-fn succeed(command: &mut Command) {
-    let output =
-        command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run scripts/setup-test-tools.sh"));
-    assert!(output.status.success(), "{command:?}: {output:?}");
-}
-
-/// An initialized data directory, which all tests copy.
-fn template(name: &str, initialize: impl FnOnce(&Path)) -> PathBuf {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    fs::create_dir_all(directory).unwrap();
-    let (lock, path) = (File::create(directory.join(format!("{name}.lock"))).unwrap(), directory.join(name));
-    lock.lock().unwrap();
-    if !path.exists() {
-        let partial = TempDir::new_in(directory).unwrap();
-        initialize(&partial.path().join("data"));
-        fs::rename(partial.path().join("data"), &path).unwrap();
-    }
-    path
 }
 
 impl Database {
@@ -83,63 +34,30 @@ impl Database {
     }
 
     pub(crate) fn mariadb(options: &[String]) -> Self {
-        let template = template("mariadb", |data| {
-            let common =
-                ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force", SMALL_LOG];
-            succeed(Command::new("mariadb-install-db").args(common).arg(format!("--datadir={}", data.display())));
-        });
-        Self::server(MARIADB.into(), &template, [options, &[SMALL_LOG.to_owned()]].concat())
+        Self::server(Product::MariaDb, options)
     }
 
-    pub(crate) fn mysql(more: &[String]) -> Self {
-        let installed = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/mysql/bin/mysqld");
-        let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
-        assert!(program.exists(), "{} does not exist; install MySQL, and set LEVADA_TEST_MYSQLD", program.display());
-        let options = ["--innodb-redo-log-capacity=8M", "--skip-log-bin", "--mysqlx=OFF", "--performance-schema=OFF"];
-        let template = template("mysql", |data| {
-            let common = ["--no-defaults", "--user=root", "--initialize-insecure", options[0]];
-            succeed(Command::new(&program).args(common).arg(format!("--datadir={}", data.display())));
-        });
-        Self::server(program, &template, [&options.map(str::to_owned), more].concat())
+    pub(crate) fn mysql(options: &[String]) -> Self {
+        Self::server(Product::MySql, options)
     }
 
-    fn server(program: PathBuf, template: &Path, mut arguments: Vec<String>) -> Self {
-        let mut database = Self::sqlite();
-        let home = database.home.path().display();
-        succeed(Command::new("cp").arg("-r").arg(template).arg(format!("{home}/data")));
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        arguments.extend([
-            format!("--datadir={home}/data"),
-            format!("--socket={home}/socket"),
-            format!("--port={port}"),
-        ]);
-        arguments.extend([format!("--log-error={home}/log"), format!("--tmpdir={home}")]);
-        database.server = Some(Server { program, arguments, port, process: RefCell::default() });
-        database.start();
+    fn server(product: Product, options: &[String]) -> Self {
+        let server = Server::new(product, OPTIONS.into_iter().chain(options.iter().map(String::as_str)));
+        let database = Self { server: Some(RefCell::new(server)), ..Self::sqlite() };
         database.reset("start");
         database
     }
 
     pub(crate) fn start(&self) {
-        let Some(server) = &self.server else { return };
-        let mut process = Command::new(&server.program)
-            .args(["--no-defaults", "--user=root"])
-            .args(OPTIONS)
-            .args(&server.arguments)
-            .spawn()
-            .unwrap();
-        wait_for("the server starts", || {
-            assert!(process.try_wait().unwrap().is_none(), "{:?}", fs::read_to_string(self.home.path().join("log")));
-            self.runtime.block_on(self.options().connect()).is_ok()
-        });
-        server.process.replace(Some(process));
+        if let Some(server) = &self.server {
+            server.borrow_mut().start();
+        }
     }
 
     /// Ends the server with SIGKILL.
     pub(crate) fn kill(&self) {
-        if let Some(mut process) = self.server.as_ref().and_then(|server| server.process.take()) {
-            process.kill().unwrap();
-            process.wait().unwrap();
+        if let Some(server) = &self.server {
+            server.borrow_mut().kill();
         }
     }
 
@@ -166,12 +84,12 @@ impl Database {
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.server.as_ref().map_or(0, |server| server.port)
+        self.server.as_ref().map_or(0, |server| server.borrow().port())
     }
 
     fn options(&self) -> MySqlConnectOptions {
         MySqlConnectOptions::new()
-            .socket(self.home.path().join("socket"))
+            .socket(self.server.as_ref().expect("SQLite has no socket").borrow().socket())
             .username("root")
             .ssl_mode(sqlx::mysql::MySqlSslMode::Disabled)
     }

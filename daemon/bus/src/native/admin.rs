@@ -46,6 +46,20 @@ impl BusAdmin for NativeBus {
         })
     }
 
+    fn topic_ids<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<Vec<(String, String)>>> {
+        Box::pin(async move {
+            // A request without names would return all topics.
+            if topics.is_empty() {
+                return Ok(Vec::new());
+            }
+            let names: Vec<_> = topics.iter().map(String::as_str).collect();
+            let found = metadata::topics(&*self.transport, &names, false, super::CALL_DEADLINE).await;
+            let found = found.map_err(|error| bus_error("lookup of topic ids", error))?;
+            let identified = found.iter().filter(|topic| !topic.id.is_nil());
+            Ok(identified.map(|topic| (topic.name.to_string(), topic.id.to_string())).collect())
+        })
+    }
+
     fn end_offsets(&self, partitions: &[TopicPartition]) -> BoxFuture<'_, Result<Vec<i64>>> {
         let partitions: Vec<_> = partitions.iter().map(|tp| (tp.topic.clone(), tp.partition)).collect();
         Box::pin(async move {

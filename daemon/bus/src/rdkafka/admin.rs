@@ -98,6 +98,10 @@ impl BusAdmin for RdkafkaBus {
         })
     }
 
+    fn topic_ids<'a>(&'a self, topics: &'a [String]) -> BoxFuture<'a, Result<Vec<(String, String)>>> {
+        Box::pin(async move { self.admin().await?.direct.topic_ids(topics).await })
+    }
+
     fn end_offsets(&self, partitions: &[TopicPartition]) -> BoxFuture<'_, Result<Vec<i64>>> {
         let partitions = partitions.to_vec();
         Box::pin(async move { self.admin().await?.direct.end_offsets(&partitions).await })

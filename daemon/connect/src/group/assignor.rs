@@ -16,7 +16,8 @@ pub(super) fn assign(configured: &TaskSet, claims: &BTreeMap<String, Claim>) -> 
         worker_id: claim.worker_id.clone(),
         tasks: TaskSet::new(),
     };
-    let mut plan = Plan { workers: claims.iter().map(empty).collect(), moving: TaskSet::new() };
+    let format_level = claims.values().map(|claim| claim.format_level).min().unwrap_or(0);
+    let mut plan = Plan { workers: claims.iter().map(empty).collect(), moving: TaskSet::new(), format_level };
     let mut free = Vec::new();
     for task in configured {
         let members = claims.values().zip(&mut plan.workers);
@@ -86,6 +87,15 @@ mod tests {
 
     fn loads(plan: &Plan) -> Vec<usize> {
         plan.workers.iter().map(|worker| worker.tasks.len()).collect()
+    }
+
+    #[test]
+    fn a_member_or_leader_of_an_earlier_release_holds_back_new_formats() {
+        let new = || Claim { format_level: 1, ..Claim::default() };
+        let old = r#"{"worker_id": "a", "generation": 1, "running": [], "stopping": [], "is_new": false}"#;
+        assert_eq!(round(&tasks(0..2), [new(), serde_json::from_str(old).unwrap()]).format_level, 0);
+        assert_eq!(round(&tasks(0..2), [new(), new()]).format_level, 1);
+        assert_eq!(serde_json::from_str::<Plan>(r#"{"workers": [], "moving": []}"#).unwrap().format_level, 0);
     }
 
     #[test]

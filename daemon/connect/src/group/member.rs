@@ -11,7 +11,7 @@ use super::{
     protocol::Claim,
 };
 use crate::{
-    herder::{Assignment, HerderHandle, Placement, Plan, TaskSet, Workload},
+    herder::{Assignment, FORMAT_LEVEL, HerderHandle, Placement, Plan, TaskSet, Workload},
     store::{OwnerCheck, WriteLease, fence_producer},
 };
 use levada_backoff::Backoff;
@@ -55,7 +55,13 @@ impl Member {
         let mut is_starting = running.is_empty();
         loop {
             let worker_id = self.coordinator.options.worker_id.clone();
-            let claim = Claim { worker_id, running: std::mem::take(&mut running), is_new: true, ..Claim::default() };
+            let claim = Claim {
+                worker_id,
+                running: std::mem::take(&mut running),
+                is_new: true,
+                format_level: FORMAT_LEVEL,
+                ..Claim::default()
+            };
             self.session(claim, std::mem::take(&mut is_starting)).await;
             tracing::warn!("the worker has lost its place in the group: it stops its tasks and joins again");
             self.herder.abandon_tasks().await;
@@ -76,7 +82,10 @@ impl Member {
         }
         let tasks = self.herder.view().configured_tasks();
         let workers = vec![Placement { tasks: tasks.clone(), ..Placement::default() }];
-        let assignment = Assignment { plan: Plan { workers, ..Plan::default() }, ..Assignment::default() };
+        let assignment = Assignment {
+            plan: Plan { workers, format_level: FORMAT_LEVEL, ..Plan::default() },
+            ..Assignment::default()
+        };
         self.herder.assign(Workload::Member(Arc::new(assignment))).await;
         tasks
     }

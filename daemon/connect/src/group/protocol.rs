@@ -23,4 +23,7 @@ pub(crate) struct Claim {
     pub stopping: TaskSet,
     /// Whether it still waits for its share of the tasks.
     pub is_new: bool,
+    /// The level of the formats that it knows. Earlier releases omit it.
+    #[serde(default)]
+    pub format_level: u32,
 }

@@ -22,6 +22,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Changes that were read back from the topic, which the caller must apply.
 type Changes = Vec<ConfigChange>;
 
+/// Selects connectors by their name and stored configuration.
+pub type ConnectorFilter = Arc<dyn Fn(&str, &Config) -> bool + Send + Sync>;
+
 /// Checks and writes configuration changes, and tracks when the topic must be read again.
 pub(super) struct ConfigLog {
     store: ConfigStore,
@@ -30,16 +33,30 @@ pub(super) struct ConfigLog {
     written: Arc<Notify>,
     /// When to retry, if the last read failed.
     retry_at: Option<Instant>,
+    paused_at_start: Option<ConnectorFilter>,
 }
 
 impl ConfigLog {
-    pub(super) fn new(store: ConfigStore, view: Arc<View>, written: Arc<Notify>) -> Self {
-        Self { store, view, written, retry_at: None }
+    pub(super) fn new(
+        store: ConfigStore,
+        view: Arc<View>,
+        written: Arc<Notify>,
+        paused_at_start: Option<ConnectorFilter>,
+    ) -> Self {
+        Self { store, view, written, retry_at: None, paused_at_start }
     }
 
-    /// Replays the topic at startup.
+    /// Replays the topic at startup, and pauses the connectors that must not start.
     pub(super) async fn load(&mut self) -> levada_bus::Result<()> {
-        self.store.refresh().await.map(drop)
+        self.store.refresh().await?;
+        let Some(must_pause) = &self.paused_at_start else { return Ok(()) };
+        for name in self.view.names() {
+            let started = self.view.entry(&name).filter(|entry| entry.target == TargetState::Started);
+            if started.and_then(|entry| entry.config).is_some_and(|config| must_pause(&name, &config)) {
+                self.store.put_target(&name, TargetState::Paused).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Resolves when the topic has new records or a failed read is due for its retry.

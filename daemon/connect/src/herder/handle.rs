@@ -16,6 +16,7 @@ use crate::{
 };
 use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::{Config, Preset};
+use levada_connector_cdc::consistency::config as consistency;
 use levada_converters::BuiltinRegistry;
 use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
@@ -93,7 +94,15 @@ impl HerderHandle {
             Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw))
         };
         let checked = self.worker.calls().call("validate", check).await;
-        Ok(checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??)
+        let mut validation = checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??;
+        if self.view.workload().has_older_workers() {
+            let config = validate::without_nulls(config);
+            let stored = config.get("name").and_then(|name| self.view.config_of(name).ok()).unwrap_or_default();
+            if let Some(error) = consistency::conflict_with_older_workers(&stored, &config) {
+                validation.reject(&error.key, error.message);
+            }
+        }
+        Ok(validation)
     }
 
     /// The findings that need no connection to a server.

@@ -53,13 +53,14 @@ pub use crate::{
     store::ConnectorStatus,
     worker::{Holds, VALIDATION_LABEL},
 };
+pub use config_log::ConnectorFilter;
 pub use cutover::Cutover;
 pub use error::HerderError;
 pub(crate) use events::EventLog;
 pub use handle::HerderHandle;
 pub use model::{ConnectorDescription, Offsets, RestartRequest};
 pub use plan::Placement;
-pub(crate) use plan::{Plan, TaskSet};
+pub(crate) use plan::{FORMAT_LEVEL, Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
@@ -97,6 +98,7 @@ pub struct Herder {
     reports: Arc<TaskReports>,
     offsets: Arc<OffsetStore>,
     workload: Workload,
+    paused_at_start: Option<ConnectorFilter>,
 }
 
 impl Herder {
@@ -112,13 +114,30 @@ impl Herder {
         let statuses = StatusStore::new(topic(&options.status_topic), options.worker_id.clone());
         let offsets = Arc::new(OffsetStore::new(topic(&options.offset_topic)));
         let reports = TaskReports::new(Arc::clone(&statuses), Arc::clone(&clock), options.topic_tracking);
-        Self { options, bus, registry, converters, clock, statuses, reports, offsets, workload: Workload::Alone }
+        Self {
+            options,
+            bus,
+            registry,
+            converters,
+            clock,
+            statuses,
+            reports,
+            offsets,
+            workload: Workload::Alone,
+            paused_at_start: None,
+        }
     }
 
     /// Sets the workload that the herder runs until the first [`HerderHandle::assign`].
     #[must_use]
     pub fn on_workload(self, workload: Workload) -> Self {
         Self { workload, ..self }
+    }
+
+    /// Selects the stored connectors that the herder pauses before it starts any task.
+    #[must_use]
+    pub fn pausing(self, paused_at_start: Option<ConnectorFilter>) -> Self {
+        Self { paused_at_start, ..self }
     }
 
     /// The listener that task runners report to.
@@ -170,7 +189,7 @@ impl Herder {
             commands: queue,
             completions,
             view: Arc::clone(&view),
-            config: config_log::ConfigLog::new(store, Arc::clone(&view), written),
+            config: config_log::ConfigLog::new(store, Arc::clone(&view), written, self.paused_at_start),
             reconciler: convergence::Reconciler::new(Arc::clone(&view), &options),
             launcher: launcher::Launcher {
                 worker: Arc::clone(&worker),
@@ -185,10 +204,10 @@ impl Herder {
                 view: Arc::clone(&view),
                 done: done.clone(),
             },
-            progress: progress::ProgressRecorder::new(Arc::clone(&view), self.reports),
+            progress: progress::ProgressRecorder::new(Arc::clone(&view), Arc::clone(&self.reports)),
             restarts: restarts::Restarts::new(&options, Arc::clone(&worker), Arc::clone(&view), done.clone()),
             waiters: waiters::Waiters::new(done),
-            ownership: rebalance::Ownership::new(Arc::clone(&view), Arc::clone(&self.offsets)),
+            ownership: rebalance::Ownership::new(Arc::clone(&view), Arc::clone(&self.offsets), self.reports),
         };
         let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
         let status_follower = tokio::spawn(rebalance::follow_statuses(Arc::clone(&view)));

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// The level of the formats that this release's tasks write. Level 1 has a mirror's cuts and declared types.
+pub(crate) const FORMAT_LEVEL: u32 = 1;
+
 /// Tasks by connector name and number. Task 0 stands for the connector's instance too, even while it has no tasks.
 pub(crate) type TaskSet = BTreeSet<(String, usize)>;
 
@@ -24,6 +27,9 @@ pub struct Plan {
     pub workers: Vec<Placement>,
     /// Tasks that stay unassigned until their previous worker has stopped them (invariant 8).
     pub moving: TaskSet,
+    /// The level of the formats that all workers know. A leader of an earlier release omits it.
+    #[serde(default)]
+    pub format_level: u32,
 }
 
 impl Plan {

@@ -3,6 +3,7 @@
 use super::{
     HerderError, HerderHandle,
     command::{Command, Reply},
+    reports::TaskReports,
     view::View,
     workload::Workload,
 };
@@ -23,6 +24,7 @@ const REMOTE_STOP_POLL: Duration = Duration::from_millis(20);
 pub(super) struct Ownership {
     view: Arc<View>,
     offsets: Arc<OffsetStore>,
+    reports: Arc<TaskReports>,
     /// Connectors whose share has changed and that have not reached their desired state yet.
     unsettled: BTreeSet<String>,
     /// Completed when `unsettled` becomes empty.
@@ -30,8 +32,8 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    pub(super) fn new(view: Arc<View>, offsets: Arc<OffsetStore>) -> Self {
-        Self { view, offsets, unsettled: BTreeSet::new(), handover: None }
+    pub(super) fn new(view: Arc<View>, offsets: Arc<OffsetStore>, reports: Arc<TaskReports>) -> Self {
+        Self { view, offsets, reports, unsettled: BTreeSet::new(), handover: None }
     }
 
     /// Reads the status topic at startup, and resets the statuses of everything that this worker owns.
@@ -46,6 +48,7 @@ impl Ownership {
     pub(super) fn assign(&mut self, workload: Workload, mut connectors: Vec<String>, reply: Reply<()>) -> Vec<String> {
         if let Some(assignment) = workload.assignment() {
             self.view.statuses.set_generation(assignment.generation.into());
+            self.reports.set_has_older_workers(workload.has_older_workers());
         }
         self.view.statuses.set_write_mode(workload.write_mode());
         self.offsets.set_write_mode(workload.write_mode());

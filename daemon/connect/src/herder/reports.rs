@@ -14,7 +14,13 @@ use levada_connector_cdc::reconciler::Review;
 use levada_env::Clock;
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 use tokio::sync::Notify;
 
 /// The status listener of all task runners.
@@ -25,13 +31,26 @@ pub struct TaskReports {
     versions: Mutex<BTreeMap<TaskId, String>>,
     waiting: Mutex<BTreeMap<TaskId, TaskStatus>>,
     arrived: Notify,
+    has_older_workers: AtomicBool,
 }
 
 impl TaskReports {
     /// Writes reports to `statuses`. Topics are recorded only with `topic_tracking`.
     pub fn new(statuses: Arc<StatusStore>, clock: Arc<dyn Clock>, topic_tracking: bool) -> Arc<Self> {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
-        Arc::new(Self { statuses, clock, topic_tracking, versions, waiting, arrived: Notify::new() })
+        Arc::new(Self {
+            statuses,
+            clock,
+            topic_tracking,
+            versions,
+            waiting,
+            arrived: Notify::new(),
+            has_older_workers: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn set_has_older_workers(&self, has_older_workers: bool) {
+        self.has_older_workers.store(has_older_workers, Ordering::Relaxed);
     }
 
     /// Sets the version that a task's statuses carry.
@@ -86,6 +105,10 @@ impl TaskStatusListener for TaskReports {
         self.statuses.reviews.get(&task.connector, &task.connector, name)
     }
 
+    fn has_older_workers(&self) -> bool {
+        self.has_older_workers.load(Ordering::Relaxed)
+    }
+
     fn open_gaps(&self, task: &TaskId) -> Vec<String> {
         let gaps = self.statuses.read(|all| Gaps::of(all, &task.connector));
         gaps.topics(&self.statuses.notes.dismissals.get(&task.connector).unwrap_or_default())
@@ -93,6 +116,26 @@ impl TaskStatusListener for TaskReports {
 
     fn gap_found(&self, task: &TaskId, gap: &Diagnostic) {
         self.statuses.put_gap(&task.connector, gap);
+    }
+
+    fn gap_closed(&self, task: &TaskId, gap: &Diagnostic) {
+        self.statuses.remove(StatusKey::of_gap(&task.connector, gap));
+    }
+
+    fn signal_topic_seen<'a>(
+        &'a self,
+        task: &'a TaskId,
+        id: String,
+        if_replaced: Option<Diagnostic>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let ids = &self.statuses.notes.signal_topics;
+            if let Some(report) = if_replaced.filter(|_| ids.get(&task.connector).is_some_and(|known| known != id)) {
+                self.statuses.put_gap(&task.connector, &report);
+                self.statuses.flush().await;
+            }
+            self.statuses.share(ids, &task.connector, Some(id)).await;
+        })
     }
 
     fn topic_active(&self, task: &TaskId, topic: &str) {

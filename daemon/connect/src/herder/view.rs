@@ -233,6 +233,11 @@ impl View {
         self.tasks.read().iter().map(|(id, task)| (id.clone(), Arc::clone(task))).collect()
     }
 
+    /// Resolves once all earlier reports of this worker's tasks are in the status topic.
+    pub async fn flush_reports(&self) {
+        self.statuses.flush().await;
+    }
+
     /// The reports of the connector's tasks among `running`, and the health that follows from them and from `status`.
     /// The health includes the tasks on other workers.
     pub fn health(
@@ -241,8 +246,8 @@ impl View {
         status: Option<&ConnectorStatus>,
         running: &[(TaskId, Arc<dyn RunningTask>)],
     ) -> (Vec<(usize, TaskHealth)>, Health) {
-        let tasks = running.iter().filter(|(id, _)| *id.connector == *name);
-        let tasks: Vec<_> = tasks.map(|(id, task)| (id.task, task.health())).collect();
+        let own = || running.iter().filter(|(id, _)| *id.connector == *name);
+        let tasks: Vec<_> = own().map(|(id, task)| (id.task, task.health())).collect();
         let mut health =
             health::derive(status, &tasks, self.remote_problems(name, status, &tasks), self.operation(name));
         let configured = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
@@ -251,6 +256,7 @@ impl View {
         }
         let is_keyed = self.profile(name).is_some_and(|sink| sink.keeps_by_key(None));
         self.statuses.read(|all| Gaps::of(all, name)).report(name, is_keyed, &mut health);
+        health.findings.retain(|finding| !own().any(|(_, task)| task.has_signal(finding)));
         self.name_sources(&mut health);
         if let Some(positions) = self.positions(name) {
             health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));

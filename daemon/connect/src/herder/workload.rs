@@ -1,6 +1,6 @@
 //! The connectors and tasks that this worker has to run. Pure; `rebalance` acts on a change.
 
-use super::plan::Plan;
+use super::plan::{FORMAT_LEVEL, Plan};
 use crate::store::{StatusKey, WriteLease, WriteMode};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -64,6 +64,11 @@ impl Workload {
             Self::Member(assignment) => Some(assignment),
             Self::Alone | Self::Waiting => None,
         }
+    }
+
+    /// Whether the group has a worker that lacks some of this release's formats.
+    pub(super) fn has_older_workers(&self) -> bool {
+        self.assignment().is_some_and(|own| own.plan.format_level < FORMAT_LEVEL)
     }
 
     /// How this worker writes as the owner of tasks.

@@ -238,6 +238,10 @@ impl SinkTaskContext for Context {
         self.outputs.lock().publish(&self.shared, topic, records, self.reports.timeout / 4)
     }
 
+    fn has_older_workers(&self) -> bool {
+        self.shared.runtime.listener.has_older_workers()
+    }
+
     fn topic_id(&self, topic: &str) -> Option<String> {
         self.topic_ids.lock().get(topic).cloned().flatten()
     }

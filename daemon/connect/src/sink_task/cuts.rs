@@ -1,7 +1,7 @@
 //! Gives the sink of a mirror its cuts and its consumer's positions, as control records (ADR 24).
 
 use super::SinkTaskOptions;
-use crate::task::TaskFailure;
+use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{ConsumerOptions, PartitionRecords};
 use levada_connector_api::{SinkRecord, TopicPartition};
 use levada_connector_cdc::consistency::control;
@@ -24,6 +24,13 @@ pub(super) fn subscription(options: &SinkTaskOptions) -> Result<ConsumerOptions,
 
 pub(super) fn has_cuts(options: &SinkTaskOptions, partition: &TopicPartition) -> bool {
     options.cut_topic.as_deref() == Some(&partition.topic)
+}
+
+/// The topics that the sink must not call in step, in the form of [`control::gaps`]. A worker of an earlier release would take over
+/// the task without withdrawing that claim.
+pub(super) fn doubted_topics(shared: &SharedTaskState) -> Vec<String> {
+    let listener = &shared.runtime.listener;
+    if listener.has_older_workers() { vec![String::new()] } else { listener.open_gaps(&shared.id) }
 }
 
 /// The control records that follow the converted records of a fetch. Cuts are taken out of `fetched`.

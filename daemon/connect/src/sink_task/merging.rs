@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// A batch that has reached one of these limits takes no further poll (invariant 9).
 const MAX_POLLS: usize = 16;
-const MAX_RECORDS: usize = 1000;
+const MAX_RECORDS: usize = 10_000;
 const MAX_BYTES: usize = 7 << 19;
 /// With larger records, a sink's time goes into their bytes and not into round trips.
 const MAX_RECORD_BYTES: usize = 16 << 10;

@@ -412,8 +412,7 @@ impl Runner {
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
         let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
         unrecoverable::report(&self.shared, &self.spec.options, lost);
-        let gaps =
-            self.spec.options.cut_topic.as_ref().map(|_| self.shared.runtime.listener.open_gaps(&self.shared.id));
+        let gaps = self.spec.options.cut_topic.as_ref().map(|_| cuts::doubted_topics(&self.shared));
         let started = Instant::now();
         let is_merging = self.is_merging();
         let earlier = self.waiting.pop_back_if(|batch| is_merging && batch.is_continued_by(&fetched));

@@ -2,8 +2,8 @@
 
 use super::{SourceTaskOptions, SourceTaskSpec, topics};
 use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
-use levada_bus::{BusProducer, ProducerRecord};
-use levada_connector_api::TopicPartition;
+use levada_bus::{BusProducer, ConsumerOptions, ProducerRecord};
+use levada_connector_api::{Bytes, TopicPartition};
 use levada_connector_cdc::consistency::{Cutter, config::cut_topic};
 use levada_env::{Instant, time::timeout};
 use std::{sync::Arc, time::Duration};
@@ -13,6 +13,8 @@ use std::{sync::Arc, time::Duration};
 const MAX_BOUNDARY_WAIT: Duration = Duration::from_secs(1);
 /// A periodic full cut is postponed if its end offsets take longer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many offsets before its end the topic is searched for a cut. Only transaction markers follow the last one.
+const MAX_MARKERS: i64 = 16;
 /// The name of the call in the task's health.
 const LOOKUP: &str = "lookup of end offsets";
 
@@ -32,9 +34,14 @@ impl Cuts {
         prefix: &str,
     ) -> Result<Option<Self>, TaskFailure> {
         let stored = shared.open_bus("offset store", || spec.offsets.list(&shared.id.connector))?;
-        Ok(stored.map(|stored| Self {
-            cutter: Cutter::new(prefix.to_owned(), &stored, shared.runtime.clock.wall_ms()),
-            topic: cut_topic(prefix).into(),
+        let topic: Arc<str> = cut_topic(prefix).into();
+        let last = shared.wait_for_bus("last cut", || Box::pin(last_record(shared, &topic))).unwrap_or_else(|error| {
+            tracing::info!(connector = %shared.id.connector, %error, "the last cut cannot be read; the clock numbers the next");
+            Some(None)
+        });
+        Ok(stored.zip(last).map(|(stored, last)| Self {
+            cutter: Cutter::new(prefix.to_owned(), &stored, shared.runtime.clock.wall_ms(), last.as_deref()),
+            topic,
             has_topic: false,
             started: Instant::now(),
         }))
@@ -92,24 +99,51 @@ impl Cuts {
             }
             Some(Some(Err(error))) => return Err(TaskFailure::bus("could not read the topics' end offsets", &error)),
         };
-        let value = serde_json::to_vec(&self.cutter.cut(ends, now)).unwrap_or_default();
-        let record = ProducerRecord {
-            topic: &self.topic,
-            partition: Some(0),
-            key: None,
-            value: Some(&value),
-            timestamp: None,
-            headers: &[],
-        };
-        producer.append(record).map(drop).map_err(|error| TaskFailure::bus("could not write a cut", &error))
+        let topics = self.cutter.new_topics();
+        if ends.is_none() && !topics.is_empty() {
+            // After a failure, the next full cut has their ids.
+            let lookup = async { timeout(LOOKUP_TIMEOUT, shared.runtime.bus.topic_ids(&topics)).await.ok()?.ok() };
+            self.cutter.identify(shared.block_on(lookup).unwrap_or_default());
+        }
+        for value in self.cutter.cut(ends, now).into_values() {
+            let record = ProducerRecord {
+                topic: &self.topic,
+                partition: Some(0),
+                key: None,
+                value: Some(&value),
+                timestamp: None,
+                headers: &[],
+            };
+            producer.append(record).map_err(|error| TaskFailure::bus("could not write a cut", &error))?;
+        }
+        Ok(())
     }
 
-    async fn end_offsets(&self, shared: &SharedTaskState) -> levada_bus::Result<Vec<(String, i64)>> {
+    /// Also gives the cutter the topics' ids.
+    async fn end_offsets(&mut self, shared: &SharedTaskState) -> levada_bus::Result<Vec<(String, i64)>> {
         let bus = &shared.runtime.bus;
         let topics = self.cutter.topics(bus.list_topics().await?);
         let partitions: Vec<_> =
             topics.iter().map(|topic| TopicPartition { topic: topic.as_str().into(), partition: 0 }).collect();
+        let ids = bus.topic_ids(&topics).await?;
         let ends = if partitions.is_empty() { Vec::new() } else { bus.end_offsets(&partitions).await? };
+        self.cutter.identify(ids);
         Ok(topics.into_iter().zip(ends).collect())
     }
+}
+
+/// The value of a topic's last record, whether or not it is committed.
+async fn last_record(shared: &SharedTaskState, topic: &Arc<str>) -> levada_bus::Result<Option<Bytes>> {
+    let (bus, partition) = (&shared.runtime.bus, TopicPartition { topic: Arc::clone(topic), partition: 0 });
+    if bus.describe_topic(topic, &[]).await?.is_none() {
+        return Ok(None);
+    }
+    let end = bus.end_offsets(std::slice::from_ref(&partition)).await?.pop().unwrap_or(0);
+    let consumer = ConsumerOptions { read_committed: false, ..ConsumerOptions::default() };
+    for offset in ((end - MAX_MARKERS).max(0)..end).rev() {
+        if let Some(record) = bus.peek(&consumer, &partition, offset).await?.records.pop() {
+            return Ok(record.value);
+        }
+    }
+    Ok(None)
 }

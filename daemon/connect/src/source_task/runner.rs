@@ -192,10 +192,9 @@ impl Runner {
     fn end(mut self: Box<Self>, result: Result<(), TaskFailure>) -> Result<Next, TaskFailure> {
         let finished = self.finish();
         self.task.call("stop", |task| task.stop());
-        if let Some(lost) = self.shared.inbox.lost() {
-            self.shared.runtime.listener.gap_found(&self.shared.id, &lost);
-        }
-        result.and(finished).map(|()| Next::Ended)
+        result.and(finished)?;
+        self.shared.inbox.settled(&self.shared.id, &*self.shared.runtime.listener);
+        Ok(Next::Ended)
     }
 
     /// Processes records until the task is asked to stop, or until it may be suspended for the returned time.
@@ -295,6 +294,7 @@ impl Runner {
             self.idle_polls = 0;
             return;
         }
+        self.shared.inbox.settled(&self.shared.id, &*self.shared.runtime.listener);
         self.idle_polls = self.idle_polls.saturating_add(1);
         if RELEASE_AT_IDLE_POLLS.contains(&self.idle_polls) {
             self.task.release_thread();

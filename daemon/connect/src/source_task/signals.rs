@@ -1,8 +1,8 @@
 //! Reads signals for a running task from a topic, starting at the offsets that the task supplies.
 
-use crate::task::{BUS_RETRY, SharedTaskState, SignalError};
+use crate::task::{BUS_RETRY, SIGNAL_LOST, SharedTaskState, SignalError};
 use levada_bus::{BusAdmin, Result, TopicRecord};
-use levada_connector_api::{SignalTopic, TaskSignal, TopicPartition};
+use levada_connector_api::{Diagnostic, SignalTopic, TaskSignal, TopicPartition};
 use levada_env::time;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -28,8 +28,9 @@ pub(super) async fn follow(shared: Arc<SharedTaskState>, topic: SignalTopic) {
     }
 }
 
-/// Reads until an error occurs. `from` holds the next offset of each partition, once it is known.
+/// Reads until an error occurs or the topic is replaced. `from` holds the next offset of each partition, once it is known.
 async fn read(shared: &SharedTaskState, topic: &SignalTopic, from: &mut Option<BTreeMap<i32, i64>>) -> Result<()> {
+    let has_position = from.is_some() || !topic.from.is_empty();
     if from.is_none() {
         let begin = start_offsets(shared.runtime.bus.as_ref(), topic).await?;
         for (partition, offset) in &begin {
@@ -43,10 +44,21 @@ async fn read(shared: &SharedTaskState, topic: &SignalTopic, from: &mut Option<B
         // The topic may be created later.
         return Ok(());
     };
+    let id = topic_id(shared, topic).await?;
     rewind_recreated(shared, topic, from, found.partitions).await?;
+    if let Some(id) = id.clone() {
+        // A restored topic can have a new id too, so its earlier signals must not run again.
+        let skips = has_position && from.values().any(|next| *next > 0);
+        let report = skips.then(|| replaced(topic, &id));
+        shared.runtime.listener.signal_topic_seen(&shared.id, id, report).await;
+    }
     let mut reader = shared.runtime.bus.reader(&topic.topic).await?;
     loop {
-        for record in reader.next(WAIT).await? {
+        let records = reader.next(WAIT).await?;
+        if topic_id(shared, topic).await? != id {
+            return Ok(());
+        }
+        for record in records {
             let next = from.entry(record.partition).or_insert(0);
             if record.offset < *next {
                 continue;
@@ -58,6 +70,18 @@ async fn read(shared: &SharedTaskState, topic: &SignalTopic, from: &mut Option<B
         }
         tokio::task::yield_now().await;
     }
+}
+
+async fn topic_id(shared: &SharedTaskState, topic: &SignalTopic) -> Result<Option<String>> {
+    Ok(shared.runtime.bus.topic_ids(std::slice::from_ref(&topic.topic)).await?.pop().map(|(_, id)| id))
+}
+
+fn replaced(topic: &SignalTopic, id: &str) -> Diagnostic {
+    let text = format!(
+        "the signal topic {} was replaced, and the task skips the signals before its position in the former one; resend them",
+        topic.topic
+    );
+    Diagnostic::note(text).with_kind(SIGNAL_LOST).with_occurrence(id)
 }
 
 /// The starting offset of each partition: the task's own, or else the partition's end. A topic that does not exist yet

@@ -153,6 +153,8 @@ pub(crate) struct Notes {
     pub waiting: PerConnector<BTreeMap<String, BTreeMap<String, i64>>>,
     /// The problems of each task, under its id in place of a connector's name.
     pub tasks: PerConnector<TaskNote>,
+    /// The id of the topic from which a source last read signals. Like its offsets, this outlives the connector.
+    pub signal_topics: PerConnector<String>,
     /// The requests that have arrived. A slow receiver loses some.
     pub requests: broadcast::Sender<TaskRequest>,
 }
@@ -168,6 +170,7 @@ impl Default for Notes {
             overdue: PerConnector::new("levada-overdue-"),
             waiting: PerConnector::new("levada-waiting-"),
             tasks: PerConnector::new("levada-problems-"),
+            signal_topics: PerConnector::new("levada-signal-topic-"),
             requests: broadcast::Sender::new(64),
         }
     }
@@ -190,6 +193,7 @@ impl Notes {
         self.overdue.apply(key, value);
         self.waiting.apply(key, value);
         self.tasks.apply(key, value);
+        self.signal_topics.apply(key, value);
         if key.starts_with(REQUEST)
             && let Some(request) = value.and_then(|value| serde_json::from_slice(value).ok())
         {

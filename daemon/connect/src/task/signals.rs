@@ -1,12 +1,18 @@
 //! The queue of signals for a running task, from the REST interface and from a topic. It is bounded in bytes.
+//!
+//! Nobody repeats a user's signal, so the report of its loss is written to the status topic in advance, where it survives a crash.
+//! The health omits the report while the task has the signal, and a commit removes it.
 
+use super::{TaskId, TaskStatusListener};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SignalCheck, TaskSignal};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The capacity of a task's queue in bytes. A single signal always fits.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
-const SIGNAL_LOST: DiagnosticKind = DiagnosticKind::new("signal_lost", Impact::None);
+/// Beyond this many, the oldest report is withdrawn (invariant 9).
+const MAX_UNSTORED: usize = 1000;
+pub(crate) const SIGNAL_LOST: DiagnosticKind = DiagnosticKind::new("signal_lost", Impact::None);
 
 /// Why a task can't be signalled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,8 +42,10 @@ struct State {
     started: bool,
     waiting: Vec<TaskSignal>,
     bytes: usize,
-    /// The id and the type of a user's last signal, until a commit has followed it.
-    watched: Option<(String, String)>,
+    /// The reports of users' signals that no commit has followed yet. The occurrence of each is its signal's id.
+    unstored: Vec<Diagnostic>,
+    /// Those that one commit has followed. In a busy task, that one may have had only earlier offsets.
+    in_doubt: Vec<Diagnostic>,
 }
 
 impl Signals {
@@ -81,22 +89,38 @@ impl Signals {
     }
 
     /// Notes that nobody will repeat the queued signal `id`.
-    pub(crate) fn watch(&self, id: String, kind: &str) {
-        self.0.lock().watched = Some((id, kind.to_owned()));
+    pub(crate) fn watch(&self, id: String, kind: &str, task: &TaskId, listener: &dyn TaskStatusListener) {
+        let text = format!("the task that accepted the signal {kind} with the id {id} has not stored it; resend it");
+        let report = Diagnostic::note(text).with_kind(SIGNAL_LOST).with_occurrence(id);
+        let unstored = &mut self.0.lock().unstored;
+        listener.gap_found(task, &report);
+        unstored.push(report);
+        if unstored.len() > MAX_UNSTORED {
+            listener.gap_closed(task, &unstored.remove(0));
+        }
     }
 
     /// Notes that the task's offsets were committed.
-    pub(crate) fn committed(&self) {
-        let State { watched, waiting, .. } = &mut *self.0.lock();
-        watched.take_if(|(id, _)| waiting.iter().all(|signal| signal.id != *id));
+    pub(crate) fn committed(&self, task: &TaskId, listener: &dyn TaskStatusListener) {
+        self.settled(task, listener);
+        let State { unstored, in_doubt, waiting, .. } = &mut *self.0.lock();
+        let is_taken =
+            |report: &mut Diagnostic| waiting.iter().all(|signal| report.occurrence.as_ref() != Some(&signal.id));
+        in_doubt.extend(unstored.extract_if(.., is_taken));
     }
 
-    /// The report for a task that has ended without a commit after a watched signal.
-    pub(crate) fn lost(&self) -> Option<Diagnostic> {
-        let (id, kind) = self.0.lock().watched.take()?;
-        let text =
-            format!("the task ended before it had stored its last signals, up to {kind} with the id {id}; resend them");
-        Some(Diagnostic::note(text).with_kind(SIGNAL_LOST).with_occurrence(id))
+    /// Notes that the last commit has left no offset behind.
+    pub(crate) fn settled(&self, task: &TaskId, listener: &dyn TaskStatusListener) {
+        let stored = std::mem::take(&mut self.0.lock().in_doubt);
+        for report in &stored {
+            listener.gap_closed(task, report);
+        }
+    }
+
+    /// Whether `report` is about a signal that still awaits a commit.
+    pub(crate) fn awaits_commit(&self, report: &Diagnostic) -> bool {
+        let state = self.0.lock();
+        state.unstored.iter().chain(&state.in_doubt).any(|own| own.occurrence == report.occurrence)
     }
 
     /// Takes all queued signals.
@@ -121,6 +145,40 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The reports that a crash would leave.
+    #[derive(Default)]
+    struct Stored(Mutex<Vec<Diagnostic>>);
+
+    impl TaskStatusListener for Stored {
+        fn task_status(&self, _: &TaskId, _: crate::task::TaskStatus) {}
+
+        fn gap_found(&self, _: &TaskId, gap: &Diagnostic) {
+            self.0.lock().push(gap.clone());
+        }
+
+        fn gap_closed(&self, _: &TaskId, gap: &Diagnostic) {
+            self.0.lock().retain(|known| known != gap);
+        }
+    }
+
+    #[test]
+    fn the_report_of_a_signal_is_stored_until_its_effect_is_committed() {
+        for end in [Signals::committed, Signals::settled] {
+            let (signals, stored, task) =
+                (Signals::default(), Stored::default(), TaskId { connector: "s".into(), task: 0 });
+            signals.accept();
+            signals.push(TaskSignal { id: "1".to_owned(), text: String::new(), next: None }).unwrap();
+            signals.watch("1".to_owned(), "execute-snapshot", &task, &stored);
+            signals.committed(&task, &stored);
+            end(&signals, &task, &stored);
+            signals.take();
+            signals.committed(&task, &stored);
+            assert!(signals.awaits_commit(&stored.0.lock()[0]));
+            end(&signals, &task, &stored);
+            assert!(stored.0.lock().is_empty());
+        }
+    }
 
     #[test]
     fn queues_signals_up_to_the_byte_limit_for_a_task_that_accepts_them() {

@@ -57,8 +57,26 @@ pub trait TaskStatusListener: Send + Sync {
         Vec::new()
     }
 
-    /// A sink task has reported a new gap.
+    /// Whether the group has a worker that lacks some of this release's formats.
+    fn has_older_workers(&self) -> bool {
+        false
+    }
+
+    /// A task has reported a new gap.
     fn gap_found(&self, _task: &TaskId, _gap: &Diagnostic) {}
+
+    /// A task has withdrawn such a report.
+    fn gap_closed(&self, _task: &TaskId, _gap: &Diagnostic) {}
+
+    /// The task reads signals from the topic with this id. `if_replaced` is reported if it has read another one before.
+    fn signal_topic_seen<'a>(
+        &'a self,
+        _task: &'a TaskId,
+        _id: String,
+        _if_replaced: Option<Diagnostic>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// The task skips records that are gone. The future resolves once that is durable.
     fn records_lost(&self, _task: &TaskId, _lost: &[LostRecords]) -> BoxFuture<'_, ()> {

@@ -152,6 +152,10 @@ impl BusAdmin for MemoryBus {
         Box::pin(async move { Ok(names) })
     }
 
+    fn topic_ids<'a>(&'a self, _: &'a [String]) -> BoxFuture<'a, levada_bus::Result<Vec<(String, String)>>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     fn end_offsets(&self, _: &[TopicPartition]) -> BoxFuture<'_, levada_bus::Result<Vec<i64>>> {
         Box::pin(async { Err(BusError::Closed) })
     }

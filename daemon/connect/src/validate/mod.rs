@@ -116,6 +116,11 @@ pub struct Validation {
 }
 
 impl Validation {
+    /// Adds an error that depends on the state of the cluster.
+    pub(crate) fn reject(&mut self, key: &str, message: String) {
+        self.items.error(key, None, message);
+    }
+
     /// How many errors there are.
     pub fn error_count(&self) -> usize {
         self.items.errors().count()

@@ -19,8 +19,8 @@ use crate::{
 };
 use levada_bus::{BoxFuture, OwnerToken};
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorKind, OffsetChange, Progress, SinkTask, SourceOffset,
-    SourcePartition, SourceTask, TaskSignal,
+    Config, ConnectorContext, ConnectorError, ConnectorKind, Diagnostic, OffsetChange, Progress, SinkTask,
+    SourceOffset, SourcePartition, SourceTask, TaskSignal,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
@@ -434,5 +434,9 @@ impl RunningTask for TaskHandle {
 
     fn signal_once(&self, signal: TaskSignal, kind: &str) -> Result<(), SignalError> {
         Self::signal_once(self, signal, kind)
+    }
+
+    fn has_signal(&self, report: &Diagnostic) -> bool {
+        Self::has_signal(self, report)
     }
 }

@@ -22,7 +22,7 @@ use super::{
     task::{SignalError, TargetState, TaskHealth, TaskId, TaskMetrics},
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, ConnectorContext, OffsetChange, Progress, TaskSignal};
+use levada_connector_api::{Config, ConnectorContext, Diagnostic, OffsetChange, Progress, TaskSignal};
 use levada_env::time::Duration;
 use std::{fmt, sync::Arc};
 
@@ -72,6 +72,10 @@ pub trait RunningTask: Send + Sync {
     /// Queues a user's signal of this type, which nobody repeats. It is reported if the task ends before its next commit.
     fn signal_once(&self, signal: TaskSignal, _kind: &str) -> Result<(), SignalError> {
         self.signal(signal)
+    }
+    /// Whether `report` is about such a signal, and the task can still store it.
+    fn has_signal(&self, _report: &Diagnostic) -> bool {
+        false
     }
 }
 

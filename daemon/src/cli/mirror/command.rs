@@ -12,7 +12,7 @@ use crate::{
     config::{Source, keys},
     node::MIRROR_DATABASES,
 };
-use levada_connector_api::Action;
+use levada_connector_api::{Action, Config};
 use levada_env::time::{self, Duration};
 use levada_rest::{
     mirrors::{Definition, MirrorName},
@@ -21,6 +21,7 @@ use levada_rest::{
 use levada_telemetry::plural::counted;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
+use std::sync::Arc;
 
 const PATH: [&str; 2] = ["v1", "mirrors"];
 const READINESS_POLL: Duration = Duration::from_millis(200);
@@ -55,12 +56,18 @@ fn with_own_node(arguments: &MirrorArgs) -> Result<(), CliError> {
         ));
     }
     let request = arguments.request()?;
-    let (name, mut settings) =
-        (Definition::new(&request, MIRROR_DATABASES)?.plan().name, config::settings(&arguments.node)?);
+    let definition = Definition::new(&request, MIRROR_DATABASES)?;
+    let (name, mut settings) = (definition.plan().name, config::settings(&arguments.node)?);
     if matches!(settings.source(keys::node::LOG_LEVEL), Source::Default) {
         settings = settings.with(keys::node::LOG_LEVEL, "warn");
     }
-    serve::run_node(settings, &arguments.node, &|url| Box::pin(create_or_continue(url, &name, &request, arguments)))
+    // A source that lacks a rule must not send a single record (invariant 16).
+    let source = MirrorName::new(&name)?.source();
+    let lacks_rules =
+        move |connector: &str, stored: &Config| connector == source && !definition.rules_beyond(stored).is_empty();
+    serve::run_node(settings, &arguments.node, Some(Arc::new(lacks_rules)), &|url| {
+        Box::pin(create_or_continue(url, &name, &request, arguments))
+    })
 }
 
 /// Fails, and so ends the node, only if there is no mirror for it to run.
@@ -91,7 +98,7 @@ async fn create_or_continue(
     Ok(())
 }
 
-/// Pauses a stored mirror that sends what the command hides (invariant 16). Returns whether it has.
+/// Pauses the rest of a mirror whose source the node has paused at its start, and says why. Returns whether it has.
 async fn pause_for_missing_rules(rest: &Rest, name: &str, request: &MirrorRequest) -> Result<bool, CliError> {
     let Some(stored) = rest.find(&["connectors", &MirrorName::new(name)?.source(), "config"]).await? else {
         return Ok(false);

@@ -49,7 +49,7 @@ keys! {
     SCHEMA_REGISTRY_LISTEN: Option<Text> = "schema.registry.listen", Kind::Text;
 
     /// Whether the built-in schema registry runs. If unset, it runs only when the worker uses the broker of this
-    /// process.
+    /// process. A worker that shares a node's connectors defaults to that node's value.
     SCHEMA_REGISTRY_ENABLE: Option<bool> = "schema.registry.enable", Kind::Boolean;
 
     /// Timeout of a REST request, after which the response has status 500.
@@ -220,6 +220,7 @@ keys! {
 
     /// Whether source connectors write records and offsets in one transaction. If unset, they do when the worker uses
     /// the broker of this process and the connector supports it.
+    /// A worker that shares a node's connectors defaults to that node's value.
     EXACTLY_ONCE_SOURCE_SUPPORT: Option<Text> =
         "exactly.once.source.support", Kind::OneOf(&["disabled", "preparing", "enabled"]);
 

@@ -34,7 +34,7 @@ fn rejects_what_would_split_a_transaction() {
 fn only_whole_transactions_change_the_defaults() {
     assert_eq!(cut_topic_of_sink(&config(&[])), Some(cut_topic("mirror-shop")));
     assert_eq!(cut_topic_of_sink(&config(&[(PREFIX_KEY, "a.b")])), Some(cut_topic("a.b")));
-    assert_eq!(commit_interval(&config(&[])), Some(Duration::from_millis(100)));
+    assert_eq!(commit_interval(&config(&[])), Some(Duration::from_millis(140)));
     assert_eq!(commit_interval(&config(&[("mirror.commit.interval.ms", "0")])), None);
     let by_table = config(&[(KEY, TABLE)]);
     assert_eq!((cut_topic_of_sink(&by_table), commit_interval(&by_table)), (None, None));

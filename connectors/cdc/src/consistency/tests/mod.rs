@@ -1,4 +1,5 @@
 //! Tests of whole transactions.
 
+mod cuts;
 mod keys;
 mod simulation;

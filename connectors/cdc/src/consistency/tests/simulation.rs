@@ -64,7 +64,6 @@ struct World {
     cutter: Cutter,
     /// `None` is a marker or an aborted record.
     logs: [Vec<Option<Change>>; 4],
-    /// An empty one has expired.
     cuts: Vec<Vec<u8>>,
     cut_position: usize,
     cut_committed: usize,
@@ -99,7 +98,12 @@ impl World {
     fn restart_source(&mut self) {
         let (wall_ms, aborted) = (self.below(1 << 30) as i64, self.below(4));
         self.logs[aborted].extend([None, None]);
-        self.cutter = Cutter::new("s".to_owned(), &[0, 1, 2, 3].map(|table| self.copy(table)), wall_ms);
+        self.cutter = Cutter::new(
+            "s".to_owned(),
+            &[0, 1, 2, 3].map(|table| self.copy(table)),
+            wall_ms,
+            self.cuts.last().map(Vec::as_slice),
+        );
     }
 
     /// One transaction of the broker, which may end inside one of the source.
@@ -126,7 +130,7 @@ impl World {
             let topics = self.cutter.topics(TOPICS.map(str::to_owned).into());
             let ends = topics.iter().map(|topic| (topic.clone(), self.logs[index(topic)].len() as i64)).collect();
             let cut = self.cutter.cut(self.cutter.wants_ends(self.now).then_some(ends), self.now);
-            self.cuts.push(serde_json::to_vec(&cut).unwrap());
+            self.cuts.extend(cut.into_values());
         }
         for log in self.logs.iter_mut().filter(|log| matches!(log.last(), Some(Some(_)))) {
             log.push(None);
@@ -146,9 +150,7 @@ impl World {
             self.cut_position = offsets.end;
             for _ in 0..if self.fails(10) { 2 } else { 1 } {
                 for offset in offsets.clone() {
-                    if self.fails(100) {
-                        self.cuts[offset].clear();
-                    } else if !self.cuts[offset].is_empty() {
+                    if !self.fails(100) {
                         schedule.receive_cut(offset as i64, serde_json::from_slice(&self.cuts[offset]).unwrap());
                     }
                 }

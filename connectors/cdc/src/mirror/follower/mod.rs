@@ -14,7 +14,7 @@ mod stop;
 mod tests;
 
 pub use error::{TableError, TableErrorKind};
-pub use records::{is_announcement, is_ignored, run_length, source_table};
+pub use records::{is_announcement, is_ignored, is_snapshot, run_length, source_table};
 pub(super) use records::{is_repair, operation};
 pub use reload_end::{Count, Outcome, ReloadEnd};
 pub use rules::{Adoption, Follower, Side, Step, TargetCopy, is_replay};

@@ -46,7 +46,8 @@ pub(in crate::mirror) fn is_repair(record: &SinkRecord) -> bool {
     record.headers.iter().any(|header| *header.key == *REPAIR_HEADER)
 }
 
-pub(super) fn is_snapshot(record: &SinkRecord) -> bool {
+/// Whether a record is a row that the source has read from its table.
+pub fn is_snapshot(record: &SinkRecord) -> bool {
     let Value::Struct(event) = &record.value else { return false };
     let field = |name| event.values.get(event.schema.field(name)?.0);
     matches!((field("op"), field("after")), (Some(Value::String(op)), Some(Value::Struct(_))) if op.as_str() == "r")

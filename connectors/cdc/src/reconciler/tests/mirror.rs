@@ -18,7 +18,8 @@ fn record(certainty: Certainty, needs_confirmation: bool) -> TableRecord {
 }
 
 fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
-    TableFacts { record: record.clone(), is_mirror: true, own: own.clone(), sinks: sinks.to_vec() }.assess()
+    TableFacts { record: record.clone(), is_mirror: true, own: own.clone(), sinks: sinks.to_vec(), logs: Vec::new() }
+        .assess()
 }
 
 fn action(check: Option<&Check>) -> &'static str {
@@ -170,7 +171,8 @@ fn a_later_migration_does_not_lift_the_limit_of_an_open_gap() {
     record.changes.push(Change { revision: 5, ..Change::new(Likely, crate::history::GAP, "changes are missing") });
     for (settled, gap_end_offset, is_lifted) in [(4, None, false), (5, Some(1), false), (5, None, true)] {
         let sinks = sink(Review::settled(settled)).map(|sink| KeyedSink { gap_end_offset, ..sink }).into();
-        let facts = TableFacts { record: record.clone(), is_mirror: true, own: Review::sent(10), sinks };
+        let facts =
+            TableFacts { record: record.clone(), is_mirror: true, own: Review::sent(10), sinks, logs: Vec::new() };
         let repair = facts.assess().steps.remove(0).check.unwrap();
         assert_eq!([repair.has_lost_rows, facts.has_lost_rows()], [is_lifted; 2]);
     }

@@ -15,7 +15,8 @@ fn record(certainty: Certainty) -> TableRecord {
 }
 
 fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
-    TableFacts { record: record.clone(), is_mirror: false, own: own.clone(), sinks: sinks.to_vec() }.assess()
+    TableFacts { record: record.clone(), is_mirror: false, own: own.clone(), sinks: sinks.to_vec(), logs: Vec::new() }
+        .assess()
 }
 
 /// The source's diagnostics with this severity.
@@ -105,4 +106,20 @@ fn a_change_stays_open_until_every_sink_is_equal() {
               `levada resync shop 'public.a b'`. To accept this instead, run `levada resync shop 'public.a b' --dismiss`"]
     );
     assert_eq!(assess(&record(Certain), &Review::default(), &[equal]).settlement, Some(Review::settled(10)));
+}
+
+#[test]
+fn an_equal_copy_does_not_close_a_change_that_files_lack() {
+    for (certainty, sent, is_direct, expected) in [
+        (Certain, 9, true, "D"),
+        (Certain, 9, false, "f"),
+        (Likely, 9, true, "f"),
+        (Possible, 9, true, "-"),
+        (Certain, 10, true, "-"),
+    ] {
+        let (sinks, logs) = (vec![sink(Review::settled(10))], vec![ChangeLog { name: "lake".to_owned(), is_direct }]);
+        let facts = TableFacts { record: record(certainty), is_mirror: false, own: Review::sent(sent), sinks, logs };
+        let result = facts.assess();
+        assert_eq!((shown(&result), result.settlement.is_some()), (expected, expected == "-"), "{facts:?}");
+    }
 }

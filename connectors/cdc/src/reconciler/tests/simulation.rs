@@ -145,7 +145,8 @@ impl World {
             obstacle: None,
         });
         let (record, own) = (self.record(table), self.review(SOURCE, table));
-        let result = TableFacts { record, is_mirror: self.is_mirror, own, sinks: sinks.into() }.assess();
+        let result =
+            TableFacts { record, is_mirror: self.is_mirror, own, sinks: sinks.into(), logs: Vec::new() }.assess();
         for sink in SINKS {
             let is_due = result.steps.iter().any(|step| step.check.as_ref().is_none_or(|check| check.sink == sink));
             let is_reported = result.report.outdated_sinks.iter().any(|name| name == sink);

@@ -30,6 +30,9 @@ pub trait WritePath: Catalog + OffsetStore {
         range: Range<usize>,
     ) -> DriverResult<(Self::Encoded, usize), Self>;
 
+    /// The size of encoded rows.
+    fn bytes(part: &Self::Encoded) -> usize;
+
     /// Begins a transaction that spans batches. Closing the connection rolls it back.
     async fn begin_rows(&self, connection: &mut Self::Connection) -> DriverResult<(), Self>;
 
@@ -170,7 +173,7 @@ impl<D: WritePath> Writer<D> {
         records: &[SinkRecord],
     ) -> DriverResult<(D::Encoded, usize), D> {
         self.progress = Progress::default();
-        let mut batch = Batch { database, records, untyped: &HashMap::new(), writer: self };
+        let mut batch = Batch { database, records, untyped: &HashMap::new(), writer: self, unstored: None };
         database.encode(connection, &mut batch, 0..records.len()).await
     }
 
@@ -189,7 +192,7 @@ impl<D: WritePath> Writer<D> {
         while self.progress.committed < records.len() {
             let start = self.progress.committed;
             let range = start..records.len().min(start + window);
-            let mut batch = Batch { database, records, untyped, writer: &mut *self };
+            let mut batch = Batch { database, records, untyped, writer: &mut *self, unstored: None };
             match database.write(connection, &mut batch, range.clone()).await? {
                 Outcome::Committed { end, offsets } => {
                     if let Some(ledger) = &mut self.ledger {
@@ -217,6 +220,8 @@ pub struct Batch<'w, 'r, D: Catalog> {
     records: &'r [SinkRecord],
     untyped: &'w HashMap<usize, String>,
     writer: &'w mut Writer<D>,
+    /// A record that the offset table does not cover. The later ones of its partition need no lookup.
+    unstored: Option<&'r SinkRecord>,
 }
 
 impl<'r, D: WritePath> Batch<'_, 'r, D> {
@@ -229,11 +234,17 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
     /// transaction may be open.
     pub async fn job(&mut self, connection: &mut D::Connection, index: usize) -> DriverResult<Option<Job<'r, D>>, D> {
         let (database, record) = (self.database, self.record(index));
-        let Writer { ledger, plans, lost_srids, progress, .. } = &mut *self.writer;
-        let is_stored = |ledger: &Ledger| ledger.claims.has(record.original_topic(), record.partition, record.offset);
-        if progress.reported.contains(&index) || ledger.as_ref().is_some_and(is_stored) {
+        let precedes = |known: &SinkRecord| {
+            Arc::ptr_eq(known.original_topic(), record.original_topic())
+                && known.partition == record.partition
+                && known.offset <= record.offset
+        };
+        let is_stored = !self.unstored.is_some_and(precedes) && self.writer.has_stored(record);
+        let Writer { plans, lost_srids, progress, .. } = &mut *self.writer;
+        if is_stored || progress.reported.contains(&index) {
             return Ok(None);
         }
+        self.unstored = Some(record);
         if let Some(reason) = self.untyped.get(&index) {
             return Err(Mismatch(reason.clone()).into());
         }

@@ -1,7 +1,13 @@
 //! Compares the definition of a mirrored table with its source's, for a verification. It reads the target's catalog, and not
 //! the sink's state.
 
-use super::{database::DriverResult, declared::Loss, mirror::Mirroring, plan::TableDescription, route::Translation};
+use super::{
+    database::DriverResult,
+    declared::{ExpectedType, Loss},
+    mirror::Mirroring,
+    plan::TableDescription,
+    route::Translation,
+};
 use levada_connector_api::verify::CatalogFinding;
 use std::collections::BTreeMap;
 
@@ -16,7 +22,8 @@ pub(super) async fn compare<D: Mirroring>(
     let generic = database.define_columns(connection, &Vec::from_iter(fields), fields).await?;
     let choices = database.choose_types(connection, description).await?;
     let (mut findings, mut lost) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-    for (column, choice) in description.columns.iter().zip(choices) {
+    let (mut types, mut compared) = (Vec::new(), Vec::new());
+    for (column, choice) in description.columns.iter().zip(&choices) {
         let name = &column.name;
         let Ok(index) = table.names().find(name) else {
             findings.push(CatalogFinding::MissingColumn(name.clone()));
@@ -25,7 +32,12 @@ pub(super) async fn compare<D: Mirroring>(
         let Some((_, generic)) = fields.iter().zip(&generic).find(|(field, _)| field.name == *name) else { continue };
         let configured = overrides.get(&column.number);
         let expected = configured.or(choice.sql_type.as_ref()).map_or(D::declared(generic), String::as_str);
-        match (D::other_type(connection, table, index, expected, column.labels()).await?, choice.loss) {
+        types.push(ExpectedType { index, sql_type: expected, labels: column.labels() });
+        compared.push((name, expected, configured, choice.loss.as_ref()));
+    }
+    let others = D::other_types(connection, table, &types).await?;
+    for ((name, expected, configured, loss), other) in compared.into_iter().zip(others) {
+        match (other, loss) {
             // The user has given the column its source's type.
             (Some(actual), Some(Loss::Type(lost))) if actual.trim_end_matches("[]") == lost => {}
             (Some(actual), _) => findings.push(CatalogFinding::Remark(format!(

@@ -11,7 +11,7 @@ use std::{
 
 /// The amount by which a task raises its epoch after a reconnect. A takeover by another task adds only 1, so it never
 /// reaches the same value.
-pub(super) const SESSION_STEP: i64 = 1 << 20;
+pub const SESSION_STEP: i64 = 1 << 20;
 
 /// A partition's row in the offset table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,14 @@ pub struct Claim {
     pub next: i64,
     /// The epoch that the task holds.
     pub epoch: i64,
+}
+
+impl Claim {
+    /// Whether nobody has claimed, written or reset the partition between the claim `before` and this one.
+    pub(super) fn continues(self, before: Self) -> bool {
+        // A row with the offset 0 also accepts a recreated topic.
+        self.next > 0 && self == Self { epoch: before.epoch + 1, ..before }
+    }
 }
 
 /// The claims of one task.

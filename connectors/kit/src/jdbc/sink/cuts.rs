@@ -84,6 +84,7 @@ impl Cuts {
         }
         let offsets = offsets.into_iter().map(|(partition, offset)| (Arc::clone(&partition.topic), offset));
         (self.schedule, self.is_assigned) = (Schedule::new(offsets, stored, Some(&self.schedule)), true);
+        self.schedule.identify(|topic| self.context.topic_id(topic));
         Ok(())
     }
 

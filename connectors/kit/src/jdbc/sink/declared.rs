@@ -95,6 +95,17 @@ impl Choice {
     }
 }
 
+/// The type that a column of a new copy would have.
+#[derive(Clone, Copy, Debug)]
+pub struct ExpectedType<'a> {
+    /// The column's index in its table.
+    pub index: usize,
+    /// The type in SQL.
+    pub sql_type: &'a str,
+    /// The labels of an enum.
+    pub labels: Option<&'a [String]>,
+}
+
 /// How a driver gives mirrored columns the types of their source.
 pub trait DeclaredTypes: Catalog {
     /// One choice for each column of a description. Nothing is changed.
@@ -104,14 +115,12 @@ pub trait DeclaredTypes: Catalog {
         table: &Description,
     ) -> DriverResult<Vec<Choice>, Self>;
 
-    /// The type of the column at `index`, unless that is `sql_type`. An enum must also have these `labels`.
-    async fn other_type(
+    /// The type of each of these columns, unless it is the expected one.
+    async fn other_types(
         connection: &mut Self::Connection,
         table: &Self::Table,
-        index: usize,
-        sql_type: &str,
-        labels: Option<&[String]>,
-    ) -> DriverResult<Option<String>, Self>;
+        columns: &[ExpectedType<'_>],
+    ) -> DriverResult<Vec<Option<String>>, Self>;
 
     /// Gives the enum type `sql_type` the labels of `column`, and creates it if it is the column's declared type. Any other
     /// type is left alone. Returns whether the transaction must commit before the labels can be used.

@@ -8,14 +8,14 @@
 
 use super::{
     Settings,
-    claims::{self, Claims, SESSION_STEP},
+    claims::{self, Claims},
     database::{Database, DriverResult},
     naming::TableName,
 };
-use levada_connector_api::{ConnectorError, OffsetChange, Result, SinkTaskContext, TopicPartition};
+use levada_connector_api::{Committed, ConnectorError, OffsetChange, Result, SinkTaskContext, TopicPartition};
 use std::collections::BTreeMap;
 
-pub use super::claims::Claim;
+pub use super::claims::{Claim, SESSION_STEP};
 
 /// Identifies a connector's rows in the offset table.
 #[derive(Debug)]
@@ -39,52 +39,49 @@ pub struct OffsetUpdate<'a> {
     pub expected: Claim,
 }
 
-/// A claimed row, and the topic id that it has.
-pub type ClaimedRow = (Claim, Option<String>);
+/// A request for a partition's row.
+#[derive(Debug)]
+pub struct ClaimRequest<'a> {
+    /// The row's partition.
+    pub partition: &'a TopicPartition,
+    /// The offset with which a missing row is inserted. Without it, the row stays missing.
+    pub initial: Option<i64>,
+    /// It is stored if the row has no topic id, or has the offset 0.
+    pub topic_id: Option<String>,
+}
+
+/// Rows of the offset table, each with its topic id.
+pub type OffsetRows = BTreeMap<TopicPartition, (Claim, Option<String>)>;
 
 /// The statements that a driver runs on the offset table.
 pub trait OffsetStore: Database {
-    /// The maximum number of updates in one call to [`Self::update_offsets`].
+    /// The maximum number of partitions in one call.
     const MAX_UPDATES: usize;
 
     /// Creates the table if it is missing, and returns whether it has the column `topic_id`.
     async fn create_offset_table(connection: &mut Self::Connection, table: &OffsetTable) -> DriverResult<bool, Self>;
 
-    /// Raises the epoch of a partition's row, or inserts the row with offset `initial`. Stores `topic_id` if the row has none, or
-    /// its offset is 0. Returns the row and its topic id.
+    /// Raises the epochs of rows by one, and returns the rows.
     async fn claim(
         connection: &mut Self::Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-        initial: i64,
-        topic_id: Option<&str>,
-    ) -> DriverResult<Option<ClaimedRow>, Self>;
+        requests: &[ClaimRequest<'_>],
+    ) -> DriverResult<OffsetRows, Self>;
 
-    /// Like [`Self::claim`] for several partitions at once, each with its topic id, but inserts no row. A rebalance revokes all
-    /// partitions, so each new topic has the task claim them again. Those that the result lacks are claimed one by one.
-    async fn claim_existing(
-        _connection: &mut Self::Connection,
-        _table: &OffsetTable,
-        _partitions: &[(&TopicPartition, Option<String>)],
-    ) -> DriverResult<BTreeMap<TopicPartition, ClaimedRow>, Self> {
-        Ok(BTreeMap::new())
-    }
-
-    /// Sets a row's epoch if the row has the epoch of `held` and at least its offset. Returns the row in either case.
+    /// Raises the epoch by [`SESSION_STEP`] in each row that has the held epoch and at least the held offset. Returns the other
+    /// requested rows too.
     async fn reclaim(
         connection: &mut Self::Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-        held: Claim,
-        epoch: i64,
-    ) -> DriverResult<Option<Claim>, Self>;
+        held: &[(TopicPartition, Claim)],
+    ) -> DriverResult<OffsetRows, Self>;
 
-    /// Reads a partition's row.
-    async fn read_offset(
+    /// Reads the rows of partitions.
+    async fn read_offsets(
         connection: &mut Self::Connection,
         table: &OffsetTable,
-        partition: &TopicPartition,
-    ) -> DriverResult<Option<Claim>, Self>;
+        partitions: &[&TopicPartition],
+    ) -> DriverResult<OffsetRows, Self>;
 
     /// Runs updates in the open transaction, and returns how many rows matched.
     async fn update_offsets(
@@ -153,30 +150,22 @@ impl Ledger {
         }
         let table = &self.table;
         let id_of = |partition: &TopicPartition| context.topic_id(&partition.topic).filter(|_| table.has_topic_ids);
-        let mut existing = BTreeMap::new();
-        if self.claims.unclaimed.len() > 1 {
-            let unclaimed = self.claims.unclaimed.iter().map(|committed| &committed.partition);
-            let partitions: Vec<_> = unclaimed.map(|partition| (partition, id_of(partition))).collect();
-            existing = D::claim_existing(connection, table, &partitions).await?;
-        }
-        while let Some(committed) = self.claims.unclaimed.last() {
-            let partition = &committed.partition;
-            let (id, mut row) = (id_of(partition), existing.remove(partition));
-            // Checked before the claim, which would insert a row with the group's offset and so skip the lost records.
-            if row.is_none()
-                && committed.metadata == self.commit_metadata()
-                && D::read_offset(connection, table, partition).await?.is_none()
-            {
-                return Err(ConnectorError::fatal(claims::row_is_gone(&table.name, partition, &table.connector)).into());
+        let mut rows = OffsetRows::new();
+        while let Some(Committed { partition, .. }) = self.claims.unclaimed.last() {
+            if !rows.contains_key(partition) {
+                let (metadata, unclaimed) = (self.commit_metadata(), self.claims.unclaimed.iter().rev());
+                let missing = unclaimed.filter(|committed| !rows.contains_key(&committed.partition));
+                let requests = missing.take(D::MAX_UPDATES).map(|committed| ClaimRequest {
+                    partition: &committed.partition,
+                    // If a row has existed, a new one with the group's offset would skip the lost records.
+                    initial: (committed.metadata != metadata).then(|| committed.offset.unwrap_or(0)),
+                    topic_id: id_of(&committed.partition),
+                });
+                let requests: Vec<_> = requests.collect();
+                rows.extend(D::claim(connection, table, &requests).await?);
             }
-            if row.is_none() {
-                row = D::claim(connection, table, partition, committed.offset.unwrap_or(0), id.as_deref()).await?;
-            }
-            let (claim, stored_id) = row.ok_or_else(|| {
-                ConnectorError::fatal(
-                    "the table of offsets has lost the row of a partition of this task; restart the task",
-                )
-            })?;
+            let gone = || ConnectorError::fatal(claims::row_is_gone(&table.name, partition, &table.connector));
+            let (id, (claim, stored_id)) = (id_of(partition), rows.remove(partition).ok_or_else(gone)?);
             if let Some((id, _)) = id.zip(stored_id).filter(|(id, stored)| id != stored) {
                 if levada_topic_id::begins_after(&id, claim.next) {
                     // A recovery has lost the former topic. The next claim stores the id of its successor.
@@ -228,10 +217,10 @@ impl Ledger {
                 updates.push(OffsetUpdate { partition, next: *next, expected });
             }
             if (D::update_offsets(connection, &self.table, &updates).await? as usize) < updates.len() {
-                let mut rows = Vec::new();
-                for (partition, _) in offsets {
-                    rows.push((partition, D::read_offset(connection, &self.table, partition).await?));
-                }
+                let partitions: Vec<_> = offsets.iter().map(|(partition, _)| partition).collect();
+                let stored = D::read_offsets(connection, &self.table, &partitions).await?;
+                let rows: Vec<_> =
+                    partitions.into_iter().map(|it| (it, stored.get(it).map(|(claim, _)| *claim))).collect();
                 return Err(self.claims.conflict(&self.table.name, &rows).into());
             }
         }
@@ -251,13 +240,15 @@ impl Ledger {
     /// mistaken for another task's claim. The stored offset is ahead of the task's if a commit with an unknown outcome
     /// succeeded, and behind it only if the database has lost commits.
     async fn reclaim<D: OffsetStore>(&mut self, connection: &mut D::Connection) -> DriverResult<(), D> {
-        for (partition, held) in self.claims.held.clone() {
-            let epoch = held.epoch + SESSION_STEP;
-            let stored = D::reclaim(connection, &self.table, &partition, held, epoch).await?;
-            let Some(claim) = stored.filter(|claim| claim.epoch == epoch && claim.next >= held.next) else {
-                return Err(self.claims.conflict(&self.table.name, &[(&partition, stored)]).into());
-            };
-            self.claims.held.insert(partition, claim);
+        for claims in Vec::from_iter(self.claims.held.clone()).chunks(D::MAX_UPDATES) {
+            let rows = D::reclaim(connection, &self.table, claims).await?;
+            for (partition, held) in claims {
+                let (epoch, stored) = (held.epoch + SESSION_STEP, rows.get(partition).map(|(claim, _)| *claim));
+                let Some(claim) = stored.filter(|claim| claim.epoch == epoch && claim.next >= held.next) else {
+                    return Err(self.claims.conflict(&self.table.name, &[(partition, stored)]).into());
+                };
+                self.claims.held.insert(partition.clone(), claim);
+            }
         }
         Ok(())
     }

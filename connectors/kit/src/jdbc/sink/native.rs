@@ -1,14 +1,11 @@
 //! Logical types. The Avro converter passes them as a schema parameter, which `native.types` converts to schema names that
 //! the sink recognizes.
 
-use super::{
-    Dialect, Settings,
-    encode::{DEBEZIUM_TIME, INSTANTS, Unit},
-};
-use levada_connector_api::{Schema, SchemaType, logical};
+use super::encode::{INSTANTS, Unit};
+use levada_connector_api::{Schema, SchemaType};
 use std::sync::Arc;
 
-const AVRO_LOGICAL_TYPE: &str = "levada.avro.logical.type";
+pub(super) const AVRO_LOGICAL_TYPE: &str = "levada.avro.logical.type";
 
 /// `schema` with the name of its Avro logical type, or of its elements'.
 pub fn resolve(schema: &Arc<Schema>) -> Arc<Schema> {
@@ -30,15 +27,4 @@ pub fn resolve(schema: &Arc<Schema>) -> Arc<Schema> {
         || Arc::clone(schema),
         |name| Arc::new(Schema { name: Some(name.to_owned()), ..(**schema).clone() }),
     )
-}
-
-/// Whether a field is a date or time that a numeric column must reject, because its other rows may count in another unit.
-/// Confluent's and Aiven's sinks create such columns on purpose, and so does this one for Avro's logical types.
-pub(super) fn needs_temporal_column(settings: &Settings, schema: &Schema) -> bool {
-    let schema = schema.value_schema.as_deref().unwrap_or(schema);
-    let name = schema.name.as_deref().unwrap_or_default();
-    let is_time = [logical::DATE, logical::TIME, logical::TIMESTAMP].contains(&name)
-        || name.starts_with(DEBEZIUM_TIME) && ["Date", "Time", "Timestamp"].iter().any(|end| name.ends_with(end));
-    let is_strict = (settings.dialect == Dialect::Debezium || settings.mirror.is_some()) && !settings.rounding;
-    is_time && is_strict && !schema.parameters.contains_key(AVRO_LOGICAL_TYPE)
 }

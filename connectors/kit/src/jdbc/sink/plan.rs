@@ -13,6 +13,7 @@ use super::{
     retry::ErrorClass,
     route::Route,
     srid::SpatialColumn,
+    time_counts::{self, TimeCounts},
 };
 use levada_connector_api::{Schema, SinkRecord, Struct, Value};
 use std::{
@@ -180,7 +181,7 @@ impl<D: Catalog> Plan<D> {
                 let text = format!("two fields of the record are for column {column} of table {table}");
                 return Err(Mismatch(text).into());
             }
-            if table.is_numeric(target) && native::needs_temporal_column(settings, &field.schema) {
+            if table.is_numeric(target) && time_counts::needs_temporal_column(settings, &field.schema) {
                 let text = format!(
                     "field {} is a date or time, and its column in table {} is numeric; alter the column, or set \
                      rounding.allowed=true to store a count of days or of fractions of a second",
@@ -226,21 +227,39 @@ pub(super) struct Planner<D: Catalog> {
     tables: HashMap<TableName, Arc<D::Table>>,
     /// Under `preset=mirror`, the route of the current records. Their table is ready, so the planner runs no DDL.
     pub route: Option<Arc<Route>>,
+    pub time_counts: TimeCounts,
 }
 
 impl<D: Catalog> Planner<D> {
     pub(super) fn new() -> Self {
-        Self { plans: PlanCache::new(), tables: HashMap::new(), route: None }
+        Self { plans: PlanCache::new(), tables: HashMap::new(), route: None, time_counts: TimeCounts::default() }
     }
 
     pub(super) fn clear(&mut self) {
-        *self = Self { route: self.route.take(), ..Self::new() };
+        *self = Self { route: self.route.take(), time_counts: std::mem::take(&mut self.time_counts), ..Self::new() };
     }
 
     /// Prepares for a change of one topic's tables. The plans of other topics stay, so that their tables are not read again.
     pub(super) fn forget(&mut self, original_topic: &Arc<str>) {
-        self.tables.clear();
         self.plans.forget(original_topic);
+    }
+
+    /// Has a table that may have changed described again.
+    pub(super) fn forget_table(&mut self, name: &TableName) {
+        self.tables.remove(name);
+    }
+
+    pub(super) fn has_plan(&self, topic: &Arc<str>) -> bool {
+        self.plans.has_topic(topic)
+    }
+
+    /// Takes a topic's plans, and the description of its `table`, from the planner of another session.
+    pub(super) fn take_over(&mut self, other: &mut Self, topic: &Arc<str>, table: Option<&TableName>) {
+        self.plans.take_over(&mut other.plans, topic);
+        if let Some(name) = table {
+            self.forget_table(name);
+            self.tables.extend(other.tables.remove_entry(name));
+        }
     }
 
     pub(super) fn cached(
@@ -303,7 +322,8 @@ impl<D: Catalog> Planner<D> {
         if let Some(route) = self.route.clone() {
             let Some(fields) = route.fields(settings, record).map_err(Mismatch)? else { return Ok(None) };
             let table = self.table(database, connection, name).await?.ok_or_else(vanished)?;
-            return Plan::new(database, Some(connection), table, fields, record).map(Some);
+            let plan = Plan::new(database, Some(connection), table, fields, record)?;
+            return Ok(Some(if route.appends { Plan { mode: InsertMode::Insert, ..plan } } else { plan }));
         }
         let fields = wanted(settings, record).map_err(Mismatch)?;
         let mut table = match self.table(database, connection, name).await? {
@@ -328,6 +348,7 @@ impl<D: Catalog> Planner<D> {
         if database.widen(connection, &table, &fields).await? {
             table = self.reload(database, connection, name).await?.ok_or_else(vanished)?;
         }
+        self.time_counts.note(settings, &*table, &fields);
         Plan::new(database, Some(connection), table, fields, record).map(Some)
     }
 

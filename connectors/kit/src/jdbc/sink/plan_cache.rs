@@ -81,6 +81,20 @@ impl<P: Clone> PlanCache<P> {
         self.entries.remove(&(Arc::clone(original_topic), None));
     }
 
+    /// Whether there is a plan whose destination is only this topic.
+    pub(super) fn has_topic(&self, topic: &Arc<str>) -> bool {
+        self.entries.get(&(Arc::clone(topic), None)).is_some_and(|entries| !entries.is_empty())
+    }
+
+    /// Replaces a topic's plans by those of another cache, which loses them.
+    pub(super) fn take_over(&mut self, other: &mut Self, topic: &Arc<str>) {
+        self.forget(topic);
+        if !other.has_other_destinations {
+            self.entries.extend(other.entries.remove_entry(&(Arc::clone(topic), None)));
+        }
+        other.forget(topic);
+    }
+
     pub(super) fn retain(&mut self, keep: impl Fn(&P) -> bool) {
         self.last = None;
         for entries in self.entries.values_mut() {

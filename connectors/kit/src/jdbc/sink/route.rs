@@ -77,7 +77,7 @@ impl Translation {
         let values = (self.fields.into_iter().filter(|field| !field.key))
             .filter_map(|field| Some(FieldSelection { name: column(&field.name)?, ..field }))
             .collect();
-        Route { table, key, values }
+        Route { table, appends: false, key, values }
     }
 }
 
@@ -85,6 +85,8 @@ impl Translation {
 #[derive(Debug)]
 pub(super) struct Route {
     pub table: TableName,
+    /// Whether rows are inserted, because the table has yet to get its primary key.
+    pub appends: bool,
     key: Vec<ColumnDescription>,
     values: Vec<FieldSelection>,
 }
@@ -101,7 +103,12 @@ impl Route {
 
     /// The route of tombstones to the table that `stored` describes.
     pub(super) fn for_tombstones(stored: &Description) -> Self {
-        Self { table: table_of(stored), key: key_columns(stored).cloned().collect(), values: Vec::new() }
+        Self {
+            table: table_of(stored),
+            appends: false,
+            key: key_columns(stored).cloned().collect(),
+            values: Vec::new(),
+        }
     }
 
     /// The fields of a record, key columns first. `None` for a tombstone with another key than the table's.

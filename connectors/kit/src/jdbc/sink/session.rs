@@ -6,21 +6,20 @@ use super::{
     database::{Database, DriverResult, RetryEvent, SinkError},
     mirror::{Mirroring, Positions, TableError, Tables, Transaction},
     naming::TableName,
+    order_sensitive::OrderSensitive,
     retry::{Action, ErrorClass, Retries},
     watchdog::{Watchdog, cancelled},
     written::{self, NextOffsets},
 };
-use crate::{jdbc::runtime::runtime, problems::Problems};
+use crate::{
+    jdbc::{Backend, runtime::runtime},
+    problems::Problems,
+};
 use levada_connector_api::{
     Config, ConnectorError, Diagnostic, ErrorKind, Result, SinkRecord, SinkTaskContext, TopicPartition,
 };
 use levada_connector_cdc::consistency::{Blame, Slice, Stored};
-use std::{
-    cell::Cell,
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{cell::Cell, collections::HashMap, sync::Arc, time::Duration};
 use tokio::{runtime::Runtime, time::sleep};
 
 const CLAIM_BACKOFF: Duration = Duration::from_millis(200);
@@ -35,6 +34,10 @@ pub(super) enum Work<'a> {
     Open,
     /// Writes the records of one mirrored table.
     Table(&'a [SinkRecord]),
+    /// Reads what a cut needs to know of the table of these records.
+    Prepare(&'a [SinkRecord]),
+    /// Connects without `connection.attempts`, and settles the claims.
+    Connect,
     /// Reads the last cut into the cell. Without one, the task applies no cuts, so no table stays in step.
     Position(&'a Positions, Option<&'a Cell<Stored>>),
     /// Reads the connector's rows of this offset table into the cell.
@@ -64,8 +67,7 @@ pub(super) struct Session<D: Mirroring> {
     retries: Retries,
     /// Whether the current cut has failed. Only its commit then resets the retries.
     has_failed_cut: bool,
-    /// The topics whose tables have rejected merged rows in a cut.
-    order_sensitive: BTreeSet<Arc<str>>,
+    order_sensitive: OrderSensitive,
     context: Arc<dyn SinkTaskContext>,
     problems: Arc<Problems>,
 }
@@ -91,7 +93,7 @@ impl<D: Mirroring> Session<D> {
             watchdog: Watchdog::new(settings.mirror.map(|mirror| mirror.table_timeout).unwrap_or_default()),
             retries: Retries::default(),
             has_failed_cut: false,
-            order_sensitive: BTreeSet::new(),
+            order_sensitive: OrderSensitive::default(),
             database,
             context,
             problems,
@@ -130,6 +132,49 @@ impl<D: Mirroring> Session<D> {
     /// The records of one partition that an earlier attempt at the batch has not dealt with.
     pub(super) fn remaining<'r>(&self, records: &'r [SinkRecord]) -> &'r [SinkRecord] {
         self.tables.as_ref().map_or(records, |tables| tables.remaining(records))
+    }
+
+    /// Whether partitions can move to other sessions. SQLite has only one writer, and without the offset table an interrupted
+    /// write could be repeated.
+    pub(super) fn can_hand_over(&self) -> bool {
+        self.database.settings().url.backend != Backend::Sqlite
+            && self.writer.ledger.as_ref().is_some_and(|ledger| ledger.claims.held.len() > 1)
+    }
+
+    /// Moves a partition's claim, and all that is known of its table, to another session. `is_stale` says whether the outcome of
+    /// its last transaction is unknown.
+    pub(super) fn hand_over(&mut self, to: &mut Self, partition: &TopicPartition, is_stale: bool) {
+        if let (Some(from), Some(to)) = (&mut self.writer.ledger, &mut to.writer.ledger) {
+            to.claims.held.extend(from.claims.held.remove_entry(partition));
+            to.claims.stale |= is_stale;
+        }
+        if let (Some(own), Some(other)) = (&mut self.tables, &mut to.tables) {
+            other.take_over(own, &partition.topic);
+            to.writer.plans.take_over(&mut self.writer.plans, &partition.topic, other.table(&partition.topic));
+        }
+    }
+
+    /// Takes back a partition, with the reports about its rows.
+    pub(super) fn take_back(&mut self, from: &mut Self, partition: &TopicPartition, is_stale: bool) {
+        from.hand_over(self, partition, is_stale);
+        self.writer.lost_srids.take_from(&mut from.writer.lost_srids);
+        self.problems.set("srid", self.writer.lost_srids.problems());
+    }
+
+    /// Whether a cut would have to read the state or the description of a topic's table.
+    pub(super) fn is_unprepared(&self, topic: &Arc<str>) -> bool {
+        self.tables.as_ref().is_some_and(|tables| {
+            let has_plan = self.connection.is_some() && self.writer.plans.has_plan(topic);
+            !tables.is_prepared(topic) || tables.table(topic).is_some() && !has_plan
+        })
+    }
+
+    /// Makes one attempt at work that [`Self::run`] or a cut repeats after a failure. Returns whether it has succeeded.
+    pub(super) fn try_once(&mut self, work: Work<'_>) -> bool {
+        let Err(error) = self.attempt(work) else { return true };
+        tracing::debug!(%error, topic = self.watchdog.topic().as_deref(), "the work is repeated without the pool");
+        self.roll_back();
+        false
     }
 
     /// Gives up a [`Work::Table`], and returns the index of its first unwritten record.
@@ -176,7 +221,7 @@ impl<D: Mirroring> Session<D> {
         if let Some((tables, topic)) = self.tables.as_mut().zip(topic.as_ref()) {
             tables.forget(topic);
         }
-        if class == ErrorClass::Row && topic.clone().is_some_and(|topic| self.order_sensitive.insert(topic)) {
+        if class == ErrorClass::Row && topic.as_ref().is_some_and(|topic| self.order_sensitive.rejected(topic)) {
             return Ok(Some(Blame::Nobody));
         }
         let halt = self.failed(error, was_connected, is_own)?;
@@ -221,6 +266,7 @@ impl<D: Mirroring> Session<D> {
         self.retries = Retries::default();
         self.problems.set("batch", Vec::new());
         self.problems.set("srid", self.writer.lost_srids.problems());
+        self.problems.set("time counts", self.writer.plans.time_counts.problems());
     }
 
     /// Returns `None` if the work is retried at once. `may_be_own` says whether a table can have caused the error.
@@ -305,7 +351,7 @@ impl<D: Mirroring> Session<D> {
                     open
                 } else {
                     writer.connection_lost();
-                    connect(database, dialer, context).await?
+                    connect(database, dialer, context, !matches!(work, Work::Connect)).await?
                 };
             *has_connected = true;
             let result = match (work, tables) {
@@ -325,17 +371,19 @@ impl<D: Mirroring> Session<D> {
                 }
                 (Work::Position(positions, None), _) => positions.clear(database, &mut connection).await,
                 (Work::Slice(slice, positions), Some(tables)) => {
-                    let mut transaction = Transaction {
-                        database,
-                        connection: &mut connection,
-                        writer,
-                        tables,
-                        watchdog,
-                        order_sensitive,
-                    };
-                    Box::pin(transaction.write(slice, positions)).await
+                    let connection = &mut connection;
+                    let mut cut = Transaction { database, connection, writer, tables, watchdog, order_sensitive };
+                    Box::pin(cut.write(slice, positions)).await
                 }
-                (Work::Slice(..), None) => Err(ConnectorError::config("mirror.consistency needs preset=mirror").into()),
+                (Work::Prepare(records), Some(tables)) => {
+                    let connection = &mut connection;
+                    let mut cut = Transaction { database, connection, writer, tables, watchdog, order_sensitive };
+                    Box::pin(cut.prepare(records)).await
+                }
+                (Work::Connect, _) => writer.store(&mut connection, &[]).await,
+                (Work::Slice(..) | Work::Prepare(_), None) => {
+                    Err(ConnectorError::config("mirror.consistency needs preset=mirror").into())
+                }
                 (Work::Put(records, untyped), _) => writer.write(database, &mut connection, records, untyped).await,
                 (Work::Store(consumed), _) => writer.store(&mut connection, consumed).await,
             };
@@ -360,11 +408,14 @@ async fn connect<D: Database>(
     database: &D,
     dialer: &D::Dialer,
     context: &dyn SinkTaskContext,
+    may_retry: bool,
 ) -> DriverResult<D::Connection, D> {
     let (attempts, backoff) = database.settings().attempts;
     for _ in 1..attempts {
         match database.connect(dialer).await {
-            Err(error) if error.classify().is_transient() && D::retries_connect(dialer, &error, context) => {
+            Err(error)
+                if may_retry && error.classify().is_transient() && D::retries_connect(dialer, &error, context) =>
+            {
                 sleep(backoff).await;
             }
             result => return result,

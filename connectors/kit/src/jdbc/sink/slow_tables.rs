@@ -5,10 +5,10 @@
 
 use super::{
     Dialect,
-    mirror::{Mirroring, TableError, TableErrorKind},
+    mirror::{Mirroring, TableError, TableErrorKind, Tables},
     session::{Halt, Session, Work},
 };
-use crate::{jdbc::Backend, problems::Problems};
+use crate::problems::Problems;
 use levada_connector_api::{Config, ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition};
 use std::{
     collections::BTreeMap,
@@ -52,12 +52,9 @@ impl<D: Mirroring> SlowTables<D> {
         Self { dialect, config, context, jobs: BTreeMap::new(), slow_until: BTreeMap::new(), sizes: BTreeMap::new() }
     }
 
-    /// Whether moving a table out of `main` is possible, and would help another. SQLite has only one writer, and without the
-    /// offset table a cancelled write could be repeated.
+    /// Whether moving a table out of `main` is possible, and would help another.
     pub(super) fn has_room(&self, main: &Session<D>) -> bool {
-        self.jobs.len() < MAX_CONNECTIONS
-            && main.database.settings().url.backend != Backend::Sqlite
-            && main.writer.ledger.as_ref().is_some_and(|ledger| ledger.claims.held.len() > 1)
+        self.jobs.len() < MAX_CONNECTIONS && main.can_hand_over()
     }
 
     /// The partitions whose batches are being written.
@@ -88,7 +85,7 @@ impl<D: Mirroring> SlowTables<D> {
     ) -> Result<()> {
         let mut session =
             Session::new(self.dialect, &self.config, Arc::clone(&self.context), Arc::new(Problems::new(drop)))?;
-        hand_over(main, &mut session, &partition, true);
+        main.hand_over(&mut session, &partition, true);
         let (abort, started) = (Arc::clone(&session.watchdog.abort), Instant::now());
         let mut size = self.sizes.remove(&partition).unwrap_or(1);
         let thread = thread::Builder::new().name("slow-table".to_owned()).spawn(move || {
@@ -110,7 +107,8 @@ impl<D: Mirroring> SlowTables<D> {
         for (partition, job) in self.jobs.extract_if(.., |_, job| job.thread.is_finished()) {
             let (mut session, outcome, took, size) =
                 job.thread.join().map_err(|_| ConnectorError::fatal("the write of a slow table has panicked"))?;
-            hand_over(&mut session, main, &partition, outcome.is_err());
+            session.tables.iter_mut().for_each(Tables::end_batch);
+            main.take_back(&mut session, &partition, outcome.is_err());
             self.slow_until.remove(&partition);
             if outcome.is_err() {
                 self.slow_until.insert(partition.clone(), Instant::now() + FAILURE_PROBATION);
@@ -134,17 +132,6 @@ impl<D: Mirroring> SlowTables<D> {
                 self.mark(partition, session.watchdog.timeout);
             }
         }
-    }
-}
-
-/// `is_stale` says whether the outcome of the partition's last transaction is unknown.
-fn hand_over<D: Mirroring>(from: &mut Session<D>, to: &mut Session<D>, partition: &TopicPartition, is_stale: bool) {
-    if let (Some(from), Some(to)) = (&mut from.writer.ledger, &mut to.writer.ledger) {
-        to.claims.held.extend(from.claims.held.remove_entry(partition));
-        to.claims.stale |= is_stale;
-    }
-    if let (Some(from), Some(to)) = (&from.tables, &mut to.tables) {
-        to.take_over(from, &partition.topic);
     }
 }
 
@@ -173,4 +160,17 @@ fn write<D: Mirroring>(session: &mut Session<D>, mut records: &[SinkRecord], siz
         return Err(Box::new((part[session.abandon(part)].clone(), error)));
     }
     Ok(end_offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transactions_grow_even_if_each_scans_the_table_until_they_take_too_long() {
+        let scan = Duration::from_secs(25);
+        assert!((0..5).fold(1, |size, _| next_size(size, size, scan)) > 500);
+        assert_eq!(next_size(500, 3, scan), 500, "a short batch keeps the size");
+        assert_eq!(next_size(500, 400, TRANSACTION_TIME * 2), 400);
+    }
 }

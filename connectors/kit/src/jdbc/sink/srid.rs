@@ -68,6 +68,12 @@ impl LostSrids {
         }
     }
 
+    /// Takes the reports of another session.
+    pub(super) fn take_from(&mut self, other: &mut Self) {
+        let room = MAX_REPORTED.saturating_sub(self.0.len());
+        self.0.extend(std::mem::take(&mut other.0).into_iter().take(room));
+    }
+
     pub(super) fn problems(&self) -> Vec<Diagnostic> {
         self.0.values().cloned().collect()
     }

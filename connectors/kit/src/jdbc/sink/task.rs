@@ -4,8 +4,9 @@ use super::{
     Dialect, Settings,
     cuts::{Cuts, set_flow},
     event::{self, Change},
-    ledger::Ledger,
+    ledger::{Claim, Ledger},
     mirror::{Indexer, Mirroring, Positions, Stops, TableError, Tables},
+    pool::{Job, MIN_TABLES, Pool},
     session::{Halt, Session, Work},
     slow_tables::SlowTables,
     typing::Typings,
@@ -17,7 +18,7 @@ use levada_connector_api::{
 use levada_connector_cdc::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
 use std::{
     cell::Cell,
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -44,6 +45,8 @@ pub(super) fn start<D: Mirroring>(
         stops: Stops::default(),
         checked_at: Instant::now(),
         slow: SlowTables::new(dialect, config.clone(), Arc::clone(&context)),
+        pool: Pool::new(dialect, config.clone(), Arc::clone(&context), Arc::clone(&problems)),
+        revoked: Vec::new(),
         cuts: cut_topic_of_sink(config)
             .map(|topic| Cuts::new(topic, config, Arc::clone(&context), Arc::clone(&problems))),
         positions: Positions::new(session.database.settings(), context.connector())?,
@@ -59,6 +62,10 @@ fn may_take_long(settings: &Settings, records: &[SinkRecord]) -> bool {
     keyless.any(|record| is_announcement(record) || matches!(event::change(record, settings), Ok(Change::Truncate)))
 }
 
+fn partition_of(record: &SinkRecord) -> TopicPartition {
+    TopicPartition { topic: Arc::clone(record.original_topic()), partition: record.partition }
+}
+
 struct Task<D: Mirroring> {
     session: Session<D>,
     typings: Option<Typings>,
@@ -66,6 +73,9 @@ struct Task<D: Mirroring> {
     /// When the target's offsets were last checked.
     checked_at: Instant,
     slow: SlowTables<D>,
+    pool: Pool<D>,
+    /// The mirrored partitions that the current rebalance has revoked, each with its last claim.
+    revoked: Vec<(TopicPartition, Option<Claim>)>,
     /// Set under `mirror.consistency=transaction`.
     cuts: Option<Cuts>,
     positions: Positions,
@@ -97,6 +107,12 @@ impl<D: Mirroring> SinkTask for Task<D> {
         }
         // Claimed now, so that reading begins at the stored offsets.
         self.session.open(Work::Open)?;
+        // Each new topic revokes all partitions. Their tables are only read again if another task may have changed them.
+        for (partition, before) in std::mem::take(&mut self.revoked) {
+            if !self.claim(&partition).zip(before).is_some_and(|(claim, before)| claim.continues(before)) {
+                self.session.tables.iter_mut().for_each(|tables| tables.forget(&partition.topic));
+            }
+        }
         let stored = Cell::default();
         if self.session.tables.is_some() {
             self.session.open(Work::Position(&self.positions, self.cuts.as_ref().map(|_| &stored)))?;
@@ -134,6 +150,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
 
     /// Everything that `put` has accepted is already committed, unless its table was set aside or it waits for a cut.
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
+        self.pool.close_if_idle();
         if self.cuts.as_ref().is_some_and(Cuts::is_left_open) {
             self.roll_back();
             self.cuts.iter_mut().try_for_each(Cuts::flush)?;
@@ -176,13 +193,18 @@ impl<D: Mirroring> SinkTask for Task<D> {
         self.roll_back();
         self.cuts.iter_mut().for_each(|cuts| cuts.is_assigned = false);
         self.slow.abort(|partition| partitions.contains(partition));
+        for partition in
+            partitions.iter().filter(|partition| self.session.tables.is_some() && self.stops.owned.contains(*partition))
+        {
+            let claim = self.claim(partition);
+            self.revoked.push((partition.clone(), claim));
+        }
         if let Some(ledger) = &mut self.session.writer.ledger {
             ledger.claims.closed(partitions);
         }
         if let Some(tables) = &mut self.session.tables {
             tables.end_batch();
             for partition in partitions {
-                tables.forget(&partition.topic);
                 self.stops.clear(partition);
                 self.stops.owned.remove(partition);
             }
@@ -202,11 +224,16 @@ impl<D: Mirroring> SinkTask for Task<D> {
 
     fn stop(&mut self) {
         self.slow.abort(|_| true);
+        self.pool.shrink_to(0);
         self.session.close();
     }
 }
 
 impl<D: Mirroring> Task<D> {
+    fn claim(&self, partition: &TopicPartition) -> Option<Claim> {
+        self.session.writer.ledger.as_ref()?.claims.held.get(partition).copied()
+    }
+
     /// Passes records to the schedule, and carries out its actions.
     fn put_cuts(&mut self, records: &[SinkRecord]) -> Result<()> {
         let is_due = |cuts: &&mut Cuts| cuts.is_assigned && (!records.is_empty() || cuts.retry_at <= Instant::now());
@@ -214,6 +241,7 @@ impl<D: Mirroring> Task<D> {
         if cuts.receive(records) {
             self.roll_back();
         }
+        self.session.tables.iter_mut().filter(|_| !records.is_empty()).for_each(Tables::hand_over_gaps);
         let result = self.follow_schedule().and_then(|()| self.end_put());
         if let Some(cuts) = &mut self.cuts {
             if result.is_err() {
@@ -230,20 +258,74 @@ impl<D: Mirroring> Task<D> {
             match self.cuts.as_mut().and_then(|cuts| cuts.schedule.next_action(&obstacles)) {
                 None => break,
                 Some(Action::Together(slice)) => self.put_slice(slice)?,
-                Some(Action::Alone(topic, records)) => {
-                    let written = self.put_table(&records);
-                    if let Some(first) = records.first().filter(|_| written.is_err()) {
-                        self.continue_at(&TopicPartition { topic, partition: 0 }, first.offset, false)?;
-                    }
-                    self.session.tables.iter_mut().for_each(Tables::end_batch);
-                    written?;
-                }
+                Some(Action::Alone(_, records)) => self.put_alone(records)?,
             }
         }
         Ok(())
     }
 
+    /// Writes `first`, and the records of all other tables that are due outside a cut.
+    fn put_alone(&mut self, first: Vec<SinkRecord>) -> Result<()> {
+        let mut batches = vec![first];
+        batches.extend(std::iter::from_fn(|| Some(self.cuts.as_mut()?.schedule.next_alone()?.1)));
+        let mut result = Ok(());
+        for records in self.write_in_pool(batches.iter().map(Vec::as_slice).collect()) {
+            let is_cancelled = self.context.cancelled();
+            if result.is_ok() && !is_cancelled {
+                result = self.put_table(records);
+            }
+            if let Some(first) = self.session.remaining(records).first().filter(|_| result.is_err() || is_cancelled) {
+                self.continue_at(&partition_of(first), first.offset, false)?;
+            }
+        }
+        self.session.tables.iter_mut().for_each(Tables::end_batch);
+        result
+    }
+
+    /// Has the pool write what it can. Returns the batches in the order in which [`Self::put_table`] completes them.
+    fn write_in_pool<'r>(&mut self, mut batches: Vec<&'r [SinkRecord]>) -> Vec<&'r [SinkRecord]> {
+        let slow = self.run_in_pool(&batches, Work::Table);
+        // The main session hands these over before it would have to wait for their rollbacks.
+        batches.sort_by_key(|records| !records.first().is_some_and(|first| slow.contains(&partition_of(first))));
+        batches
+    }
+
+    /// Passes the first batch of each table that is neither stopped nor slow to the pool. Returns the tables that prove slow.
+    fn run_in_pool<'r>(
+        &mut self,
+        batches: &[&'r [SinkRecord]],
+        work: fn(&'r [SinkRecord]) -> Work<'r>,
+    ) -> Vec<TopicPartition> {
+        if batches.len() < MIN_TABLES {
+            return Vec::new();
+        }
+        let mut skipped: HashSet<_> =
+            self.stops.partitions().chain(self.slow.recent()).chain(self.slow.writing()).cloned().collect();
+        let job = |records: &'r [SinkRecord]| {
+            let partition = partition_of(self.session.remaining(records).first()?);
+            let may_interrupt =
+                self.slow.has_room(&self.session) && !may_take_long(self.session.database.settings(), records);
+            (partition.partition == 0 && skipped.insert(partition.clone())).then_some(Job {
+                partition,
+                records,
+                work,
+                may_interrupt,
+            })
+        };
+        let jobs = batches.iter().copied().filter_map(job).collect();
+        let slow = self.pool.run(&mut self.session, jobs);
+        for partition in &slow {
+            self.slow.mark(partition.clone(), self.session.watchdog.timeout);
+        }
+        slow
+    }
+
     fn put_slice(&mut self, mut slice: Slice<SinkRecord>) -> Result<()> {
+        if slice.is_first && slice.records.len() >= MIN_TABLES {
+            let unprepared = slice.records.iter().filter(|(topic, _)| self.session.is_unprepared(topic));
+            let batches: Vec<_> = unprepared.map(|(_, records)| records.as_slice()).collect();
+            self.run_in_pool(&batches, Work::Prepare);
+        }
         let Some(cuts) = &mut self.cuts else { return Ok(()) };
         for (topic, records) in &mut slice.records {
             cuts.keep_unchanged_values(topic, records);
@@ -292,7 +374,9 @@ impl<D: Mirroring> Task<D> {
     fn put_tables(&mut self, records: &[SinkRecord]) -> Result<()> {
         let is_same =
             |a: &SinkRecord, b: &SinkRecord| (a.original_topic(), a.partition) == (b.original_topic(), b.partition);
-        records.chunk_by(is_same).try_for_each(|records| self.put_table(records))?;
+        for records in self.write_in_pool(records.chunk_by(is_same).collect()) {
+            self.put_table(records)?;
+        }
         self.end_put()
     }
 
@@ -300,7 +384,7 @@ impl<D: Mirroring> Task<D> {
     fn put_table(&mut self, records: &[SinkRecord]) -> Result<()> {
         let records = self.session.remaining(records);
         let Some(first) = records.first() else { return Ok(()) };
-        let partition = TopicPartition { topic: Arc::clone(first.original_topic()), partition: first.partition };
+        let partition = partition_of(first);
         if self.stops.waiting(&partition).is_none() && !self.slow.is_writing(&partition) {
             let has_room = self.slow.has_room(&self.session);
             self.session.watchdog.may_interrupt = has_room && !may_take_long(self.session.database.settings(), records);

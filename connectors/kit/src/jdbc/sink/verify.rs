@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     debezium::mirror::{Reload, announced_schema},
-    jdbc::runtime::runtime,
+    jdbc::{recent::RecentSession, runtime::runtime},
     problems::Problems,
 };
 use levada_connector_api::{
@@ -56,6 +56,9 @@ pub struct Scan<'a, T> {
 
 /// How a driver reads values back.
 pub trait Verify: Preview + Mirroring {
+    /// The read-only session of scans.
+    type Reader: Send;
+
     /// The form of a column's values.
     fn kind(&self, table: &Self::Table, column: usize) -> Kind;
 
@@ -72,9 +75,15 @@ pub trait Verify: Preview + Mirroring {
     /// Runs a query that returns one row of `width` values.
     async fn evaluate(connection: &mut Self::Connection, sql: String, width: usize) -> DriverResult<Row, Self>;
 
-    /// Passes each row to `each`, in a read-only session.
+    /// Opens a session for scans.
+    async fn open_reader(&self) -> DriverResult<Self::Reader, Self>;
+
+    /// Closes such a session.
+    async fn close_reader(reader: Self::Reader);
+
+    /// Passes each row to `each`.
     async fn scan(
-        &self,
+        reader: &mut Self::Reader,
         scan: Scan<'_, Self::Table>,
         each: &mut dyn FnMut(&Row) -> Result<()>,
     ) -> DriverResult<(), Self>;
@@ -90,7 +99,8 @@ pub(super) fn open<D: Verify>(dialect: Dialect, config: &Config) -> Result<Box<d
     let convert = |error: D::Error| error.into_connector_error(dialect.key_names());
     let database = D::new(dialect, config).map_err(convert)?;
     let projector = Projector {
-        connection: None,
+        connection: RecentSession::default(),
+        reader: RecentSession::default(),
         dialer: database.dialer(Arc::new(Problems::new(drop))).map_err(convert)?,
         placeholder: Placeholder::new(&database.settings().placeholder),
         plans: PlanCache::new(),
@@ -129,7 +139,8 @@ type Described<T> = (TableName, Option<Arc<T>>);
 struct Projector<D: Verify> {
     database: D,
     dialer: D::Dialer,
-    connection: Option<D::Connection>,
+    connection: RecentSession<D::Connection>,
+    reader: RecentSession<D::Reader>,
     placeholder: Placeholder,
     plans: PlanCache<Arc<Mapping<D>>>,
     /// The tables by the names in layouts, each with its description if it exists.
@@ -192,7 +203,7 @@ fn is_about_row(error: &impl SinkError) -> bool {
 impl<D: Verify> Projector<D> {
     /// Takes the connection, which the caller puts back unless it fails.
     async fn connection(&mut self) -> DriverResult<D::Connection, D> {
-        match self.connection.take().filter(|connection| !D::is_closed(connection)) {
+        match self.connection.reuse(D::close).await.filter(|connection| !D::is_closed(connection)) {
             Some(connection) => Ok(connection),
             None => self.database.connect_to_read(&self.dialer).await,
         }
@@ -241,7 +252,7 @@ impl<D: Verify> Projector<D> {
             Err(error) if !is_about_row(&error) => return Err(error),
             values => values,
         };
-        self.connection = Some(connection);
+        self.connection.keep(connection);
         if values.is_err() && cells.len() > 1 {
             return Ok(false);
         }
@@ -371,7 +382,7 @@ impl<D: Verify> Projector<D> {
                 self.sources.extend(source.map(|source| (label.clone(), source)));
             }
         }
-        let connection = &*self.connection.insert(connection);
+        let connection = &*self.connection.keep(connection);
         let table = match self.tables.get(&label) {
             Some((_, Some(table))) => Arc::clone(table),
             _ => Arc::new(self.database.new_table(&name, &fields)?.0),
@@ -397,7 +408,7 @@ impl<D: Verify> Projector<D> {
             (Some(_), _) => vec![CatalogFinding::MissingTable],
             (None, _) => Vec::new(),
         };
-        self.connection = Some(connection);
+        self.connection.keep(connection);
         Ok(findings)
     }
 
@@ -413,15 +424,16 @@ impl<D: Verify> Projector<D> {
             let names = table.names();
             let columns: Vec<_> = layout.columns.iter().map(|column| names.find(&column.name).ok()).collect();
             let keys = columns.iter().take(layout.key_columns).flatten().copied().collect();
-            self.database.scan(Scan { table: &**table, columns, keys, page_rows }, each).await?;
-        }
-        // The server may have closed a connection that was idle during the scans.
-        if let Some(idle) = self.connection.take() {
-            D::close(idle).await;
+            let mut reader = match self.reader.reuse(D::close_reader).await {
+                Some(reader) => reader,
+                None => self.database.open_reader().await?,
+            };
+            D::scan(&mut reader, Scan { table: &**table, columns, keys, page_rows }, each).await?;
+            self.reader.keep(reader);
         }
         let mut connection = self.connection().await?;
         let current = self.database.load_table(&mut connection, &name).await?;
-        self.connection = Some(connection);
+        self.connection.keep(connection);
         if current.as_ref().map(TableDescription::version) != known.as_ref().map(|table| table.version()) {
             return Err(ConnectorError::fatal("the target table was created or altered during the run").into());
         }

@@ -64,7 +64,9 @@ impl<'a> Change<'a> {
         let incomplete = match self {
             Self::Insert(cells) => {
                 let row = table.decode(cells, owner, None)?;
-                let incomplete = capture.incomplete.check(table, cells, None, &row, false);
+                // A key change that makes a row pass the publication's filter arrives as an insert without unchanged values.
+                let has_new_key = !row.unavailable().is_empty();
+                let incomplete = capture.incomplete.check(table, cells, None, &row, has_new_key);
                 emitter.insert(table, row, moment, batch);
                 incomplete
             }

@@ -77,6 +77,20 @@ impl PendingCommits {
         self.inherited.retain(|xid| !snapshot.sees(*xid));
     }
 
+    /// Takes the `count` of the inherited transactions that cannot have committed before this stream began, and returns whether
+    /// that is all of them. Then no earlier stream has delivered any.
+    pub(crate) fn forget_uncommitted(&mut self, count: usize) -> bool {
+        if count == self.inherited.len() {
+            self.inherited.clear();
+        }
+        self.inherited.is_empty()
+    }
+
+    /// Whether every later snapshot sees all commits that consumers may have seen.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.streamed.is_empty() && self.inherited.is_empty()
+    }
+
     /// Whether this stream has delivered a commit that the last snapshot did not see.
     pub(crate) fn any_streamed(&self) -> bool {
         !self.streamed.is_empty()

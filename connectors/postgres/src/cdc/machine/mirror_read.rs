@@ -21,13 +21,15 @@ use crate::{
 use levada_connector_api::{Bytes, packed::PolledRecord};
 use levada_connector_capture::progress::{Copying, TableProgress};
 use levada_connector_cdc::{
-    mirror::{Phase, Reload, SeenTable, TableCopy},
+    mirror::{DistinctRows, Phase, Reload, SeenTable, TableCopy},
     reader::{Backlog, Block, Effect, PartId},
 };
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
 };
+
+const PAGE_BYTES: u64 = 8192;
 
 /// A table while it is read.
 #[derive(Debug)]
@@ -39,6 +41,8 @@ struct MirrorRead {
     last_part: Option<PartId>,
     /// The changes of a table without a key that follow its rows.
     backlog: Backlog<(), Vec<PolledRecord>>,
+    /// Set while sinks rely on distinct keys, with the table's files. A rewrite makes the read begin again.
+    distinct: Option<(DistinctRows, Vec<u64>)>,
 }
 
 /// The running reads.
@@ -145,7 +149,18 @@ impl MirrorReads {
         if is_first {
             self.remove(capture, parts, oid);
         }
-        if !self.by_oid.contains_key(&oid) {
+        let files: Vec<_> = seen.identity.files.values().copied().collect();
+        if let Some(read) = self.by_oid.get_mut(&oid) {
+            if read.distinct.take_if(|(rows, first)| rows.has_expired() || *first != files).is_some() {
+                capture.output.emitter.announce(&table, None, &mut capture.output.batch);
+            }
+        } else {
+            // Whole transactions imply that each row is delivered once.
+            let is_new = before.phase == Phase::Unread
+                && before.end_of_read().is_none()
+                && capture.config.preset.marks_boundaries();
+            let pages = opened.info.pages.max(heaps.iter().map(|heap| heap.pages).sum());
+            let distinct = DistinctRows::for_table(pages * PAGE_BYTES).zip(is_new.then_some(files));
             let first = before.read.as_ref().filter(|_| !is_first).unwrap_or(&opened.point);
             let xmin = first.snapshot.split(':').next().and_then(|xmin| xmin.parse().ok());
             let division = Division::new(before.read_progress(), xmin.unwrap_or(0));
@@ -153,7 +168,7 @@ impl MirrorReads {
             planner.copies.advance_read(&before, &opened.point, division.progress());
             output.emitter.set_time(time.0);
             if before.phase == Phase::Unread || before.progress.is_some() {
-                output.emitter.announce(&table, None, &mut output.batch);
+                output.emitter.announce_with(&table, distinct.is_some().then(DistinctRows::header), &mut output.batch);
             }
             if is_first && before.end_of_read().is_some() {
                 output.emitter.announce(&table, Some(Reload::Begin), &mut output.batch);
@@ -167,7 +182,7 @@ impl MirrorReads {
             self.add(
                 capture,
                 oid,
-                MirrorRead { before, division, progress, last_part: None, backlog: Backlog::exact() },
+                MirrorRead { before, division, progress, last_part: None, backlog: Backlog::exact(), distinct },
             );
         }
         self.undoable = (is_first && !counts_deletes).then_some(oid);
@@ -222,10 +237,16 @@ impl MirrorReads {
         }
         let Some(read) = self.by_oid.get_mut(&oid) else { return Ok(()) };
         read.progress.rows.fetch_add(block.rows.len() as u64, Ordering::Relaxed);
+        if let Some((rows, _)) = &mut read.distinct {
+            rows.count(block.rows.iter().map(Bytes::len));
+        }
         let (Some(bytes), Capture { planner, output, .. }) = (block.end, &mut *capture) else { return Ok(()) };
         if !read.division.finish(&block.part, bytes) {
             planner.copies.advance_read(&read.before, &plan.point, read.division.progress());
             return Ok(());
+        }
+        if read.distinct.is_some() {
+            output.emitter.announce(table, None, &mut output.batch);
         }
         if let Some(end) = read.before.end_of_read() {
             output.emitter.announce(table, Some(end), &mut output.batch);
@@ -270,7 +291,10 @@ impl MirrorReads {
     /// Called when a part was lost by no fault of its table.
     pub(super) fn interrupted(&mut self, capture: &mut Capture, parts: &mut Parts, oid: u32) {
         match self.by_oid.get_mut(&oid) {
-            Some(read) if !read.before.layout.key.is_empty() => read.division.shrink(),
+            Some(read) if !read.before.layout.key.is_empty() => {
+                read.division.shrink();
+                read.distinct.iter_mut().for_each(|(rows, _)| rows.expire());
+            }
             _ => self.stop(capture, parts, oid),
         }
     }

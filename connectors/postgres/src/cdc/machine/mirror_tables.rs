@@ -39,10 +39,28 @@ impl Planner {
     /// A table in the terms of the copies, and whether its replica identity lets a sink find its rows.
     pub(crate) fn see(&self, table: TableIdentity) -> (SeenTable, bool) {
         let TableIdentity {
-            oid, schema, name, files, columns, restriction, entry, publication_version, mirror, ..
+            oid,
+            schema,
+            name,
+            files,
+            columns,
+            restriction,
+            entry,
+            indirect_entries,
+            publication_version,
+            mirror,
+            ..
         } = table;
         let (mut identity, mut layout) = (
-            cdc::Table { id: oid, files, restriction, entry, publication_version, ..cdc::Table::default() },
+            cdc::Table {
+                id: oid,
+                files,
+                restriction,
+                entry,
+                indirect_entries,
+                publication_version,
+                ..cdc::Table::default()
+            },
             Layout::default(),
         );
         let (mut is_identified, mut indexes) = (false, None);
@@ -80,10 +98,10 @@ impl Planner {
                 type_id,
                 // With another scale, the same stored values are other amounts.
                 type_modifier: declared.as_ref().and_then(|declared| declared.scale).map_or(type_modifier, i32::from),
-                labels: column.labels.unwrap_or_default(),
                 has_default: column.has_default,
                 is_filled: column.is_filled || column.is_unsent,
                 mask: self.filters().mask_fingerprint(&schema, &name, &column.name),
+                ..column.labels.unwrap_or_default().into_column(is_intact)
             }));
             let (is_required, is_unsent) = (column.is_required, column.is_unsent);
             layout.columns.push(LayoutColumn {
@@ -104,6 +122,13 @@ impl Planner {
     pub(crate) fn mirrored_query(&self, seen: &SeenTable) -> Table {
         let (new, known) = (TableCopy::new(seen), self.copies.fed_by(seen.identity.id));
         self.builder.mirrored(known.unwrap_or(&new), &seen.layout, RowSource::Query, &self.types)
+    }
+
+    /// The name and the columns that a query of a table has, unless it was altered since its copy last changed.
+    pub(crate) fn expected_query(&self, oid: u32) -> Option<(TableId, Vec<String>)> {
+        let copy = self.copies.fed_by(oid.into())?;
+        let table = self.builder.mirrored(copy, &copy.layout, RowSource::Query, &self.types);
+        Some((TableId { schema: copy.schema.clone(), name: copy.name.clone() }, table.column_names().to_vec()))
     }
 
     /// The plan of a table in its copy's layout, and whether that gave the copy a new version.

@@ -35,6 +35,7 @@ mod feedback;
 mod frame_copier;
 mod full_read;
 mod gap;
+mod grouping;
 mod handover;
 mod incomplete;
 mod joins;

@@ -18,7 +18,7 @@ pub(crate) const BATCH_BYTES: usize = 256 << 10;
 pub(crate) const ROW_OVERHEAD: usize = 1024;
 
 /// Records for the task, and the offset after them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Delivery {
     /// Records in order.
     pub records: Vec<PolledRecord>,

@@ -102,7 +102,7 @@ impl Reads {
     }
 
     /// Does what is due between two transactions, apart from sending rows.
-    pub(super) fn work(&mut self, capture: &mut Capture, now: Now) -> Vec<Command> {
+    pub(super) fn work(&mut self, capture: &mut Capture, commits: &PendingCommits, now: Now) -> Vec<Command> {
         self.mirrored.drop_abandoned(capture, &mut self.parts);
         self.mirrored.drop_stuck(capture, &mut self.parts);
         self.commit_wait.expire(capture, now);
@@ -119,7 +119,12 @@ impl Reads {
         let next = self.next_purpose(capture, now);
         if let Some(purpose) = next.filter(|_| self.due.part <= now.elapsed) {
             (self.attempt, self.was_incremental) = (Some(Attempt::Part(purpose)), purpose == Purpose::Incremental);
-            commands.push(Command::Query(Query::Snapshot));
+            if commits.is_empty() {
+                self.commit_wait.end(capture);
+                commands.extend(self.open(capture, purpose));
+            } else {
+                commands.push(Command::Query(Query::Snapshot));
+            }
         }
         let times = [
             next.map(|_| self.due.part),
@@ -179,24 +184,30 @@ impl Reads {
             return Vec::new();
         }
         self.commit_wait.end(capture);
-        let request = match attempt {
+        match attempt {
             Attempt::Blocking => {
                 // These rows would follow newer ones.
                 self.parts.cancel(|_| true);
                 capture.ledger.tables.defer(Obstacle::BlockingSnapshot);
                 let mut commands = self.cancellations();
                 commands.extend([Command::Deliver, Command::Query(Query::ReadWhole(moment))]);
-                return commands;
+                commands
             }
-            Attempt::Part(Purpose::Copy(oid)) => capture
+            Attempt::Part(purpose) => self.open(capture, purpose),
+        }
+    }
+
+    fn open(&mut self, capture: &Capture, purpose: Purpose) -> Vec<Command> {
+        let request = match purpose {
+            Purpose::Copy(oid) => capture
                 .planner
                 .copies
                 .fed_by(oid.into())
                 .map(|copy| PartRequest::Mirrored { oid, awaits_writers: copy.read.is_none() }),
-            Attempt::Part(purpose) => self.chunks.request(&capture.ledger.tables, purpose),
+            _ => self.chunks.request(&capture.ledger.tables, purpose),
         };
+        self.attempt = request.is_some().then_some(Attempt::Part(purpose));
         let Some(request) = request else { return Vec::new() };
-        self.attempt = Some(attempt);
         vec![Command::Deliver, Command::Part(PartCommand::Open(request))]
     }
 

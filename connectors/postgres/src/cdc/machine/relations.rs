@@ -27,6 +27,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// Time between two snapshots of step 2.
 const RETRY: Duration = Duration::from_millis(5);
+/// How long a snapshot serves further lookups. Transaction ids wrap around.
+const SNAPSHOT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The message of a row that waits for its table's labels, or for the numbers of a mirrored table's columns.
 #[derive(Debug)]
@@ -56,6 +58,8 @@ pub(super) struct Relations {
     /// What the plans of the captured tables were built from.
     sources: HashMap<u32, (Relation, Option<TableInfo>)>,
     lookup: Option<Lookup>,
+    /// The last snapshot of step 2, and its time. It also sees the rest of a backlog.
+    snapshot: Option<(DatabaseSnapshot, Duration)>,
 }
 
 impl Relations {
@@ -102,9 +106,22 @@ impl Relations {
     }
 
     /// Looks up a mirrored table for a row of transaction `xid`. The response goes to [`Self::take_waiting`].
-    pub(super) fn identify(&mut self, relation: Relation, xid: Option<u32>, row: WaitingRow) -> Command {
+    pub(super) fn identify(
+        &mut self,
+        relation: Relation,
+        xid: Option<u32>,
+        row: WaitingRow,
+        commits: &PendingCommits,
+        now: Now,
+    ) -> Command {
+        let is_visible = self.snapshot.as_ref().zip(xid).is_some_and(|((snapshot, at), xid)| {
+            now.elapsed < *at + SNAPSHOT_LIFETIME
+                && snapshot.sees(xid)
+                && commits.streamed().iter().all(|xid| snapshot.sees(*xid))
+        });
+        let query = if is_visible { Query::Mirror(MirrorQuery::Identify(relation.clone())) } else { Query::Snapshot };
         self.lookup = Some(Lookup { relation, xid, since: None, row: Some(row) });
-        Command::Query(Query::Snapshot)
+        Command::Query(query)
     }
 
     /// Ends the lookup of a mirrored table, and returns its OID and the row that waited.
@@ -155,6 +172,7 @@ impl Relations {
                 LONG_WAIT.as_secs()
             ));
         }
+        self.snapshot = Some((snapshot.clone(), now.elapsed));
         let (relation, is_mirror) = (lookup.relation.clone(), capture.config.preset.is_mirror());
         vec![Command::Query(if is_mirror {
             Query::Mirror(MirrorQuery::Identify(relation))

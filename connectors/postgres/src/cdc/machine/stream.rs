@@ -13,6 +13,7 @@ use super::{
     command::{Channel, Command, MirrorResponse, Query, Response},
     commits::PendingCommits,
     frame_copier::FrameCopier,
+    grouping::Grouping,
     joins::Joins,
     mirror::Mirror,
     mirror_routes::Route,
@@ -23,7 +24,7 @@ use super::{
     reads::{self, Reads},
     relations::{Relations, WaitingRow},
     signals::Signals,
-    tables::IncrementalProgress,
+    tables::{IncrementalProgress, Method},
     throttle::ReadThrottle,
     timers::Timers,
     transactions::{Transaction, Transactions},
@@ -128,9 +129,10 @@ impl Stream {
         mut capture: Capture,
         commits: PendingCommits,
         log_end: Lsn,
-        throttle: ReadThrottle,
+        mut throttle: ReadThrottle,
         now: Now,
     ) -> Self {
+        throttle.grouping = Grouping::new(capture.config.preset.commit_interval());
         let resume = capture.ledger.resume();
         let transactions = Transactions::new(&capture.ledger.log, resume.sent, log_end.0);
         capture.output.emitter.resume_transaction(capture.ledger.begin_stream());
@@ -168,6 +170,7 @@ impl Stream {
         let (lsn, message) = match frame {
             Frame::Data { start, sent, message } => {
                 self.throttle.sent(sent);
+                self.throttle.grouping.received(message.len());
                 (start, self.copier.detach(message))
             }
             Frame::Keepalive { end, reply } => {
@@ -212,7 +215,7 @@ impl Stream {
 
     /// Handles the message at `lsn`, which was parsed from `owner`.
     fn message(&mut self, lsn: u64, owner: &Bytes, message: Message<'_>, now: Now) -> Result<()> {
-        if self.waits_for_numbers(lsn, owner, &message) {
+        if self.waits_for_numbers(lsn, owner, &message, now) {
             return Ok(());
         }
         let (capture, time) = (&mut self.capture, now.wall);
@@ -269,7 +272,7 @@ impl Stream {
     }
 
     /// Looks up a mirrored table that a message changes, if its columns are not numbered yet. The message is then handled again.
-    fn waits_for_numbers(&mut self, lsn: u64, owner: &Bytes, message: &Message<'_>) -> bool {
+    fn waits_for_numbers(&mut self, lsn: u64, owner: &Bytes, message: &Message<'_>, now: Now) -> bool {
         let Some(mirror) = self.mirror.as_mut().filter(|_| !self.transactions.is_next_sent(lsn)) else { return false };
         let (oids, rows) = match message {
             Message::Insert(oid, row) | Message::Delete(oid, row) => (std::slice::from_ref(oid), [Some(*row), None]),
@@ -286,7 +289,8 @@ impl Stream {
             };
             if let Some(relation) = unknown {
                 let row = WaitingRow { lsn, message: owner.clone() };
-                self.commands.push_back(self.relations.identify(relation, open.map(|open| open.xid), row));
+                let xid = open.map(|open| open.xid);
+                self.commands.push_back(self.relations.identify(relation, xid, row, &self.commits, now));
                 return true;
             }
         }
@@ -533,6 +537,9 @@ impl Stream {
                 continue;
             }
             let Some((chore, rest)) = self.chores.split_first() else {
+                if self.is_in_transaction() || self.reads.parts.parts().next().is_some() {
+                    self.throttle.grouping.resume();
+                }
                 if std::mem::take(&mut self.has_read) {
                     self.round_at = now.elapsed + now.elapsed.saturating_sub(self.round_at).min(MAX_STREAM_TURN);
                 }
@@ -607,7 +614,7 @@ impl Stream {
             Chore::Joins if between => {
                 self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, now)));
             }
-            Chore::Reads if between => self.commands.extend(self.reads.work(&mut self.capture, now)),
+            Chore::Reads if between => self.commands.extend(self.reads.work(&mut self.capture, &self.commits, now)),
             _ => {}
         }
     }
@@ -631,7 +638,7 @@ impl Stream {
                 }
             }
             Response::Uncommitted(count) => {
-                self.reads.snapshot_evaluated(capture, count == self.commits.inherited().0.len(), moment, now)
+                self.reads.snapshot_evaluated(capture, self.commits.forget_uncommitted(count), moment, now)
             }
             Response::Opened(opening) => {
                 self.has_read = true;
@@ -751,6 +758,7 @@ impl Stream {
             reached: Some(self.delivered_commit),
             cascaded: Vec::new(),
             incomplete: self.capture.incomplete.skipping_tables(),
+            resending: ledger.tables.waiting(Method::InChunks).map(|request| request.table.clone()).collect(),
         });
         self.capture
             .take_delivery(Some(position))

@@ -5,6 +5,7 @@
 //! While the buffer is full, the call is cheap and the changes are delivered together later. So the reader drains the
 //! socket and then pauses. A reader that is slower than the server never drains the socket, and so never pauses.
 
+use super::grouping::Grouping;
 use std::time::Duration;
 
 /// The delay between commit and send, in microseconds, above which the server has a backlog.
@@ -22,6 +23,8 @@ const OFF_FOR: Duration = Duration::from_secs(1);
 /// Decides when the stream is read next. Times are those of `Now::elapsed`.
 #[derive(Debug)]
 pub(crate) struct ReadThrottle {
+    /// The pauses while there is no backlog.
+    pub grouping: Grouping,
     /// Whether the server is on this machine.
     is_local: bool,
     on: bool,
@@ -37,7 +40,15 @@ pub(crate) struct ReadThrottle {
 impl ReadThrottle {
     /// A throttle that is off, and stays off unless the server `is_local`.
     pub(crate) fn new(is_local: bool) -> Self {
-        Self { is_local, on: false, sent: 0, paused: false, next: Duration::ZERO, off_until: Duration::ZERO }
+        Self {
+            grouping: Grouping::default(),
+            is_local,
+            on: false,
+            sent: 0,
+            paused: false,
+            next: Duration::ZERO,
+            off_until: Duration::ZERO,
+        }
     }
 
     /// Records the send time of a message, in microseconds on the server's clock.

@@ -1,8 +1,11 @@
 //! The reader's SQL session, and its queries about tables, types and transactions.
 
-use super::writers::Writers;
+use super::{
+    identity_cache::{IdentityCache, Refresh},
+    writers::Writers,
+};
 use crate::{
-    catalog::{self, Publication, Slot, TableId, TableIdentity, TableInfo},
+    catalog::{self, Publication, Revision, Slot, TableId, TableIdentity, TableInfo},
     cdc::machine::{DatabaseSnapshot, PendingCommits, Planner, Reload},
     config::{GuardrailAction, SourceConfig, identity, server_options, whole_transactions},
     datatype::is_money,
@@ -16,7 +19,10 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::ErrorKind;
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// The first server version that streams uncommitted transactions in parts.
@@ -40,6 +46,10 @@ pub(crate) struct Database<'a> {
     pub publication: Publication,
     /// The transactions that the first reads of a mirror wait for.
     pub writers: Writers,
+    /// The OIDs of the mirrored tables whose parts are not opened in one round trip.
+    pub(super) opened_stepwise: HashSet<u32>,
+    /// The tables of a mirror's last scan.
+    pub identity_cache: IdentityCache,
     /// When a lock last kept the values of a mirrored table from being read, by its OID.
     pub(super) locked_at: HashMap<u32, Instant>,
     /// The server of all sessions.
@@ -62,6 +72,8 @@ impl<'a> Database<'a> {
             slot,
             publication,
             writers: Writers::default(),
+            opened_stepwise: HashSet::new(),
+            identity_cache: IdentityCache::default(),
             locked_at: HashMap::new(),
             transcoder: None,
             server,
@@ -147,13 +159,13 @@ impl<'a> Database<'a> {
     /// The tables as the session `sql` sees them, each with the part that is published. Waits for locked tables.
     pub(crate) async fn tables_to_read(&self, sql: &Sql, oids: &[u32]) -> Result<Vec<TableInfo>> {
         // The snapshot's transaction may be older than the publication, so the publication is read in the main session.
-        self.publication.restrict(&self.sql, self.version, catalog::table_infos(sql, oids).await?).await
+        Box::pin(self.publication.restrict(&self.sql, self.version, oids, catalog::table_infos(sql, oids))).await
     }
 
     /// The plan by which a snapshot reads a table.
     pub(crate) async fn plan(&self, info: &TableInfo, planner: &mut Planner) -> Result<Table> {
         if self.config.preset.is_mirror()
-            && let Some(table) = self.identify(&self.sql, info.oid, planner).await?
+            && let Some(table) = self.identify(&[info.oid], planner).await?.pop()
         {
             return Ok(planner.mirrored_query(&planner.see(table).0));
         }
@@ -165,20 +177,55 @@ impl<'a> Database<'a> {
 
     /// The catalog's view and the plan of each of these tables that still exists.
     pub(crate) async fn plan_all(&self, oids: &[u32], planner: &mut Planner) -> Result<Vec<(TableInfo, Table)>> {
-        let mut tables = Vec::new();
-        for info in self.tables_to_read(&self.sql, oids).await? {
-            let table = self.plan(&info, planner).await?;
+        let (infos, mut tables) = (self.tables_to_read(&self.sql, oids).await?, Vec::new());
+        let identities = if self.config.preset.is_mirror() { self.identify(oids, planner).await? } else { Vec::new() };
+        let mut identities: HashMap<_, _> = identities.into_iter().map(|table| (table.oid as u32, table)).collect();
+        for info in infos {
+            let table = match identities.remove(&info.oid) {
+                Some(table) => planner.mirrored_query(&planner.see(table).0),
+                None => self.plan(&info, planner).await?,
+            };
             tables.push((info, table));
         }
         Ok(tables)
     }
 
-    /// A mirrored table as the session `sql` sees it, unless it was dropped. The planner gets the types of its columns.
-    pub(crate) async fn identify(&self, sql: &Sql, oid: u32, planner: &mut Planner) -> Result<Option<TableIdentity>> {
-        let table = catalog::identities_of(sql, self.version, self.publication.name(), true, &[oid]).await?.pop();
-        catalog::observe_names(sql, planner.filters(), Some(oid)).await?;
-        self.load_declared(table.as_slice(), planner).await?;
-        Ok(table)
+    /// Those of these mirrored tables that the session `sql` sees. The filters get their names.
+    pub(super) async fn identities(&self, sql: &Sql, oids: &[u32], filters: &Filters) -> Result<Vec<TableIdentity>> {
+        let (tables, ()) = tokio::try_join!(
+            biased;
+            catalog::identities_of(sql, self.version, self.publication.name(), true, oids),
+            catalog::observe_names(sql, filters, oids.first().copied().filter(|_| oids.len() == 1)),
+        )?;
+        Ok(tables)
+    }
+
+    /// Those of these mirrored tables that still exist. The planner gets the types of their columns.
+    async fn identify(&self, oids: &[u32], planner: &mut Planner) -> Result<Vec<TableIdentity>> {
+        let tables = Box::pin(self.identities(&self.sql, oids, planner.filters())).await?;
+        self.load_declared(&tables, planner).await?;
+        Ok(tables)
+    }
+
+    /// A mirrored table at some time since the last [`Self::snapshot`], unless it was dropped.
+    pub(crate) async fn look_up(&mut self, oid: u32, planner: &mut Planner) -> Result<Option<TableIdentity>> {
+        // Masks follow the newest names, which the cache may lack (invariant 16).
+        if !planner.filters().redaction.hides_columns() {
+            if let Some(refresh) = self.identity_cache.begin_lookup() {
+                let revision = Revision::load(&self.sql, self.version).await?;
+                match refresh {
+                    Refresh::Compare => self.identity_cache.compare(&revision),
+                    Refresh::Reload(oids) => {
+                        let tables = self.identify(&oids, planner).await?;
+                        self.identity_cache.replace(revision, tables);
+                    }
+                }
+            }
+            if let Some(table) = self.identity_cache.get(oid) {
+                return Ok(Some(table.clone()));
+            }
+        }
+        Ok(self.identify(&[oid], planner).await?.pop())
     }
 
     /// Gives the planner what it needs to describe these mirrored tables.
@@ -213,6 +260,7 @@ impl<'a> Database<'a> {
 
     /// Which transactions are visible now.
     pub(crate) async fn snapshot(&mut self) -> Result<DatabaseSnapshot> {
+        self.identity_cache.snapshot_taken();
         match self.snapshot_after("").await {
             Err(Error::Broken(_)) => {
                 self.reconnect().await?;
@@ -271,18 +319,7 @@ impl<'a> Database<'a> {
 
     /// The end of the WAL. The server is made to flush up to there, so that the stream reaches it soon.
     pub(crate) async fn end_of_log(&self) -> Result<Lsn> {
-        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \
-             CASE WHEN pg_is_in_recovery() THEN true ELSE pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn() END";
-        let row = self.sql.row("the end of the log can't be read", query).await?;
-        let field = |index| row.as_ref().and_then(|row| row.get(index));
-        let end = field(0).and_then(|end| end.parse().ok());
-        let end = end.ok_or_else(|| Error::Protocol("no response to the query for the end of its WAL".to_owned()))?;
-        if field(1) != Some("t") {
-            // Asynchronous commits are not flushed yet. The end of an empty transaction wakes the WAL writer for all of
-            // them.
-            self.sql.execute("the log can't be written out", "SELECT txid_current()").await?;
-        }
-        Ok(end)
+        LogEnd::read(&self.sql).await?.flush(&self.sql).await
     }
 
     /// The oldest transaction whose rows the slot keeps.
@@ -307,6 +344,33 @@ impl<'a> Database<'a> {
             .await?;
         self.sql.execute(action, query).await?;
         self.sql.execute(action, "COMMIT").await
+    }
+}
+
+/// The end of the WAL.
+pub(super) struct LogEnd {
+    end: Lsn,
+    is_flushed: bool,
+}
+
+impl LogEnd {
+    pub(super) async fn read(sql: &Sql) -> Result<Self> {
+        let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, \
+             CASE WHEN pg_is_in_recovery() THEN true ELSE pg_current_wal_insert_lsn() <= pg_current_wal_flush_lsn() END";
+        let row = sql.row("the end of the log can't be read", query).await?;
+        let field = |index| row.as_ref().and_then(|row| row.get(index));
+        let end = field(0).and_then(|end| end.parse().ok());
+        let end = end.ok_or_else(|| Error::Protocol("no response to the query for the end of its WAL".to_owned()))?;
+        Ok(Self { end, is_flushed: field(1) == Some("t") })
+    }
+
+    /// Returns the position, and makes the server flush up to there. The session `sql` must have no open transaction.
+    pub(super) async fn flush(self, sql: &Sql) -> Result<Lsn> {
+        if !self.is_flushed {
+            // Asynchronous commits are not flushed yet. The end of an empty transaction wakes the WAL writer for all of them.
+            sql.send("the log can't be written out", "SELECT txid_current()").await?;
+        }
+        Ok(self.end)
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{
     filter::Filters,
     net::{Lock, Sql, identifier},
 };
+use futures_util::future::join_all;
 use levada_connector_api::{Diagnostic, DiagnosticKind, ErrorKind, Remedy};
 use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
@@ -22,6 +23,24 @@ const LOCKED_RETRY: Duration = Duration::from_secs(2);
 const REJECTED_RETRY: Duration = Duration::from_secs(5);
 /// The maximum number of tables that are named in the connector's health.
 const MAX_PROBLEMS: usize = 20;
+/// The tables whose statements share a round trip. Each has its own transaction, so no lock is held longer.
+const PIPELINED_TABLES: usize = 30;
+
+/// The statements that enroll a table.
+struct Attempt<'a> {
+    oid: u32,
+    id: &'a TableId,
+    action: String,
+    statements: String,
+    lock: Lock,
+    /// Whether they add it to the publication.
+    adds: bool,
+    is_retry: bool,
+}
+
+fn not_captured(id: &TableId, text: String) -> Diagnostic {
+    Diagnostic::degraded(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(id.to_string())
+}
 
 /// Whether another of `tables` has the same `schema.name`, so that both would feed one copy.
 fn has_namesake(id: &TableId, tables: &HashMap<u32, TableId>) -> bool {
@@ -82,15 +101,16 @@ impl Enrollment {
         let max = usize::try_from(config.capture.max_tables).ok();
         let max = max.filter(|max| *max > 0 && config.capture.max_tables_action == GuardrailAction::Fail);
         let (mut earlier, mut count) = (std::mem::take(&mut self.failed), now.members.len());
+        let mut attempts = Vec::new();
         for table in catalog::identifications(sql, captured.keys().copied()).await? {
             let Some(id) = captured.get(&table.oid) else { continue };
+            if attempts.len() >= PIPELINED_TABLES || max.is_some_and(|max| count + attempts.len() >= max) {
+                count += self.run(settings, sql, std::mem::take(&mut attempts), &mut unwritable).await?;
+            }
             let adds = is_filtered && !now.contains(table.oid);
             let mut statements = if is_mirror { self.identities_to_set(&table, id) } else { Vec::new() };
             let lock = if statements.is_empty() { Lock::ShareUpdateExclusive } else { Lock::AccessExclusive };
             let action = format!("table {id} is not {}", if is_mirror { "mirrored" } else { "captured" });
-            let problem = |text: String| {
-                Diagnostic::degraded(text).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(id.to_string())
-            };
             let obstacle = if adds && has_namesake(id, &captured) {
                 Some("another table has the same qualified name, because of a dot in it; rename one".to_owned())
             } else if table.has_virtual && !statements.is_empty() {
@@ -102,7 +122,7 @@ impl Enrollment {
             let stays =
                 unwritable.iter().find(|one| one.oid == table.oid && (statements.is_empty() || !one.needs_full));
             let obstacle = obstacle
-                .map(|text| problem(format!("{action}: {text}")))
+                .map(|text| not_captured(id, format!("{action}: {text}")))
                 .or_else(|| stays.map(|one| one.withheld(config)));
             statements.extend(adds.then(|| publication.adding_only(id)));
             let failure = match earlier.remove(&table.oid) {
@@ -111,35 +131,61 @@ impl Enrollment {
                 Some(failure) if failure.retry_at > Some(Instant::now()) => failure,
                 earlier => {
                     let statements = format!("{};", statements.join("; "));
-                    match sql.alter(&action, lock, &statements).await {
-                        Ok(()) => {
-                            tracing::info!(connector = settings.context.connector(), "ran: {statements}");
-                            count += usize::from(adds);
-                            unwritable.retain(|one| one.oid != table.oid);
-                            continue;
-                        }
-                        Err(error @ Error::Server { .. }) => {
-                            let is_transient = error.kind() == ErrorKind::Retriable;
-                            let (mut text, mut fix) = (error.to_string(), statements);
-                            // The owner should be needed only once.
-                            if adds && error.code() == Some("42501") {
-                                text += doctor::partition_caveat(unwritable.iter().filter(|one| one.oid == table.oid));
-                                let role = identifier(&config.connection.user);
-                                fix = format!("{fix} GRANT SELECT ON {} TO {role};", id.quoted());
-                            }
-                            let problem = problem(text).with_remedy(Remedy::sql("Run as its owner", fix));
-                            let retry_at =
-                                Some(Instant::now() + if is_transient { LOCKED_RETRY } else { REJECTED_RETRY });
-                            Failure { retry_at, problem: (!is_transient || earlier.is_some()).then_some(problem) }
-                        }
-                        Err(error) => return Err(error),
-                    }
+                    attempts.push(Attempt {
+                        oid: table.oid,
+                        id,
+                        action,
+                        statements,
+                        lock,
+                        adds,
+                        is_retry: earlier.is_some(),
+                    });
+                    continue;
                 }
             };
             self.failed.insert(table.oid, failure);
         }
+        self.run(settings, sql, attempts, &mut unwritable).await?;
         self.report(settings, sql).await?;
         if is_filtered { self.unpublish(settings, sql, &captured, &unwritable).await } else { Ok(()) }
+    }
+
+    /// Runs the attempts, and returns the number of tables that they have added.
+    async fn run(
+        &mut self,
+        settings: &Settings,
+        sql: &Sql,
+        attempts: Vec<Attempt<'_>>,
+        unwritable: &mut Vec<Unwritable>,
+    ) -> Result<usize> {
+        let results = join_all(attempts.iter().map(|one| sql.alter(&one.action, one.lock, &one.statements))).await;
+        let mut count = 0;
+        for (Attempt { oid, id, statements, adds, is_retry, .. }, result) in attempts.into_iter().zip(results) {
+            let failure = match result {
+                Ok(()) => {
+                    tracing::info!(connector = settings.context.connector(), "ran: {statements}");
+                    count += usize::from(adds);
+                    unwritable.retain(|one| one.oid != oid);
+                    continue;
+                }
+                Err(error @ Error::Server { .. }) => {
+                    let is_transient = error.kind() == ErrorKind::Retriable;
+                    let (mut text, mut fix) = (error.to_string(), statements);
+                    // The owner should be needed only once.
+                    if adds && error.code() == Some("42501") {
+                        text += doctor::partition_caveat(unwritable.iter().filter(|one| one.oid == oid));
+                        let role = identifier(&settings.config.connection.user);
+                        fix = format!("{fix} GRANT SELECT ON {} TO {role};", id.quoted());
+                    }
+                    let problem = not_captured(id, text).with_remedy(Remedy::sql("Run as its owner", fix));
+                    let retry_at = Some(Instant::now() + if is_transient { LOCKED_RETRY } else { REJECTED_RETRY });
+                    Failure { retry_at, problem: (!is_transient || is_retry).then_some(problem) }
+                }
+                Err(error) => return Err(error),
+            };
+            self.failed.insert(oid, failure);
+        }
+        Ok(count)
     }
 
     /// The unwritable tables, once `replica.identity.autoset.values` is applied to the `captured` ones.

@@ -1,122 +1,23 @@
 //! The transaction that reads one part of a table beside the stream.
 
-use super::{
-    conditions::check_condition,
-    database::{Database, snapshot_text},
-    snapshot::{self, estimate, heaps, own_rows},
-};
+use super::snapshot::{self, own_rows};
 use crate::{
-    catalog::{self, TableId, TableInfo, text},
-    cdc::machine::{
-        Arrival, BATCH_BYTES, OpenedTable, Opening, PartPlan, PartRequest, Planner, RANGE_VERSION, ROW_OVERHEAD, Range,
-        Selection, TablePlan,
-    },
+    catalog::TableInfo,
+    cdc::machine::{Arrival, BATCH_BYTES, PartPlan, ROW_OVERHEAD, Range, Selection, TablePlan},
     error::{Error, Result},
     net::{Sql, identifier, literal},
     table::Table,
 };
 use levada_connector_api::Bytes;
-use levada_connector_cdc::mirror::ReadPoint;
 
 /// Bytes of rows after which a part that follows the key ends, however few the rows are.
 const CHUNK_BYTES: usize = 16 << 20;
-/// How long a part waits for a lock. The stream stalls meanwhile.
-const LOCK_TIMEOUT_MS: u32 = 100;
-const UNDEFINED_TABLE: &str = "42P01";
 /// A row that a policy hides would be deleted from the targets, so such a read has to fail.
-const NO_ROW_SECURITY: &str = "SET LOCAL row_security = off";
+pub(super) const NO_ROW_SECURITY: &str = "SET LOCAL row_security = off";
 
-/// The OID of the requested table, or why it needs no session now.
-pub(crate) async fn find_table(
-    database: &mut Database<'_>,
-    planner: &Planner,
-    request: &PartRequest,
-) -> Result<Result<u32, Opening>> {
-    let oid = match request {
-        PartRequest::Mirrored { oid, .. } => *oid,
-        PartRequest::Named { requested, .. } => {
-            let captured = database.captured(planner.filters()).await?;
-            let Some((oid, _)) = captured.iter().find(|(_, id)| id.to_string() == requested.table) else {
-                return Ok(Err(Opening::Gone));
-            };
-            *oid
-        }
-    };
-    if matches!(request, PartRequest::Mirrored { awaits_writers: true, .. })
-        && !database.writers.have_ended(&database.sql, oid).await?
-    {
-        return Ok(Err(Opening::Waits("its open write transactions end; pg_locks lists them".to_owned())));
-    }
-    Ok(Ok(oid))
-}
-
-/// Begins the transaction in the session `sql`. Only that session runs queries that may wait for the table's lock.
-pub(crate) async fn open_part(
-    database: &mut Database<'_>,
-    sql: &Sql,
-    oid: u32,
-    planner: &mut Planner,
-    request: &PartRequest,
-) -> Result<Opening> {
-    let Some(mut opened) = begin(database, sql, oid).await? else {
-        return Ok(Opening::Waits("the migration that has renamed or dropped it is streamed".to_owned()));
-    };
-    if let PartRequest::Named { requested, is_first } = request {
-        if let Some(filter) = requested.filter.as_ref().filter(|_| *is_first) {
-            check_condition(sql, &opened.info.id, filter).await?;
-        }
-        if *is_first {
-            opened.estimate = estimate(sql, &opened.info).await?;
-        }
-        let table = database.plan(&opened.info, planner).await?;
-        return Ok(Opening::Named(Box::new((opened, table))));
-    }
-    let Some((seen, true)) = database.identify(sql, oid, planner).await?.map(|table| planner.see(table)) else {
-        return Ok(Opening::Waits("it has a usable replica identity".to_owned()));
-    };
-    let heaps = if database.version >= RANGE_VERSION { heaps(sql, &opened.info).await? } else { Vec::new() };
-    opened.estimate = estimate(sql, &opened.info).await?;
-    database.writers.forget(oid);
-    Ok(Opening::Mirrored(Box::new((opened, seen, heaps))))
-}
-
-/// The lock precedes the snapshot, because a table that is rewritten after a snapshot looks empty to it. `None` if the table
-/// has lost its name meanwhile.
-async fn begin(database: &Database<'_>, sql: &Sql, oid: u32) -> Result<Option<OpenedTable>> {
-    let query = format!(
-        "SELECT nspname, relname, relkind, has_table_privilege(c.oid, 'SELECT'), pg_is_in_recovery() \
-         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = {oid}"
-    );
-    let Some(row) = sql.row("a table can't be inspected", &query).await? else { return Ok(None) };
-    let id = TableId { schema: text(&row, 0)?.to_owned(), name: text(&row, 1)?.to_owned() };
-    let is_mirror = database.config.preset.is_mirror();
-    let mut statements =
-        vec![format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")];
-    statements.extend(is_mirror.then(|| NO_ROW_SECURITY.to_owned()));
-    // A role that may read only some columns cannot lock the table.
-    if is_mirror || row.get(3) == Some("t") {
-        let only = if is_mirror && row.get(2) != Some("p") { "ONLY " } else { "" };
-        statements.push(format!("LOCK TABLE {only}{} IN ACCESS SHARE MODE", id.quoted()));
-    }
-    match sql.execute(&format!("table {id} can't be read"), &statements.join("; ")).await {
-        Err(error) if error.code() == Some(UNDEFINED_TABLE) => return Ok(None),
-        other => other?,
-    }
-    let point =
-        ReadPoint { snapshot: snapshot_text(sql, database.version, "").await?, until: database.end_of_log().await?.0 };
-    let info =
-        database.publication.restrict(sql, database.version, catalog::table_infos(sql, &[oid]).await?).await?.pop();
-    Ok(info.filter(|info| info.id == id).map(|info| OpenedTable {
-        info,
-        estimate: 0,
-        point,
-        is_standby: row.get(4) == Some("t"),
-    }))
-}
-
-/// Ends the transaction.
+/// Ends the transaction, which has written nothing.
 pub(crate) async fn end_part(sql: &Sql) -> Result<()> {
-    sql.execute("a read can't be ended", "COMMIT").await
+    sql.send("a read can't be ended", "COMMIT").await
 }
 
 /// Reads the part, ends its transaction, and returns its last lines. `send` gets the others, in batches of up to `batch_rows`.

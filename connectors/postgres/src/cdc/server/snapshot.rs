@@ -171,8 +171,8 @@ impl SnapshotSession {
 
 /// Locks a table and its partitions until the transaction ends, so that no row changes its page, and lists its heaps.
 /// There are none if the role cannot read each by its pages, or would then see other rows than through the table.
-pub(crate) async fn heaps(sql: &Sql, table: &TableInfo) -> Result<Vec<Heap>> {
-    let (name, is_partitioned) = (table.id.quoted(), table.kind == b'p');
+pub(crate) async fn heaps(sql: &Sql, table: &TableId, is_partitioned: bool) -> Result<Vec<Heap>> {
+    let name = table.quoted();
     let root = format!("{}::regclass", literal(&name));
     let (relations, has_same_rows) = if is_partitioned {
         let no_policy = format!("NOT row_security_active(c.oid) AND NOT row_security_active({root}::oid)");
@@ -188,7 +188,7 @@ pub(crate) async fn heaps(sql: &Sql, table: &TableInfo) -> Result<Vec<Heap>> {
          FROM pg_class c LEFT JOIN pg_am a ON a.oid = c.relam WHERE c.oid IN ({relations}) ORDER BY c.oid"
     );
     let mut heaps = Vec::new();
-    for row in sql.rows(&format!("table {} can't be read", table.id), &query).await? {
+    for row in sql.rows(&format!("table {table} can't be read"), &query).await? {
         if text(&row, 0)? != "t" {
             return Ok(Vec::new());
         }
@@ -223,10 +223,16 @@ pub(super) fn statement(plan: &TablePlan, range: &Range) -> String {
         && !table.column_names().iter().any(computed);
     // `COPY t ()` is not valid SQL. A table without columns has only its row count.
     if is_plain && pages.is_empty() && !columns.is_empty() {
-        return format!("COPY {name} ({columns}) TO STDOUT");
+        return copy_table(&info.id, table.column_names());
     }
     let from = partition.map_or_else(|| if plan.with_children { name } else { own_rows(info) }, str::to_owned);
     format!("COPY (SELECT {columns} FROM {from} WHERE {condition}{pages}) TO STDOUT")
+}
+
+/// The statement that reads all rows of an ordinary table.
+pub(super) fn copy_table(table: &TableId, columns: &[String]) -> String {
+    let columns: Vec<_> = columns.iter().map(|name| identifier(name)).collect();
+    format!("COPY {} ({}) TO STDOUT", table.quoted(), columns.join(", "))
 }
 
 /// The additional conditions that select the rows of a range.
@@ -241,10 +247,18 @@ fn within(range: &Range) -> String {
 
 /// A table's row count from the statistics or, if it was never analyzed, from the planner's estimate.
 pub(crate) async fn estimate(sql: &Sql, info: &TableInfo) -> Result<u64> {
-    if info.rows > 0.0 || info.pages == 0 {
-        return Ok(info.rows as u64);
+    match known_rows(info) {
+        Some(rows) => Ok(rows),
+        None => planned_rows(sql, &info.id).await,
     }
-    let query = format!("EXPLAIN (FORMAT JSON) SELECT FROM ONLY {}", info.id.quoted());
+}
+
+pub(super) fn known_rows(info: &TableInfo) -> Option<u64> {
+    (info.rows > 0.0 || info.pages == 0).then_some(info.rows as u64)
+}
+
+pub(super) async fn planned_rows(sql: &Sql, table: &TableId) -> Result<u64> {
+    let query = format!("EXPLAIN (FORMAT JSON) SELECT FROM ONLY {}", table.quoted());
     let row = sql.row("a table's rows can't be estimated", &query).await?;
     let plan = row.as_ref().and_then(|row| row.get(0)).and_then(|plan| serde_json::from_str(plan).ok());
     let rows = plan.and_then(|plan: serde_json::Value| plan.pointer("/0/Plan/Plan Rows")?.as_f64());

@@ -1,7 +1,7 @@
 //! Executes the queries of a mirror.
 
 use crate::{
-    catalog::{self, Revision, TableId},
+    catalog::{self, Revision, TableId, TableIdentity},
     cdc::{
         machine::{Capture, MirrorQuery, MirrorResponse, MirrorScan},
         server::Database,
@@ -23,21 +23,29 @@ pub(super) async fn run(
             database
                 .load_new_types(relation.columns.iter().map(|column| column.type_oid), &mut capture.planner)
                 .await?;
-            MirrorResponse::Identified(
-                database.identify(&database.sql, relation.oid, &mut capture.planner).await?.map(Box::new),
-            )
+            MirrorResponse::Identified(database.look_up(relation.oid, &mut capture.planner).await?.map(Box::new))
         }
         MirrorQuery::Scan(known) => MirrorResponse::Scanned(scan(database, capture, known).await?),
     })
 }
 
-async fn scan(database: &Database<'_>, capture: &mut Capture, known: Option<Revision>) -> Result<MirrorScan> {
-    let (from, revision) = (database.end_of_log().await?.0, Revision::load(&database.sql, database.version).await?);
-    let observation = if known.as_ref() == Some(&revision) { None } else { Some(observe(database, capture).await?) };
-    Ok(MirrorScan { observation, revision, from, until: database.end_of_log().await?.0 })
+async fn scan(database: &mut Database<'_>, capture: &mut Capture, known: Option<Revision>) -> Result<MirrorScan> {
+    let (from, revision, mut until) = tokio::try_join!(
+        biased;
+        database.end_of_log(),
+        Revision::load(&database.sql, database.version),
+        database.end_of_log(),
+    )?;
+    let mut observation = None;
+    if known.as_ref() != Some(&revision) {
+        let (observed, identities) = Box::pin(observe(database, capture)).await?;
+        database.identity_cache.replace(revision.clone(), identities);
+        (observation, until) = (Some(observed), database.end_of_log().await?);
+    }
+    Ok(MirrorScan { observation, revision, from: from.0, until: until.0 })
 }
 
-async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<Observation> {
+async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<(Observation, Vec<TableIdentity>)> {
     let (Database { config, sql, version, publication, .. }, planner) = (database, &mut capture.planner);
     let signals = config.snapshot.source_table();
     let is_captured = |id: &TableId| planner.filters().table(&id.schema, &id.name) && signals.as_ref() != Some(id);
@@ -51,14 +59,15 @@ async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<Obser
         .filter(|(_, oid)| !published.contains(oid))
         .collect();
     database.load_declared(&identities, planner).await?;
-    let tables: Vec<_> = identities.into_iter().map(|table| planner.see(table).0).collect();
+    let tables: Vec<_> = identities.iter().map(|table| planner.see(table.clone()).0).collect();
     let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
-    Ok(Observation {
+    let observation = Observation {
         recreated: catalog::recreated(sql, &planner.copies.successions(&tables)).await?,
         tables,
         unpublished,
         empty,
         replaces_targets: config.preset.replaces_targets,
         ..Observation::default()
-    })
+    };
+    Ok((observation, identities))
 }

@@ -40,7 +40,8 @@ impl<'a> ReplicationLink<'a> {
     /// Reads from the socket when the throttle allows it. Cancel-safe.
     async fn read(&mut self, throttle: &mut ReadThrottle) -> Result<()> {
         let paused_until = throttle.paused_until();
-        if let Some(end) = paused_until.filter(|end| *end > self.around.elapsed()) {
+        if let Some(end) = paused_until.or(throttle.grouping.paused_until()).filter(|end| *end > self.around.elapsed())
+        {
             self.around.sleep_until(end).await;
         }
         self.replication.fill().await?;
@@ -68,7 +69,7 @@ impl<'a> ReplicationLink<'a> {
         tokio::select! {
             read = self.read(throttle) => read?,
             () = around.shared.stopped() => return Err(Error::Stopped),
-            () = around.shared.stored_changed() => {}
+            () = around.shared.stored_changed() => throttle.grouping.committed(around.elapsed()),
             () = around.sleep_until(deadline.map_or(status, |deadline| deadline.min(status))) => {}
         }
         self.feedback.check_silence(around.elapsed())

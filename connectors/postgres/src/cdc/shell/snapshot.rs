@@ -44,7 +44,7 @@ pub(super) async fn read(
                 while !read.is_complete() {
                     while let Some(plan) = read.undivided(capture) {
                         around.shared.check_stop()?;
-                        let heaps = server::heaps(sql, &plan.info).await?;
+                        let heaps = server::heaps(sql, &plan.info.id, plan.info.kind == b'p').await?;
                         read.divided(capture, heaps);
                     }
                     let sessions = read.sessions;

@@ -1,7 +1,7 @@
 //! Chooses a field's encoding from its schema and its column's type.
 
 use super::{
-    ColumnType, Encode, Form, Unit,
+    ColumnType, Encode, Form, Literal, Unit,
     domain::{DEBEZIUM_TIME, Domain, INSTANTS, LISTED_TIME},
     exact,
 };
@@ -65,10 +65,15 @@ impl Encode {
         }
     }
 
-    /// Adds the checks for a composite type with these attributes.
-    pub(crate) fn with_attributes(self, attributes: &[ColumnType]) -> Self {
-        let text = Schema::new(SchemaType::String);
-        Self::Composite(Box::new(self), attributes.iter().map(|attribute| exact::of(&text, attribute)).collect())
+    /// Adds the checks for values that arrive as the text of a nested type.
+    pub(in crate::sink) fn checking(self, literal: &Literal) -> Self {
+        match (self, literal) {
+            (Self::Array(element, delimiter), Literal::Array(inner)) => {
+                Self::Array(Box::new(element.checking(inner)), delimiter)
+            }
+            (scalar, Literal::Scalar(_)) => scalar,
+            (text, _) => Self::Literal(Box::new(text), literal.clone()),
+        }
     }
 
     /// Removes the suggestion to set `widen.columns` from errors. Used for columns that this key never alters.

@@ -58,24 +58,6 @@ fn last_field(modifier: i32) -> Option<Exact> {
     (field != Second).then_some(Exact::Field(field))
 }
 
-/// Checks the attributes of a composite value such as `(1.5,"a,b")`.
-pub(super) fn check_attributes(checks: &[Option<Exact>], text: &[u8]) -> Result<(), EncodeError> {
-    let mut bytes = text.trim_ascii().iter().copied().skip(1).peekable();
-    for exact in checks {
-        let (mut value, mut is_quoted) = (Vec::new(), false);
-        while let Some(byte) = bytes.next() {
-            match byte {
-                b',' | b')' if !is_quoted => break,
-                b'\\' => value.extend(bytes.next()),
-                b'"' if !is_quoted || bytes.next_if_eq(&b'"').is_none() => is_quoted = !is_quoted,
-                _ => value.push(byte),
-            }
-        }
-        exact.map_or(Ok(()), |exact| check(exact, false, &value))?;
-    }
-    Ok(())
-}
-
 /// Checks the text of a value. `widenable` says that setting `widen.columns` would alter the column.
 pub(super) fn check(exact: Exact, widenable: bool, text: &[u8]) -> Result<(), EncodeError> {
     let Some(loss) = exact.loss(text) else { return Ok(()) };

@@ -6,11 +6,13 @@ mod choose;
 pub(super) mod domain;
 mod exact;
 mod iso;
+mod literal;
 mod nested;
 mod structure;
 
 pub(crate) use choose::{Encoding, Local, NUMBERS};
 pub(crate) use domain::{DEBEZIUM_TIME, INSTANTS, LISTED_TIME};
+pub(super) use literal::Literal;
 pub(crate) use nested::{is_nested, quote};
 
 pub(super) use levada_connector_kit::jdbc::sink::encode::{EncodeError, Unit};
@@ -132,8 +134,8 @@ pub(super) enum Encode {
     /// A value that is checked because its column might round or truncate it. The flag says whether setting
     /// `widen.columns` would widen that column.
     Checked(Box<Encode>, Exact, bool),
-    /// The text of a composite value, with the check for each attribute.
-    Composite(Box<Encode>, Vec<Option<Exact>>),
+    /// The text of an array, a composite or a range, whose parts are checked.
+    Literal(Box<Encode>, Literal),
 }
 
 impl Encode {
@@ -179,10 +181,10 @@ impl Encode {
                 ));
             }
             (Self::WholeMicros(inner), value) => return inner.write(value, out),
-            (Self::Composite(inner, checks), value) => {
+            (Self::Literal(inner, literal), value) => {
                 let start = out.len();
                 inner.write(value, out)?;
-                return exact::check_attributes(checks, out.get(start..).unwrap_or_default());
+                return literal.check(out.get(start..).unwrap_or_default());
             }
             (Self::Checked(inner, exact, widenable), value) => {
                 let start = out.len();

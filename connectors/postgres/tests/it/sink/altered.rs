@@ -2,7 +2,7 @@
 
 use super::world::{Class, Given, int, record};
 use crate::server::Server;
-use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
+use levada_connector_api::{Schema, SchemaType, Severity, SinkRecord, Value};
 use std::sync::Arc;
 
 const UPSERT: [(&str, &str); 2] = [("insert.mode", "upsert"), ("pk.mode", "record_key")];
@@ -169,4 +169,66 @@ fn columns_are_widened_only_on_request_and_without_loss() {
     sink.put(&rows(1..2, &long(3))).unwrap();
     assert_eq!((declared(&server).as_str(), server.sql("SELECT sum(v) FROM t").as_str()), ("numeric", "4.5"));
     sink.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn values_within_ranges_arrays_and_composites_are_not_rounded() {
+    let server = Server::start();
+    server.sql(
+        "CREATE DOMAIN price AS numeric(4,1); CREATE TYPE price_range AS RANGE (subtype = price);
+         CREATE TYPE days AS RANGE (subtype = date); CREATE TYPE item AS (name text, cost price);
+         CREATE TYPE basket AS (best item, others item[], sizes numeric(4,1)[], span price_range, stay daterange)",
+    );
+    let whole: fn(&str) -> Given = string;
+    let element: fn(&str) -> Given = |text| array(string(text));
+    for (kind, given, kept, rounded) in [
+        ("price_range", whole, "[1.5,2.5]", "[1.5,2.55]"),
+        ("price_multirange", whole, "{[1.5,2.5),(3.5,)}", "{[1.5,2.5),(3.55,)}"),
+        ("days", whole, "empty", r#"["2024-01-01 10:00",)"#),
+        ("item[]", element, r#"("a"",1.55",1.5)"#, r#"("a"",1.5",1.55)"#),
+        ("item[]", whole, r#"{NULL,"(\"a,1.55\",1.5)"}"#, r#"{NULL,"(\"a,1.5\",1.55)"}"#),
+        ("basket", whole, r#"("(a,1.5)",,,,)"#, r#"("(a,1.55)",,,,)"#),
+        ("basket", whole, r#"(,"{""(a,1.5)""}",,,)"#, r#"(,"{""(a,1.55)""}",,,)"#),
+        ("basket", whole, "(,,{1.5},,)", "(,,{1.55},,)"),
+        ("basket", whole, r#"(,,,"[1.5,)",)"#, r#"(,,,"[1.55,)",)"#),
+        ("basket", whole, "(,,,,empty)", r#"(,,,,"[2024-01-01 10:00,)")"#),
+        ("\"char\"[]", whole, "[0:1]={NULL,a}", "{{a},{ab}}"),
+        ("real[]", whole, "{1.2345672e+06,0.1,0,NaN}", "{16777217}"),
+        ("float8[]", whole, "{9.999999999999999e+22}", "{9007199254740993}"),
+    ] {
+        server.sql(&format!("DROP TABLE IF EXISTS t; CREATE TABLE t (id int PRIMARY KEY, v {kind})"));
+        let mut sink = server.sink(Class::Confluent, &UPSERT);
+        sink.put(&rows(0..1, &given(kept))).unwrap();
+        let error = sink.put(&rows(1..2, &given(rounded))).expect_err(rounded).to_string();
+        assert!(error.contains("rounding.allowed"), "{rounded}: {error}");
+        assert_eq!(server.sql("SELECT count(*) FROM t"), "1");
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_numeric_column_reports_the_units_of_its_dates() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, v bigint)");
+    let date = field(Schema::new(SchemaType::Int32).named("io.debezium.time.Date"), Value::Int32(1));
+    let avro = |logical: &str| {
+        let mut given = long(1);
+        given.1.parameters.insert("levada.avro.logical.type".to_owned(), logical.to_owned());
+        given
+    };
+    for (class, first, second, unit) in [
+        (Class::Confluent, date.clone(), timestamp(0), "days"),
+        (Class::Aiven, timestamp(0), date, "microseconds"),
+        (Class::Debezium, avro("timestamp-nanos"), avro("timestamp-micros"), "nanoseconds"),
+    ] {
+        server.sql("TRUNCATE t");
+        let mut sink = server.sink(class, &[]);
+        for (id, value, severity) in [(0, first, Severity::Note), (1, second, Severity::Degraded)] {
+            sink.put(&rows(id..id + 1, &value)).unwrap();
+            let problems = sink.context.problems();
+            assert!(matches!(&problems[..], [it] if it.severity == severity && it.text.contains(unit)), "{problems:?}");
+        }
+        sink.stop();
+    }
 }

@@ -215,7 +215,8 @@ fn a_restored_target_restarts_the_task_from_the_stored_offset() {
     server.wait_for("SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'levada')");
     assert_restarts(sink.put(&records[2..]).unwrap_err());
     sink.stop();
-    assert_eq!((rows(&server).as_str(), stored(&server).as_str()), ("0", "t0:1/1 t1:0/1"));
+    // Only the intact row was claimed again.
+    assert_eq!((rows(&server).as_str(), stored(&server).as_str()), ("0", "t0:1/1 t1:0/1048577"));
     let mut sink = server.sink_of(Class::Confluent, &ONCE, &GroupOffsets::new()).unwrap();
     assert_eq!(sink.context.seeks(), [(partition("t", 0), 1)]);
     sink.put(&records[1..]).unwrap();

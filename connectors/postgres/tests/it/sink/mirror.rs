@@ -16,7 +16,7 @@ use super::{
 use crate::server::Server;
 use feed::Target;
 use levada_connector_api::{Config, ConnectorError, ErrorKind, SinkConnector};
-use levada_connector_kit::debezium::mirror::{Reload, survey::SourceTable};
+use levada_connector_kit::debezium::mirror::{DistinctRows, Reload, survey::SourceTable};
 use scenarios::*;
 use topic::Topic;
 
@@ -139,6 +139,68 @@ fn an_enforced_foreign_key_loses_no_rows_in_a_reload() {
     sink.stop();
     cascading.write(&mut server.mirror(&[&cascading], &keys));
     assert_eq!(server.sql("SELECT (SELECT count(*) FROM p, q), * FROM c"), "4|1|1");
+}
+
+/// A topic whose first read has announced distinct rows, and has sent two.
+fn distinct_rows(name: &'static str) -> Topic {
+    let mut topic = Topic::new(name, "1 id integer key, 2 a text");
+    topic.records[0].headers.extend([DistinctRows::header()]);
+    topic.event("r", "", "1|a").event("r", "", "2|b");
+    topic
+}
+
+/// Whether a table has a primary key, and its rows.
+fn key_and_rows(server: &Server, table: &str) -> String {
+    server.sql(&format!(
+        "SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = '{table}'::regclass AND indisprimary), \
+         string_agg(id || a, ' ' ORDER BY id) FROM {table}"
+    ))
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn the_key_is_built_after_distinct_rows_wherever_the_task_dies() {
+    type Ending = fn(&mut Topic) -> &mut Topic;
+    let server = Server::start();
+    let cases: [(_, Ending, _); 6] = [
+        ("ended", |topic| topic.announce(None), "t|1a 2b"),
+        ("updated", |topic| topic.event("u", "", "1|x").event("r", "", "1|y"), "t|1y 2b"),
+        ("deleted", |topic| topic.event("d", "1|a", ""), "t|2b"),
+        ("resumed", |topic| topic.announce(None).event("r", "", "2|x"), "t|1a 2x"),
+        ("repeated", |topic| topic.event("r", "", "2|x").announce(None), "t|1a 2x"),
+        ("reloaded", |topic| topic.reload("1 id integer key, 2 a text", &["3|c"]).end(Reload::End), "t|3c"),
+    ];
+    for (name, ending, expected) in cases {
+        let mut topic = distinct_rows(name);
+        ending(&mut topic);
+        for end in 1..=topic.records.len() {
+            server.mirror(&[&topic], &[]).put(&topic.records[..end]).unwrap();
+            assert!(end != 3 || key_and_rows(&server, name) == "f|1a 2b", "{name}");
+        }
+        assert_eq!(key_and_rows(&server, name), expected, "{name}");
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_late_key_respects_what_users_have_created() {
+    let server = Server::start();
+    let cases = [
+        ("plain", "SELECT", "f|1a 2b", "SELECT"),
+        ("by_hand", "SELECT", "f|1a 2b", "ALTER TABLE by_hand ADD PRIMARY KEY (id)"),
+        ("adopted", "CREATE TABLE adopted (id int PRIMARY KEY, a text)", "t|1a 2b", "SELECT"),
+        ("published", "CREATE PUBLICATION downstream", "t|1a 2b", "SELECT"),
+    ];
+    for (name, before, loaded, meanwhile) in cases {
+        server.sql(before);
+        let mut topic = distinct_rows(name);
+        let mut sink = server.mirror(&[&topic], &[]);
+        topic.write(&mut sink);
+        assert_eq!(key_and_rows(&server, name), loaded, "{name}");
+        server.sql(meanwhile);
+        topic.event("r", "", "3|c").event("u", "", "1|x").write(&mut sink);
+        assert_eq!(key_and_rows(&server, name), "t|1x 2b 3c", "{name}");
+    }
 }
 
 #[levada_server_test::needs_server]

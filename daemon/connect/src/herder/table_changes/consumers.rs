@@ -7,10 +7,10 @@ use crate::{
     task::TaskTimes,
 };
 use levada_bus::ConsumerOptions;
-use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Preset};
 use levada_connector_cdc::{
     mirror::DiscardedReload,
-    reconciler::{KeyedSink, Obstacle, TableFacts, TableRecord},
+    reconciler::{ChangeLog, KeyedSink, Obstacle, TableFacts, TableRecord},
 };
 use std::collections::BTreeMap;
 
@@ -22,6 +22,7 @@ struct Sink {
     subscription: ConsumerOptions,
     /// `None` if the connector could not be asked.
     is_keyed: Option<bool>,
+    is_change_log: bool,
     compares: bool,
     /// Whether the source has written any of its topics.
     is_fed: bool,
@@ -72,6 +73,7 @@ impl<'a> Consumers<'a> {
             };
             let declared = herder.current_profile(&name).await.filter(|sink| sink.is_declared);
             let is_keyed = declared.map(|sink| sink.keeps_by_key(profile.as_deref()));
+            let is_change_log = is_keyed == Some(false) && Preset::Changes.is_selected(&config);
             let (compares, gaps) = (!preset::is(&config, COMPARE_KEY, "false"), open_gaps(view, &name));
             let Some(config) = of_consumer(config, &options.providers).await else { continue };
             let Ok(parsed) = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new()) else {
@@ -79,7 +81,16 @@ impl<'a> Consumers<'a> {
             };
             let is_fed = written.iter().any(|topic| subscribes(&parsed.consumer, topic));
             let obstacles = if is_fed { obstacles(view, &name) } else { BTreeMap::new() };
-            sinks.push(Sink { name, subscription: parsed.consumer, is_keyed, compares, is_fed, gaps, obstacles });
+            sinks.push(Sink {
+                name,
+                subscription: parsed.consumer,
+                is_keyed,
+                is_change_log,
+                compares,
+                is_fed,
+                gaps,
+                obstacles,
+            });
         }
         let prefix = own.get("topic.prefix").filter(|prefix| !options.providers.has_placeholder(prefix));
         let prefix = prefix.map(|prefix| prefix.trim().to_owned());
@@ -121,7 +132,9 @@ impl<'a> Consumers<'a> {
             obstacle: obstacles.get(&record.topic).copied(),
         };
         let sinks = self.reading(record).filter(|sink| sink.is_keyed == Some(true)).map(keyed).collect();
-        TableFacts { record: record.clone(), is_mirror, own: view.own_review(self.source, record), sinks }
+        let log = |sink: &Sink| ChangeLog { name: sink.name.clone(), is_direct: !self.is_routed(record) };
+        let logs = self.reading(record).filter(|sink| sink.is_change_log).map(log).collect();
+        TableFacts { record: record.clone(), is_mirror, own: view.own_review(self.source, record), sinks, logs }
     }
 
     /// Whether every sink that reads the table has declared what it does. Otherwise its changes have to stay open.

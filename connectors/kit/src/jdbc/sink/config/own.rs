@@ -67,6 +67,10 @@ pub(crate) struct OwnConfig {
     /// continues on a connection of its own, except in SQLite. 0 sets no limit.
     #[config(key = "mirror.table.timeout.ms", default = "10000", min = 0, importance = "low", group = "Levada")]
     pub table_timeout_ms: i32,
+    /// With `preset=mirror`, the maximum number of additional connections on which a task writes many tables at the same time, as
+    /// in a first copy. They are closed when idle. 0 writes one table at a time, as SQLite always does.
+    #[config(key = "mirror.parallel.tables", default = "8", min = 0, max = 64, importance = "low", group = "Levada")]
+    pub parallel_tables: i32,
     /// Delivery guarantee. `transaction` stores the offsets in a database table, in the same transaction as the rows,
     /// so that no record is written twice, even after a crash. `none` gives at-least-once delivery.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]

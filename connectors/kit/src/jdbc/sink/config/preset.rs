@@ -18,6 +18,8 @@ pub struct MirrorSettings {
     pub has_naming_key: bool,
     /// How long one table may hold up the others; zero for no limit.
     pub table_timeout: Duration,
+    /// The maximum number of connections in the pool.
+    pub parallel_tables: usize,
 }
 
 fn value<'a>(config: &'a Config, key: &str) -> &'a str {

@@ -338,6 +338,7 @@ impl Settings {
                 adopts_tables: given.own.adopt_tables,
                 has_naming_key: false,
                 table_timeout: Duration::from_millis(given.own.table_timeout_ms as u64),
+                parallel_tables: given.own.parallel_tables as usize,
             }),
             typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
                 .validating(given.own.validate_schema),

@@ -9,7 +9,7 @@ use super::{
     state::{Pending, State, Store, quoted},
 };
 use crate::debezium::mirror::{
-    Description,
+    Description, DistinctRows,
     follow::counterpart,
     follower::{self, Adoption, Count, Follower, Outcome, ReloadEnd, Side, Standing, TableError, TargetCopy},
     identifying_columns,
@@ -52,12 +52,16 @@ pub(super) struct Change<'a, D: Mirroring> {
     pub state: State,
     /// Whether a cut's transaction is open. DDL would commit it in MySQL.
     pub is_in_cut: bool,
+    /// Whether an earlier release may take over. It would convert a column of a declared type to the generic one.
+    pub has_older_workers: bool,
     /// Set if the records cannot be written completely.
     pub gap: Option<Diagnostic>,
     /// Set if the table keeps columns that the source has lost.
     pub notice: Option<Diagnostic>,
     /// Whether it has only added enum labels or partitions, which must be committed before the step is run again.
     pub has_new_objects: bool,
+    /// Whether a new table gets its primary key only after its first rows.
+    pub defers_key: bool,
 }
 
 impl<D: Mirroring> Change<'_, D> {
@@ -84,6 +88,12 @@ impl<D: Mirroring> Change<'_, D> {
 
     /// Carries out the follower's resets, and returns the step that the run then needs.
     pub(super) async fn next_step(&mut self, run: &[SinkRecord]) -> DriverResult<follower::Step, D> {
+        if self.state.needs_key_for(run) {
+            Box::pin(self.build_key()).await?;
+        }
+        self.defers_key = run.first().is_some_and(DistinctRows::begin_at)
+            && !self.has_older_workers
+            && self.database.may_defer_key(self.connection).await?;
         if let Some(list) = run.first().and_then(|first| IndexList::of(&first.headers)) {
             Box::pin(self.store_indexes(list)).await?;
         }
@@ -151,7 +161,28 @@ impl<D: Mirroring> Change<'_, D> {
             return Ok(None);
         }
         let column = |own: &str| plan.mapping.iter().find(|(name, _)| name == own).map(|(_, target)| target.clone());
-        Ok(Some(translation.route(table, column)))
+        let mut route = translation.route(table, column);
+        route.appends = self.state.lacks_key;
+        Ok(Some(route))
+    }
+
+    /// Builds the deferred primary key, unless a user has added one or dropped the table.
+    async fn build_key(&mut self) -> DriverResult<(), D> {
+        reject_in_cut::<D>(self.is_in_cut)?;
+        if let Some((name, key)) = self.state.description().map(|stored| (table_of(stored), ddl::key_names(stored)))
+            && let Some(table) = self.database.load_table(self.connection, &name).await?
+            && D::inspect(self.connection, &table).await?.key.is_empty()
+        {
+            if self.state.is_released {
+                // The rows may no longer be the sink's own, so none are merged.
+                self.check_free(&name).await?;
+                D::alter(self.connection, &table, &Alteration::AddKey(key)).await?;
+            } else {
+                D::build_key(self.connection, &table, key).await?;
+            }
+        }
+        self.state.lacks_key = false;
+        self.save().await
     }
 
     async fn store_indexes(&mut self, list: IndexList) -> DriverResult<(), D> {
@@ -230,7 +261,7 @@ impl<D: Mirroring> Change<'_, D> {
                 generic: &column.sql_type,
                 chosen: choices.get(index).and_then(|choice| choice.sql_type.as_deref()),
                 configured: translation.overrides.get(&described.number).map(String::as_str),
-                is_declared,
+                is_declared: is_declared && !self.has_older_workers,
             };
             let old = stored.and_then(|stored| counterpart(&stored.description, source, described));
             candidates.apply(described, old, *step == follower::Step::Begin);
@@ -479,6 +510,10 @@ impl<D: Mirroring> Change<'_, D> {
             self.save().await?;
         }
         match step {
+            Step::Create(columns, key) if self.defers_key && side == Side::Target => {
+                self.state.lacks_key = !key.is_empty();
+                D::create(self.connection, name, columns, &[]).await?;
+            }
             Step::Create(columns, key) => D::create(self.connection, name, columns, key).await?,
             Step::Alter(Alteration::Rename(_) | Alteration::Columns { .. })
                 if side == Side::Target && !settings.evolve =>

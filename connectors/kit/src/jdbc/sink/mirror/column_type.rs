@@ -13,7 +13,7 @@ pub(super) struct Candidates<'a> {
     pub chosen: Option<&'a str>,
     /// Its entry in `mirror.column.types`.
     pub configured: Option<&'a str>,
-    /// Whether its source declares types.
+    /// Whether its source declares types, and all workers know them.
     pub is_declared: bool,
 }
 

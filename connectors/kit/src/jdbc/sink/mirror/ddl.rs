@@ -226,7 +226,7 @@ fn takes_values(now: &ColumnDescription, older: &ColumnDescription) -> bool {
     now.sql_type == older.sql_type || now.declared.as_ref().zip(older.declared.as_ref()).is_some_and(is_wider)
 }
 
-fn key_names(description: &Description) -> Vec<String> {
+pub(super) fn key_names(description: &Description) -> Vec<String> {
     key_columns(description).map(|column| column.name.clone()).collect()
 }
 

@@ -61,6 +61,20 @@ pub trait Mirroring: WritePath + DeclaredTypes {
         key: &[String],
     ) -> DriverResult<(), Self>;
 
+    /// Whether a new table should get its primary key after its first rows. That needs transactional DDL.
+    async fn may_defer_key(&self, _connection: &mut Self::Connection) -> DriverResult<bool, Self> {
+        Ok(false)
+    }
+
+    /// Builds that key.
+    async fn build_key(
+        connection: &mut Self::Connection,
+        table: &Self::Table,
+        key: Vec<String>,
+    ) -> DriverResult<(), Self> {
+        Self::alter(connection, table, &Alteration::AddKey(key)).await
+    }
+
     /// Alters a table. Outside a transaction, [`Alteration::Rename`] and [`Alteration::Columns`] must be atomic, and the
     /// others safe to repeat.
     async fn alter(

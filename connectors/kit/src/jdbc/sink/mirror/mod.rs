@@ -18,6 +18,8 @@ mod refill;
 mod state;
 mod stops;
 mod tables;
+#[cfg(test)]
+mod tests;
 mod transaction;
 
 pub use crate::debezium::mirror::follower::{TableError, TableErrorKind};

@@ -18,13 +18,13 @@ use crate::jdbc::{
 };
 use crate::{
     debezium::mirror::{
-        Description,
+        Description, DistinctRows,
         cutover::Retirement,
         follower::{Side, Standing, TableError, TargetCopy},
     },
     problems::Problems,
 };
-use levada_connector_api::{Config, ConnectorError, Diagnostic, OffsetChange, Remedy, Result};
+use levada_connector_api::{Config, ConnectorError, Diagnostic, OffsetChange, Remedy, Result, SinkRecord};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -53,6 +53,9 @@ pub(super) struct State {
     pub pending: Option<Pending>,
     /// Whether the table was adopted without a key, so that a snapshot would duplicate its rows.
     pub may_have_rows: bool,
+    /// Whether the sink has created the table without its primary key, and has only appended [`DistinctRows`] since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_key: bool,
     /// Whether the offsets were reset, which gives up the claim to the table.
     pub is_released: bool,
     /// The `mirror.id` of the sink that wrote this.
@@ -80,6 +83,11 @@ impl TargetCopy for State {
 }
 
 impl State {
+    /// Whether the primary key has to be built before these records.
+    pub(super) fn needs_key_for(&self, run: &[SinkRecord]) -> bool {
+        self.lacks_key && !DistinctRows::include(run)
+    }
+
     /// The indexes that the table should have, if they are known.
     pub(super) fn index_goal(&self) -> Option<Goal> {
         let (stored, description) = (self.indexes.as_ref()?, self.description()?);
@@ -241,13 +249,18 @@ impl Store {
         let state = State { mirror_id: self.mirror_id.clone(), ..state.clone() };
         let state = text(&serde_json::to_string(&state).unwrap_or_default());
         let (table, connector, own) = (quoted(backend, &self.name), text(&self.connector), text(topic));
-        // MySQL's upsert would also match another topic's row, by its target.
         let row = format!("connector = {connector} AND topic = {own}");
         let action = format!("table {} cannot be written", self.name);
-        let sql = if D::query(connection, &action, &format!("SELECT 1 FROM {table} WHERE {row}")).await?.is_empty() {
+        let insert = format!(
+            "INSERT INTO {table} (connector, topic, target, state) VALUES ({connector}, {own}, {target}, {state})"
+        );
+        // MySQL's upsert would also match another topic's row, by its target.
+        let sql = if backend == Backend::Postgres {
             format!(
-                "INSERT INTO {table} (connector, topic, target, state) VALUES ({connector}, {own}, {target}, {state})"
+                "{insert} ON CONFLICT (connector, topic) DO UPDATE SET target = EXCLUDED.target, state = EXCLUDED.state"
             )
+        } else if D::query(connection, &action, &format!("SELECT 1 FROM {table} WHERE {row}")).await?.is_empty() {
+            insert
         } else {
             format!("UPDATE {table} SET target = {target}, state = {state} WHERE {row}")
         };

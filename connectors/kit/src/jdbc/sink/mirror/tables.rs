@@ -10,7 +10,7 @@ use crate::{
     debezium::{
         is_about_capture,
         mirror::{
-            announced_schema,
+            Reload, announced_schema,
             follower::{Follower, Side, Step, is_announcement, is_ignored, run_length},
         },
     },
@@ -20,6 +20,7 @@ use crate::{
         columns::Mismatch,
         database::DriverResult,
         event,
+        naming::TableName,
         route::{Route, Translation},
         watchdog::Watchdog,
     },
@@ -28,7 +29,11 @@ use levada_connector_api::{Diagnostic, Result, Schema, SinkRecord, SinkTaskConte
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
+    time::{Duration, Instant},
 };
+
+/// A batch that arrives this soon after a gap was found may have been fetched before the worker knew of it.
+const GAP_HANDOVER: Duration = Duration::from_secs(5);
 
 /// How the records of a run are written.
 #[derive(Clone)]
@@ -63,12 +68,14 @@ pub(in crate::jdbc::sink) struct Tables {
     warnings: BTreeMap<String, Diagnostic>,
     /// The warning of each topic whose replay was incomplete.
     gaps: BTreeMap<String, Diagnostic>,
+    /// When those gaps were found that the worker may not list yet.
+    new_gaps: BTreeMap<String, Instant>,
     /// The notice of each topic whose table has kept columns since the task started.
     pub(in crate::jdbc::sink) notices: BTreeMap<String, Diagnostic>,
     /// Only the task's main session has one.
     pub(in crate::jdbc::sink) indexer: Option<Indexer>,
-    /// In the session of a slow table, the indexes to build once the main session has it back.
-    index_goal: Option<Goal>,
+    /// In any other session, the changed goals for the main session's indexer, by topic.
+    index_goals: HashMap<String, Option<Goal>>,
 }
 
 impl Tables {
@@ -84,9 +91,10 @@ impl Tables {
             next,
             warnings,
             gaps,
+            new_gaps: BTreeMap::new(),
             notices,
             indexer: None,
-            index_goal: None,
+            index_goals: HashMap::new(),
         })
     }
 
@@ -97,7 +105,12 @@ impl Tables {
 
     /// The topics whose copies may differ until the source sends their rows again.
     pub(in crate::jdbc::sink) fn in_doubt(&self) -> impl Iterator<Item = &String> {
-        self.warnings.keys()
+        self.warnings.keys().chain(self.new_gaps.keys())
+    }
+
+    /// Called when a batch has brought the worker's list of gaps. Only the worker knows when they are repaired.
+    pub(in crate::jdbc::sink) fn hand_over_gaps(&mut self) {
+        self.new_gaps.retain(|_, found| found.elapsed() < GAP_HANDOVER);
     }
 
     /// Forgets what is known about a topic's table, which a user or another task may have changed.
@@ -106,12 +119,25 @@ impl Tables {
         self.has_store = false;
     }
 
+    /// Whether the last run of a topic is known.
+    pub(in crate::jdbc::sink) fn is_prepared(&self, topic: &str) -> bool {
+        self.prepared.contains_key(topic)
+    }
+
+    /// The table to which that run was routed.
+    pub(in crate::jdbc::sink) fn table(&self, topic: &str) -> Option<&TableName> {
+        let WriteMode::Routed(route) = &self.prepared.get(topic)?.mode else { return None };
+        Some(&route.table)
+    }
+
     /// Continues a topic that another session has written.
-    pub(in crate::jdbc::sink) fn take_over(&mut self, other: &Self, topic: &str) {
-        if other.index_goal.is_some() {
-            self.follow_indexes(topic, other.index_goal.clone());
+    pub(in crate::jdbc::sink) fn take_over(&mut self, other: &mut Self, topic: &str) {
+        if let Some(goal) = other.index_goals.remove(topic) {
+            self.follow_indexes(topic, goal);
         }
-        self.forget(topic);
+        self.prepared.extend(other.prepared.remove_entry(topic));
+        self.next.extend(other.next.remove_entry(topic));
+        self.new_gaps.extend(other.new_gaps.remove_entry(topic));
         for (own, other) in
             [(&mut self.warnings, &other.warnings), (&mut self.gaps, &other.gaps), (&mut self.notices, &other.notices)]
         {
@@ -141,7 +167,8 @@ impl Tables {
         if read_retirement::<D>(connection, &self.store.connector).await?.is_some() {
             return Err(Mismatch("a cutover has retired the sink".to_owned()).into());
         }
-        if self.store.exists(database, connection).await? {
+        self.has_store = self.store.exists(database, connection).await?;
+        if self.has_store {
             let states = self.store.read::<D>(connection, None).await?;
             for (topic, state) in &states {
                 self.follow_indexes(topic, state.index_goal());
@@ -178,8 +205,10 @@ impl Tables {
                 // A user may have altered or dropped the table, so a retry looks at it again.
                 written.inspect_err(|_| drop(self.prepared.remove(topic)))?;
             }
-            // Otherwise a restart would apply the announcements since the last row again.
-            if is_announcement(first) {
+            // Otherwise a restart would apply the announcements since the last row again. The next row stores the offset of a
+            // plain description, which is harmless to repeat.
+            let precedes_row = rest.first().is_some_and(|next| !is_announcement(next));
+            if is_announcement(first) && (!precedes_row || Reload::of(&first.headers).is_some()) {
                 let partition = TopicPartition { topic: Arc::clone(topic), partition: first.partition };
                 writer.store(connection, &[(partition, first.offset + 1)]).await?;
             }
@@ -235,6 +264,7 @@ impl Tables {
         let schema = announced.or_else(|| value_schema.map(|schema| Arc::clone(event::row_schema(schema))));
         if let Some(last) = self.prepared.get(topic)
             && Follower::of(&last.state).step(run) == last.step
+            && !last.state.needs_key_for(run)
             && (schema.is_none() || schema == last.schema)
             && (first.partition == 0 || matches!(last.mode, WriteMode::Plain))
         {
@@ -252,11 +282,7 @@ impl Tables {
                         topics with one partition";
             return Err(Mismatch(text.to_owned()).into());
         }
-        if !self.has_store && !self.store.exists(database, connection).await? {
-            reject_in_cut::<D>(is_in_cut)?;
-            self.store.create::<D>(connection).await?;
-        }
-        self.has_store = true;
+        self.ensure_store(database, connection, is_in_cut).await?;
 
         let lock = self.store.staging(topic).name;
         let (store, offset) = (&self.store, first.offset);
@@ -270,9 +296,11 @@ impl Tables {
             offset,
             state: State::default(),
             is_in_cut,
+            has_older_workers: self.context.has_older_workers(),
             gap: None,
             notice: None,
             has_new_objects: false,
+            defers_key: false,
         };
         let (mut step, mut mode) = (Step::Skip, WriteMode::Skipped);
         if is_in_cut {
@@ -309,6 +337,9 @@ impl Tables {
         .await;
         if is_in_cut {
             result?;
+            // The cut's transaction already calls the table in step.
+            let is_warned = change.state.diagnostic(topic).is_some() && !self.warnings.contains_key(&**topic);
+            reject_in_cut::<D>(is_warned || change.gap.is_some())?;
         } else {
             D::finish_change(change.connection, &lock, result).await?;
             D::reset(change.connection);
@@ -321,16 +352,39 @@ impl Tables {
         let Change { state, source_table, notice, gap, .. } = change;
         self.keep_reports(topic, &source_table, &state, (notice, gap));
         self.follow_indexes(topic, state.index_goal());
+        if let WriteMode::Routed(route) = &mode {
+            writer.plans.forget_table(&route.table);
+        }
         if matches!(step, Step::Write(_) | Step::Skip) {
             self.prepared.insert(Arc::clone(topic), Prepared { step, state, schema, mode: mode.clone() });
         }
         Ok(mode)
     }
 
+    /// Creates the table of the states if it is missing.
+    async fn ensure_store<D: Mirroring>(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        is_in_cut: bool,
+    ) -> DriverResult<(), D> {
+        if !self.has_store && !self.store.exists(database, connection).await? {
+            reject_in_cut::<D>(is_in_cut)?;
+            // Another session may create it at the same time.
+            if let Err(error) = self.store.create::<D>(connection).await
+                && !self.store.exists(database, connection).await?
+            {
+                return Err(error);
+            }
+        }
+        self.has_store = true;
+        Ok(())
+    }
+
     fn follow_indexes(&mut self, topic: &str, goal: Option<Goal>) {
         match &mut self.indexer {
             Some(indexer) => indexer.follow(topic, goal),
-            None => self.index_goal = goal,
+            None => drop(self.index_goals.insert(topic.to_owned(), goal)),
         }
     }
 
@@ -343,6 +397,7 @@ impl Tables {
     ) {
         let entry = |report: Diagnostic| (topic.to_owned(), report.with_topic(topic).with_table(table));
         self.notices.extend(notice.inspect(|notice| self.context.warn(&notice.message)).map(entry));
+        self.new_gaps.extend(gap.as_ref().map(|_| (topic.to_owned(), Instant::now())));
         self.gaps.extend(gap.map(entry));
         self.warnings.remove(topic);
         self.warnings.extend(state.diagnostic(topic).map(|warning| (topic.to_owned(), warning)));

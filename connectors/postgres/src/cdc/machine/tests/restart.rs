@@ -5,7 +5,7 @@ use super::{
     world::{NO_DATA, ONE_BY_ONE, Step, World},
 };
 use crate::{
-    cdc::machine::{Feedback, Handover},
+    cdc::machine::{Delivery, Feedback, Handover},
     config::SourceConfig,
     error::Error,
 };
@@ -148,4 +148,13 @@ fn failures_consume_retries_but_a_pause_does_not() {
     assert_eq!(handover.failed(broken()).kind, ErrorKind::Retriable);
     let last = handover.failed(broken());
     assert!(last.kind == ErrorKind::Fatal && last.message.contains("errors.max.retries=1"), "{last}");
+}
+
+#[test]
+fn a_mirror_reconnects_within_a_read_but_not_within_streamed_changes() {
+    for (has_uncovered_changes, kind) in [(false, ErrorKind::Retriable), (true, ErrorKind::Fatal)] {
+        let mut handover = Handover::new(&config(&[("preset", "mirror"), ("mirror.consistency", "transaction")]), None);
+        handover.accept(Delivery { has_uncovered_changes, ..Delivery::default() }).unwrap();
+        assert_eq!(handover.failed(Error::Broken(std::io::ErrorKind::BrokenPipe.into())).kind, kind);
+    }
 }

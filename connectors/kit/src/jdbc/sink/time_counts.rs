@@ -1,0 +1,92 @@
+//! Dates and times in numeric columns, which store them as counts and do not say of what.
+//!
+//! The sink rejects them, except where such columns are created on purpose: by Confluent's and Aiven's sinks, and by this one for
+//! Avro's logical types. It reports those columns instead.
+
+use super::{
+    Dialect, Settings,
+    encode::{DEBEZIUM_TIME, LISTED_TIME, Unit},
+    field_selection::FieldSelection,
+    native::AVRO_LOGICAL_TYPE,
+    plan::TableDescription,
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Schema, logical};
+use levada_formats::avro::time_unit;
+use std::collections::BTreeMap;
+
+/// The maximum number of remembered columns (invariant 9).
+const MAX_COLUMNS: usize = 4096;
+const TIME_AS_COUNT: DiagnosticKind = DiagnosticKind::new("time_as_count", Impact::None);
+
+/// The unit in which a date or time field counts, or its elements do.
+fn unit(schema: &Schema) -> Option<&'static str> {
+    let schema = schema.value_schema.as_deref().unwrap_or(schema);
+    match LISTED_TIME.iter().find(|(name, _)| schema.name.as_deref() == Some(*name)) {
+        Some((_, Unit::Nanos)) => Some("nanoseconds"),
+        Some(_) => Some("microseconds"),
+        None => time_unit(schema),
+    }
+}
+
+/// Whether a field is a date or time that a numeric column must reject, because its other rows may count in another unit.
+pub(super) fn needs_temporal_column(settings: &Settings, schema: &Schema) -> bool {
+    let schema = schema.value_schema.as_deref().unwrap_or(schema);
+    let name = schema.name.as_deref().unwrap_or_default();
+    let is_time = [logical::DATE, logical::TIME, logical::TIMESTAMP].contains(&name)
+        || name.starts_with(DEBEZIUM_TIME) && ["Date", "Time", "Timestamp"].iter().any(|end| name.ends_with(end));
+    let is_strict = (settings.dialect == Dialect::Debezium || settings.mirror.is_some()) && !settings.rounding;
+    is_time && is_strict && !schema.parameters.contains_key(AVRO_LOGICAL_TYPE)
+}
+
+/// The units that each numeric column has received since the task started, by table and column.
+#[derive(Default)]
+pub(super) struct TimeCounts {
+    units: BTreeMap<(String, String), Vec<&'static str>>,
+    problems: BTreeMap<(String, String), Diagnostic>,
+}
+
+impl TimeCounts {
+    /// Notes the fields of a new plan.
+    pub(super) fn note(&mut self, settings: &Settings, table: &impl TableDescription, fields: &[FieldSelection]) {
+        let names = table.names();
+        for field in fields.iter().filter(|field| !needs_temporal_column(settings, &field.schema)) {
+            if let Some(unit) = unit(&field.schema)
+                && let Ok(column) = names.find(&field.name)
+            {
+                let key = (names.table.to_string(), names.names[column].to_owned());
+                if table.is_numeric(column) && !table.ignores(column, field.key) {
+                    self.add(key, unit, settings.rounding);
+                } else {
+                    self.units.remove(&key);
+                    self.problems.remove(&key);
+                }
+            }
+        }
+    }
+
+    fn add(&mut self, key: (String, String), unit: &'static str, is_allowed: bool) {
+        if self.units.get(&key).map_or(self.units.len() >= MAX_COLUMNS, |units| units.contains(&unit)) {
+            return;
+        }
+        let (units, (table, column)) = (self.units.entry(key.clone()).or_default(), &key);
+        units.push(unit);
+        let list = units.join(" and ");
+        let text = format!("the numeric column {column} of table {table} receives dates or times as counts of {list}");
+        let report = if units.len() > 1 {
+            Diagnostic::degraded(format!("{text}; give it a date or time type, and write its rows again"))
+                .with_kind(DiagnosticKind::GAP)
+        } else if is_allowed {
+            return;
+        } else {
+            Diagnostic::note(format!("{text}; give it a date or time type, unless its readers expect that unit"))
+                .with_kind(TIME_AS_COUNT)
+        };
+        // After a dismissal, another unit is a new finding.
+        let report = report.with_table(table.clone()).with_occurrence(format!("{column}: {list}"));
+        self.problems.insert(key, report);
+    }
+
+    pub(super) fn problems(&self) -> Vec<Diagnostic> {
+        self.problems.values().cloned().collect()
+    }
+}

@@ -1,0 +1,211 @@
+//! Begins the transaction of a part. The stream waits meanwhile, so the statements are pipelined.
+//!
+//! A mirror expects an ordinary table with the name of its copy, and opens it in one round trip. Any other table is opened step
+//! by step, as is one that has failed, because the server logs each statement that follows a failed one.
+
+use super::{
+    conditions::check_condition,
+    database::{Database, LogEnd, snapshot_text},
+    part::{NO_ROW_SECURITY, end_part},
+    snapshot::{copy_table, estimate, heaps, known_rows, planned_rows},
+    writers::Writers,
+};
+use crate::{
+    catalog::{self, TableId, TableIdentity, text},
+    cdc::machine::{Heap, OpenedTable, Opening, PartRequest, Planner, RANGE_VERSION},
+    error::Result,
+    net::Sql,
+};
+use levada_connector_cdc::mirror::ReadPoint;
+
+/// How long a part waits for a lock. The stream stalls meanwhile.
+const LOCK_TIMEOUT_MS: u32 = 100;
+const UNDEFINED_TABLE: &str = "42P01";
+const WRITERS_END: &str = "its open write transactions end; pg_locks lists them";
+const MIGRATION_IS_STREAMED: &str = "the migration that has renamed or dropped it is streamed";
+
+/// What has to be known of a table before its transaction begins.
+#[derive(Debug, PartialEq, Eq)]
+struct Target {
+    oid: u32,
+    id: TableId,
+    is_partitioned: bool,
+    /// A role that may read only some columns cannot lock the table.
+    may_lock: bool,
+    is_standby: bool,
+}
+
+/// A mirrored table as the transaction sees it.
+type Mirrored = (OpenedTable, TableIdentity, Vec<Heap>);
+
+/// The OID of the requested table, or why it needs no session now.
+pub(crate) async fn find_table(
+    database: &mut Database<'_>,
+    planner: &Planner,
+    request: &PartRequest,
+) -> Result<Result<u32, Opening>> {
+    Ok(match *request {
+        PartRequest::Mirrored { oid, awaits_writers } => {
+            let waits = awaits_writers
+                && database.opened_stepwise.contains(&oid)
+                && !database.writers.have_ended(&database.sql, oid).await?;
+            if waits { Err(Opening::Waits(WRITERS_END.to_owned())) } else { Ok(oid) }
+        }
+        PartRequest::Named { ref requested, .. } => {
+            let captured = database.captured(planner.filters()).await?;
+            captured.iter().find(|(_, id)| id.to_string() == requested.table).map(|(oid, _)| *oid).ok_or(Opening::Gone)
+        }
+    })
+}
+
+/// Begins the transaction in the session `sql`. Only that session runs queries that may wait for the table's lock.
+pub(crate) async fn open_part(
+    database: &mut Database<'_>,
+    sql: &Sql,
+    oid: u32,
+    planner: &mut Planner,
+    request: &PartRequest,
+) -> Result<Opening> {
+    let opening = match request {
+        PartRequest::Mirrored { awaits_writers, .. } => {
+            Box::pin(open_mirrored(database, sql, oid, planner, *awaits_writers)).await?
+        }
+        PartRequest::Named { requested, is_first } => {
+            Box::pin(open_named(database, sql, oid, planner, requested.filter.as_deref(), *is_first)).await?
+        }
+    };
+    Ok(opening.unwrap_or_else(|| Opening::Waits(MIGRATION_IS_STREAMED.to_owned())))
+}
+
+async fn open_named(
+    database: &Database<'_>,
+    sql: &Sql,
+    oid: u32,
+    planner: &mut Planner,
+    filter: Option<&str>,
+    is_first: bool,
+) -> Result<Option<Opening>> {
+    let Some(target) = find_and_lock(database, sql, oid).await? else { return Ok(None) };
+    let Some(mut opened) = Box::pin(describe(database, sql, &target)).await? else { return Ok(None) };
+    if is_first {
+        if let Some(filter) = filter {
+            check_condition(sql, &opened.info.id, filter).await?;
+        }
+        opened.estimate = estimate(sql, &opened.info).await?;
+    }
+    let table = database.plan(&opened.info, planner).await?;
+    Ok(Some(Opening::Named(Box::new((opened, table)))))
+}
+
+async fn open_mirrored(
+    database: &mut Database<'_>,
+    sql: &Sql,
+    oid: u32,
+    planner: &mut Planner,
+    awaits_writers: bool,
+) -> Result<Option<Opening>> {
+    let Some((id, columns)) = planner.expected_query(oid) else { return Ok(None) };
+    let expected = Target { oid, id, is_partitioned: false, may_lock: true, is_standby: false };
+    let mut table = None;
+    if database.opened_stepwise.insert(oid) {
+        let (writers, found, locked, described, ()) = tokio::join!(
+            biased;
+            async { if awaits_writers { Writers::list(sql, oid).await.map(Some) } else { Ok(None) } },
+            find(sql, oid),
+            lock(database, sql, &expected),
+            Box::pin(describe_mirrored(database, sql, &expected, planner)),
+            sql.prepare_copy(copy_table(&expected.id, &columns)),
+        );
+        if writers?.is_some_and(|open| !database.writers.are_gone_from(oid, &open)) {
+            return Ok(Some(Opening::Waits(WRITERS_END.to_owned())));
+        }
+        if found?.as_ref() == Some(&expected) && locked? {
+            let Some(described) = described? else { return Ok(None) };
+            table = Some(described);
+        } else {
+            end_part(sql).await?;
+        }
+    }
+    if table.is_none()
+        && let Some(target) = find_and_lock(database, sql, oid).await?
+    {
+        table = Box::pin(describe_mirrored(database, sql, &target, planner)).await?;
+    }
+    let Some((opened, identity, heaps)) = table else { return Ok(None) };
+    database.load_declared(std::slice::from_ref(&identity), planner).await?;
+    let (seen, true) = planner.see(identity) else {
+        return Ok(Some(Opening::Waits("it has a usable replica identity".to_owned())));
+    };
+    database.writers.forget(oid);
+    if opened.info.id == expected.id && opened.info.kind != b'p' {
+        database.opened_stepwise.remove(&oid);
+    }
+    Ok(Some(Opening::Mirrored(Box::new((opened, seen, heaps)))))
+}
+
+async fn find(sql: &Sql, oid: u32) -> Result<Option<Target>> {
+    let query = format!(
+        "SELECT nspname, relname, relkind = 'p', has_table_privilege(c.oid, 'SELECT'), pg_is_in_recovery() \
+         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = {oid}"
+    );
+    let Some(row) = sql.row("a table can't be inspected", &query).await? else { return Ok(None) };
+    let id = TableId { schema: text(&row, 0)?.to_owned(), name: text(&row, 1)?.to_owned() };
+    let [is_partitioned, may_lock, is_standby] = [2_usize, 3, 4].map(|index| row.get(index) == Some("t"));
+    Ok(Some(Target { oid, id, is_partitioned, may_lock, is_standby }))
+}
+
+/// Begins the transaction. The lock precedes the snapshot, because a table that is rewritten after a snapshot looks empty to it.
+/// Returns false if no table has the name.
+async fn lock(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<bool> {
+    let is_mirror = database.config.preset.is_mirror();
+    let mut statements =
+        vec![format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")];
+    statements.extend(is_mirror.then(|| NO_ROW_SECURITY.to_owned()));
+    if is_mirror || target.may_lock {
+        let only = if is_mirror && !target.is_partitioned { "ONLY " } else { "" };
+        statements.push(format!("LOCK TABLE {only}{} IN ACCESS SHARE MODE", target.id.quoted()));
+    }
+    match sql.execute(&format!("table {} can't be read", target.id), &statements.join("; ")).await {
+        Err(error) if error.code() == Some(UNDEFINED_TABLE) => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+async fn find_and_lock(database: &Database<'_>, sql: &Sql, oid: u32) -> Result<Option<Target>> {
+    let Some(target) = find(sql, oid).await? else { return Ok(None) };
+    Ok(lock(database, sql, &target).await?.then_some(target))
+}
+
+/// Takes the snapshot. `None` if the table lost its name before the lock.
+async fn describe(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<Option<OpenedTable>> {
+    let oids = [target.oid];
+    let (snapshot, end, mut infos) = tokio::try_join!(
+        biased;
+        snapshot_text(sql, database.version, ""),
+        LogEnd::read(sql),
+        Box::pin(database.publication.restrict(sql, database.version, &oids, catalog::table_infos(sql, &oids))),
+    )?;
+    let point = ReadPoint { snapshot, until: end.flush(&database.sql).await?.0 };
+    let info = infos.pop().filter(|info| info.id == target.id);
+    Ok(info.map(|info| OpenedTable { info, estimate: 0, point, is_standby: target.is_standby }))
+}
+
+async fn describe_mirrored(
+    database: &Database<'_>,
+    sql: &Sql,
+    target: &Target,
+    planner: &Planner,
+) -> Result<Option<Mirrored>> {
+    let (oids, has_ranges) = ([target.oid], database.version >= RANGE_VERSION);
+    let (opened, identities, heaps, planned) = tokio::join!(
+        biased;
+        Box::pin(describe(database, sql, target)),
+        Box::pin(database.identities(sql, &oids, planner.filters())),
+        async { if has_ranges { heaps(sql, &target.id, target.is_partitioned).await } else { Ok(Vec::new()) } },
+        planned_rows(sql, &target.id),
+    );
+    let Some((mut opened, identity)) = opened?.zip(identities?.pop()) else { return Ok(None) };
+    let heaps = heaps?;
+    opened.estimate = known_rows(&opened.info).unwrap_or(planned?);
+    Ok(Some((opened, identity, heaps)))
+}

@@ -1,0 +1,129 @@
+"""A mirror of many tables waits for few round trips to its target."""
+import contextlib
+import re
+import select
+import socket
+import socketserver
+import threading
+import time
+
+import pytest
+
+import levada
+from bank import query
+from mirror import KEYED, SINK
+from test_mirror_consistency import WHOLE, started, wait_for_reasons
+from test_mirror_preset import wait_for_cause
+from test_mirror_safety import pipe, server  # noqa: F401
+from test_mirror_stops import RELEASES, SLOW_TRIGGERS
+
+# ruff: noqa: F811
+LONG = pytest.mark.long
+TABLES = [f"t{number}" for number in range(32)]
+SETUP = [KEYED.format(t=name) for name in TABLES]
+
+
+class CountingRelay(socketserver.BaseRequestHandler):
+    """Notes the connection of each request that follows a response. Beyond the server's `room`, it accepts no connection."""
+
+    def handle(self):
+        if not self.server.room.acquire(blocking=False):
+            return
+        with socket.create_connection(("127.0.0.1", self.server.port)) as database, contextlib.suppress(OSError):
+            for end in (self.request, database):
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            last = database
+            while data := (ready := select.select([self.request, database], [], [])[0][0]).recv(1 << 20):
+                if last is database and ready is not database:
+                    self.server.round_trips.append(self)
+                    # The rest of a pipeline arrives meanwhile.
+                    time.sleep(0.005)
+                (self.request if ready is database else database).sendall(data)
+                last = ready
+        self.server.room.release()
+
+
+@contextlib.contextmanager
+def relayed(pipe, connections=100):
+    """Yields the sink's keys, and the list of its round trips."""
+    before, port, after = re.split(r"(?<=:)(\d+)(?=/)", pipe.target.config()["connection.url"])
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), CountingRelay) as relay:
+        relay.port, relay.round_trips, relay.room, relay.daemon_threads = int(port), [], threading.Semaphore(connections), True
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        try:
+            yield {"connection.url": f"{before}{relay.server_address[1]}{after}"}, relay.round_trips
+        finally:
+            relay.shutdown()
+
+
+def update_all(pipe, value):
+    pipe.source.sql("; ".join(f"UPDATE {name} SET n = {value}" for name in TABLES))
+    levada.wait_for(lambda: query(pipe.target, f"SELECT 1 FROM t0 WHERE n = {value}"), 120, lambda: pipe.describe({}))
+
+
+def longest_series(round_trips):
+    return max(map(round_trips.count, set(round_trips)))
+
+
+@pytest.mark.parametrize(("pipe", "per_table"), [("postgres", 32), *(pytest.param(kind, 50, marks=LONG) for kind in ("mariadb", "mysql"))], indirect=["pipe"])
+def test_many_tables_share_their_round_trips(pipe, per_table):
+    with relayed(pipe) as (keys, round_trips):
+        started(pipe, KEYED.format(t="first"), sink=keys)
+        with pipe.stopped(SINK):
+            pipe.source.sql("; ".join(SETUP))
+            levada.wait_for(lambda: all(f"public.{name}" in topics for topics in [pipe.cli("topics", "list").stdout] for name in TABLES), 120, "the topics")
+            round_trips.clear()
+        wait_for_reasons(pipe)
+        assert len(round_trips) < per_table * len(TABLES) and longest_series(round_trips) < len(round_trips) / 2
+
+        # The topic of a new table causes a rebalance.
+        pipe.source.sql(KEYED.format(t="added"))
+        wait_for_reasons(pipe)
+        round_trips.clear()
+        update_all(pipe, -1)
+        assert len(round_trips) < len(TABLES)
+
+        with pipe.stopped(SINK):
+            round_trips.clear()
+        update_all(pipe, -2)
+        assert longest_series(round_trips) < 3 * len(TABLES)
+        pipe.wait_until_equal()
+
+
+@LONG
+def test_a_target_with_few_connections_gets_all_tables(pipe):
+    with relayed(pipe, connections=3) as (keys, _):
+        started(pipe, *SETUP, sink=keys)
+        pipe.wait_until_equal()
+        pipe.wait_until_settled()
+
+
+@LONG
+@pytest.mark.parametrize("keys", [{}, WHOLE], ids=["table", "transaction"])
+def test_a_slow_and_a_failing_table_among_many_hold_up_no_other(pipe, keys):
+    pipe.source.sql(*SETUP, KEYED.format(t="items"), KEYED.format(t="checked"))
+    pipe.start(keys, {**keys, "mirror.table.timeout.ms": "3000"})
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+    pipe.target.database.sql(SLOW_TRIGGERS["postgres"], "ALTER TABLE checked ADD CONSTRAINT positive CHECK (n > 0)")
+    pipe.source.sql("; ".join(f"UPDATE {name} SET n = -1" for name in [*TABLES, "items", "checked"]))
+    wait_for_cause(pipe, SINK, "public.items is slow")
+    wait_for_cause(pipe, SINK, "positive")
+    pipe.wait_until_equal(TABLES)
+    pipe.target.database.sql(RELEASES["postgres"], "ALTER TABLE checked DROP CONSTRAINT positive")
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+
+
+@LONG
+@pytest.mark.parametrize("keys", [{}, WHOLE], ids=["table", "transaction"])
+def test_lost_connections_of_the_pool_duplicate_no_row(pipe, keys):
+    others = "FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'levada'"
+    pipe.source.sql(*(KEYED.replace(" PRIMARY KEY", "").format(t=name) for name in TABLES))
+    with relayed(pipe) as (url, round_trips):
+        pipe.start(keys, {**keys, **url})
+        for count in (200, 350, 500):
+            levada.wait_for(lambda count=count: len(round_trips) > count, 120, "more round trips")
+            query(pipe.target, f"SELECT pg_terminate_backend(pid) {others}")
+        pipe.wait_until_equal()
+        pipe.wait_until_settled()
