@@ -5,14 +5,20 @@ PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 BESIDE = scripts/beside.sh
 RELEASE = cargo build --release --locked -p levada
+FOREIGN_BUILD = scripts/cargo-dev.sh build -p levada -p levada-connector-api -p levada-streams --bins --examples
+DENY = cargo deny --locked check --hide-inclusion-graph bans licenses sources
 .DEFAULT_GOAL := help
-.PHONY: help build plugins java-host demo check test test-long test-placements test-rust test-foreign fuzz bench package lint fmt clean-tools
+LONG_PARTS = $(addprefix test-long-,api seeds rust mysql s3 foreign soak placements)
+# Most foreign tests often wait for a server. The limit leaves each worker enough ports.
+WORKERS = --numprocesses $$((2 * $$(nproc))) --maxprocesses 8 --dist loadfile
+.PHONY: help build plugins java-host demo check test test-long $(LONG_PARTS) long-inputs test-placements test-rust test-foreign fuzz bench package lint fmt clean-tools
+.NOTPARALLEL:
 
 # No test may contact a cloud's instance metadata service.
-check test test-long test-placements test-rust test-foreign bench demo: export AWS_EC2_METADATA_DISABLED = true
+export AWS_EC2_METADATA_DISABLED = true
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## the release binary, target/release/levada
 	@scripts/setup-test-tools.sh build
@@ -52,23 +58,48 @@ test: ## everything CI runs: linters, Rust tests and the foreign-client suites, 
 	@$(PART) formatting cargo fmt --all --check
 	@$(PART) "clippy and build, beside the installation of the test tools" \
 		$(BESIDE) "scripts/setup-test-tools.sh test && scripts/java-host.sh" scripts/rust-tests.sh workspace --no-run
-	@$(PART) "Python and JavaScript linters" scripts/lint-scripts.sh
-	@$(PART) "dependency rules" cargo deny --locked check --hide-inclusion-graph bans licenses sources
-	@$(PART) "Rust tests" scripts/rust-tests.sh workspace
-	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15 --numprocesses 2 --dist loadfile
+	@$(PART) "documentation tests, beside the other linters" \
+		$(BESIDE) "scripts/lint-scripts.sh && $(DENY)" scripts/cargo-dev.sh test --workspace --doc --quiet
+	@$(PART) "Rust tests" scripts/rust-tests.sh workspace --profile default
+	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not long" --durations 15 $(WORKERS)
 	@$(PART) --end
 
-test-long test-placements: export LEVADA_BIN ?= $(CURDIR)/target/release/levada
-test-long: ## the release build, more seeds, more kill -9 rounds, a second S3 server, the public Rust API, and a soak test (LEVADA_SOAK_SECONDS, 3600)
-	@scripts/setup-test-tools.sh long
+test-long: $(LONG_PARTS) ## all of the following parts, for hours; ARGS of a part go to nextest or pytest
+
+test-long-api: ## the public crates against each release
+	@scripts/setup-test-tools.sh api
 	scripts/check-api.sh
+
+test-long-seeds: test-rust ## the default Rust tests with random seeds
+
+IGNORED = scripts/rust-tests.sh workspace --profile long --run-ignored only
+ON_MYSQL = (package(levada-connector-mysql) | package(levada-connector-sql)) - test(beyond_4_gib)
+test-long-rust: ## the ignored Rust tests, except those of the next part
+	@scripts/setup-test-tools.sh mysql
+	$(IGNORED) -E 'not ($(ON_MYSQL))' $(ARGS)
+
+test-long-mysql: ## the Rust scenarios on MySQL itself, which `make test` runs on MariaDB
+	@scripts/setup-test-tools.sh mysql
+	$(IGNORED) -E '$(ON_MYSQL)' $(ARGS)
+
+test-long-s3: ## the S3 connectors on a second server
+	@scripts/setup-test-tools.sh long
+	scripts/test-seaweedfs.sh scripts/rust-tests.sh workspace $(ARGS)
+
+long-inputs: build
+	@scripts/setup-test-tools.sh long
 	scripts/java-host.sh
-	$(RELEASE)
-	scripts/rust-tests.sh workspace
-	NEXTEST_PROFILE=long scripts/rust-tests.sh workspace --run-ignored only
-	scripts/test-seaweedfs.sh
-	$(PYTEST) tests/foreign --rounds 10
-	$(MAKE) test-placements
+	$(FOREIGN_BUILD)
+
+ROUNDS = 10
+test-long-foreign test-long-soak test-placements: export LEVADA_BIN ?= $(CURDIR)/target/release/levada
+test-long-foreign: long-inputs ## all foreign suites on the release build, with more records and ROUNDS (10) times the kill -9 rounds
+	$(PYTEST) tests/foreign --ignore tests/foreign/test_soak.py --rounds $(ROUNDS) $(ARGS)
+
+test-long-soak: long-inputs ## the soak test, for LEVADA_SOAK_SECONDS (3600)
+	$(PYTEST) tests/foreign/test_soak.py $(ARGS)
+
+test-long-placements: test-placements ## the same as `make test-placements`
 
 PLACEMENT_SUITES = placements changes files http http_runtime postgres s3 preview connect_kill9
 test-placements: plugins ## the connector suites again, with the libraries of `make plugins` in a process and in the daemon
@@ -83,7 +114,7 @@ test-rust: ## only clippy and the Rust tests; ARGS go to nextest
 test-foreign: ## only the foreign-client suites; ARGS go to pytest
 	@scripts/setup-test-tools.sh test
 	@scripts/java-host.sh
-	scripts/cargo-dev.sh build -p levada -p levada-connector-api -p levada-streams --bins --examples
+	$(FOREIGN_BUILD)
 	$(PYTEST) tests/foreign $(ARGS)
 
 fuzz: ## coverage-guided fuzzing of the parsers, two minutes each: make fuzz [ARGS='TARGET|all SECONDS']
@@ -108,7 +139,7 @@ lint: ## all linters: rustfmt, clippy, tidy, cargo-deny, ruff, mypy, ESLint
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
 	scripts/cargo-dev.sh check --workspace --all-targets
 	cargo xtask tidy
-	cargo deny --locked check --hide-inclusion-graph bans licenses sources
+	$(DENY)
 	scripts/lint-scripts.sh
 
 fmt: ## formats the code

@@ -8,6 +8,6 @@ SOURCES=$(find java-host -type f -print0 | sort -z | xargs -0 sha256sum | sha256
 [ -f $OUT/levada-java-host.jar ] && [ "$(cat $BUILD/sources 2>/dev/null)" = "$SOURCES" ] && exit
 
 rm -rf $OUT $BUILD
-mvn -q -B -f java-host/pom.xml package </dev/null
+MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" mvn -q -B -f java-host/pom.xml package </dev/null
 install -m 644 LICENSE java-host/NOTICE $OUT
 echo "$SOURCES" >$BUILD/sources

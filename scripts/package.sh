@@ -68,7 +68,7 @@ Description: Kafka-compatible log with connectors in one program
  are deployed by the REST interface of Kafka Connect.
 C
 DEB=$OUT/levada_${VERSION}_$ARCHITECTURE.deb
-dpkg-deb --root-owner-group -Zxz "-z$LEVEL" --build "$TREE" "$DEB" >/dev/null
+dpkg-deb --root-owner-group "-Z${LEVADA_PACKAGE_DEB_COMPRESSOR:-xz}" "-z$LEVEL" --build "$TREE" "$DEB" >/dev/null
 rm -r "$TREE/DEBIAN"
 echo "$DEB"
 checksums "${TREE##*/}.tar.gz" "${DEB##*/}"

@@ -6,8 +6,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 if [ "$1" = workspace ]; then packages=(--workspace); else packages=(--package "$1"); fi
 shift
 
-# Three slots for each core: see `threads-required` in .config/nextest.toml.
-export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((3 * $(nproc)))}
+# Six slots for each core: see `threads-required` in .config/nextest.toml.
+export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((6 * $(nproc)))}
 scripts/cargo-dev.sh nextest run "${packages[@]}" --no-tests "$([ $# = 0 ] && echo warn || echo fail)" "$@"
 case "$# ${packages[*]}" in
   *xtask | *-bench | *-plugin) ;; # they have no library with documentation

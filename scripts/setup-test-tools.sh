@@ -9,7 +9,9 @@
 #   scripts/setup-test-tools.sh demo     a C compiler, curl, a package index to move, PostgreSQL, an S3 server, DuckDB
 #   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python, kafkajs; Chromium, MariaDB, Prometheus, Helm
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver, and SeaweedFS
-#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL, MongoDB, Java connectors and cargo-semver-checks for `make test-long`
+#   scripts/setup-test-tools.sh api      what `build` installs, and cargo-semver-checks
+#   scripts/setup-test-tools.sh mysql    what `test` installs, and MySQL
+#   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL, MongoDB and Java connectors for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
 set -euo pipefail
@@ -19,6 +21,8 @@ TOOLS=$ROOT/target/test-tools
 VENV=$ROOT/target/test-venv
 mkdir -p "$TOOLS"
 PATH=$PATH:$HOME/.cargo/bin:$TOOLS/rust/bin
+# These JVMs end before the optimizing compiler would pay off.
+export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
 
 say() { printf 'setup: %s\n' "$*" >&2; }
 have() { command -v "$1" >/dev/null 2>&1; }
@@ -186,6 +190,16 @@ setup_java() {
     javac -nowarn -d "$TOOLS/java" -cp "$TOOLS/kafka/libs/*" $dir/*.java
     stamped javac
   fi
+}
+
+# A class data sharing archive of Kafka's clients, for the many short JVMs of the tests. A JVM that cannot use it starts without.
+setup_java_archive() {
+  local archive=$TOOLS/kafka/clients.jsa
+  [ "$archive" -nt "$TOOLS/javac.stamp" ] && return
+  say "archiving the classes of Kafka's clients"
+  { java -XX:TieredStopAtLevel=1 -XX:DumpLoadedClassList="$archive.list" -cp "$TOOLS/kafka/libs/*:$TOOLS/java" LoadClients &&
+    java -Xshare:dump -XX:SharedClassListFile="$archive.list" -XX:SharedArchiveFile="$archive" -cp "$TOOLS/kafka/libs/*"
+  } >"$archive.log" 2>&1 || say "no archive, so the Java tests take longer: see $archive.log"
 }
 
 # The plugin with which the tests probe the Java host. It has no service manifests, and lacks one class on purpose.
@@ -398,7 +412,7 @@ setup_seaweedfs() {
 
 setup_test() {
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
-  setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_kafkajs; setup_postgres18; setup_postgis; setup_kafka_streams
+  setup_nextest; setup_python; setup_linters; setup_java; setup_java_archive; setup_go; setup_kafkajs; setup_postgres18; setup_postgis; setup_kafka_streams
   setup_prometheus; setup_helm; setup_java_probe; setup_java_plugins iceberg
   setup_duckdb_iceberg; setup_iceberg_java catalog
 }
@@ -421,8 +435,10 @@ case "${1:-test}" in
   lint) want_build; want_lint; apt_install; check_cargo; setup_linters ;;
   demo) want_compilers; want_demo; want_postgres; want_venv; apt_install; check_cargo; setup_python ;;
   test) setup_test ;;
-  long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_django; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
+  long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_django; setup_java_long ;;
+  api) want_build; apt_install; check_cargo; cargo_tool cargo-semver-checks 0.51.0 ;;
+  mysql) setup_test; setup_mysql ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
     setup_seaweedfs; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
-  *) say "unknown: $1 (compilers, build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;
+  *) say "unknown: $1 (compilers, build, package, java-host, check, lint, demo, test, api, mysql, long or bench)"; exit 2 ;;
 esac

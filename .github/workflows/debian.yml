@@ -12,6 +12,8 @@ jobs:
   run:
     runs-on: ubuntu-latest
     timeout-minutes: ${{ inputs.minutes }}
+    env:
+      CARGO_INCREMENTAL: 0
     container:
       image: rust:bookworm
       # Some tests create network namespaces and mount small file systems.

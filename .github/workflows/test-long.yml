@@ -7,5 +7,9 @@ permissions:
   contents: read
 jobs:
   test-long:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [api, seeds, rust, mysql, s3, foreign, soak, placements]
     uses: ./.github/workflows/debian.yml
-    with: { command: make test-long, minutes: 360, conda: true }
+    with: { command: "make test-long-${{ matrix.part }}", minutes: 360, conda: true }

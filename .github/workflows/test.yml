@@ -9,3 +9,7 @@ jobs:
   test:
     uses: ./.github/workflows/debian.yml
     with: { command: .ci/run, minutes: 90 }
+  # Debian has no package of MySQL, so `make test` uses MariaDB.
+  mysql:
+    uses: ./.github/workflows/debian.yml
+    with: { command: make test-long-mysql, minutes: 90, conda: true }
