@@ -322,6 +322,7 @@ fn json_schema_rejects_a_time_in_another_unit() {
     };
     assert_eq!(written("io.debezium.time.Timestamp").unwrap(), b"5");
     assert_rejected(written("io.debezium.time.MicroTimestamp"), "has microseconds");
+    assert_rejected(written("io.debezium.time.Time"), "has milliseconds since midnight");
 }
 
 #[test]
@@ -384,6 +385,51 @@ fn avro_writes_a_record_to_its_own_branch_of_a_union() {
         assert_rejected(written(event("a.Created", &[], "string"), given), "the Avro schema wants");
     }
     assert_rejected(written(event("a.Refunded", &[], "int"), &in_union), "other types");
+}
+
+#[test]
+fn avro_writes_no_record_to_a_branch_of_another_name() {
+    let avro = format::<AvroFormat>(&[]);
+    let event = |name: &str, id: &str| json!({"type": "record", "name": name, "fields": [{"name": "id", "type": id}]});
+    let union = |first: &str, id: &str| json!([event(first, "int"), event("Deleted", id)]).to_string();
+    let in_union = read(&avro, &union("Created", "int"), &[0, 6]).unwrap();
+    let alone = read(&avro, &event("Created", "int").to_string(), &[6]).unwrap();
+    assert_rejected(write(&avro, &union("Refunded", "int"), &in_union), "than the record Created");
+    assert_rejected(write(&avro, &union("Refunded", "string"), &alone), "than the record Created");
+    let unnamed = connect(json!({"type": "struct", "fields": [{"field": "id", "type": "int32"}]}), json!({"id": 3}));
+    assert_rejected(write(&avro, &union("Refunded", "int"), &unnamed), "several records");
+    assert_eq!(write(&avro, &union("Refunded", "string"), &unnamed).unwrap(), [0, 6]);
+}
+
+#[test]
+fn avro_writes_a_union_to_the_schema_that_is_derived_with_other_names() {
+    let branch = |field: &str, name: &str, inner: Json| json!({"field": field, "type": "struct", "name": name, "optional": true, "fields": [inner]});
+    let number = |field: &str| json!({"field": field, "type": "int32"});
+    let fields = [branch("a", "with-hyphen", branch("x", "Same", number("y"))), branch("b", "Same", number("z"))];
+    let given = connect(
+        json!({"type": "struct", "name": "io.confluent.connect.avro.Union", "fields": fields}),
+        json!({"a": null, "b": {"z": 3}}),
+    );
+    let config = [("connect.meta.data".to_owned(), "false".to_owned())].into();
+    let avro = AvroFormat::from_config(&config).unwrap();
+    let derived = avro.schema(given.schema.as_deref()).unwrap().0.schema;
+    assert_eq!(write(&avro, &derived, &given).unwrap(), [2, 6]);
+}
+
+#[test]
+fn avro_checks_units_within_a_recursive_record() {
+    let at = json!(["null", {"type": "long", "logicalType": "timestamp-millis"}]);
+    let leaf = json!({"type": "record", "name": "Leaf", "fields": []});
+    let registered = json!({"type": "record", "name": "Tree", "fields": [
+        {"name": "at", "type": at, "default": null}, {"name": "child", "type": ["null", leaf, "Tree"], "default": null}]});
+    let written = |name: &str| {
+        let at = json!({"field": "at", "type": "int64", "name": name});
+        let child = json!({"field": "child", "type": "struct", "name": "Tree", "fields": [at]});
+        let given = connect(json!({"type": "struct", "fields": [child]}), json!({"child": {"at": 3}}));
+        write(&format::<AvroFormat>(&[]), &registered.to_string(), &given)
+    };
+    assert_eq!(written("io.debezium.time.Timestamp").unwrap(), [0, 4, 2, 6, 0]);
+    assert_rejected(written("io.debezium.time.MicroTimestamp"), "has microseconds");
 }
 
 #[test]

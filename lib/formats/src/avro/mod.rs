@@ -26,7 +26,7 @@ pub use node::AvroSchema;
 pub use plan::AvroPlan;
 pub use reader::AvroReader;
 pub use schema::avro_schema;
-pub use units::time_unit;
+pub use units::{TimeCount, time_count, time_unit};
 pub(crate) use writer::AvroWriter;
 pub use writer::{AvroCodec, AvroOptions, container_file};
 

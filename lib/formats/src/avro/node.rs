@@ -122,11 +122,23 @@ fn is_null(cursor: &mut Cursor, null: i64) -> Result<bool> {
     Ok(cursor.index(if null < 0 { 1 } else { 2 }, "union")? as i64 == null)
 }
 
+/// A name without its namespace.
+pub(super) fn short_name(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or(name)
+}
+
 impl Node {
     /// Whether Avro resolves a type of this name to this one: by an alias, or by the name without its namespace.
     pub(super) fn resolves(&self, name: &str) -> bool {
-        self.type_aliases.iter().any(|alias| alias == name)
-            || self.schema.name.as_deref().is_some_and(|own| own.rsplit('.').next() == name.rsplit('.').next())
+        let (own, aliases) = match &*self.form {
+            Form::Recursive(recursive) => (Some(recursive.name()), recursive.aliases()),
+            _ => (self.schema.name.as_deref(), &*self.type_aliases),
+        };
+        aliases.iter().any(|alias| alias == name) || own.is_some_and(|own| short_name(own) == short_name(name))
+    }
+
+    pub(super) fn is_record(&self) -> bool {
+        matches!(*self.form, Form::Record(_) | Form::Recursive(_))
     }
 
     /// As [`Self::value`], into a [`slot`].

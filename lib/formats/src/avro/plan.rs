@@ -8,9 +8,9 @@ mod rows;
 use super::{
     AvroMapping, UNION,
     encode::{block, bytes, long},
-    node::{AvroSchema, Form, Node},
+    node::{AvroSchema, Form, Node, short_name},
     recursive::Recursive,
-    schema::scrubbed,
+    schema::{is_avro_name, scrubbed},
     schemaless, units,
 };
 use crate::{FormatError, Result, embedded_json};
@@ -267,6 +267,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
     Ok(match (&*node.form, schema.kind) {
         (Form::Null, _) if schema.optional => What::Null,
         (Form::Recursive(recursive), kind) if matches!(kind, Struct | Map) || embedded_json::holds_json(schema) => {
+            units::check_recursive(schema, &recursive.schema, recursive.index)?;
             What::Recursive(recursive.clone(), Box::new(schema.clone()))
         }
         (Form::Boolean, Boolean) => What::Boolean,
@@ -300,13 +301,44 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
             let is_own = |branch: &Node| schema.name.as_deref().is_some_and(|name| branch.resolves(name));
             if schema.kind == Struct && branches.iter().any(|branch| is_own(branch)) {
                 ranked.retain(|(_, branch)| is_own(branch));
+            } else if schema.kind == Struct && has_several_records(branches) {
+                let candidates = ranked.iter().copied().filter_map(fits);
+                if schema.name.is_some() || candidates.count() > 1 {
+                    return Err(no_own_record(schema));
+                }
             }
             ranked.sort_by_key(|(_, branch)| (branch.schema.kind != schema.kind, branch.schema.name != schema.name));
-            let (branch, step) = ranked.into_iter().find_map(fits).ok_or_else(|| mismatch(node, schema))?;
+            let (branch, step) = match ranked.as_slice() {
+                // The error of the struct's own record names the field.
+                [(at, own)] if schema.kind == Struct => (*at as i64, step(own, schema, mapping)?),
+                _ => ranked.into_iter().find_map(fits).ok_or_else(|| mismatch(node, schema))?,
+            };
             What::Optional(null.unwrap_or(-1), branch, Box::new(step))
         }
         _ => return Err(mismatch(node, schema)),
     })
+}
+
+fn has_several_records(branches: &[Arc<Node>]) -> bool {
+    branches.iter().filter(|branch| branch.is_record()).count() > 1
+}
+
+fn no_own_record(schema: &Schema) -> FormatError {
+    FormatError::record(match &schema.name {
+        Some(name) => format!(
+            "the Avro schema's union has other types than the record {name}; register one with that name or alias"
+        ),
+        None => "several records of the Avro schema's union fit the struct, which has no name; give it one of theirs"
+            .to_owned(),
+    })
+}
+
+/// Whether `branch` is a record whose name shows that it is another one than `own`. A derived schema replaces the letters that
+/// Avro forbids, and appends a number to a repeated name.
+fn is_other_record(branch: &Node, own: &Schema) -> bool {
+    let Some(name) = own.name.as_deref().map(short_name).filter(|name| is_avro_name(name)) else { return false };
+    let suffix = branch.schema.name.as_deref().and_then(|other| short_name(other).strip_prefix(name));
+    branch.is_record() && !suffix.is_some_and(|suffix| suffix.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 fn mismatch(node: &Node, schema: &Schema) -> FormatError {
@@ -384,7 +416,13 @@ fn union(node: &Node, branches: &[Arc<Node>], schema: &Schema, mapping: AvroMapp
             iter::once(position).chain(0..others.len()).find(|index| others[*index].1.resolves(name))
         };
         let by_name = node.schema.fields.iter().position(|branch| branch.name == field.name);
-        let index = by_name.or_else(by_type).unwrap_or(position);
+        let index = match by_name.or_else(by_type) {
+            Some(index) => index,
+            None if has_several_records(branches) && is_other_record(others[position].1, &field.schema) => {
+                return Err(no_own_record(&field.schema));
+            }
+            None => position,
+        };
         if mem::replace(&mut is_taken[index], true) {
             return Err(other_types());
         }

@@ -31,6 +31,10 @@ impl Recursive {
         &self.schema.named(self.index).name
     }
 
+    pub(super) fn aliases(&self) -> &[String] {
+        &self.schema.named(self.index).aliases
+    }
+
     pub(super) fn read(&self, cursor: &mut Cursor) -> Result<Value> {
         let mut decoder = Decoder { schema: &self.schema, out: Vec::new() };
         decoder.named(self.index, cursor, 0)?;

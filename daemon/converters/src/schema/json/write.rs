@@ -7,7 +7,7 @@ use crate::{
 };
 use levada_connector_api::{Schema, SchemaType, Struct, Value, logical};
 use levada_formats::{
-    avro::time_unit,
+    avro::time_count,
     embedded_json,
     typing::{Form, Node, ONE_OF, Object},
 };
@@ -193,7 +193,7 @@ fn takes(schema: &Schema, typed: Typed) -> bool {
 /// Rejects a number that readers of the registered schema would take for another time.
 fn check_time_unit(registered: &Schema, typed: Typed) -> Written {
     if registered.name.as_deref().is_some_and(|name| name != typed.name())
-        && let Some((found, wanted)) = typed.schema.and_then(time_unit).zip(time_unit(registered))
+        && let Some((found, wanted)) = typed.schema.and_then(time_count).zip(time_count(registered))
         && found != wanted
     {
         return Err(ConvertError::new(format!(
