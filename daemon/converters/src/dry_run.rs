@@ -101,6 +101,10 @@ impl Registry for ReadOnly {
         self.0.latest(subject)
     }
 
+    fn version(&self, subject: &str, version: i32) -> Lookup {
+        self.0.version(subject, version)
+    }
+
     fn by_id(&self, id: i32, subject: &str) -> Lookup {
         self.kept(|schema| schema.id == id).map_or_else(|| self.0.by_id(id, subject), Ok)
     }

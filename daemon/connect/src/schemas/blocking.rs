@@ -68,6 +68,14 @@ impl Registry for BlockingRegistry {
         })
     }
 
+    fn version(&self, subject: &str, version: i32) -> Result<Known, ConvertError> {
+        let subject = subject_of(subject)?;
+        self.read(|state| {
+            let found = state.version(&subject, Which::Number(version), false)?;
+            known(state, found.id, Some(found.version), &found.content)
+        })
+    }
+
     fn by_id(&self, id: i32, subject: &str) -> Result<Known, ConvertError> {
         self.read(|state| {
             let content = state.by_id(id, Some(subject))?;

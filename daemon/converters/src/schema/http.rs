@@ -215,6 +215,11 @@ impl Registry for HttpRegistry {
         self.known(&json, None, None)
     }
 
+    fn version(&self, subject: &str, version: i32) -> Result<Known, ConvertError> {
+        let json = self.send(Route::Version(subject, &version.to_string()), &[])?;
+        self.known(&json, None, None)
+    }
+
     fn by_id(&self, id: i32, subject: &str) -> Result<Known, ConvertError> {
         let json = self.send(Route::ById(id.into()), &[("subject", subject)])?;
         // The version is optional, because some registries do not report it.

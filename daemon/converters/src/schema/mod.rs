@@ -236,14 +236,7 @@ impl<F: Format> SchemaConverter<F> {
         known.expect(F::TYPE, F::CLASS)?;
         self.options.rules.check(&known, Direction::Read)?;
         if self.options.reads_latest && !subject.is_empty() {
-            match self.registry.latest(&subject) {
-                Ok(latest) if latest.content != known.content => {
-                    self.options.rules.check(&latest, Direction::Upgrade)?;
-                }
-                Err(error) if error.retriable => return Err(error),
-                // The topic may have no subject of its own.
-                _ => {}
-            }
+            self.options.rules.check_upgrade(&*self.registry, &subject, &known)?;
         }
         let reader = Arc::new(self.format.reader(&known)?);
         self.readers.put(id, topic, Arc::clone(&reader), None, None);

@@ -69,6 +69,10 @@ pub trait Registry: Send + Sync {
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Lookup;
     /// The latest version of a subject.
     fn latest(&self, subject: &str) -> Lookup;
+    /// A version of a subject.
+    fn version(&self, _subject: &str, _version: i32) -> Lookup {
+        NoRegistry::unavailable()
+    }
     /// The schema of an id, with its version in the subject.
     fn by_id(&self, id: i32, subject: &str) -> Lookup;
     /// The schema with a GUID.
