@@ -102,6 +102,8 @@ impl Proposals {
         } else if let Some(stale) = mark["completing"].as_i64().filter(|proposed| *proposed < self.last_accepted) {
             self.announced.insert(stale, list("digests").cloned().collect());
         } else if let Some(completed) = mark["completed"].as_i64() {
+            // Compaction may have left only this mark of its proposal.
+            self.last_accepted = self.last_accepted.max(completed);
             self.announced.remove(&completed);
             self.open.take_if(|proposal| proposal.offset <= completed);
         }
@@ -133,5 +135,16 @@ mod tests {
             proposals.apply(&mut State::default(), offset, &record.key, record.value.as_deref());
             assert_eq!(proposals.open(), (Some(record) != log.last()).then_some(&first));
         }
+    }
+
+    #[test]
+    fn a_stalled_write_is_skipped_after_the_later_proposal_was_compacted() {
+        let proposal = |offset, mode| Proposal { offset, records: vec![Record::mode(None, Some(mode))] };
+        let (stalled, later) = (proposal(1, "READONLY"), proposal(5, "READWRITE"));
+        let (mut proposals, mut state) = (Proposals::default(), State::default());
+        for (offset, record) in (7..).zip(later.completion().iter().skip(1).chain(&stalled.completion())) {
+            proposals.apply(&mut state, offset, &record.key, record.value.as_deref());
+        }
+        assert_eq!(proposals.repair(&state).as_ref(), later.records.first());
     }
 }
