@@ -27,7 +27,9 @@ pub(super) struct GlobalTables {
     /// The task's input for each partition.
     inputs: HashMap<(Arc<str>, i32), usize>,
     freshness: HashMap<(Arc<str>, i32), Freshness>,
-    /// Whether compaction may have removed a tombstone before it was read.
+    /// The id of each topic when it was loaded.
+    topic_ids: Vec<(Arc<str>, [u8; 16])>,
+    /// Whether a topic was recreated, or compaction may have removed a tombstone before it was read.
     is_stale: bool,
     stores: Vec<Option<Arc<RwLock<StateStore>>>>,
     /// Present if there is a dead letter queue. Global tables commit nothing, so it has no transactions.
@@ -62,7 +64,7 @@ impl GlobalTables {
         let mut task = Task::new(topology.task_spec(&nodes), slots, 0, config.policy.clone());
         task.init()?;
         let (mut inputs, mut partitions) = (HashMap::new(), Vec::new());
-        let mut retentions = Vec::new();
+        let (mut retentions, mut topic_ids) = (Vec::new(), Vec::new());
         let min_retention_ms =
             i64::try_from(config.metadata_max_age.as_millis() * MIN_RETENTION_CHECKS).unwrap_or(i64::MAX);
         for source in sources(topology, &nodes) {
@@ -70,7 +72,9 @@ impl GlobalTables {
             for topic in topics {
                 let missing = || PlanError::MissingTopic(topic.to_string());
                 let retention_ms = tombstone_retention(admin, topic, &[]).await.max(min_retention_ms);
-                for partition in 0..admin.topic(topic).await?.ok_or_else(missing)?.partitions {
+                let found = admin.topic(topic).await?.ok_or_else(missing)?;
+                topic_ids.push((topic.clone(), found.id.into_bytes()));
+                for partition in 0..found.partitions {
                     inputs.insert((topic.clone(), partition), task.add_input(topic.clone(), partition, source));
                     partitions.push((topic.clone(), partition, None));
                     retentions.push(((topic.clone(), partition), retention_ms));
@@ -91,6 +95,7 @@ impl GlobalTables {
             reader,
             inputs,
             freshness: HashMap::new(),
+            topic_ids,
             is_stale: false,
             stores,
             dead_letters,
@@ -109,13 +114,7 @@ impl GlobalTables {
 
     /// Loads the tables again if they may have missed tombstones. Joins see the old rows until that is complete.
     async fn reload_if_stale(&mut self, shared: &InstanceState) -> Result<(), StreamsError> {
-        let time_ms = self.env.clock.wall_ms();
-        let ends = self.reader.high_watermarks().await?;
-        for ((topic, partition, position), end_offset) in self.reader.positions().into_iter().zip(ends) {
-            if let Some(freshness) = self.freshness.get_mut(&(topic, partition)) {
-                self.is_stale |= freshness.must_rebuild(position.unwrap_or(0), SyncPoint { time_ms, end_offset });
-            }
-        }
+        self.is_stale = self.is_stale || self.has_recreated_topic(&shared.admin).await? || self.has_aged().await?;
         if !self.is_stale {
             return Ok(());
         }
@@ -126,9 +125,32 @@ impl GlobalTables {
             for (own, loaded) in self.stores.iter().flatten().zip(new.stores.iter().flatten()) {
                 mem::swap(&mut *own.write(), &mut *loaded.write());
             }
-            (self.reader, self.freshness, self.is_stale) = (new.reader, new.freshness, false);
+            (self.reader, self.freshness, self.topic_ids) = (new.reader, new.freshness, new.topic_ids);
+            self.is_stale = false;
         }
         Ok(())
+    }
+
+    /// The offsets do not show a recreated topic once it has grown past the reader's position.
+    async fn has_recreated_topic(&self, admin: &Admin) -> Result<bool, StreamsError> {
+        for (topic, id) in &self.topic_ids {
+            if admin.topic(topic).await?.is_some_and(|found| found.id.as_bytes() != id) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the tables have fallen so far behind that they may have missed tombstones.
+    async fn has_aged(&mut self) -> Result<bool, StreamsError> {
+        let (time_ms, mut has_aged) = (self.env.clock.wall_ms(), false);
+        let ends = self.reader.high_watermarks().await?;
+        for ((topic, partition, position), end_offset) in self.reader.positions().into_iter().zip(ends) {
+            if let Some(freshness) = self.freshness.get_mut(&(topic, partition)) {
+                has_aged |= freshness.must_rebuild(position.unwrap_or(0), SyncPoint { time_ms, end_offset });
+            }
+        }
+        Ok(has_aged)
     }
 
     /// The stores, indexed by store id.

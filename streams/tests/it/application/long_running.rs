@@ -116,3 +116,32 @@ fn a_global_table_drops_a_key_that_was_deleted_while_its_instance_was_frozen() {
     wait_for(&["b", "c"]);
     streams.close().unwrap();
 }
+
+#[test]
+fn a_global_table_is_reloaded_from_a_recreated_topic_that_has_grown_past_its_position() {
+    let world = World::start();
+    world.create("lines", 1);
+    let create_rows = |keys: &[&str]| {
+        world.create("rows", 1);
+        world.runtime.block_on(async {
+            let mut producer = Producer::new(world.transport.clone(), ProducerOptions::default()).await.unwrap();
+            for key in keys {
+                let (key, value) = (Some(key.as_bytes()), Some(&b"row"[..]));
+                producer.send(ProducerRecord { topic: "rows", key, value, ..Default::default() }).await.unwrap();
+            }
+            producer.finish().await.unwrap();
+        });
+    };
+    create_rows(&["a"]);
+    let builder = StreamsBuilder::new();
+    let _rows = builder.global_table::<String, String>("rows", "rows");
+    builder.stream::<Option<String>, String>("lines").for_each(|_, _| {});
+    let config = world.config(world.states.path()).set("metadata.max.age.ms", 2000);
+    let streams = KafkaStreams::start(builder.build().unwrap(), config).unwrap();
+    world.runtime.block_on(Admin::new(world.transport.clone(), DEADLINE).delete_topic("rows")).unwrap();
+    create_rows(&["b", "c"]);
+    wait_until("the table has only the keys of the new topic", || {
+        streams.store_rows::<String, String>("rows").is_ok_and(|rows| rows.iter().map(|(key, _)| key).eq(["b", "c"]))
+    });
+    streams.close().unwrap();
+}
