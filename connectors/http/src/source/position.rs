@@ -25,6 +25,19 @@ pub(super) struct Position {
     pub modified: Option<String>,
     /// Ids of the last records.
     pub seen: SeenIds,
+    /// Earlier time windows that may be incomplete. Only a stored position has them.
+    pub incomplete: Vec<IncompleteWindow>,
+}
+
+/// A time window that may have had records that were not read. It is not requested again (invariant 17).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct IncompleteWindow {
+    /// The configuration key concerned.
+    pub key: String,
+    /// The offset of the window.
+    pub start: String,
+    /// What its response showed.
+    pub cause: String,
 }
 
 /// Keys of the stored object.
@@ -36,6 +49,7 @@ const PREVIOUS: &str = "previous.taken";
 const ETAG: &str = "etag";
 const MODIFIED: &str = "last.modified";
 const SEEN: &str = "ids";
+const INCOMPLETE: &str = "incomplete";
 const KNOWN: [&str; 8] = [AT, PAGE, WINDOW_END, TAKEN, PREVIOUS, ETAG, MODIFIED, SEEN];
 
 impl Position {
@@ -63,6 +77,12 @@ impl Position {
         if !self.seen.is_empty() {
             add(SEEN, self.seen.numbers().collect());
         }
+        if !self.incomplete.is_empty() {
+            add(
+                INCOMPLETE,
+                self.incomplete.iter().map(|window| json!([window.key, window.start, window.cause])).collect(),
+            );
+        }
         offset
     }
 
@@ -76,6 +96,9 @@ impl Position {
         let named = |(key, value): (&String, &Json)| Some((key.clone(), text(value)?));
         let count = |key: &str| offset.get(key).and_then(Json::as_u64).unwrap_or_default();
         let ids = offset.get(SEEN).and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_i64);
+        let window = |json: &Json| {
+            Some(IncompleteWindow { key: text(&json[0])?, start: text(&json[1])?, cause: text(&json[2])? })
+        };
         Self {
             at: offset.get(AT).and_then(text),
             page: offset.get(PAGE).and_then(text),
@@ -86,6 +109,13 @@ impl Position {
             etag: offset.get(ETAG).and_then(text),
             modified: offset.get(MODIFIED).and_then(text),
             seen: SeenIds::new(ids),
+            incomplete: offset
+                .get(INCOMPLETE)
+                .and_then(Json::as_array)
+                .into_iter()
+                .flatten()
+                .filter_map(window)
+                .collect(),
         }
     }
 }

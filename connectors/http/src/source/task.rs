@@ -9,7 +9,7 @@ use super::{
     hints,
     identity::{self, UrlSecrets},
     paging::{Page, PageStep, Paging},
-    position::Position,
+    position::{IncompleteWindow, Position},
     rate_limit::requested_wait,
     response::{self, Found, Row, Span},
     short_pages::ShortPages,
@@ -26,7 +26,7 @@ use reqwest::{
     header::{ETAG, HeaderMap, LAST_MODIFIED},
 };
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::HashSet,
     pin::Pin,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -43,6 +43,8 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 const RECORD_OVERHEAD_BYTES: usize = 256;
 /// The number of positions that are remembered to detect paging cycles. A feed may be endless.
 const MAX_WALK: usize = 10_000;
+/// The number of incomplete time windows that an offset holds (invariant 9). Beyond it, the oldest is dropped.
+const MAX_INCOMPLETE: usize = 20;
 /// A time window may have had records that were not read.
 const INCOMPLETE_WINDOW: DiagnosticKind = DiagnosticKind::new("incomplete_window", Impact::MissingData);
 
@@ -74,8 +76,10 @@ struct Reader {
     short_pages: ShortPages,
     /// Why the endpoint yields no records.
     problem: Option<Diagnostic>,
-    /// The first time window that may be incomplete, by the key concerned. Later responses do not clear it.
-    incomplete: BTreeMap<String, Diagnostic>,
+    /// For each run of the task and each key, the first time window that may be incomplete. They are stored with the offset.
+    incomplete: Vec<IncompleteWindow>,
+    /// The keys for which this run has added a window.
+    reported_keys: HashSet<&'static str>,
 }
 
 /// A request that awaits its response.
@@ -151,7 +155,8 @@ impl SourceTask for HttpSourceTask {
             let has_urls = settings.paging.has_urls();
             let secrets = UrlSecrets::new(configured.filter(|_| has_urls), written.clone());
             let (partition, stored) = identity::locate(&*context, &endpoint.partition, &secrets)?;
-            let position = stored.unwrap_or_else(|| settings.start.clone());
+            let mut position = stored.unwrap_or_else(|| settings.start.clone());
+            let incomplete = std::mem::take(&mut position.incomplete);
             Ok(Reader {
                 endpoint: Endpoint { partition: Arc::new(partition), ..endpoint.clone() },
                 secrets,
@@ -162,7 +167,8 @@ impl SourceTask for HttpSourceTask {
                 walk: HashSet::new(),
                 short_pages: ShortPages::default(),
                 problem: None,
-                incomplete: BTreeMap::new(),
+                incomplete,
+                reported_keys: HashSet::new(),
             })
         };
         let readers = settings.endpoints.iter().map(reader).collect::<Result<_>>()?;
@@ -272,10 +278,15 @@ impl Running {
                 problem.severity = problem.severity.min(Severity::Degraded);
             }
         }
-        problems.extend(self.readers.iter().flat_map(|reader| reader.incomplete.values().cloned()));
+        problems.extend(self.readers.iter().flat_map(|reader| &reader.incomplete).map(incomplete_report));
         self.context.set_diagnostics(problems);
         taken
     }
+}
+
+fn incomplete_report(IncompleteWindow { key, start, cause }: &IncompleteWindow) -> Diagnostic {
+    let message = format!("the response for the time window at offset {start} {cause}");
+    Diagnostic::note(message).with_kind(INCOMPLETE_WINDOW).with_key(key.clone()).with_occurrence(start.clone())
 }
 
 impl Reader {
@@ -347,7 +358,9 @@ impl Reader {
         // While paging through empty pages, store no offset until the last page.
         if self.position != self.stored && (!rows.is_empty() || self.walk.is_empty()) {
             self.stored = self.position.clone();
-            let (partition, offset) = (Arc::clone(&self.endpoint.partition), self.secrets.offset(&self.position));
+            let offset =
+                self.secrets.offset(&Position { incomplete: self.incomplete.clone(), ..self.position.clone() });
+            let partition = Arc::clone(&self.endpoint.partition);
             checkpoint = Some(Checkpoint::new(0, partition, offset));
         }
         let (topic, url) = (Arc::clone(&self.endpoint.topic), shown(&in_flight.call.url));
@@ -447,12 +460,12 @@ impl Reader {
         Ok((rows, step))
     }
 
-    fn report_incomplete(&mut self, key: &str, cause: &str) {
-        let start = self.position.at.as_deref().unwrap_or_default();
-        let message = format!("the response for the time window at offset {start} {cause}");
-        self.incomplete
-            .entry(key.to_owned())
-            .or_insert_with(|| Diagnostic::note(message).with_kind(INCOMPLETE_WINDOW).with_key(key));
+    fn report_incomplete(&mut self, key: &'static str, cause: &str) {
+        if self.reported_keys.insert(key) {
+            let start = self.position.at.clone().unwrap_or_default();
+            self.incomplete.push(IncompleteWindow { key: key.to_owned(), start, cause: cause.to_owned() });
+            self.incomplete.drain(..self.incomplete.len().saturating_sub(MAX_INCOMPLETE));
+        }
     }
 
     /// Moves to the next position, and returns the delay before it is requested.

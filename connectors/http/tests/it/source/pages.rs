@@ -214,6 +214,20 @@ fn a_page_that_a_window_does_not_follow_is_reported() {
 }
 
 #[test]
+fn the_report_of_an_incomplete_window_outlasts_a_restart() {
+    let (server, offsets) = (paged_windows(false), Offsets::default());
+    let corrected = [("pagination.window.pages", "cursor"), ("pagination.pointer", "/next")];
+    for (more, count) in [(&[][..], 6), (&corrected, 8), (&corrected, 8)] {
+        let mut run = run(OWN, &server.url, &[WINDOWS.as_slice(), more].concat(), &offsets).unwrap();
+        run.take_texts(count);
+        let problems = run.context.problems();
+        assert!(matches!(&problems[..], [one] if one.text.contains("offset 0 names a further page")), "{problems:?}");
+        run.commit().unwrap();
+        run.stop();
+    }
+}
+
+#[test]
 fn a_total_beyond_the_only_page_of_a_window_is_reported() {
     for (members, problems) in [
         (r#""total":3"#, 1),
