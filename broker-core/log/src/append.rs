@@ -141,6 +141,14 @@ impl Appender {
                 self.transactions.guards.void(header.producer_id);
             }
             if let Some(update) = writer.producers.update(&header, marker, now) {
+                if update.evicted > 0 {
+                    tracing::warn!(
+                        partition = %self.context.name(),
+                        evicted = update.evicted,
+                        "the partition has too many idempotent producers, and no longer detects the duplicates of the \
+                         longest idle ones; reuse producers instead of creating one for each record"
+                    );
+                }
                 chunk.undo.push(update.undo);
                 chunk.steps.extend(update.step);
             }

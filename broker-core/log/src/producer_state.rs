@@ -255,10 +255,11 @@ impl ProducerStates {
                 step = Some(TransactionStep::Begins { producer_id, epoch: header.producer_epoch, first_offset });
             }
         }
-        if self.entries.len() > PRODUCERS_KEPT + PRODUCERS_KEPT / 10 {
+        let count = self.entries.len();
+        if count > PRODUCERS_KEPT + PRODUCERS_KEPT / 10 {
             self.evict_idle();
         }
-        Some(Update { undo: Undo { producer_id, before }, step })
+        Some(Update { undo: Undo { producer_id, before }, step, evicted: count - self.entries.len() })
     }
 
     /// Drops the longest idle producers, down to [`PRODUCERS_KEPT`].
@@ -299,6 +300,8 @@ impl ProducerStates {
 pub(super) struct Update {
     pub(super) undo: Undo,
     pub(super) step: Option<TransactionStep>,
+    /// The number of other producers that were dropped to make room.
+    pub(super) evicted: usize,
 }
 
 /// A producer's state before an update.
@@ -411,13 +414,15 @@ mod tests {
     #[test]
     fn evicts_idle_producers_beyond_the_limit() {
         let mut states = ProducerStates::default();
-        let (mut header, start) = (batch(0, 0, 1, 0), Instant::now());
+        let (mut header, start, mut evicted) = (batch(0, 0, 1, 0), Instant::now(), 0);
         for i in 0..(PRODUCERS_KEPT as i64 * 5 / 4) {
             (header.producer_id, header.base_offset) = (i, i);
-            states.update(&header, None, Some(start + levada_env::time::Duration::from_millis(i as u64 / 1000)));
+            let now = start + levada_env::time::Duration::from_millis(i as u64 / 1000);
+            evicted += states.update(&header, None, Some(now)).unwrap().evicted;
             assert!(states.entries.len() <= PRODUCERS_KEPT * 11 / 10);
         }
         assert!(states.entries.len() >= PRODUCERS_KEPT);
+        assert_eq!(states.entries.len() + evicted, PRODUCERS_KEPT * 5 / 4);
         assert!(!states.entries.contains_key(&0) && states.entries.contains_key(&header.producer_id));
         assert!(matches!(check(&states, &header).unwrap(), SequenceCheck::Duplicate(_)));
     }
