@@ -25,6 +25,7 @@ pub(super) fn is_error(root: &RawValue) -> bool {
 /// The pointer to a member which states that the body is incomplete.
 pub(super) fn more_flag(root: &RawValue) -> Option<&'static str> {
     find(root, &["/has_more", "/hasMore"], |json| json == "true")
+        .or_else(|| find(root, &["/isLast"], |json| json == "false"))
 }
 
 /// The pointer to a member that seems to lead to a further page.
@@ -35,6 +36,11 @@ pub(super) fn next_page(root: &RawValue) -> Option<&'static str> {
         "/next_cursor",
         "/nextCursor",
         "/nextPageToken",
+        "/next_page_token",
+        "/next_token",
+        "/nextToken",
+        "/NextToken",
+        "/nextRecordsUrl",
         "/@odata.nextLink",
         "/links/next",
         "/paging/next",

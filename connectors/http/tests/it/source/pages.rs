@@ -233,7 +233,9 @@ fn a_total_beyond_the_only_page_of_a_window_is_reported() {
         (r#""total":3"#, 1),
         (r#""meta":{"total_pages":2}"#, 1),
         (r#""pagination":{"total":3}"#, 1),
+        (r#""NextToken":"a""#, 1),
         (r#""total":2,"total_pages":1"#, 0),
+        (r#""isLast":true,"NextToken":null"#, 0),
     ] {
         let server = Server::start(move |_, _| Reply::new(200, format!(r#"{{"items":[1,2],{members}}}"#)));
         let mut run = run(OWN, &server.url, &WINDOWS, &Offsets::default()).unwrap();
