@@ -24,10 +24,14 @@ SETUP = [KEYED.format(t=name) for name in TABLES]
 
 
 class CountingRelay(socketserver.BaseRequestHandler):
-    """Notes the connection of each request that follows a response. Beyond the server's `room`, it accepts no connection."""
+    """Notes the connection of each request that follows a response. Beyond the server's `room`, it accepts no connection, or
+    with `queues` leaves it without a response."""
 
     def handle(self):
         if not self.server.room.acquire(blocking=False):
+            with contextlib.suppress(OSError):
+                while self.server.queues and self.request.recv(1 << 20):
+                    pass
             return
         with socket.create_connection(("127.0.0.1", self.server.port)) as database, contextlib.suppress(OSError):
             for end in (self.request, database):
@@ -44,11 +48,12 @@ class CountingRelay(socketserver.BaseRequestHandler):
 
 
 @contextlib.contextmanager
-def relayed(pipe, connections=100):
+def relayed(pipe, connections=100, *, queues=False):
     """Yields the sink's keys, and the list of its round trips."""
     before, port, after = re.split(r"(?<=:)(\d+)(?=/)", pipe.target.config()["connection.url"])
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), CountingRelay) as relay:
         relay.port, relay.round_trips, relay.room, relay.daemon_threads = int(port), [], threading.Semaphore(connections), True
+        relay.queues = queues
         threading.Thread(target=relay.serve_forever, daemon=True).start()
         try:
             yield {"connection.url": f"{before}{relay.server_address[1]}{after}"}, relay.round_trips
@@ -96,6 +101,19 @@ def test_a_target_with_few_connections_gets_all_tables(pipe):
         started(pipe, *SETUP, sink=keys)
         pipe.wait_until_equal()
         pipe.wait_until_settled()
+
+
+@LONG
+def test_connections_that_a_pooler_queues_hold_up_no_table(pipe):
+    started(pipe, *SETUP)
+    with relayed(pipe, connections=4, queues=True) as (keys, _):
+        with pipe.stopped(SINK):
+            pipe.source.sql("; ".join(f"UPDATE {name} SET n = -1" for name in TABLES))
+            url = keys["connection.url"] + "?connectTimeout=3600"
+            assert pipe.rest.call("PATCH", f"/connectors/{SINK}/config", {"connection.url": url}).status == 200
+        pipe.wait_until_equal(timeout=60)
+        update_all(pipe, -2)
+        assert "the pool shrinks" in pipe.node.log_tail(1000)
 
 
 @LONG

@@ -20,8 +20,10 @@ use std::{
 /// Fewer tables are not worth further connections.
 pub(super) const MIN_TABLES: usize = 8;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// After a failure to connect, as at the target's limit of connections, the pool does not grow for this long.
-const GROWTH_BACKOFF: Duration = Duration::from_secs(60);
+/// After a failure to connect, as at the target's limit of connections, the pool does not grow for this long. The time
+/// doubles with each failure in a row, because all tables have waited for it.
+const FIRST_GROWTH_BACKOFF: Duration = Duration::from_secs(60);
+const MAX_GROWTH_BACKOFF: Duration = Duration::from_secs(3600);
 
 /// The work on one table.
 pub(super) struct Job<'a> {
@@ -47,6 +49,7 @@ pub(super) struct Pool<D: Mirroring> {
     sessions: Vec<Session<D>>,
     used_at: Instant,
     grows_at: Instant,
+    growth_backoff: Duration,
 }
 
 impl<D: Mirroring> Pool<D> {
@@ -57,7 +60,16 @@ impl<D: Mirroring> Pool<D> {
         problems: Arc<Problems>,
     ) -> Self {
         let now = Instant::now();
-        Self { dialect, config, context, problems, sessions: Vec::new(), used_at: now, grows_at: now }
+        Self {
+            dialect,
+            config,
+            context,
+            problems,
+            sessions: Vec::new(),
+            used_at: now,
+            grows_at: now,
+            growth_backoff: FIRST_GROWTH_BACKOFF,
+        }
     }
 
     /// Attempts jobs of different topics, if there are enough. `main` must have no open transaction. Returns the partitions whose
@@ -90,10 +102,13 @@ impl<D: Mirroring> Pool<D> {
         });
         self.used_at = Instant::now();
         if self.sessions.len() < count {
-            self.grows_at = self.used_at + GROWTH_BACKOFF;
+            self.grows_at = self.used_at + self.growth_backoff;
+            self.growth_backoff = MAX_GROWTH_BACKOFF.min(self.growth_backoff * 2);
             // The main session, the indexer and other clients need the remaining connections more.
             self.shrink_to(self.sessions.len() / 2);
             tracing::info!(connections = self.sessions.len(), "the pool shrinks, because a connection has failed");
+        } else if count >= size {
+            self.growth_backoff = FIRST_GROWTH_BACKOFF;
         }
         shared.into_inner().unwrap_or_else(PoisonError::into_inner).slow
     }

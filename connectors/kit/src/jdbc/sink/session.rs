@@ -20,9 +20,14 @@ use levada_connector_api::{
 };
 use levada_connector_cdc::consistency::{Blame, Slice, Stored};
 use std::{cell::Cell, collections::HashMap, sync::Arc, time::Duration};
-use tokio::{runtime::Runtime, time::sleep};
+use tokio::{
+    runtime::Runtime,
+    time::{sleep, timeout},
+};
 
 const CLAIM_BACKOFF: Duration = Duration::from_millis(200);
+/// All tables wait for the pool's connections. A pooler in session mode queues those for which it has no room.
+const POOL_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy)]
 pub(super) enum Work<'a> {
@@ -36,7 +41,7 @@ pub(super) enum Work<'a> {
     Table(&'a [SinkRecord]),
     /// Reads what a cut needs to know of the table of these records.
     Prepare(&'a [SinkRecord]),
-    /// Connects without `connection.attempts`, and settles the claims.
+    /// Connects in one short attempt, and settles the claims.
     Connect,
     /// Reads the last cut into the cell. Without one, the task applies no cuts, so no table stays in step.
     Position(&'a Positions, Option<&'a Cell<Stored>>),
@@ -351,7 +356,7 @@ impl<D: Mirroring> Session<D> {
                     open
                 } else {
                     writer.connection_lost();
-                    connect(database, dialer, context, !matches!(work, Work::Connect)).await?
+                    connect(database, dialer, context, matches!(work, Work::Connect)).await?
                 };
             *has_connected = true;
             let result = match (work, tables) {
@@ -408,14 +413,17 @@ async fn connect<D: Database>(
     database: &D,
     dialer: &D::Dialer,
     context: &dyn SinkTaskContext,
-    may_retry: bool,
+    is_for_pool: bool,
 ) -> DriverResult<D::Connection, D> {
+    if is_for_pool {
+        let connected = timeout(POOL_CONNECT_TIMEOUT, Box::pin(database.connect(dialer))).await;
+        return connected
+            .unwrap_or_else(|_| Err(ConnectorError::retriable("the target accepts no further connection").into()));
+    }
     let (attempts, backoff) = database.settings().attempts;
     for _ in 1..attempts {
         match database.connect(dialer).await {
-            Err(error)
-                if may_retry && error.classify().is_transient() && D::retries_connect(dialer, &error, context) =>
-            {
+            Err(error) if error.classify().is_transient() && D::retries_connect(dialer, &error, context) => {
                 sleep(backoff).await;
             }
             result => return result,
