@@ -383,3 +383,18 @@ def test_a_transaction_across_many_tables_waits_in_the_log(pipe):
     with watching(pipe, "SELECT " + " + ".join(f"(SELECT count(*) FROM {name})" for name in names), (4000,)) as seen:
         pipe.source.sql("; ".join(f"INSERT INTO {name} SELECT g, repeat('x', 100000) FROM generate_series(1, 100) g" for name in names))
     assert seen == {(0,), (4000,)} and pipe.node.peak_memory_mb() < 300
+
+
+@pytest.mark.parametrize("column", ["n", pytest.param("id", marks=LONG)])
+def test_a_change_of_type_empties_no_table_for_a_snapshot_that_has_it_in_step(pipe, column):
+    started(pipe, KEYED.format(t="items"), KEYED.format(t="other"))
+    with pipe.target.database.connect() as reader:
+        reader.run("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        assert reader.run("SELECT bool_and(in_step) FROM levada_consistency") == [[True]]
+        pipe.source.sql(f"ALTER TABLE items ALTER {column} TYPE bigint", "UPDATE other SET n = 0")
+        wait_for_cause(pipe, SINK, "once older transactions have ended")
+        pipe.wait_until_equal(["other"])
+        assert reader.run("SELECT count(*) FROM items") == [[8]]
+    wait_for_reasons(pipe)
+    pipe.wait_until_equal()
+    assert pipe.target.database.read("public", "items")[1].count("bigint") == 1

@@ -4,7 +4,7 @@ use super::{
     database::{Connection, Postgres},
     failure::{Failure, REPLICA_GRANT, classify},
     fields::NewColumn,
-    late_key,
+    late_key, older_snapshots,
     schema::{Column, Table, quoted},
     session::Session,
     source_type::COLLATION_NAME,
@@ -126,6 +126,10 @@ impl Mirroring for Postgres {
 
     async fn build_key(connection: &mut Connection, table: &Table, key: Vec<String>) -> Result<()> {
         Ok(late_key::build(&connection.session, table, &list(&key)).await?)
+    }
+
+    async fn await_older_snapshots(connection: &mut Connection, table: &TableName, departure: &str) -> Result<()> {
+        older_snapshots::await_end(&connection.session, table, departure).await
     }
 
     async fn alter(connection: &mut Connection, table: &Table, alteration: &Alteration) -> Result<()> {

@@ -20,6 +20,7 @@ mod late_key;
 mod mirror;
 mod nested_types;
 mod offsets;
+mod older_snapshots;
 mod partitions;
 mod preview;
 mod rows;

@@ -16,6 +16,8 @@ pub struct MirrorSettings {
     pub adopts_tables: bool,
     /// Whether a key names the tables, which otherwise keep the source's names.
     pub has_naming_key: bool,
+    /// Whether the target says which tables are in step.
+    pub has_whole_transactions: bool,
     /// How long one table may hold up the others; zero for no limit.
     pub table_timeout: Duration,
     /// The maximum number of connections in the pool.

@@ -18,6 +18,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Config, ConnectorConfig, ConnectorError, Result, config::Secret};
+use levada_connector_cdc::consistency;
 use std::time::Duration;
 
 /// How rows are written.
@@ -196,6 +197,7 @@ impl Settings {
         settings.rounding |= super::rules::rounds_by_default(config);
         if let Some(mirror) = &mut settings.mirror {
             mirror.has_naming_key = has_naming_key(config);
+            mirror.has_whole_transactions = consistency::config::is_selected(config);
             // Only Debezium's sink has a key for this.
             settings.truncate |= dialect != Dialect::Debezium;
         }
@@ -337,6 +339,7 @@ impl Settings {
                 drops_columns: given.own.drop_columns,
                 adopts_tables: given.own.adopt_tables,
                 has_naming_key: false,
+                has_whole_transactions: false,
                 table_timeout: Duration::from_millis(given.own.table_timeout_ms as u64),
                 parallel_tables: given.own.parallel_tables as usize,
             }),

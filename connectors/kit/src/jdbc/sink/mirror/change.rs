@@ -5,6 +5,7 @@ use super::{
     ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
     driver::Mirroring,
     indexes::{self, StoredIndexes},
+    position::Positions,
     refill::{Refill, count_deletes_sql},
     state::{Pending, State, Store, quoted},
 };
@@ -431,6 +432,11 @@ impl<D: Mirroring> Change<'_, D> {
             None => ddl::create(wanted, rules),
         };
         let mut current = stored.map_or(name, |tracked| table_of(&tracked.description));
+        if side == Side::Target
+            && plan.steps.iter().any(|(step, _)| matches!(step, Step::Alter(Alteration::Retype { .. })))
+        {
+            Box::pin(self.await_readers(&current)).await?;
+        }
         for (step, after) in &plan.steps {
             Box::pin(self.step(side, &current, step, after, &plan.mapping)).await?;
             current = table_of(&after.description);
@@ -458,6 +464,17 @@ impl<D: Mirroring> Change<'_, D> {
             self.save().await?;
         }
         Ok(Ok(plan))
+    }
+
+    /// Fails while a snapshot still has the table in step, and would not see its rows after a change of type (invariant 19).
+    async fn await_readers(&mut self, name: &TableName) -> DriverResult<(), D> {
+        reject_in_cut::<D>(self.is_in_cut)?;
+        let settings = self.database.settings();
+        if !settings.evolve || !settings.mirror.is_some_and(|mirror| mirror.has_whole_transactions) {
+            return Ok(());
+        }
+        let departure = Positions::new(settings, &self.store.connector)?.row_of::<D>(self.connection, self.topic);
+        D::await_older_snapshots(self.connection, name, &departure).await
     }
 
     async fn check_free(&mut self, name: &TableName) -> DriverResult<(), D> {

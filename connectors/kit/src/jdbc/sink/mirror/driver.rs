@@ -75,6 +75,16 @@ pub trait Mirroring: WritePath + DeclaredTypes {
         Self::alter(connection, table, &Alteration::AddKey(key)).await
     }
 
+    /// Fails with a transient error if a rewrite of `table` would make it look empty to a snapshot that does not see a row.
+    /// `departure` selects that row, with a table and a `WHERE` clause.
+    async fn await_older_snapshots(
+        _connection: &mut Self::Connection,
+        _table: &TableName,
+        _departure: &str,
+    ) -> DriverResult<(), Self> {
+        Ok(())
+    }
+
     /// Alters a table. Outside a transaction, [`Alteration::Rename`] and [`Alteration::Columns`] must be atomic, and the
     /// others safe to repeat.
     async fn alter(

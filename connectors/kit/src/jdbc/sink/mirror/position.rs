@@ -41,6 +41,11 @@ impl Positions {
         )
     }
 
+    /// The same for the row that says whether a topic's table is in step.
+    pub(super) fn row_of<D: Mirroring>(&self, connection: &D::Connection, topic: &str) -> String {
+        format!("{} AND topic = {}", self.rows::<D>(connection, &self.tables), D::literal(connection, topic))
+    }
+
     /// Withdraws the claim that any table is in step. The position stays, so that none rejoins before a replay has reached it.
     pub(in crate::jdbc::sink) async fn clear<D: Mirroring>(
         &self,
