@@ -404,7 +404,9 @@ def test_under_writes_it_finds_a_duplicate_and_reports_that_no_event_removes_it(
     pipe.capture()
     pipe.copy()
     pipe.verify(0)
-    # A parent's unique index does not cover its children.
+    # The children's rows count only if a trigger could route rows there. A parent's unique index does not cover them.
+    pipe.target("""CREATE FUNCTION route() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+                   CREATE TRIGGER route BEFORE INSERT ON items FOR EACH ROW EXECUTE FUNCTION route()""")
     pipe.target("CREATE TABLE more () INHERITS (items); INSERT INTO more SELECT * FROM items WHERE id = 150")
     with pipe.load(tmp_path):
         items = pipe.verify(4, "--repair")["items"]

@@ -72,7 +72,7 @@ def group(args):
             try:
                 member.commit(asynchronous=False)
             except KafkaException as error:
-                if error.args[0].name() != "_NO_OFFSET":
+                if error.args[0].name() not in ("_NO_OFFSET", "_ASSIGNMENT_LOST"):
                     raise
             events.write(f"revoked {len(partitions)}\n")
             events.flush()
