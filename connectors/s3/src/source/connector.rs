@@ -13,9 +13,8 @@ use levada_connector_api::{
 use levada_connector_kit::preview::poll_task;
 use std::time::Duration;
 
-/// How long a preview waits for records. It exceeds one second, because a task defers objects written in the last
-/// second to its next listing.
-const PREVIEW_MAX_IDLE: Duration = Duration::from_secs(2);
+/// How long a preview goes on after the task has begun to wait, for a retry or for its next listing.
+const PREVIEW_MAX_IDLE: Duration = Duration::from_secs(1);
 
 /// A source with the keys of one of the S3 source connectors.
 #[derive(Debug)]
@@ -89,7 +88,7 @@ impl SourceConnector for S3Source {
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         self.info().config_def.check(config)?;
-        poll_task(self.task(), config, limits, PREVIEW_MAX_IDLE).map(Some)
+        poll_task(Box::new(S3SourceTask::for_preview(self.dialect)), config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 
     /// Offsets are committed with the records, and the same objects always yield the same records.

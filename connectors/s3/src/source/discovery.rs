@@ -20,6 +20,8 @@ use std::{
 const KEPT: usize = 20_000;
 /// Objects that are written at about the same time appear in any order, so the newest ones wait this long.
 const SETTLE_MS: i64 = 1000;
+/// A deferred object up to this age triggers another listing at once. It exceeds [`SETTLE_MS`] by the time of a slow listing.
+const RECENT_MS: i64 = 5000;
 
 /// An object to read.
 #[derive(Clone, Debug)]
@@ -39,6 +41,8 @@ impl Candidate {
 /// What a task knows of the bucket.
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
+    /// A preview stores no position, so it need not defer recent objects.
+    is_preview: bool,
     /// The token for the next page of the current listing.
     next: Option<NextPage>,
     /// The first object of the current listing that is not selected.
@@ -56,6 +60,10 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
+    pub(super) fn new(is_preview: bool) -> Self {
+        Self { is_preview, ..Self::default() }
+    }
+
     /// Reads a page of the listing; true at its end.
     pub(super) fn list(
         &mut self,
@@ -88,9 +96,9 @@ impl Discovery {
             bucket.health.note_order(&selected.topic, lane);
             let Some(priority) = lane.observe(&sort_key, &object) else { continue };
             if self.is_young(object.modified, now) {
-                // A long listing of a busy bucket always finds objects written since it began. Only those of the last
-                // second trigger an immediate new listing.
-                self.more |= now - object.modified < SETTLE_MS;
+                // A long listing of a busy bucket always finds objects written since it began. So older ones wait for the
+                // next interval.
+                self.more |= now - object.modified < RECENT_MS;
                 let first = self.young.entry(selected.lane).or_insert_with(|| sort_key.clone());
                 *first = sort_key.min(first.clone());
                 continue;
@@ -126,7 +134,7 @@ impl Discovery {
     /// objects from later pages. An object with a future timestamp is not deferred, because the store's clock may be
     /// far ahead.
     fn is_young(&self, modified: i64, now: i64) -> bool {
-        self.began - SETTLE_MS < modified && modified <= now
+        !self.is_preview && self.began - SETTLE_MS < modified && modified <= now
     }
 
     /// The next object, or `None` until the listing is complete. Pages arrive in key order instead of read order, and a

@@ -25,6 +25,7 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// Reads the objects of its lanes.
 pub(super) struct S3SourceTask {
     dialect: Dialect,
+    is_preview: bool,
     running: Option<Running>,
 }
 
@@ -41,7 +42,12 @@ struct Running {
 impl S3SourceTask {
     /// Creates a task that is not started yet.
     pub(super) fn new(dialect: Dialect) -> Self {
-        Self { dialect, running: None }
+        Self { dialect, is_preview: false, running: None }
+    }
+
+    /// Creates a task whose first listing includes the most recent objects.
+    pub(super) fn for_preview(dialect: Dialect) -> Self {
+        Self { is_preview: true, ..Self::new(dialect) }
     }
 }
 
@@ -49,7 +55,7 @@ impl SourceTask for S3SourceTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let settings = Arc::new(SourceSettings::read(self.dialect, &config)?);
         let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
-        let (discovery, next_listing) = (Discovery::default(), Instant::now());
+        let (discovery, next_listing) = (Discovery::new(self.is_preview), Instant::now());
         self.running = Some(Running { settings, context, bucket, discovery, reading: None, next_listing });
         Ok(())
     }

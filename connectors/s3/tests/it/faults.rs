@@ -6,10 +6,11 @@ use crate::{
     store::{Bucket, aiven, confluent, numbered},
 };
 use levada_connector_api::{
-    Value,
+    PreviewLimits, Value,
     testkit::{GroupOffsets, Offsets, SourceRun, record},
 };
 use levada_connector_s3::sources;
+use std::time::Duration;
 
 #[levada_server_test::needs_server]
 #[test]
@@ -21,7 +22,7 @@ fn each_record_is_in_one_object_whatever_fails() {
         5 => Fault::Cut,
         6 => Fault::Rejected(400, "ExpiredToken"),
         8 => Fault::Half,
-        9 => Fault::Late,
+        9 => Fault::Late(300),
         _ => Fault::None,
     });
     let url = proxy.url();
@@ -156,4 +157,31 @@ fn an_interrupted_download_resumes() {
     let values: Vec<Value> = run.take(20_000).unwrap().into_iter().map(|record| record.value).collect();
     assert_eq!(values, (0..20_000).map(Value::Int64).collect::<Vec<_>>());
     assert!(proxy.seen(Fault::Half) && proxy.seen(Fault::Rejected(503, "SlowDown")));
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_slow_listing_does_not_hide_a_new_object_until_the_next_interval() {
+    let bucket = Bucket::new();
+    let proxy =
+        Proxy::new(&bucket, |line, _, _| if line.contains("prefix=in") { Fault::Late(1200) } else { Fault::None });
+    let keys = [
+        ("mode", "GENERIC"),
+        ("topic.regex.list", "t:in/.*"),
+        ("topics.dir", "in"),
+        ("s3.poll.interval.ms", "3600000"),
+    ];
+    let mut config = bucket.confluent(&[&keys[..], &[("store.url", &proxy.url())]].concat());
+    config.shift_remove("flush.size");
+
+    // Stores round an object's time down to the second, so only some objects count as new for the first listing.
+    for objects in 1..=2 {
+        assert_eq!(bucket.request("PUT", &format!("/in/{objects}.json"), b"1\n").0, 200);
+        let mut run = SourceRun::start(&mut *sources()[0](), config.clone(), &Offsets::default()).unwrap();
+        assert_eq!(run.take(objects).unwrap().len(), objects);
+    }
+    assert_eq!(bucket.request("PUT", "/in/3.json", b"1\n").0, 200);
+    let limits = PreviewLimits::new(3, 1 << 20, Duration::from_secs(60));
+    assert_eq!(sources()[0]().preview(&config, &limits).unwrap().unwrap().len(), 3);
+    assert!(proxy.seen(Fault::Late(1200)));
 }

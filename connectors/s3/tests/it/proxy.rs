@@ -21,8 +21,8 @@ pub(crate) enum Fault {
     Lost,
     /// Only half of the response arrives.
     Half,
-    /// The response is delayed.
-    Late,
+    /// The response is delayed by this many milliseconds.
+    Late(u64),
     /// The uploads in the response are recent. The server itself dates each of them to 2010.
     Young,
     /// The proxy itself responds, with status 200, these header lines and this body.
@@ -137,8 +137,8 @@ fn serve(client: &TcpStream, server: u16, decide: impl FnOnce(&str) -> Fault) ->
         Fault::Young => {
             (&*client).write_all(String::from_utf8_lossy(&response).replace(">2010-11-10T", ">2999-11-10T").as_bytes())
         }
-        Fault::Late => {
-            thread::sleep(Duration::from_millis(300));
+        Fault::Late(delay_ms) => {
+            thread::sleep(Duration::from_millis(delay_ms));
             (&*client).write_all(&response)
         }
         _ => (&*client).write_all(&response),
