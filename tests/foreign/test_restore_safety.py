@@ -185,6 +185,9 @@ def test_a_replica_from_a_backup_does_not_revive_a_deleted_key(tmp_path):
             producer.produce("keys", key=key, value=value)
             return producer.flush(60) == 0
 
+        def keys():
+            return {record.key() for record in admin.read_all(cluster.bootstrap, "keys")}
+
         def has(node, key):
             try:
                 return any(key in path.read_bytes() for path in node.data_dir.glob("log/keys-0/*.log"))
@@ -196,7 +199,8 @@ def test_a_replica_from_a_backup_does_not_revive_a_deleted_key(tmp_path):
         shutil.copytree(node.data_dir, tmp_path / "backup")
         node.start()
         assert write("deleted", None)
-        levada.wait_for(lambda: write("filler", "1") and not has(cluster.nodes[1], b"deleted"), 180, cluster.logs)
+        # The leader's records are read, because a compaction renames its files.
+        levada.wait_for(lambda: write("filler", "1") and b"deleted" not in keys(), 180, cluster.logs)
         node.stop()
         shutil.rmtree(node.data_dir)
         (tmp_path / "backup").rename(node.data_dir)
@@ -204,6 +208,8 @@ def test_a_replica_from_a_backup_does_not_revive_a_deleted_key(tmp_path):
         node.start()
         levada.wait_for(lambda: has(node, b"filler"), 120, cluster.logs)
         assert has(node, b"kept") and not has(node, b"deleted")
+        log = node.log_path.read_text()
+        assert "may have missed tombstones" in log and "the leader lacks" not in log
         cluster.wait_until_whole()
     finally:
         cluster.end()

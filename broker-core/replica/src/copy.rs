@@ -39,6 +39,15 @@ pub(super) enum Retry {
     Disk,
 }
 
+/// Why records are removed from a replica.
+#[derive(Clone, Copy)]
+enum Removal {
+    /// The leader's log does not have them.
+    NotOnLeader,
+    /// Tombstones that the leader no longer has may have deleted some of them.
+    MissedDeletes,
+}
+
 impl FollowedPartition {
     pub(super) fn new(partition: &Arc<Partition>) -> Self {
         let (leader_epoch, not_before) = (partition.leader_epoch(), partition.roles.now());
@@ -78,7 +87,9 @@ impl FollowedPartition {
                 Some(offset) => self.truncate(offset, &data).await,
                 None => self.append(data).await,
             },
-            ErrorCode::OffsetOutOfRange if data.log_start_offset >= 0 => self.restart_at(data.log_start_offset).await,
+            ErrorCode::OffsetOutOfRange if data.log_start_offset >= 0 => {
+                self.restart_at(data.log_start_offset, Removal::NotOnLeader).await
+            }
             ErrorCode::OffsetMovedToTieredStorage => {
                 // That needs the object store, for which the other partitions of this fetch must not wait.
                 let EpochEndOffset { epoch: last_epoch, end_offset: offset } = data.diverging_epoch;
@@ -106,8 +117,7 @@ impl FollowedPartition {
         let records = data.records.as_ref().and_then(levada_wire::RecordSet::to_bytes).unwrap_or_default();
         let mut records = trim_marker(records, log.log_end_offset());
         if self.partition.missed_deletes.are_possible(log, &records, data.high_watermark).await? {
-            tracing::warn!(partition = %log.topic_partition(), "this replica is older than delete.retention.ms, and may have missed tombstones");
-            return self.restart_at(data.log_start_offset).await;
+            return self.restart_at(data.log_start_offset, Removal::MissedDeletes).await;
         }
         if let Some(marker) = BatchHeader::parse(&records).ok().filter(BatchHeader::is_loss_marker) {
             // The next fetch gets the rest of the response again.
@@ -118,7 +128,7 @@ impl FollowedPartition {
             && let Ok(first) = BatchHeader::parse(&records)
             && first.base_offset < log.log_end_offset()
         {
-            self.restart_at(first.base_offset).await?;
+            self.restart_at(first.base_offset, Removal::NotOnLeader).await?;
         }
         if !records.is_empty() {
             let config = log.config();
@@ -175,7 +185,7 @@ impl FollowedPartition {
         };
         match resolution {
             Resolution::Truncate => {}
-            Resolution::SetAside => self.set_aside(offset).await?,
+            Resolution::SetAside => self.set_aside(offset, Removal::NotOnLeader).await?,
             Resolution::Reclaim => {
                 drop(role_change);
                 self.reclaim(offset).await;
@@ -192,15 +202,21 @@ impl FollowedPartition {
     }
 
     /// Keeps the records from `offset` on for the operator, before they are truncated.
-    async fn set_aside(&self, offset: i64) -> Result<(), LogError> {
+    async fn set_aside(&self, offset: i64, why: Removal) -> Result<(), LogError> {
         let log = self.partition.log();
-        if let Some(path) = log.copy_tail_aside(offset).await? {
-            tracing::error!(
+        let Some(path) = log.copy_tail_aside(offset).await? else { return Ok(()) };
+        match why {
+            Removal::NotOnLeader => tracing::error!(
                 partition = %log.topic_partition(), from = offset, to = log.log_end_offset(),
                 high_watermark = log.high_watermark(), path = %path.display(),
                 "the leader lacks records that may have been acknowledged; they are removed from this replica and kept in another \
                  directory. Read them with kafka-dump-log, and delete the directory when they are no longer needed"
-            );
+            ),
+            Removal::MissedDeletes => tracing::warn!(
+                partition = %log.topic_partition(), path = %path.display(),
+                "this replica is older than delete.retention.ms, and may have missed tombstones. Its old records are kept in another \
+                 directory, and may include deleted values. Delete the directory when the replica is in sync again"
+            ),
         }
         Ok(())
     }
@@ -228,7 +244,7 @@ impl FollowedPartition {
     }
 
     /// Restarts the log at the leader's log start offset. Records from there on are set aside first.
-    async fn restart_at(&self, offset: i64) -> Result<(), ReplicaError> {
+    async fn restart_at(&self, offset: i64, why: Removal) -> Result<(), ReplicaError> {
         let _role_change = self.partition.roles.role_change.lock().await;
         if !self.is_current() {
             return Ok(());
@@ -237,7 +253,7 @@ impl FollowedPartition {
         let (from, end) = (log.local_start_offset(), log.log_end_offset());
         tracing::warn!(partition = %log.topic_partition(), from, end, offset, "replicating the partition again from its leader's log start offset");
         if offset < end {
-            self.set_aside(from).await?;
+            self.set_aside(from, why).await?;
         }
         log.truncate_fully_and_start_at(offset).await?;
         self.partition.roles.truncated(offset);
