@@ -53,6 +53,7 @@ pub(super) struct RdkafkaProducer {
     transaction: Option<Transaction>,
     /// The error that ended this producer. The records that it affected are never acknowledged.
     broken: Option<BusError>,
+    has_replaced_timestamp: bool,
 }
 
 impl Drop for RdkafkaProducer {
@@ -85,6 +86,7 @@ impl RdkafkaProducer {
             max_memory: options.max_in_flight_bytes,
             transaction: None,
             broken: None,
+            has_replaced_timestamp: false,
         };
         if options.transactional_id.is_some() {
             let (client, runtime) = (producer.client()?, producer.access.runtime.clone());
@@ -262,6 +264,9 @@ impl BusProducer for RdkafkaProducer {
             for topic in topics {
                 self.batches.grow_topic(&topic.name, topic.partitions);
             }
+        }
+        if record.timestamp == Some(0) && !std::mem::replace(&mut self.has_replaced_timestamp, true) {
+            tracing::warn!(topic = %record.topic, "librdkafka replaces the timestamp 0 of records with the current time");
         }
         let batch = self.batches.append(record)?;
         if self.batches.has_closed() {
