@@ -36,7 +36,7 @@ java-host: ## the host for Kafka Connect plugin jars, in target/java-host; needs
 
 demo: PROFILE ?= quick
 demo: ## a database's changes into files and S3, a mirror, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
-	@echo "The first run takes about 8 minutes on two cores, later ones about one."
+	@echo "The first run takes about 9 minutes on two cores, later ones about two."
 	@echo "[1/3] Installing the compilers"
 	@scripts/setup-test-tools.sh compilers
 	@echo "[2/3] Building Levada with the profile '$(PROFILE)', and installing what the demo needs"
