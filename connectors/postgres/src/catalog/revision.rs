@@ -14,7 +14,7 @@ pub(crate) fn revision_lifetime(tables: usize) -> Duration {
 const TEMPORARY: &str = "WITH temps AS (SELECT oid FROM pg_catalog.pg_class WHERE relpersistence = 't')";
 
 /// The catalogs that scans read, without the rows that never matter to them.
-const CATALOGS: [&str; 10] = [
+const CATALOGS: [&str; 11] = [
     "pg_attribute WHERE attrelid >= 16384 AND attnum > 0 AND attrelid NOT IN (TABLE temps)",
     "pg_class WHERE relpersistence <> 't'",
     "pg_constraint WHERE conrelid NOT IN (TABLE temps)",
@@ -22,6 +22,7 @@ const CATALOGS: [&str; 10] = [
     "pg_index WHERE indrelid NOT IN (TABLE temps)",
     "pg_inherits WHERE inhrelid NOT IN (TABLE temps)",
     "pg_namespace WHERE left(nspname, 3) <> 'pg_'",
+    "pg_policy",
     "pg_publication",
     "pg_publication_rel",
     "pg_type WHERE typtype IN ('c', 'e', 'r') AND typrelid NOT IN (TABLE temps)",

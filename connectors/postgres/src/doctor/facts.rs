@@ -1,15 +1,15 @@
 //! Queries the server's version and settings, the role's privileges, and the captured tables.
 
-use super::partitions::Partitions;
+use super::{keys::KeyFacts, partitions::Partitions};
 use crate::{
     catalog::{self, Publication, PublicationState, Slot, SlotState, TableId, Unwritable},
     config::SourceConfig,
     error::{Error, Result},
     filter::Filters,
-    net::{Sql, literal},
+    net::Sql,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use tokio_postgres::SimpleQueryRow;
 
 /// A captured table.
@@ -85,8 +85,10 @@ pub(crate) struct Facts {
     pub tables: Vec<TableFacts>,
     /// Tables of the whole database that cannot be published safely.
     pub unwritable: Vec<Unwritable>,
-    /// Columns that `message.key.columns` names for captured tables, which do not have them.
-    pub missing_keys: Vec<(TableId, String)>,
+    /// The columns of `message.key.columns`.
+    pub keys: KeyFacts,
+    /// The captured tables whose row-level security may hide rows from the role.
+    pub with_hidden_rows: Vec<TableId>,
     /// If tables are enrolled, the result of [`unlogged`].
     pub unlogged: Vec<Diagnostic>,
 }
@@ -139,7 +141,8 @@ impl Facts {
             idle_slots: idle_slots(sql).await?,
             endless_log: field(10) == "-1",
             unwritable: catalog::unwritable(sql, config, version).await?,
-            missing_keys: missing_keys(sql, filters, &tables).await?,
+            keys: KeyFacts::load(sql, filters, &tables).await?,
+            with_hidden_rows: with_hidden_rows(sql, &tables).await?,
             unlogged: if config.enrolls_tables() { unlogged(sql, config, filters).await? } else { Vec::new() },
             tables,
         })
@@ -193,25 +196,15 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
     Ok(rows.iter().filter_map(table).collect())
 }
 
-async fn missing_keys(sql: &Sql, filters: &Filters, tables: &[TableFacts]) -> Result<Vec<(TableId, String)>> {
-    let keys = |id: &TableId| filters.key_columns(&id.schema, &id.name);
-    let wanted: Vec<_> = tables.iter().filter_map(|table| Some((&table.id, keys(&table.id)?))).collect();
-    if wanted.is_empty() {
-        return Ok(Vec::new());
-    }
-    let name = |(id, _): &(&TableId, _)| format!("({}, {})", literal(&id.schema), literal(&id.name));
-    let query = format!(
-        "SELECT n.nspname, c.relname, a.attname FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid \
-         JOIN pg_namespace n ON n.oid = c.relnamespace WHERE (n.nspname, c.relname) IN ({}) AND a.attnum > 0 \
-         AND NOT a.attisdropped",
-        wanted.iter().map(name).collect::<Vec<_>>().join(", ")
-    );
-    let rows = sql.rows("the tables' columns can't be read", &query).await?;
-    let there: HashSet<_> = rows.iter().map(|row| (text(row, 0), text(row, 1), text(row, 2))).collect();
-    let lacks = |id: &TableId, key: &str| !there.contains(&(id.schema.as_str(), id.name.as_str(), key));
-    let of = |(id, keys): (&TableId, &[String])| {
-        let lacking = keys.iter().filter(|key| lacks(id, key)).map(|key| (id.clone(), key.clone()));
-        lacking.collect::<Vec<_>>()
-    };
-    Ok(wanted.into_iter().flat_map(of).collect())
+/// No row is hidden if a policy lets the role read all of them, and no restrictive policy applies.
+async fn with_hidden_rows(sql: &Sql, tables: &[TableFacts]) -> Result<Vec<TableId>> {
+    let query = "SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         WHERE c.relrowsecurity AND row_security_active(c.oid) AND (SELECT bool_and(p.polpermissive) \
+         AND bool_or(CASE WHEN p.polqual::text LIKE '{CONST %' THEN pg_get_expr(p.polqual, 0) END = 'true') \
+         FROM pg_policy p WHERE p.polrelid = c.oid AND p.polcmd IN ('r', '*') AND p.polqual IS NOT NULL \
+         AND EXISTS (SELECT FROM unnest(p.polroles) r WHERE CASE WHEN r = 0 THEN true ELSE pg_has_role(r, 'USAGE') END)) IS NOT TRUE";
+    let rows = sql.rows("the tables' policies can't be read", query).await?;
+    let found: BTreeSet<_> = rows.iter().map(|row| (text(row, 0), text(row, 1))).collect();
+    let is_found = |table: &&TableFacts| table.readable && found.contains(&(&*table.id.schema, &*table.id.name));
+    Ok(tables.iter().filter(is_found).map(|table| table.id.clone()).collect())
 }

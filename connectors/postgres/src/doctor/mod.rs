@@ -8,6 +8,7 @@ mod access;
 mod awaited_slots;
 mod defaults;
 mod facts;
+mod keys;
 mod masks;
 mod partitions;
 mod rules;

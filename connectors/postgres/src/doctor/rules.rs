@@ -16,13 +16,14 @@ use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of tables that the prose of one message lists. SQL statements are always complete.
-const MAX_NAMES: usize = 20;
+pub(super) const MAX_NAMES: usize = 20;
 
 const SETUP: DiagnosticKind = DiagnosticKind::SERVER_SETUP;
 const NOT_CAPTURED: DiagnosticKind = DiagnosticKind::TABLE_NOT_CAPTURED;
 const OMITTED_OPERATIONS: DiagnosticKind = DiagnosticKind::new("unpublished_operations", Impact::MissingData);
 const ROW_FILTER: DiagnosticKind = DiagnosticKind::new("publication_row_filter", Impact::MissingData);
 const COLUMN_LIST: DiagnosticKind = DiagnosticKind::new("publication_column_list", Impact::MissingData);
+const ROW_SECURITY: DiagnosticKind = DiagnosticKind::new("row_security", Impact::MissingData);
 const SHARED_TOPIC: DiagnosticKind = DiagnosticKind::new("shared_topic", Impact::WrongData);
 
 /// All findings for these facts.
@@ -51,7 +52,9 @@ pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     if config.preset.is_mirror() {
         mirror(config, facts, &mut findings);
     } else {
-        keys_of_events(config, facts, &mut findings);
+        let unset = if has_run { Patterns::new::<&str>(&[]) } else { autoset(config) };
+        findings.0.extend(super::keys::evaluate(config, &facts.keys, &unset));
+        hidden_rows(facts, &mut findings);
         shared_topics(config, facts, &mut findings);
     }
     log(config, facts, &mut findings);
@@ -408,16 +411,15 @@ fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str,
     }
 }
 
+/// Matches the tables of `replica.identity.autoset.values`.
+fn autoset(config: &SourceConfig) -> Patterns {
+    let entries = config.streaming.replica_identity.as_deref().unwrap_or_default().iter();
+    Patterns::new(&entries.filter_map(|entry| Some(entry.rsplit_once(':')?.0)).collect::<Vec<_>>())
+}
+
 /// Finds tables on which the server will reject UPDATE and DELETE.
 fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
-    let set = config
-        .streaming
-        .replica_identity
-        .as_deref()
-        .unwrap_or_default()
-        .iter()
-        .filter_map(|entry| entry.rsplit_once(':'));
-    let set = Patterns::new(&set.map(|(table, _)| table).collect::<Vec<_>>());
+    let set = autoset(config);
     let captured: BTreeSet<_> = facts.tables.iter().map(|table| &table.id).collect();
     let is_left = |one: &&Unwritable| {
         let is_set = config.preset.is_mirror() || set.matches(&one.part.to_string());
@@ -500,20 +502,29 @@ fn partitioned_tables(config: &SourceConfig, facts: &Facts, has_run: bool, findi
         .sql("if nothing else reads it, run as its owner", fix);
 }
 
-/// Finds keys that would be null, which would make the rows of a compacted topic indistinguishable.
-fn keys_of_events(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
-    let entries = config.capture.message_key_columns.as_deref().unwrap_or_default();
-    for (table, column) in facts.missing_keys.iter().take(MAX_NAMES) {
-        // A pattern may also match tables that lack these columns. They keep their own keys.
-        let named = entries.split(';').any(|entry| entry.trim().starts_with(&format!("{table}:")));
-        let (severity, then) = if named {
-            (Error, "column names are case-sensitive")
-        } else {
-            (Warning, "its events have the table's own key")
-        };
-        let text = format!("table {table} has no column \"{column}\"; {then}");
-        findings.add("message.key.columns", severity, text).tables(&[table]);
+/// Finds the tables whose policies apply to the source's queries. The stream has all rows.
+fn hidden_rows(facts: &Facts, findings: &mut Findings) {
+    let tables: Vec<_> = facts.with_hidden_rows.iter().collect();
+    if tables.is_empty() {
+        return;
     }
+    let text = format!(
+        "row-level security may hide rows of {} from role {}. Snapshots lack those rows, and a change of their key loses their \
+         large values. Take a snapshot again after the fix",
+        names(&tables),
+        facts.role
+    );
+    let role = identifier(&facts.role);
+    let policy = |id: &&TableId| format!("CREATE POLICY {role} ON {} FOR SELECT TO {role} USING (true);", id.quoted());
+    findings
+        .add("database.user", Missing, text)
+        .kind(ROW_SECURITY)
+        .tables(&tables)
+        .sql("Run as superuser", format!("ALTER ROLE {role} BYPASSRLS;"))
+        .sql(
+            "Without restrictive policies, the owner can instead run",
+            tables.iter().map(policy).collect::<Vec<_>>().join(" "),
+        );
 }
 
 /// Finds tables that share a topic, because their names differ only in invalid characters or beyond the maximum length.
@@ -577,7 +588,7 @@ fn names(tables: &[&TableId]) -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::doctor::facts::SlotFacts;
+    use crate::doctor::{facts::SlotFacts, keys::KeyFacts};
     use levada_connector_api::{Config, ConnectorConfig};
 
     pub(crate) fn config(pairs: &[(&str, &str)]) -> SourceConfig {
@@ -612,7 +623,8 @@ pub(super) mod tests {
             endless_log: false,
             tables: vec![TableFacts { id, readable: true, owned: true, is_partitioned: false }],
             unwritable: Vec::new(),
-            missing_keys: Vec::new(),
+            keys: KeyFacts::default(),
+            with_hidden_rows: Vec::new(),
             unlogged: Vec::new(),
         }
     }
@@ -690,7 +702,8 @@ pub(super) mod tests {
 
     #[test]
     fn keys_without_columns_and_a_failover_that_the_server_lacks_are_found() {
-        let facts = Facts { missing_keys: vec![(sound().tables[0].id.clone(), "nocol".to_owned())], ..sound() };
+        let mut facts = sound();
+        facts.keys.missing.push((facts.tables[0].id.clone(), "nocol".to_owned()));
         for (entries, severity) in [("public.T:nocol", Error), ("public.*:nocol", Warning)] {
             let keys_of = ("message.key.columns", entries);
             let set = config(&[("publication.autocreate.mode", "filtered"), ("slot.failover", "true"), keys_of]);

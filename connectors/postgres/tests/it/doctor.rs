@@ -1,7 +1,10 @@
 //! Validation and the task report all setup problems at once, each with its key and the SQL to run.
 
 use crate::{capture::wait_for_slot, server::Server};
-use levada_connector_api::{ErrorKind, SourceConnector as _, testkit::Offsets};
+use levada_connector_api::{
+    Action, ErrorKind, SourceConnector as _,
+    testkit::{Offsets, SourceRun},
+};
 use levada_connector_postgres::PostgresSource;
 
 impl Server {
@@ -306,4 +309,64 @@ fn a_table_without_its_schema_gets_the_fix() {
     assert!(has_fix(server.validate(&[filtered, ("table.include.list", "orders")])));
     let partly = [filtered, ("table.include.list", "orders,public.items")];
     assert!(server.validate(&partly).is_empty() && has_fix(advice(&server, &partly)));
+}
+
+fn run_remedy(server: &Server, run: &SourceRun, remedy: usize) {
+    let Action::Sql(sql) = &run.context.diagnostics()[0].remedies[remedy].action else { panic!("it is no SQL") };
+    server.sql(sql);
+}
+
+/// Waits for the source's only finding, runs one of its remedies, and waits until the finding has ended.
+fn expect_and_fix(server: &Server, run: &mut SourceRun, words: &str, remedy: usize) {
+    run.poll_until(|run| !run.context.diagnostics().is_empty());
+    let found = run.context.diagnostics();
+    assert!(matches!(&found[..], [one] if one.message.contains(words)), "{found:?}");
+    run_remedy(server, run, remedy);
+    run.poll_until(|run| run.context.diagnostics().is_empty());
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn policies_that_may_hide_rows_are_reported() {
+    let server = Server::start();
+    server.create_app_role();
+    server.sql(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE open (id int PRIMARY KEY); GRANT SELECT ON t, open TO app;
+         ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON t USING (id = 2);
+         CREATE POLICY others ON t TO postgres USING (true); CREATE PUBLICATION dbz_publication FOR ALL TABLES",
+    );
+    let (keys, words) = ([("database.user", "app")], "may hide rows of \"public\".\"t\" from role app");
+    let is_warned = || advice(&server, &keys).iter().any(|(_, text)| text.contains(words));
+    assert!(is_warned());
+    let mut run = server.source(&keys, &Offsets::default());
+    wait_for_slot(&server, &mut run);
+    expect_and_fix(&server, &mut run, words, 1);
+    server.sql("CREATE POLICY fewer ON t AS RESTRICTIVE USING (id = 3)");
+    run.poll_until(|run| !run.context.diagnostics().is_empty());
+    run_remedy(&server, &run, 0);
+    assert!(!is_warned());
+    run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_key_outside_the_replica_identity_is_reported() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int PRIMARY KEY, no int NOT NULL) PARTITION BY HASH (id); CREATE TABLE log (no int);
+         CREATE TABLE part PARTITION OF t FOR VALUES WITH (MODULUS 1, REMAINDER 0); CREATE TABLE u (no int PRIMARY KEY, v int)",
+    );
+    let keys = [("message.key.columns", "public.(t|u|log):no"), ("publish.via.partition.root", "true")];
+    let is_warned = |more: (&str, &str)| {
+        advice(&server, &[&keys[..], &[more]].concat()).iter().any(|(key, _)| key == "message.key.columns")
+    };
+    assert!(is_warned(("skipped.operations", "u")) && !is_warned(("skipped.operations", "u,d")));
+    assert!(!is_warned(("replica.identity.autoset.values", "public.part:FULL")));
+    server.sql("DROP TABLE log");
+    let mut run = server.source(&keys, &Offsets::default());
+    wait_for_slot(&server, &mut run);
+    expect_and_fix(&server, &mut run, "the replica identity of table public.t lacks", 0);
+    server.sql("INSERT INTO t VALUES (1, 7); DELETE FROM t");
+    assert_eq!(crate::json::json(&run.take(3).unwrap()[1].key), serde_json::json!({"no": 7}));
+    run.stop();
 }
