@@ -56,14 +56,21 @@ pub(super) fn next_page(root: &RawValue) -> Option<&'static str> {
     find(root, &pointers, is_set).or_else(|| more_flag(root))
 }
 
-/// The pointer to a total which shows that a first page with `count` records is not the only one.
-pub(super) fn larger_total(root: &RawValue, count: u64) -> Option<&'static str> {
+fn exceeds(limit: u64) -> impl Fn(&str) -> bool {
+    move |json| json.parse::<u64>().is_ok_and(|total| total > limit)
+}
+
+/// The pointer to a number of pages that is greater than one.
+pub(super) fn several_pages(root: &RawValue) -> Option<&'static str> {
     let pages = ["/total_pages", "/totalPages", "/meta/total_pages", "/meta/last_page", "/pagination/total_pages"];
+    find(root, &pages, exceeds(1))
+}
+
+/// The pointer to a total of more than `count` records.
+pub(super) fn larger_total(root: &RawValue, count: u64) -> Option<&'static str> {
     let records =
         ["/total_count", "/totalCount", "/totalResults", "/meta/total", "/meta/total_count", "/pagination/total"];
-    let exceeds = |limit: u64| move |json: &str| json.parse::<u64>().is_ok_and(|total| total > limit);
-    find(root, &pages, exceeds(1))
-        .or_else(|| find(root, &records, exceeds(count)))
+    find(root, &records, exceeds(count))
         // A body that is itself the record may have a sum of this name.
-        .or_else(|| find(root, &["/total"], exceeds(count)).filter(|_| count > 1))
+        .or_else(|| find(root, &["/total"], exceeds(count)).filter(|_| count != 1))
 }

@@ -24,6 +24,7 @@ mod response;
 mod short_pages;
 mod task;
 mod text;
+mod window_pages;
 
 // The webhook receiver builds its records with these.
 pub(crate) use config::{ValueFormat, value_form};

@@ -75,8 +75,8 @@ impl Window {
 
     /// The first half of the window, if `page` may be truncated and no further page can be requested.
     pub(super) fn halved(&self, position: &Position, page: &Page<'_>) -> Result<Option<Position>, BodyError> {
-        let is_truncated = self.is_unpaged(position, page)
-            && (self.size == Some(page.count) || page.root.and_then(hints::more_flag).is_some());
+        let is_truncated =
+            self.is_unpaged(position, page) && (self.size == Some(page.count) || page.hint(hints::more_flag).is_some());
         let Some((start, end)) = self.bounds(position, page.now).filter(|_| is_truncated) else { return Ok(None) };
         let length = end.saturating_sub(start);
         if length <= MIN_WINDOW_MS {
@@ -85,11 +85,24 @@ impl Window {
         Ok(Some(Position { window_end: Some(start + (length / 2).max(MIN_WINDOW_MS)), ..position.clone() }))
     }
 
-    /// Where a window's first page announces a further one that is not followed, as with a wrong `pagination.pointer`.
-    pub(super) fn unread_page(&self, position: &Position, page: &Page<'_>) -> Option<&'static str> {
-        let is_only_page = position.page.is_none() && matches!(self.next_page(position, page), Ok(None));
-        (is_only_page && page.count > 0 && !matches!(self.pages(), Paging::Single))
-            .then(|| page.sign_of_more().or_else(|| hints::larger_total(page.root?, page.count)))?
+    /// Where the page that ends a window announces a further one, as with a wrong `pagination.pointer`. `before` is the number
+    /// of the window's records on earlier pages.
+    pub(super) fn unread_page(
+        &self,
+        position: &Position,
+        page: &Page<'_>,
+        before: Option<u64>,
+    ) -> Option<&'static str> {
+        if matches!(self.pages(), Paging::Single) || !matches!(self.next_page(position, page), Ok(None)) {
+            return None;
+        }
+        let is_first = position.page.is_none();
+        // The last page may name a next one all the same: as a cursor to resume at, or as its own number plus one.
+        let is_next_a_sign =
+            matches!(self.pages(), Paging::Link) || is_first && (page.count > 0 || self.pages().has_urls());
+        let sign = if is_next_a_sign { page.sign_of_more() } else { page.hint(hints::more_flag) };
+        sign.or_else(|| page.hint(hints::several_pages).filter(|_| is_first))
+            .or_else(|| page.hint(|object| hints::larger_total(object, before? + page.count)))
     }
 
     /// The position of the window's next page, unless `page` is its last.
@@ -116,6 +129,8 @@ pub(super) struct Page<'a> {
     pub headers: &'a HeaderMap,
     /// The body, if it is JSON.
     pub root: Option<&'a RawValue>,
+    /// The object that has the list of records, if it is nested in the body.
+    pub nested: Option<&'a RawValue>,
     /// The number of its records, including those that were already emitted.
     pub count: u64,
     /// The page's last record, if it is JSON.
@@ -129,7 +144,12 @@ pub(super) struct Page<'a> {
 impl Page<'_> {
     /// Where the response announces a further page.
     fn sign_of_more(&self) -> Option<&'static str> {
-        link(self.headers).map(|_| "its Link header").or_else(|| hints::next_page(self.root?))
+        link(self.headers).map(|_| "its Link header").or_else(|| self.hint(hints::next_page))
+    }
+
+    /// Looks for a member in the body, and beside the list of records.
+    fn hint(&self, find: impl Fn(&RawValue) -> Option<&'static str>) -> Option<&'static str> {
+        self.root.into_iter().chain(self.nested).find_map(find)
     }
 }
 
@@ -278,7 +298,8 @@ mod tests {
     fn behind(paging: &Paging, position: &Position, count: u64, body: &str, restart: bool) -> (Position, bool) {
         let (url, headers) = (Url::parse("https://h/list?x=1").unwrap(), HeaderMap::new());
         let root: Option<&RawValue> = serde_json::from_str(body).ok();
-        let page = Page { url: &url, headers: &headers, root, count, last: root, now: 1000, secret: Some("k") };
+        let page =
+            Page { url: &url, headers: &headers, root, nested: None, count, last: root, now: 1000, secret: Some("k") };
         let step = paging.advance(position, &page, restart).unwrap();
         (step.position, step.more)
     }
@@ -316,6 +337,7 @@ mod tests {
             url: &url,
             headers: &HeaderMap::new(),
             root: Some(root),
+            nested: None,
             count: 1,
             last: None,
             now: 0,

@@ -22,6 +22,11 @@ impl Pointer {
         Self::parse(text).map(drop)
     }
 
+    /// The pointer to the value that contains the selected one, unless that is the whole document.
+    pub(super) fn parent(&self) -> Option<Self> {
+        self.0.split_last().map(|(_, steps)| steps).filter(|steps| !steps.is_empty()).map(|steps| Self(steps.to_vec()))
+    }
+
     /// The value that the pointer selects.
     pub(crate) fn find<'a>(&self, root: &'a RawValue) -> Option<&'a RawValue> {
         self.0.iter().try_fold(root, |value, step| {

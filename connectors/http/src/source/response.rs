@@ -88,7 +88,7 @@ impl Span {
         Self { start: start as u32, end: (start + part.len()) as u32 }
     }
 
-    fn text(self, body: &str) -> &str {
+    pub(super) fn text(self, body: &str) -> &str {
         body.get(self.start as usize..self.end as usize).unwrap_or_default()
     }
 

@@ -13,6 +13,7 @@ use super::{
     rate_limit::requested_wait,
     response::{self, Found, Row, Span},
     short_pages::ShortPages,
+    window_pages::{self, WindowPages},
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{
@@ -74,6 +75,7 @@ struct Reader {
     /// The positions visited in the current pass through the pages, to detect cycles.
     walk: HashSet<(Option<String>, Option<String>)>,
     short_pages: ShortPages,
+    window_pages: WindowPages,
     /// Why the endpoint yields no records.
     problem: Option<Diagnostic>,
     /// For each run of the task and each key, the first time window that may be incomplete. They are stored with the offset.
@@ -166,6 +168,7 @@ impl SourceTask for HttpSourceTask {
                 failures: 0,
                 walk: HashSet::new(),
                 short_pages: ShortPages::default(),
+                window_pages: WindowPages::default(),
                 problem: None,
                 incomplete,
                 reported_keys: HashSet::new(),
@@ -376,7 +379,7 @@ impl Reader {
         body: &str,
     ) -> Result<(Vec<Span>, PageStep), BodyError> {
         let unchanged = response.status == StatusCode::NOT_MODIFIED;
-        let found = if unchanged {
+        let mut found = if unchanged {
             Found { root: None, rows: Vec::new(), missing: false }
         } else {
             settings.reading.rows(body)?
@@ -385,6 +388,11 @@ impl Reader {
             let text =
                 format!("the response of {} has no records at the expected location", shown(&in_flight.call.url));
             self.problem = Some(Diagnostic::note(format!("{text}; check the JSON pointer")));
+        }
+        let is_window = matches!(settings.paging, Paging::Window(_));
+        let digest = if is_window { window_pages::digest(body, &found.rows) } else { 0 };
+        if self.window_pages.is_repeated(&self.position, digest) && !settings.paging.has_urls() {
+            found.rows.clear();
         }
         let count = if unchanged { self.position.taken } else { found.rows.len() as u64 };
         // With `restart`, the next round reads every page again anyway.
@@ -409,6 +417,7 @@ impl Reader {
             url: &in_flight.call.url,
             headers: &response.headers,
             root: found.root,
+            nested: settings.reading.list.parent().filter(|_| is_window).and_then(|parent| parent.find(found.root?)),
             count,
             last,
             now: in_flight.now,
@@ -423,9 +432,12 @@ impl Reader {
                 self.walk.clear();
                 return Ok((Vec::new(), PageStep { position, more: true }));
             }
-            if let Some(pointer) = window.unread_page(&self.position, &page) {
+            if let Some(pointer) =
+                window.unread_page(&self.position, &page, self.window_pages.records_before(&self.position))
+            {
                 let cause = format!(
-                    "names a further page at {pointer}, which was not read; check pagination.window.pages and pagination.pointer"
+                    "names a further page at {pointer}, which was not read; check pagination.window.pages, \
+                     pagination.window.pages.start, pagination.param and pagination.pointer"
                 );
                 self.report_incomplete("pagination.window.pages", &cause);
             } else if is_error {
@@ -436,6 +448,7 @@ impl Reader {
             }
         }
         let mut step = settings.paging.advance(&self.position, &page, settings.restart)?;
+        self.window_pages.note(&self.position, &step.position, count, digest);
         if step.position.at.is_none() {
             // The next pass through the pages begins at the configured start position.
             step.position.at.clone_from(&settings.start.at);

@@ -245,6 +245,34 @@ fn a_total_beyond_the_only_page_of_a_window_is_reported() {
 }
 
 #[test]
+fn a_window_that_ends_before_its_records_is_reported() {
+    /// The second page is the last one.
+    fn items(page: usize) -> &'static str {
+        ["[1,2]", "[3,4]"].get(page).unwrap_or(&"[]")
+    }
+    type Body = fn(Option<usize>) -> String;
+    let (numbered, nested) = (("pagination.window.pages", "page"), ("record.pointer", "/data/items"));
+    let cases: [(_, Body, _); 6] = [
+        (nested, |_| r#"{"data":{"items":[],"nextPageToken":"a"}}"#.to_owned(), Some("/nextPageToken")),
+        (nested, |_| r#"{"data":{"items":[1,2],"total":4}}"#.to_owned(), Some("/total")),
+        // The pages count from 0, or their number is ignored.
+        (numbered, |page| format!(r#"{{"items":{},"total":4}}"#, items(page.unwrap_or(0))), Some("/total")),
+        (numbered, |_| r#"{"items":[1,2],"total":4}"#.to_owned(), Some("/total")),
+        // The last page names a next one, or is also the response for greater numbers.
+        (numbered, |page| format!(r#"{{"items":{},"total":4,"next":9}}"#, items(page.unwrap_or(1) - 1)), None),
+        (numbered, |page| format!(r#"{{"items":{},"total":4}}"#, items(page.unwrap_or(1).min(2) - 1)), None),
+    ];
+    for (key, body, sign) in cases {
+        let server = Server::start(move |received, _| Reply::new(200, body(number(received, "page"))));
+        let mut run = run(OWN, &server.url, &[WINDOWS.as_slice(), &[key]].concat(), &Offsets::default()).unwrap();
+        run.poll_until(|_| server.received().iter().any(|received| number(received, "from") == Some(8)));
+        let problems = run.context.problems();
+        assert_eq!(problems.len(), usize::from(sign.is_some()), "{}: {problems:?}", body(None));
+        assert!(sign.is_none_or(|sign| problems[0].text.contains(&format!("page at {sign},"))), "{problems:?}");
+    }
+}
+
+#[test]
 fn a_window_is_repeated_after_an_error_with_status_200() {
     let server = Server::start(|received, before| match before {
         0 => Reply::new(200, r#"{"error":"busy"}"#),
