@@ -323,6 +323,7 @@ fn json_schema_rejects_a_time_in_another_unit() {
     assert_eq!(written("io.debezium.time.Timestamp").unwrap(), b"5");
     assert_rejected(written("io.debezium.time.MicroTimestamp"), "has microseconds");
     assert_rejected(written("io.debezium.time.Time"), "has milliseconds since midnight");
+    assert_rejected(written("io.debezium.time.MicroDuration"), "has a duration in microseconds");
 }
 
 #[test]

@@ -116,21 +116,36 @@ fn unit(schema: &Schema) -> Option<String> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeCount {
     unit: &'static str,
-    is_time_of_day: bool,
+    origin: Origin,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Epoch,
+    Midnight,
+    /// The count is a duration.
+    None,
 }
 
 impl fmt::Display for TimeCount {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}{}", self.unit, if self.is_time_of_day { " since midnight" } else { "" })
+        match self.origin {
+            Origin::Epoch => out.write_str(self.unit),
+            Origin::Midnight => write!(out, "{} since midnight", self.unit),
+            Origin::None => write!(out, "a duration in {}", self.unit),
+        }
     }
 }
 
-/// As [`time_unit`], but distinguishes a time of day from a timestamp.
+/// As [`time_unit`], but distinguishes times of day, timestamps and durations.
 pub fn time_count(schema: &Schema) -> Option<TimeCount> {
+    if schema.name.as_deref() == Some("io.debezium.time.MicroDuration") {
+        return Some(TimeCount { unit: "microseconds", origin: Origin::None });
+    }
     let unit = time_unit(schema)?;
     let is_time_of_day = schema.name.as_deref().is_some_and(|name| name.ends_with("Time"))
         || schema.parameters.get(LOGICAL_TYPE).is_some_and(|logical| logical.starts_with("time-"));
-    Some(TimeCount { unit, is_time_of_day })
+    Some(TimeCount { unit, origin: if is_time_of_day { Origin::Midnight } else { Origin::Epoch } })
 }
 
 /// The unit in which a date, time or timestamp is counted, by its Connect, Debezium or Avro logical type.
