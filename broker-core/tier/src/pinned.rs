@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_broker_log::PartitionLog;
+use levada_broker_log::{PartitionLog, TieredLog};
 use uuid::Uuid;
 
 use crate::archive::Archive;
@@ -97,7 +97,13 @@ impl<'a> StoredPartition<'a> {
     /// Lets an empty log continue after the shared records from `start` on. Returns the keys of the objects that the store lacks.
     pub async fn attach(&self, log: &PartitionLog, start: i64) -> Result<Vec<String>, TierError> {
         let manifest = self.shared(start).await?;
-        let Some(last) = manifest.objects().next_back().copied() else { return Ok(Vec::new()) };
+        let Some(last) = manifest.objects().next_back().copied() else {
+            // Only a tiered log stores its start. Otherwise it would take that of the original's manifest, which may be older.
+            if self.pinned.is_some() {
+                TieredLog(log).begin();
+            }
+            return Ok(Vec::new());
+        };
         Resumption::at(self.tier, &self.archive, &manifest, &last, None, start).await?.apply(log).await?;
         let missing = self.archive.missing(manifest.objects().copied().collect()).await?;
         Ok(missing.iter().map(|object| object.key(&self.archive.keys)).collect())
