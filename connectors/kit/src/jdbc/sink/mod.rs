@@ -51,6 +51,7 @@ pub mod retirement;
 pub mod retry;
 pub mod route;
 mod session;
+mod shared_tables;
 mod slow_tables;
 mod srid;
 mod task;

@@ -12,6 +12,7 @@ use super::{
     plan_cache::PlanCache,
     retry::ErrorClass,
     route::Route,
+    shared_tables::SharedTables,
     srid::SpatialColumn,
     time_counts::{self, TimeCounts},
 };
@@ -228,15 +229,22 @@ pub(super) struct Planner<D: Catalog> {
     /// Under `preset=mirror`, the route of the current records. Their table is ready, so the planner runs no DDL.
     pub route: Option<Arc<Route>>,
     pub time_counts: TimeCounts,
+    pub shared_tables: SharedTables,
 }
 
 impl<D: Catalog> Planner<D> {
     pub(super) fn new() -> Self {
-        Self { plans: PlanCache::new(), tables: HashMap::new(), route: None, time_counts: TimeCounts::default() }
+        Self {
+            plans: PlanCache::new(),
+            tables: HashMap::new(),
+            route: None,
+            time_counts: TimeCounts::default(),
+            shared_tables: SharedTables::default(),
+        }
     }
 
     pub(super) fn clear(&mut self) {
-        *self = Self { route: self.route.take(), time_counts: std::mem::take(&mut self.time_counts), ..Self::new() };
+        (self.plans, self.tables) = (PlanCache::new(), HashMap::new());
     }
 
     /// Prepares for a change of one topic's tables. The plans of other topics stay, so that their tables are not read again.
@@ -349,7 +357,11 @@ impl<D: Catalog> Planner<D> {
             table = self.reload(database, connection, name).await?.ok_or_else(vanished)?;
         }
         self.time_counts.note(settings, &*table, &fields);
-        Plan::new(database, Some(connection), table, fields, record).map(Some)
+        let plan = Plan::new(database, Some(connection), table, fields, record)?;
+        if settings.naming.by_record() && plan.mode != InsertMode::Insert && !plan.is_keyless {
+            self.shared_tables.note(name, &record.topic, settings.keys.table);
+        }
+        Ok(Some(plan))
     }
 
     async fn table(

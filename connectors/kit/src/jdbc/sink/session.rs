@@ -272,6 +272,7 @@ impl<D: Mirroring> Session<D> {
         self.problems.set("batch", Vec::new());
         self.problems.set("srid", self.writer.lost_srids.problems());
         self.problems.set("time counts", self.writer.plans.time_counts.problems());
+        self.problems.set("shared tables", self.writer.plans.shared_tables.problems());
     }
 
     /// Returns `None` if the work is retried at once. `may_be_own` says whether a table can have caused the error.

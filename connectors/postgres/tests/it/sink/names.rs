@@ -2,7 +2,7 @@
 
 use super::world::{Class, int, record, structure};
 use crate::server::Server;
-use levada_connector_api::{ErrorKind, Schema, SchemaType, Value, testkit::GroupOffsets};
+use levada_connector_api::{ErrorKind, Schema, SchemaType, SinkRecord, Value, testkit::GroupOffsets};
 use std::sync::Arc;
 
 #[levada_server_test::needs_server]
@@ -97,6 +97,28 @@ fn the_source_block_names_tables_in_schemas() {
     sink.put(&[event(1, "s1", "a"), event(2, "s2", "b"), event(3, "s1", "a"), tombstone]).unwrap();
     sink.stop();
     assert_eq!(server.sql("SELECT (SELECT sum(id) FROM s1.a), (SELECT sum(id) FROM s2.b)"), "4|2");
+
+    // Without its schema, the name of two tables is the same.
+    server.sql("CREATE TABLE a (id int PRIMARY KEY)");
+    let keys = [
+        ("collection.name.format", "${source.table}"),
+        ("insert.mode", "upsert"),
+        ("primary.key.mode", "record_value"),
+    ];
+    let mut sink = server.sink(Class::Debezium, &keys);
+    let routed = |offset, schema: &str| SinkRecord {
+        topic: format!("{schema}.a").into(),
+        original_topic: Some("t".into()),
+        ..event(offset, schema, "a")
+    };
+    sink.put(&[routed(0, "s1"), routed(1, "s1")]).unwrap();
+    sink.commit(&mut GroupOffsets::new()).unwrap();
+    assert_eq!(sink.context.problems(), []);
+    sink.put(&[routed(2, "s2")]).unwrap();
+    sink.commit(&mut GroupOffsets::new()).unwrap();
+    let problems = sink.context.problems();
+    assert!(matches!(&problems[..], [one] if one.text.contains("receives the topics s1.a and s2.a")), "{problems:?}");
+    sink.stop();
 }
 
 #[levada_server_test::needs_server]
