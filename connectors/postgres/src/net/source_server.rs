@@ -103,15 +103,17 @@ impl SourceServer {
         // A slot that is synchronized from the primary cannot be streamed. That column exists since PostgreSQL 17.
         let query = format!(
             "{INSTANCE}, {}, (SELECT pg_is_in_recovery() AND to_jsonb(s) @> '{{\"synced\": true}}' \
-             FROM pg_replication_slots s WHERE slot_name = {})",
+             FROM pg_replication_slots s WHERE slot_name = {}), current_setting('server_version_num')::int < 160000",
             Role::SQL,
             literal(&config.streaming.slot_name)
         );
         let row = sql.row(IDENTIFY, &query).await?;
         let field = |index: usize| row.as_ref().and_then(|row| row.get(index)).unwrap_or_default();
         let (role, has_slot, is_synchronized) = (Role::parse(Some(field(1))), field(2) == "f", field(2) == "t");
-        let (is_bystander, awaits_promotion) =
-            (role == Role::Standby && !has_slot, is_synchronized && config.streams());
+        let is_bystander = role == Role::Standby && !has_slot;
+        // Before PostgreSQL 16, a standby cannot decode. As the only host, it is a mistake that the doctor reports.
+        let cannot_decode = is_bystander && field(3) == "t" && Dialer::new(&config.connection)?.each_host().len() > 1;
+        let awaits_promotion = cannot_decode || is_synchronized && config.streams();
         let instance = field(0).to_owned();
         Ok(((Self { dialer, credentials, instance, is_bystander, has_slot, awaits_promotion }, sql), role))
     }

@@ -1,4 +1,4 @@
-//! What PostgreSQL 17 and later have: failover slots, and slots that time out.
+//! Failovers, and what PostgreSQL 17 and later have: failover slots, and slots that time out.
 
 use crate::{
     capture::wait_for_slot,
@@ -37,6 +37,30 @@ fn pair() -> (Server, Server) {
     primary.launch();
     standby.launch();
     (primary, standby)
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_source_waits_for_the_promotion_of_a_standby_that_cannot_decode() {
+    let mut primary = Server::start();
+    primary.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    primary.least_role(&[]);
+    primary.stop();
+    let mut standby = Server::copy_of(&primary);
+    std::fs::write(standby.data().join("standby.signal"), "").unwrap();
+    standby.launch();
+    let hosts = format!("127.0.0.1:{},127.0.0.1:{}", primary.port(), standby.port());
+    let keys = [("database.hostname", hosts.as_str()), ("retriable.restart.connector.wait.ms", "100")];
+    let mut run = standby.source(&keys, &Offsets::default());
+    if standby.sql("SELECT current_setting('server_version_num')::int < 160000") == "t" {
+        let error = run.take_error();
+        assert!(error.kind == ErrorKind::Retriable && error.message.contains("is a standby"), "{error}");
+    }
+    run.stop();
+    standby.sql("SELECT pg_promote()");
+    let mut run = standby.source(&keys, &Offsets::default());
+    assert_eq!(ids(&run.take(1).unwrap()), [1]);
+    run.stop();
 }
 
 #[levada_server_test::needs_server]
