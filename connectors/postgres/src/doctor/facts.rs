@@ -141,7 +141,7 @@ impl Facts {
             idle_slots: idle_slots(sql).await?,
             endless_log: field(10) == "-1",
             unwritable: catalog::unwritable(sql, config, version).await?,
-            keys: KeyFacts::load(sql, filters, &tables).await?,
+            keys: KeyFacts::load(sql, filters, &tables.iter().map(|table| &table.id).collect::<Vec<_>>()).await?,
             with_hidden_rows: with_hidden_rows(sql, &tables).await?,
             unlogged: if config.enrolls_tables() { unlogged(sql, config, filters).await? } else { Vec::new() },
             tables,

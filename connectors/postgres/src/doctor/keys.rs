@@ -1,10 +1,8 @@
 //! Checks the columns of `message.key.columns`. They must exist, and the old row of each change must have them.
 
 use super::{
-    Finding,
+    Finding, MAX_NAMES,
     Severity::{Error, Missing, Warning},
-    TableFacts,
-    rules::MAX_NAMES,
 };
 use crate::{
     catalog::{TableId, text},
@@ -30,9 +28,9 @@ pub(crate) struct KeyFacts {
 }
 
 impl KeyFacts {
-    pub(super) async fn load(sql: &Sql, filters: &Filters, tables: &[TableFacts]) -> Result<Self> {
+    pub(super) async fn load(sql: &Sql, filters: &Filters, tables: &[&TableId]) -> Result<Self> {
         let keys = |id: &TableId| filters.key_columns(&id.schema, &id.name);
-        let wanted: BTreeMap<_, _> = tables.iter().filter_map(|table| Some((&table.id, keys(&table.id)?))).collect();
+        let wanted: BTreeMap<_, _> = tables.iter().filter_map(|id| Some((*id, keys(id)?))).collect();
         let mut facts = Self::default();
         if wanted.is_empty() {
             return Ok(facts);

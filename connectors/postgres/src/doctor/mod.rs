@@ -31,6 +31,9 @@ use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, 
 use levada_connector_capture::unmatched::unmatched_patterns;
 use std::{fmt, time::Duration};
 
+/// The maximum number of tables that the prose of one message lists. SQL statements are always complete.
+const MAX_NAMES: usize = 20;
+
 /// The maximum time that validation waits for the server.
 const VALIDATION_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -1,7 +1,7 @@
 //! Turns facts about a server into findings. Pure, so that every case can be tested.
 
 use super::{
-    Facts, Finding,
+    Facts, Finding, MAX_NAMES,
     Severity::{Advice, Error, Missing, Transient, Warning},
     TableFacts,
 };
@@ -14,9 +14,6 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The maximum number of tables that the prose of one message lists. SQL statements are always complete.
-pub(super) const MAX_NAMES: usize = 20;
 
 const SETUP: DiagnosticKind = DiagnosticKind::SERVER_SETUP;
 const NOT_CAPTURED: DiagnosticKind = DiagnosticKind::TABLE_NOT_CAPTURED;

@@ -102,8 +102,10 @@ fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
         );
         server.sql(&query).parse::<usize>().unwrap()
     };
-    let spared: usize =
-        stored["levada_snapshot"]["current"][0]["pages"].as_array().unwrap().iter().map(unchanged).sum();
+    // The offset has a shorter form if only the first pages are finished.
+    let current = &stored["levada_snapshot"]["current"][0];
+    let first_pages = vec![json!([current["file"], 0, current["page"]])];
+    let spared: usize = current["pages"].as_array().unwrap_or(&first_pages).iter().map(unchanged).sum();
     assert!(spared > 1000, "{stored:?}");
     // What is not committed is lost, as with a crash.
     run.stop();
