@@ -12,6 +12,7 @@ type Setting = (&'static str, &'static str);
 
 const KEEP_NULLS_IN_JSON: Setting = ("replace.null.with.default", "false");
 const KEEP_NULLS_WITH_REGISTRY: Setting = ("ignore.default.for.nullables", "true");
+const KEEP_NULLS_IN_PROTOBUF: Setting = ("optional.for.nullables", "true");
 
 /// The form of the bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,8 @@ pub struct Encoding {
     has_fixed_schema: bool,
     /// The setting that keeps nulls, if the class has one and the configuration lacks it.
     missing_for_nulls: Option<Setting>,
+    /// Whether it generates Protobuf schemas whose scalar fields cannot be null.
+    lacks_presence: bool,
 }
 
 impl Encoding {
@@ -65,7 +68,16 @@ impl Encoding {
             _ => (Form::Own, None),
         };
         let has_fixed_schema = config.get("schema.content").is_some_and(|schema| !schema.trim().is_empty());
-        Some(Self { class, form, has_fixed_schema, missing_for_nulls: for_nulls.filter(|setting| !is(*setting)) })
+        let others = [("wrapper.for.nullables", "true"), ("use.latest.version", "true")];
+        let lacks_presence =
+            class == ProtobufFormat::CLASS && !is(KEEP_NULLS_IN_PROTOBUF) && !others.into_iter().any(is);
+        Some(Self {
+            class,
+            form,
+            has_fixed_schema,
+            missing_for_nulls: for_nulls.filter(|setting| !is(*setting)),
+            lacks_presence,
+        })
     }
 
     /// The full name of its class.
@@ -102,6 +114,11 @@ impl Encoding {
     /// If it writes a field's default in place of a null, the setting that keeps the null.
     pub fn replaces_nulls_on_write(&self) -> Option<Setting> {
         self.missing_for_nulls
+    }
+
+    /// If a null that it writes is read as 0 or an empty string, the setting that keeps the null.
+    pub fn zeroes_nulls_on_write(&self) -> Option<Setting> {
+        self.lacks_presence.then_some(KEEP_NULLS_IN_PROTOBUF)
     }
 
     /// If it reads a null as the field's default, the setting that keeps the null.

@@ -300,8 +300,10 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         for symptom in table.symptoms.iter().filter(|_| !report.differences.is_empty()) {
             let own = match symptom {
                 Symptom::NullReplaced => Some(
-                    "a converter or transform replaces nulls by defaults; set value.converter.replace.null.with.default=false \
-                     in both connectors, and replace.null.with.default=false in their transforms",
+                    "a converter or transform replaces nulls by defaults. With JsonConverter, set \
+                     value.converter.replace.null.with.default=false in both connectors. With a schema registry, set \
+                     value.converter.ignore.default.for.nullables=true, and for Protobuf also \
+                     value.converter.optional.for.nullables=true. In their transforms, set replace.null.with.default=false",
                 ),
                 Symptom::Extra if is_filtered => {
                     Some("a row stays in the target when it stops matching a filter or route")

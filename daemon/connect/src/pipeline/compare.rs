@@ -105,6 +105,14 @@ pub(super) fn nulls_in_source(source: &Profile, nullable: &Diagnostic) -> Option
     Some(lost_nulls(source, message, &settings)?.with_occurrence(&source.name))
 }
 
+/// The finding of a CDC source whose converter cannot write the null of any column.
+pub(super) fn nulls_in_protobuf(source: &Profile) -> Option<Diagnostic> {
+    let codec = source.value.as_ref().filter(|_| source.declaration.writes_delete_events)?;
+    let settings = codec.change(codec.encoding.zeroes_nulls_on_write()?);
+    let message = "a null arrives as 0, false or an empty string, as with Confluent's own ProtobufConverter".to_owned();
+    Some(lost_nulls(source, message, &settings)?.with_occurrence("protobuf"))
+}
+
 fn nulls_in_sink(source: &Profile, sink: &Profile, nullable: &Diagnostic) -> Option<Diagnostic> {
     let codec = sink.value.as_ref().filter(|codec| codec.encoding.reads_defaults())?;
     let mut settings = codec.encoding.replaces_nulls_on_read().map(|setting| codec.change(setting)).unwrap_or_default();

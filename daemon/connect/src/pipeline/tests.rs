@@ -136,6 +136,16 @@ fn nulls_are_reported_at_each_end_that_replaces_them() {
 }
 
 #[test]
+fn protobuf_without_optional_fields_is_reported() {
+    let protobuf = "value.converter=ProtobufConverter";
+    let run = |more: &str| check(&[source(&format!("{protobuf} {more}"))]).remove(0);
+    let found = run("");
+    assert_eq!(kinds(&found), ["null_becomes_default"]);
+    assert_eq!(settings(&found), "value.converter.optional.for.nullables=true");
+    assert_eq!([run(&settings(&found)), run("value.converter.wrapper.for.nullables=true")].concat(), []);
+}
+
+#[test]
 fn a_mistyped_topic_is_a_finding_but_an_empty_table_is_not() {
     let shop = End { table_topics: vec!["shop.public.orders".into()], ..source("") };
     let run = |shop: &End, keys: &str| check(&[shop.clone(), End { topics: Some(Vec::new()), ..sink(keys) }]).remove(1);

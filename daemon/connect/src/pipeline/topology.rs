@@ -142,6 +142,7 @@ pub fn check(ends: &[End]) -> Vec<Vec<Diagnostic>> {
         found.extend(end.warnings.iter().filter(|warning| warning.kind != DiagnosticKind::NULLABLE_DEFAULT).cloned());
         if end.profile.kind == ConnectorKind::Source {
             found.extend(end.nullable().and_then(|nullable| compare::nulls_in_source(&end.profile, nullable)));
+            found.extend(compare::nulls_in_protobuf(&end.profile));
         } else {
             let sources = writers.of_sink(end);
             found.extend(
