@@ -437,7 +437,8 @@ impl Reader {
             {
                 let cause = format!(
                     "names a further page at {pointer}, which was not read; check pagination.window.pages, \
-                     pagination.window.pages.start, pagination.param and pagination.pointer"
+                     pagination.window.pages.start, pagination.param and pagination.pointer. Then reset the \
+                     offsets, which also repeats the records that were read"
                 );
                 self.report_incomplete("pagination.window.pages", &cause);
             } else if is_error {

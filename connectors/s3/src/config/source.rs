@@ -146,8 +146,8 @@ pub(super) struct AivenSourceConfig {
     #[config(key = "topic", group = "Source")]
     pub topic: Option<String>,
     /// Regular expression that selects the objects to read. The placeholders `{{topic}}`, `{{partition}}`,
-    /// `{{start_offset}}` and `{{timestamp}}` match those parts of a name. It must match the whole name, apart from
-    /// trailing extensions.
+    /// `{{start_offset}}` and `{{timestamp}}` match those parts of a name. It must match the whole key after
+    /// `aws.s3.prefix`, apart from trailing extensions.
     #[config(key = "file.name.template", default = ".*", non_empty, importance = "high", group = "Source")]
     pub template: String,
     /// Format of the objects: `bytes`, `jsonl`, `avro` or `parquet`.
