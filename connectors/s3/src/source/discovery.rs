@@ -19,9 +19,7 @@ use std::{
 /// Objects that are kept of one listing (invariant 9); the others are found by the next.
 const KEPT: usize = 20_000;
 /// Objects that are written at about the same time appear in any order, so the newest ones wait this long.
-const SETTLE_MS: i64 = 1000;
-/// A deferred object up to this age triggers another listing at once. It exceeds [`SETTLE_MS`] by the time of a slow listing.
-const RECENT_MS: i64 = 5000;
+pub(super) const SETTLE_MS: i64 = 1000;
 
 /// An object to read.
 #[derive(Clone, Debug)]
@@ -56,6 +54,8 @@ pub(super) struct Discovery {
     young: HashMap<String, SortKey>,
     /// Whether objects were dropped from the listing, or were too recent.
     more: bool,
+    /// Whether the current listing began early, because the previous one had more.
+    is_repeated: bool,
     lanes: HashMap<String, (Arc<SourcePartition>, Lane)>,
 }
 
@@ -72,7 +72,7 @@ impl Discovery {
         context: &dyn SourceTaskContext,
     ) -> Result<bool> {
         if self.next.is_none() {
-            (self.more, self.began) = (false, now());
+            (self.is_repeated, self.more, self.began) = (self.more, false, now());
             (self.unmatched, self.matched) = (None, false);
             self.young.clear();
             self.lanes.values_mut().for_each(|(_, lane)| lane.begin_listing());
@@ -96,9 +96,9 @@ impl Discovery {
             bucket.health.note_order(&selected.topic, lane);
             let Some(priority) = lane.observe(&sort_key, &object) else { continue };
             if self.is_young(object.modified, now) {
-                // A long listing of a busy bucket always finds objects written since it began. So older ones wait for the
-                // next interval.
-                self.more |= now - object.modified < RECENT_MS;
+                // A long listing of a busy bucket always finds objects written since it began. So it is repeated only
+                // once, except for objects of the last second.
+                self.more |= !self.is_repeated || now - object.modified < SETTLE_MS;
                 let first = self.young.entry(selected.lane).or_insert_with(|| sort_key.clone());
                 *first = sort_key.min(first.clone());
                 continue;

@@ -2,7 +2,7 @@
 
 use super::{
     bucket::Bucket,
-    discovery::{Candidate, Discovery},
+    discovery::{Candidate, Discovery, SETTLE_MS},
     health::Health,
     reading::Reading,
 };
@@ -127,7 +127,7 @@ impl Running {
                         return Ok(SourceBatch::default());
                     }
                 } else if self.discovery.list(&self.settings, &self.bucket, &*self.context)? {
-                    let soon = self.settings.interval.min(Duration::from_millis(500));
+                    let soon = self.settings.interval.min(Duration::from_millis(SETTLE_MS.unsigned_abs()));
                     let wait = if self.discovery.has_more() { soon } else { self.settings.interval };
                     self.next_listing = Instant::now() + wait;
                 } else if Instant::now() >= end {
