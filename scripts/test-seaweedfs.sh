@@ -36,4 +36,4 @@ until put ready "" || true; put ready/object x; do
 done
 
 # The excluded test relies on moto, which says that every upload began in 2010.
-AWS_EC2_METADATA_DISABLED=true LEVADA_TEST_S3_PORT=${ports[0]} "$@" -E 'binary_id(levada-connector-s3::it) - test(old_uploads_)'
+AWS_EC2_METADATA_DISABLED=true LEVADA_TEST_S3_PORT=${ports[0]} "$@" -E 'binary_id(levada-connector-s3::it) - test(aborts_stale_uploads_)'

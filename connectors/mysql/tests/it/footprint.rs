@@ -2,6 +2,7 @@
 
 use crate::{
     gaps::FOLLOW_MARIADB,
+    mirror::{copy, sorted},
     run::{Run, short},
     server::{Server, wait_for},
 };
@@ -100,7 +101,9 @@ fn a_mirror_with_reload_instead_of_lock_tables_reads_busy_tables_exactly() {
         let rows = run.records[reload..].iter().map(short);
         let rows: Vec<_> =
             rows.filter_map(|it| Some(it.strip_prefix(['r', 'c'])?.strip_prefix(" keyless ")?.to_owned())).collect();
-        assert_eq!(rows, server.run("SELECT n FROM keyless"));
+        // A change may arrive between the rows of the reload.
+        let table = sorted(server.run("SELECT n FROM keyless"));
+        assert_eq!([sorted(rows), copy(&run, "keyless")], [table.clone(), table]);
         assert_eq!(flushes(), before);
     }
 }

@@ -36,7 +36,7 @@ fn on_mysql() {
 }
 
 /// The rows that a mirroring sink has after all records.
-fn copy(run: &Run, table: &str) -> Vec<String> {
+pub(crate) fn copy(run: &Run, table: &str) -> Vec<String> {
     let (topic, mut target, mut staging) = (format!("p.d.{table}"), BTreeMap::<_, Vec<String>>::new(), None);
     for record in run.records.iter().filter(|record| *record.topic == topic) {
         let rows = match Reload::of(&record.headers) {
@@ -61,7 +61,7 @@ fn copy(run: &Run, table: &str) -> Vec<String> {
     sorted(target.into_values().flatten().collect())
 }
 
-fn sorted(mut rows: Vec<String>) -> Vec<String> {
+pub(crate) fn sorted(mut rows: Vec<String>) -> Vec<String> {
     rows.sort();
     rows
 }
@@ -152,7 +152,9 @@ fn a_byte_without_a_character_leaves_the_other_tables_alone(server: &Server) {
     );
     let mut run = Run::start(server, &[MIRROR]);
     await_equal(&mut run, server, "t");
-    server.run("INSERT INTO t VALUES (1, x'81', x'EDA080'); INSERT INTO a VALUES (1)");
+    // Only MariaDB stores a surrogate.
+    let surrogate = if server.is_mysql { "''" } else { "x'EDA080'" };
+    server.run(&format!("INSERT INTO t VALUES (1, x'81', {surrogate}); INSERT INTO a VALUES (1)"));
     await_equal(&mut run, server, "a");
     server.run("UPDATE t SET v = 'a', w = 'b'");
     run.signal("execute-snapshot", json!({"data-collections": ["d.t"]}));

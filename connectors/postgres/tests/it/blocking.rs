@@ -165,6 +165,9 @@ fn a_restart_midway_resumes_the_rows_and_then_the_stream() {
     assert!(seen < 100_000, "it is in the midst of it");
     let stored = offsets.get(&partition()).unwrap();
     assert!(stored.get("snapshot").is_none(), "the position is the stream's: {stored:?}");
+    let unchanged = "SELECT count(*) FROM big WHERE id % 3 > 0 AND id % 7 > 0 AND (ctid::text::point)[0] <";
+    let spared: usize = server.sql(&format!("{unchanged} {}", page().unwrap())).parse().unwrap();
+    assert!(spared > 1000, "{stored:?}");
     // These changes are read by the first or the second attempt, and streamed after both.
     server.sql("UPDATE big SET v = 1 WHERE id % 3 = 0; DELETE FROM big WHERE id % 1000 = 0");
     run.stop();
@@ -188,7 +191,7 @@ fn a_restart_midway_resumes_the_rows_and_then_the_stream() {
             break;
         }
     }
-    assert!(again > 0 && again < 90_000, "finished ranges are not read again: {again}");
+    assert!(again > 0 && again <= 100_001 - spared, "finished ranges are not read again: {again}");
     assert!(streamed > 40_000, "what was changed in both tries: {streamed}");
     let sums = format!("{}|{}", state.len(), state.iter().map(|(id, v)| id * (v + 1)).sum::<i64>());
     assert_eq!(sums, server.sql("SELECT count(*), sum(id::bigint * (v + 1)) FROM big"));

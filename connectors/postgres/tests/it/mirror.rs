@@ -442,13 +442,16 @@ fn values_arrive_at_least_as_text() {
     mirror.assert_equal("computed");
     assert_eq!(mirror.copy("hours").lines(), ["1|24:00:00"]);
     let types: Vec<_> = mirror.copy("t").description.columns.iter().map(|column| column.sql_type.as_str()).collect();
-    assert_eq!(
-        types.join(", "),
-        "integer, text, box, point, text[], character varying(3), numeric, numeric(5,2), timestamp(3) without time zone, \
-         time with time zone, bit varying, integer[], text, integer, integer, text"
-    );
+    let stored = "text, box, point, text[], character varying(3), numeric, numeric(5,2), timestamp(3) without time zone, \
+         time with time zone, bit varying, integer[], text, integer, integer";
+    // Since PostgreSQL 18, the stream has generated columns. Before that, they follow the others.
+    if mirror.server.sql("SELECT current_setting('server_version_num')::int >= 180000") == "t" {
+        assert_eq!(types.join(", "), format!("integer, text, {stored}"));
+    } else {
+        assert_eq!(types.join(", "), format!("integer, {stored}, text"));
+        assert_eq!(mirror.changes("computed"), ["omitted"]);
+    }
     assert_eq!((mirror.copy("t").reads, mirror.copy("computed").description.key.len()), (1, 0));
-    assert_eq!(mirror.changes("computed"), ["omitted"]);
 }
 
 #[levada_server_test::needs_server]

@@ -35,6 +35,8 @@ fn the_newer_version_does_the_same() {
 #[test]
 #[ignore = "all the others once more; part of make test-long"]
 fn the_newer_version_does_everything_else_too() {
-    let skipped: Vec<_> = CHOSEN.iter().flat_map(|name| ["--skip", name]).chain(["--include-ignored"]).collect();
+    // That build of the server has no PostGIS.
+    let skipped: Vec<_> =
+        CHOSEN.iter().chain(&["postgis::"]).flat_map(|name| ["--skip", name]).chain(["--include-ignored"]).collect();
     run_on_newer(&skipped);
 }
