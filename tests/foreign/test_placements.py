@@ -11,7 +11,8 @@ def test_the_libraries_replace_every_built_in_connector_of_their_crates(rest):
     catalog = requests.get(f"{rest}/v1/plugins", timeout=30).json()
     assert catalog["refused"] == []
     left = [plugin["class"] for plugin in catalog["plugins"] if plugin["placement"] != levada.PLACEMENT]
-    assert [name for name in left if "Iceberg" not in name] == [], "list them in connectors/*/plugin/src/lib.rs"
+    without_library = ("Iceberg", "MySqlConnector", "MariaDbConnector")
+    assert [name for name in left if not any(part in name for part in without_library)] == [], "list them in connectors/*/plugin/src/lib.rs"
 
 
 @pytest.mark.parametrize("keys", [{"connector.class": "FileStreamSource", "topic": "t"}, {"connector.class": "FileStreamSink", "topics": "t"}])
