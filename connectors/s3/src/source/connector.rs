@@ -13,7 +13,7 @@ use levada_connector_api::{
 use levada_connector_kit::preview::poll_task;
 use std::time::Duration;
 
-/// How long a preview goes on after the task has begun to wait, for a retry or for its next listing.
+/// How long a preview continues after the task has begun to wait, for a retry or for its next listing.
 const PREVIEW_MAX_IDLE: Duration = Duration::from_secs(1);
 
 /// A source with the keys of one of the S3 source connectors.
