@@ -1,7 +1,5 @@
 """Operating a cluster: recovery from the loss of its majority, rolling restarts and upgrades, reassignments, and rotating the join secret."""
 import itertools
-import os
-import pathlib
 import random
 import signal
 import subprocess
@@ -16,6 +14,7 @@ from confluent_kafka import ElectionType, TopicPartition
 import admin
 import connect
 import levada
+import releases
 from cluster import Cluster, Load
 
 PREVIOUS_RELEASES = ["7b58d8b", "525a1e41", "6b7ba231", "794efb8f"]
@@ -156,15 +155,7 @@ def runs_a_task(node):
 
 @pytest.fixture(params=PREVIOUS_RELEASES)
 def previous_release(request):
-    """The binary that LEVADA_PREVIOUS_BIN names, or else one built from the repository's history."""
-    if named := os.environ.get("LEVADA_PREVIOUS_BIN"):
-        return pathlib.Path(named)
-    source = levada.ROOT / "target" / f"release-{request.param}"
-    source.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.run(["git", "archive", request.param], cwd=levada.ROOT, capture_output=True, check=True)
-    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
-    subprocess.run(["cargo", "build", "--locked", "--bin", "levada", "--target-dir", "target"], cwd=source, check=True)
-    return source / "target/debug/levada"
+    return releases.binary(request.param)
 
 
 def restart_each(cluster, load, change):

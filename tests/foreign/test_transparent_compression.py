@@ -12,6 +12,7 @@ from confluent_kafka import Consumer, KafkaError, TopicPartition
 import admin
 import connect
 import levada
+import releases
 import wire
 from cluster import Cluster
 from test_console_tools import run as run_tool
@@ -161,7 +162,8 @@ def test_replicas_keep_the_mark_when_a_worker_writes_to_other_nodes(cluster: Clu
     assert sorted(kafkajs(cluster.nodes[2].bootstrap, "t", len(LINES))) == LINES
 
 
-@pytest.mark.skipif("LEVADA_EARLIER_BIN" not in os.environ, reason="LEVADA_EARLIER_BIN names no release without transparent compression")
+@pytest.mark.long
+@pytest.mark.timeout(3600)
 def test_compression_begins_at_the_end_of_a_rolling_upgrade(cluster_of_earlier_release, scratch):
     cluster, path = cluster_of_earlier_release, append(scratch / "in", LINES)
     cluster.create("t")
@@ -186,7 +188,7 @@ def cluster_of_earlier_release(tmp_path):
         for number in (1, 2, 3):
             options = ["--join", cluster.nodes[1].bootstrap] if number > 1 else []
             cluster.nodes[number] = levada.Daemon(tmp_path / f"node-{number}", ["group.initial.rebalance.delay.ms=0"],
-                                                  binary=os.environ["LEVADA_EARLIER_BIN"], options=options)
+                                                  binary=releases.binary("525a1e41"), options=options)
             cluster.nodes[number].start()
         cluster.wait_until_whole()
         yield cluster
