@@ -370,6 +370,29 @@ def test_mariadb_reaches_an_iceberg_history(empty, tmp_path, request):
     assert duckdb_query(Warehouse(str(tmp_path / "history")), "shop.copy.items", query).to_pylist() == [{"code": 7}]
 
 
+def test_the_rest_of_a_topic_is_shown_as_an_upper_bound(view, rest, broker, unique):
+    worker = Recorder(rest)
+    name = unique("paged")
+    make_topic(worker, name)
+
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": name})
+    producer.init_transactions(60)
+    for records in (1, 1, 50):
+        producer.begin_transaction()
+        for _ in range(records):
+            producer.produce(name, b"change")
+        producer.commit_transaction(60)
+    levada.wait_for(lambda: worker.get(f"/v1/topics/{name}").body["partitions"][0]["end"] == 55, 60, "the last marker")
+
+    # Two records and two markers precede the first page.
+    page = view.open(f"topic/{name}")
+    status = page.locator("main").get_by_role("status")
+    expect(status).to_have_text("50 records; up to 4 more")
+
+    page.get_by_role("button", name="Load more").click()
+    expect(status).to_have_text("52 records; no more")
+
+
 def test_transaction_markers_are_not_shown_as_records(view, rest, broker, unique):
     worker = Recorder(rest)
     name = unique("marked")

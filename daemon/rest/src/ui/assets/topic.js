@@ -163,7 +163,9 @@ async function browse(place, { at, own, topic, life, parameters }) {
       const left = page.looked_at.left, until = page.looked_at.timestamp;
       const searches = search.value || key.value || filter.value;
       const found = searches ? `${count(shown.length)} found in ${counted(looked, "record")}` : counted(shown.length, "record");
-      fill(note, found, until !== null && searches ? `, scanned ${back ? "back" : "up"} to ${time(until)}` : "", left > 0 ? `; ${short(left)} more${searches ? " to scan" : ""}` : offline.size ? "" : "; no more");
+      // The server counts offsets, and transactions and compaction leave some of them without a record.
+      const rest = `; up to ${short(left)} more${searches ? " to scan" : ""}`;
+      fill(note, found, until !== null && searches ? `, scanned ${back ? "back" : "up"} to ${time(until)}` : "", left > 0 ? rest : offline.size ? "" : "; no more");
       // A search goes on until it has a page, for as long as somebody looks.
     } while (cursor && page.looked_at.left > 0 && shown.length < wanted && !document.hidden && !stop.pressed);
     stop.pressed = false;
