@@ -229,8 +229,7 @@ pub trait BusConsumer: Send {
         Vec::new()
     }
 
-    /// Takes the records that polls have skipped since the last call, because the log has lost them. librdkafka does not
-    /// reveal them.
+    /// Takes the records that polls have skipped since the last call, because the log has lost them.
     fn take_unrecoverable(&mut self) -> Vec<LostRecords> {
         Vec::new()
     }

@@ -8,13 +8,15 @@ use super::{
     auth::Auth,
     client::{ConsumerClient, Event},
     error_map::Fault,
+    loss_check::LossCheck,
     member::Member,
     positions::{self, Polled, Position},
     properties::{self, Properties},
     subscription::Subscription,
 };
 use crate::{
-    BoxFuture, BusConsumer, BusError, ConsumerEvent, ConsumerOptions, LostRecords, OffsetReset, OwnerToken, Result,
+    BoxFuture, BusConsumer, BusError, ConsumerEvent, ConsumerOptions, LostRecords, OffsetReset, OwnerToken,
+    PartitionRecords, Result,
     native::{CALL_DEADLINE, error_map::bus_error},
 };
 use levada_client::{
@@ -64,6 +66,7 @@ pub(super) struct RdkafkaConsumer {
     /// Whether librdkafka's fetches no longer match `positions` and `paused`.
     is_stale: bool,
     lost: Vec<LostRecords>,
+    loss_check: LossCheck,
     transient_error: Option<String>,
     /// The error that ended reading. librdkafka would skip a batch that it cannot decode.
     failure: Option<BusError>,
@@ -80,6 +83,7 @@ impl RdkafkaConsumer {
         let client: Arc<ConsumerClient> = access.client(properties.clone())?;
         Ok(Self {
             member: Some(Member::new(&access, client.clone(), &options, owner.clone())),
+            loss_check: LossCheck::new(&access.cluster, &options.client_id),
             access,
             properties,
             client,
@@ -282,6 +286,25 @@ impl RdkafkaConsumer {
         Ok(polled)
     }
 
+    /// Looks for lost records in the gaps of a poll, before the task can commit past them (invariant 17).
+    async fn check_gaps(&mut self, groups: &mut [PartitionRecords]) {
+        let error = self.loss_check.run(&mut self.positions).await.err().map(|error| error.to_string());
+
+        for position in &mut self.positions {
+            let Some(offset) = position.gaps.first_unchecked() else { continue };
+            self.subscription.look_soon();
+
+            if position.gaps.fail() {
+                // librdkafka waits for the partition's leader, and the other partitions continue meanwhile.
+                position.rewind(offset, groups);
+                self.is_stale = true;
+            } else {
+                let TopicPartition { topic, partition } = &position.partition;
+                tracing::warn!(%topic, partition, offset, error, "cannot check a gap in the offsets for lost records");
+            }
+        }
+    }
+
     fn fault(&mut self, fault: Fault, partition: Option<TopicPartition>) {
         self.subscription.look_soon();
         let position = partition.and_then(|at| positions::find(&mut self.positions, at.topic.as_bytes(), at.partition));
@@ -310,6 +333,10 @@ impl RdkafkaConsumer {
             self.positions.iter().filter(|at| !self.paused && !at.is_paused).filter_map(start).collect();
         self.client.assign(&fetched).map_err(|error| Fault::from(error).of(self.action()))?;
         self.is_stale = false;
+
+        for position in &mut self.positions {
+            position.gaps.forget_read_ahead();
+        }
         Ok(())
     }
 
@@ -365,11 +392,17 @@ impl BusConsumer for RdkafkaConsumer {
                     event => event,
                 }
             };
-            tokio::select! {
+            let mut event = tokio::select! {
                 biased;
-                event = event => event,
-                () = waker.notified() => Ok(ConsumerEvent::Idle),
+                event = event => event?,
+                () = waker.notified() => ConsumerEvent::Idle,
+            };
+
+            // The waker must not cancel this, because the positions have already advanced.
+            if let ConsumerEvent::Records(groups) = &mut event {
+                self.check_gaps(groups).await;
             }
+            Ok(event)
         })
     }
 
@@ -440,6 +473,10 @@ impl BusConsumer for RdkafkaConsumer {
 
     fn take_lost(&mut self) -> Vec<LostRecords> {
         std::mem::take(&mut self.lost)
+    }
+
+    fn take_unrecoverable(&mut self) -> Vec<LostRecords> {
+        self.loss_check.take_lost()
     }
 
     fn close(&mut self) -> BoxFuture<'_, Result<()>> {

@@ -5,8 +5,8 @@
 //! polling thread.
 //!
 //! `levada-client` covers what librdkafka or its Rust crate cannot do: topic ids, the offsets of other groups, removing
-//! a static member, and the worker's writes to its internal topics. Those writes mix the records of many owners, and
-//! librdkafka can only purge all records at once.
+//! a static member, loss markers, and the worker's writes to its internal topics. Those writes mix the records of many
+//! owners, and librdkafka can only purge all records at once.
 
 mod admin;
 mod auth;
@@ -14,6 +14,8 @@ mod batches;
 mod client;
 mod consumer;
 mod error_map;
+mod gaps;
+mod loss_check;
 mod member;
 mod positions;
 mod producer;

@@ -1,5 +1,6 @@
 //! A consumer's positions in its partitions, and the records of one poll. Pure.
 
+use super::gaps::Gaps;
 use crate::{ConsumedRecord, LostRecords, PartitionRecords};
 use bytes::{Bytes, BytesMut};
 use levada_connector_api::TopicPartition;
@@ -24,15 +25,36 @@ pub(super) struct Position {
     pub(super) is_paused: bool,
     /// The end as last known, exclusive.
     pub(super) end: i64,
+    pub(super) gaps: Gaps,
 }
 
 impl Position {
     pub(super) fn new(partition: TopicPartition, topic_id: Option<Uuid>, next: Option<i64>) -> Self {
-        Self { partition, topic_id, next, left: None, is_sought: false, is_paused: false, end: 0 }
+        Self {
+            partition,
+            topic_id,
+            next,
+            left: None,
+            is_sought: false,
+            is_paused: false,
+            end: 0,
+            gaps: Gaps::default(),
+        }
     }
 
     pub(super) fn lag(&self) -> u64 {
         self.next.and_then(|next| u64::try_from(self.end - next).ok()).unwrap_or(0)
+    }
+
+    /// Moves back to `offset`, and removes the records from there on from the poll's `groups`.
+    pub(super) fn rewind(&mut self, offset: i64, groups: &mut [PartitionRecords]) {
+        self.next = Some(offset);
+        self.left = None;
+
+        if let Some(group) = groups.iter_mut().find(|group| group.partition == self.partition) {
+            group.records.retain(|record| record.offset < offset);
+            group.next_offset = offset;
+        }
     }
 
     /// Resumes at `offset`, and returns the range of records that this skips.
@@ -73,9 +95,9 @@ impl Polled {
     /// Advances a position to `next`, and collects `record` if there is one. Records before the position were already
     /// delivered.
     pub(super) fn advance(&mut self, position: &mut Position, next: i64, record: Option<ConsumedRecord>) {
-        if position.next.is_none_or(|known| next <= known) {
-            return;
-        }
+        let Some(known) = position.next.filter(|known| *known < next) else { return };
+
+        position.gaps.add(known..record.as_ref().map_or(next, |record| record.offset));
         position.next = Some(next);
         self.records += usize::from(record.is_some());
         match self.groups.iter_mut().rev().find(|group| group.partition == position.partition) {
@@ -94,6 +116,7 @@ impl Polled {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_connector_api::TimestampType;
 
     fn at(next: Option<i64>) -> Position {
         Position::new(TopicPartition { topic: "t".into(), partition: 0 }, None, next)
@@ -107,6 +130,29 @@ mod tests {
         assert!(polled.groups.is_empty());
         polled.advance(&mut position, 7, None);
         assert_eq!((polled.groups[0].next_offset, position.next), (7, Some(7)));
+    }
+
+    #[test]
+    fn a_rewind_to_a_gap_delivers_only_the_records_before_it() {
+        let mut polled = Polled::default();
+        let mut position = at(Some(5));
+        for offset in [5, 6, 9] {
+            let record = ConsumedRecord {
+                offset,
+                timestamp: 0,
+                timestamp_type: TimestampType::CreateTime,
+                key: None,
+                value: None,
+                headers: Vec::new().into(),
+            };
+            polled.advance(&mut position, offset + 1, Some(record));
+        }
+        assert_eq!(position.gaps.first_unchecked(), Some(7));
+
+        position.rewind(7, &mut polled.groups);
+        assert_eq!(polled.groups[0].records.len(), 2);
+        assert_eq!(polled.groups[0].next_offset, 7);
+        assert_eq!(position.next, Some(7));
     }
 
     #[test]
