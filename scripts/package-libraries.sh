@@ -17,4 +17,11 @@ cargo package --locked --all-features --target-dir "$OUT" "${crates[@]}" "$@"
 # The wheel is built from the source archive, and must work without the repository.
 $PYTHON -m build --outdir "$OUT/python" connector-api/python
 $PYTHON -I -S -c 'import sys; sys.path.append(sys.argv[1]); import levada_connector' "$OUT"/python/*.whl
+
+# A registry shows the README as the package's page.
+for crate in client connector-api streams; do
+    tar -tzf "$OUT/package/levada-$crate"-[0-9]*.crate | grep '^[^/]*/README.md$'
+done
+tar -tzf "$OUT"/python/*.tar.gz | grep '^[^/]*/README.md$'
+
 ls "$OUT"/package/*.crate "$OUT"/python/*
