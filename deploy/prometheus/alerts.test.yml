@@ -176,6 +176,24 @@ tests:
             exp_annotations:
               summary: "a keeps files with records that have left a log."
               runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#records-lost
+  - name: LevadaNodeStartedEmpty
+    interval: 1m
+    input_series:
+      - series: 'levada_log_new_cluster{job="levada", instance="a"}'
+        values: 0x29 stale _x10 1x30
+      - series: 'levada_log_new_cluster{job="levada", instance="first-start"}'
+        values: _x20 1x60
+      - series: 'levada_log_new_cluster{job="levada", instance="restarted"}'
+        values: 1x20 0x60
+    alert_rule_test:
+      - {eval_time: 29m, alertname: LevadaNodeStartedEmpty, exp_alerts: []}
+      - eval_time: 45m
+        alertname: LevadaNodeStartedEmpty
+        exp_alerts:
+          - exp_labels: {severity: critical, job: levada, instance: a}
+            exp_annotations:
+              summary: "a has started without its data, and created a new cluster."
+              runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#node-started-empty
   - name: LevadaCheckpointOverdue
     interval: 1m
     input_series:

@@ -84,6 +84,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps files with records that have left a log."
           runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#records-lost
+      - alert: LevadaNodeStartedEmpty
+        expr: levada_log_new_cluster{job="levada"} == 1 and min_over_time(levada_log_new_cluster{job="levada"}[1d]) == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has started without its data, and created a new cluster."
+          runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#node-started-empty
       - alert: LevadaCheckpointOverdue
         expr: levada_checkpoint_age_seconds{job="levada"} > levada_checkpoint_max_age_seconds{job="levada"}
         for: 5m
