@@ -16,6 +16,7 @@ pub mod reconciler;
 mod remedy;
 pub mod setup;
 pub mod source;
+pub mod table_pattern;
 pub mod target;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! How a source confirms the signal of `levada resync` in its offset.
 
+use levada_connector_mirror::table_pattern;
 use serde_json::{Value, json};
 
 /// How the ids of the signals of `levada resync` begin.
@@ -35,17 +36,9 @@ impl Resync {
         }
     }
 
-    /// Notes that a requested table was not found. In its `pattern`, the worker has escaped ASCII symbols as `\xNN`.
+    /// Notes that no table matches a `pattern` that the worker has requested.
     pub(crate) fn note_unmatched(&mut self, pattern: &str) {
-        let unescape = |part: &str| {
-            let (code, rest) = part.split_at_checked(2)?;
-            Some(format!("{}{rest}", char::from(u8::from_str_radix(code, 16).ok()?)))
-        };
-
-        let mut parts = pattern.split("\\x");
-        let first = parts.next().map(str::to_owned);
-        let table: Option<String> = std::iter::once(first).chain(parts.map(unescape)).collect();
-        self.note_unread(table.unwrap_or_else(|| pattern.to_owned()));
+        self.note_unread(table_pattern::unescape(pattern).unwrap_or_else(|| pattern.to_owned()));
     }
 
     /// The stored form, which is the member `levada_resync` of an offset.

@@ -22,7 +22,7 @@ use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
 use levada_connector_mirror::{
     LogRepair,
     reconciler::{Batch, Outcome, Review, TableRecord},
-    resync_remedy,
+    resync_remedy, table_pattern,
     target::{Confirmation, DeleteLimit, DiscardedReload, follower::awaits_reload},
 };
 use levada_converters::BuiltinRegistry;
@@ -323,13 +323,6 @@ fn new_report(source: &str) -> Resync {
     Resync { id, connector: source.to_owned(), phase: "reading the tables".to_owned(), ..Resync::default() }
 }
 
-/// A pattern that matches only this name. A source decodes it to report a table that it has not found.
-fn pattern(name: &str) -> String {
-    let part =
-        |c: char| if c.is_alphanumeric() || !c.is_ascii() { c.to_string() } else { format!("\\x{:02x}", u32::from(c)) };
-    name.chars().map(part).collect()
-}
-
 impl Job {
     async fn run(self) {
         let outcome = self.resynchronize().await;
@@ -481,7 +474,7 @@ impl Job {
     /// Has the source read the tables. Returns them as they were when it confirmed the request, and those that it skipped.
     async fn snapshot(&self) -> Result<(Vec<TableRecord>, Vec<String>), ResyncError> {
         let Resync { id, tables, .. } = self.run.report.lock().clone();
-        let patterns: Vec<_> = tables.iter().map(|table| pattern(&table.table)).collect();
+        let patterns: Vec<_> = tables.iter().map(|table| table_pattern::escape(&table.table)).collect();
         let mut data = json!({ "data-collections": patterns });
         if let Some(confirmation) = &self.confirmation {
             confirmation.attach(&mut data);
