@@ -25,4 +25,4 @@ pub use change::{LogRepair, StreamEvent, Unlogged};
 pub use evidence::{Probes, SourceEvidence, UnreadTables};
 pub use history::{Continuity, Histories, Scan, TABLE_KEY};
 pub use identity::{Column, ColumnRules, Table};
-pub use remedy::{resync_remedy, unknown_source};
+pub use remedy::{ResyncCommand, resync_remedy, unknown_source};

@@ -182,10 +182,12 @@ impl TableFacts {
 
     /// Without the preset: reports the copies that are out of date, and compares those that may be.
     fn compare_copies(&self, Assessment { report, steps, settlement, .. }: &mut Assessment) {
+        let in_logs = self.settled_in_logs();
+
         // The changes after this revision are open for some consumer.
         let mut since = if self.sinks.is_empty() { Revision::MIN } else { Revision::MAX };
         if self.sinks.is_empty() && !self.logs.is_empty() {
-            since = if last_revision(self.open()) > Some(self.own.sent) { self.own.sent } else { Revision::MAX };
+            since = if last_revision(self.open()) > Some(in_logs) { in_logs } else { Revision::MAX };
         }
         let mut names_possible = false;
         for sink @ KeyedSink { name, is_direct, compares, review, .. } in &self.sinks {
@@ -207,8 +209,8 @@ impl TableFacts {
                 report.remarks.push(format!("the copy in sink {name} is being compared"));
             }
         }
-        if !self.logs.is_empty() && self.unsent().next().is_some() {
-            since = since.min(self.own.sent);
+        if !self.logs.is_empty() && self.unsent().any(|change| change.revision > in_logs) {
+            since = since.min(in_logs);
         }
         let is_named = |change: &&Change| change.revision > since && (names_possible || change.certainty != Possible);
         report.causes = texts(self.open().filter(is_named));

@@ -5,11 +5,11 @@
 
 use super::{
     assessment::{Assessment, TableFacts},
-    review::FailedAttempt,
+    review::{FailedAttempt, Review},
     schedule::{Cause, Step},
 };
 use crate::{
-    change::{Certainty, Change, INEXACT_READ, LogRepair, SKIPPED},
+    change::{Certainty, Change, INEXACT_READ, LogRepair, Revision, SKIPPED},
     history::{GAP, MAX_CHANGES},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
@@ -29,6 +29,8 @@ pub struct ChangeLog {
     pub has_gap: bool,
     /// Whether rows are on their way to it.
     pub is_refilling: bool,
+    /// What verifications of its files have found.
+    pub review: Review,
     /// Set if the worker must not have the rows sent.
     pub manual_reason: Option<ManualReason>,
 }
@@ -71,14 +73,25 @@ impl TableFacts {
         self.open().filter(|change| change.revision > self.own.sent && change.certainty != Certainty::Possible)
     }
 
+    /// The revision up to which the logs need no report: the rows were sent again, or each log was found equal.
+    pub(super) fn settled_in_logs(&self) -> Revision {
+        // A verification compares only the current rows.
+        if self.has_lost_history() {
+            return self.own.sent;
+        }
+
+        let verified = self.logs.iter().map(|log| log.review.settled).min();
+        verified.map_or(self.own.sent, |verified| verified.max(self.own.sent))
+    }
+
     /// The changes that a log may lack.
     fn missing_from(&self, log: &ChangeLog) -> impl Iterator<Item = &Change> {
         // A reload has corrected the rows, and only their history is lost.
         let reloads = self.open().filter(|change| log.is_reloaded_after_gap && change.subject == GAP);
-        let reloaded = reloads.map(|change| change.revision).max();
+        let corrected = reloads.map(|change| change.revision).fold(log.review.settled, Revision::max);
 
         // Another read would be no more exact.
-        self.unsent().filter(move |change| Some(change.revision) > reloaded && change.subject != INEXACT_READ)
+        self.unsent().filter(move |change| change.revision > corrected && change.subject != INEXACT_READ)
     }
 
     /// Whether the source's stream has missed changes since it last sent all rows. No repair restores their history.
@@ -157,16 +170,18 @@ impl TableFacts {
                 continue;
             }
 
+            let is_verified = self.unsent().all(|change| change.revision <= log.review.settled);
+
             // As for a copy that cannot be compared, a likely change counts (invariant 11).
             if log.is_direct && self.missing_from(log).any(|change| !change.is_suspicion()) {
                 report.outdated_sinks.push(log.name.clone());
             } else if log.is_direct && self.has_lost_history() && !self.needs_rows(log) {
+                let reason = if is_verified { "it was found equal" } else { "a new snapshot has followed" };
                 report.remarks.push(format!(
-                    "sink {} needs no resynchronization, because a new snapshot has followed, and only its history \
-                     lacks those changes",
+                    "sink {} needs no resynchronization, because {reason}, and only its history lacks those changes",
                     log.name
                 ));
-            } else if self.unsent().next().is_some() {
+            } else if !is_verified {
                 report.remarks.push(format!("the data of sink {} may be out of date", log.name));
             }
         }

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 const NAMED_TABLES: usize = 20;
 
 const TABLE_NOTICE: DiagnosticKind = DiagnosticKind::new("table_notice", Impact::None);
-const TABLE_CHANGED: DiagnosticKind = DiagnosticKind::new("table_changed", Impact::WrongData);
 const RESYNCHRONIZING: DiagnosticKind = DiagnosticKind::new("resynchronizing", Impact::None);
 
 /// The open changes of one table. An element of `GET /v1/connectors/{connector}/table-changes`.
@@ -38,6 +37,9 @@ pub struct ChangedTable {
 }
 
 impl ChangedTable {
+    /// The report of a table whose copies only a user can correct.
+    pub const TABLE_CHANGED: DiagnosticKind = DiagnosticKind::new("table_changed", Impact::WrongData);
+
     /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
         self.causes.is_empty() && self.notices.is_empty()
@@ -92,7 +94,7 @@ impl ChangedTable {
                     "If the source is the right database, and the copy should lose the {rows} rows that it lacks, run"
                 )
             });
-            let mut report = about(TABLE_CHANGED, "changed without row events")
+            let mut report = about(Self::TABLE_CHANGED, "changed without row events")
                 .with_remedy(resync(caution.as_deref().unwrap_or("Run")));
             report.remedies.extend((!self.needs_resync).then(|| self.dismissal("To accept this instead, run", source)));
             report
@@ -125,7 +127,7 @@ impl OutdatedCopy {
     /// What its sink's health says.
     pub fn diagnostic(&self, source: &str) -> Diagnostic {
         Diagnostic::degraded(format!("its copy of {} is out of date", self.table))
-            .with_kind(TABLE_CHANGED)
+            .with_kind(ChangedTable::TABLE_CHANGED)
             .with_table(&self.table)
             .with_remedy(Remedy::levada("for the cause, run", "why", &[source], &[]))
             .with_remedy(resync_remedy("To correct it, run", Some(source), &self.table, self.max_deletes))

@@ -288,6 +288,7 @@ impl View {
         }).map(|message| Diagnostic::note(message).with_kind(UNFOLLOWED_MIRROR)));
         health.add_checks(self.pipeline_findings.read().get(name).into_iter().flatten());
         health.dismiss(&self.dismissals(name));
+        self.confirm_truncations(name, &mut health);
         if let Some(cause) = self.outage.cause() {
             health.report_outage(cause);
         }

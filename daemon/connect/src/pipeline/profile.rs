@@ -193,6 +193,12 @@ impl Profile {
         rows.upserts_records || (rows.upserts_events && !links.any(|link| link.flattens_events))
     }
 
+    /// Whether this sink reads a topic, once that exists.
+    pub(crate) fn subscribes(&self, topic: &str) -> bool {
+        self.topics.iter().any(|own| own == topic)
+            || self.pattern.as_ref().is_some_and(|pattern| pattern.matches(topic).unwrap_or(false))
+    }
+
     /// Whether this sink writes each change of `source` in order, so that its target can rebuild the tables.
     pub(crate) fn is_change_log(&self, source: Option<&Self>) -> bool {
         self.kind == ConnectorKind::Sink && Preset::Changes.is_selected(&self.stored) && !self.keeps_by_key(source)

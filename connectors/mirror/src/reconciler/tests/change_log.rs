@@ -158,3 +158,21 @@ fn a_gap_closes_when_the_sink_has_committed_its_rows_although_the_topic_grows() 
     assert_eq!(restored.advance(&at(9, 30)), ["gap-a"]);
     assert!(restored.tables.is_empty());
 }
+
+#[test]
+fn a_log_that_is_found_equal_after_a_change_is_no_longer_out_of_date() {
+    let mut facts = migrated(add_default, false);
+    let revision = facts.record.revision;
+    facts.logs[0].manual_reason = Some(ManualReason::UnknownConsumers);
+    facts.logs.push(ChangeLog { name: "archive".to_owned(), ..facts.logs[0].clone() });
+
+    facts.logs[0].review = Review::settled(revision);
+    facts.logs[1].review = Review::settled(revision - 1);
+    assert_eq!(facts.assess().report.outdated_sinks, ["archive"]);
+    assert_eq!(facts.assess().settlement, None);
+
+    facts.logs[1].review = Review::settled(revision);
+    assert!(facts.assess().report.is_empty());
+    assert!(facts.assess().log_reports.is_empty());
+    assert_eq!(facts.assess().settlement, Some(Review::settled(revision)));
+}

@@ -163,6 +163,7 @@ impl<'a> Consumers<'a> {
 
     fn log(&self, sink: &Sink, record: &TableRecord) -> ChangeLog {
         let rows = self.view.row_handling(self.source);
+        let review_name = record.review_name(self.view.is_mirror(self.source));
         let refills = || self.repairs.refills.iter().filter(|refill| refill.sink == sink.name);
 
         let gaps = sink.refillable_gaps.iter().filter(|(_, topic)| **topic == record.topic).map(|(id, _)| id);
@@ -176,6 +177,7 @@ impl<'a> Consumers<'a> {
             is_writing: sink.is_working && !sink.obstacles.contains_key(&record.topic),
             has_gap: !gaps.is_empty(),
             is_refilling: refills().any(|refill| refill.tables.contains_key(&record.table)),
+            review: self.view.statuses.reviews.get(&sink.name, self.source, &review_name),
             manual_reason: self.manual_reason(record).or(has_earlier_gap.then_some(ManualReason::Unconfirmed)),
         }
     }

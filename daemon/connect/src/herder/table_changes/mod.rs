@@ -6,6 +6,7 @@
 //! - [`reports`] has each table assessed and stores the results, and [`watch`] starts the steps that are due.
 //! - [`evidence`] finds the time as of which each copy of a mirror, and each table of a change log, is current.
 //! - [`resync`] has the source send a table's rows again, and on a user's request also repairs its copies.
+//! - [`truncations`] adapts the remedies whose resynchronization would empty a copy.
 //! - [`refills`] follows those rows into change logs, and [`log_watch`] collects what decides on their repairs.
 
 mod comparison;
@@ -16,6 +17,7 @@ mod receipt;
 mod refills;
 mod reports;
 mod resync;
+mod truncations;
 mod watch;
 
 pub(super) use comparison::record_verification;

@@ -225,9 +225,7 @@ impl HerderHandle {
 
     /// No sink can limit what a truncation deletes (invariant 15).
     fn check_enforceable(&self, source: &str, table: &str, sink: &str, limit: DeleteLimit) -> Result<(), HerderError> {
-        let empties_copy = self.view.row_handling(source).truncates_before_snapshot
-            && self.view.row_handling(sink).applies_truncations;
-        if limit == DeleteLimit::UNLIMITED || !empties_copy {
+        if limit == DeleteLimit::UNLIMITED || !self.view.resync_truncates(source, sink) {
             return Ok(());
         }
 

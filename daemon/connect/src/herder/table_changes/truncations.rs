@@ -1,0 +1,54 @@
+//! Adapts the remedies in a connector's health where `levada resync` would empty a copy, which needs a confirmation
+//! (invariant 15).
+
+use crate::{health::Health, herder::view::View};
+use levada_connector_api::Remedy;
+use levada_connector_mirror::{ResyncCommand, reconciler::ChangedTable};
+
+impl View {
+    /// Whether a resynchronization begins with a truncation that the sink applies.
+    pub(super) fn resync_truncates(&self, source: &str, sink: &str) -> bool {
+        self.row_handling(source).truncates_before_snapshot && self.row_handling(sink).applies_truncations
+    }
+
+    /// Replaces each `levada resync` that would be rejected with the command that confirms the truncation.
+    pub(in crate::herder) fn confirm_truncations(&self, connector: &str, health: &mut Health) {
+        for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
+            let mut is_repairable = false;
+            for remedy in &mut report.remedies {
+                let Some(command) = ResyncCommand::of(remedy) else { continue };
+                let Some(sink) = self.emptied_sink(&command) else { continue };
+
+                is_repairable = report.kind == ChangedTable::TABLE_CHANGED && command.source != connector;
+                *remedy = command.emptying(&sink);
+            }
+
+            if is_repairable && let Some(table) = &report.table {
+                let instruction = "To correct only this sink and empty no copy, if the table has a key, run";
+                let options = ["--table", table, "--repair"];
+                report.remedies.push(Remedy::levada(instruction, "verify", &[connector], &options));
+            }
+        }
+    }
+
+    /// A sink whose copy the command would empty.
+    fn emptied_sink(&self, command: &ResyncCommand<'_>) -> Option<String> {
+        let source = self.profile(command.source)?;
+        let truncating = self.names().into_iter().filter(|sink| self.resync_truncates(command.source, sink));
+        let mut keyed = truncating.filter_map(|sink| self.profile(&sink)).filter(|sink| sink.keeps_by_key(Some(&source)));
+
+        let emptied = keyed.find(|sink| self.resent_topics(command).iter().any(|topic| sink.subscribes(topic)))?;
+        Some(emptied.name.clone())
+    }
+
+    /// The topics that may receive a command's rows. A routed table may be in any topic of its source.
+    fn resent_topics(&self, command: &ResyncCommand<'_>) -> Vec<String> {
+        let written = self.topics(command.source);
+        let Some(table) = command.table else { return written };
+
+        let prefix = self.setting(command.source, "topic.prefix").unwrap_or_default();
+        let usual = format!("{}.{table}", prefix.trim());
+        let own = written.iter().find(|topic| *topic == table || **topic == usual).cloned();
+        own.map_or(written, |topic| vec![topic])
+    }
+}
