@@ -163,7 +163,7 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
     let column = |name: &String| {
         let known = info.columns.iter().find(|column| column.name == *name);
         let kind = match known.and_then(|column| planner.types.root(column.type_oid, column.modifier)) {
-            Some((root, ..)) if let (Some(scale), "money") = (planner.money_scale, root.name.as_str()) => {
+            Some((root, ..)) if let (Some(scale), "money") = (planner.types.money_scale, root.name.as_str()) => {
                 Kind::Other(format!("money({scale})"))
             }
             Some((root, ..)) if !matches!(root.kind, datatype::Kind::Enum(_)) => kind_of(&root.name),

@@ -3,6 +3,7 @@
 use super::{Codec, Decode, Kind, Placeholder, TypeRegistry, interval_precision, length_and_scale, schemas};
 use crate::config::{DecimalMode, TypesConfig};
 use levada_connector_api::{Schema, Value};
+use levada_connector_jdbc::sink::route::MINOR_UNITS;
 use levada_connector_mirror::format::DeclaredType;
 use std::sync::Arc;
 
@@ -50,7 +51,36 @@ pub(crate) fn money_type(types: &TypeRegistry, oid: u32, scale: Option<u8>) -> O
     Some(DeclaredType { scale: Some(scale), ..DeclaredType::default() })
 }
 
+/// The decimal places that a source's configuration gives `money`, unless they are those of the C locale.
+pub(crate) fn configured_money_scale(config: &TypesConfig) -> Option<u8> {
+    let scale = u8::try_from(config.money_digits).ok()?;
+    (scale != C_MONEY_SCALE && config.decimal == DecimalMode::Precise).then_some(scale)
+}
+
 impl Codec {
+    /// The codec of `money`, whose stored integer counts the smallest unit of a currency with this scale.
+    fn minor_units(scale: u8) -> Self {
+        Self {
+            schema: schemas::decimal(scale.into(), None),
+            decode: Decode::Money(C_MONEY_SCALE.into()),
+            placeholder: Value::Null,
+        }
+    }
+
+    /// The codec of a `money` column, if `money.fraction.digits` agrees with a currency without two decimal places.
+    pub(super) fn in_currency(config: &TypesConfig, types: &TypeRegistry, oid: u32) -> Option<Self> {
+        let scale = configured_money_scale(config)?;
+        let is_scalar = resolve(types, oid, -1).delimiter.is_none();
+        if types.money_scale != Some(scale) || !is_scalar || !is_money(types, oid) {
+            return None;
+        }
+
+        // A PostgreSQL sink must distinguish these amounts from earlier ones in the topic, which have two places.
+        let mut codec = Self::minor_units(scale);
+        codec.schema.parameters.insert(MINOR_UNITS.to_owned(), scale.to_string());
+        Some(codec)
+    }
+
     /// The codec of a mirrored column. It rejects a value that it would alter, and such a column then `is_textual`.
     pub(crate) fn exact(
         config: &TypesConfig,
@@ -65,12 +95,9 @@ impl Codec {
         let single = match built_in {
             _ if is_textual => None,
             None => Some(as_text.clone()),
-            // The stored integer counts the locale's smallest unit.
-            Some(("money", ..)) if let Some(scale) = declared.and_then(|declared| declared.scale) => Some(Self {
-                schema: schemas::decimal(scale.into(), None),
-                decode: Decode::Money(C_MONEY_SCALE.into()),
-                placeholder: Value::Null,
-            }),
+            Some(("money", ..)) if let Some(scale) = declared.and_then(|declared| declared.scale) => {
+                Some(Self::minor_units(scale))
+            }
             // Debezium drops the offset, the leading zeros and the trailing zeros of these.
             Some(("timetz" | "varbit" | "point" | "int2vector" | "oidvector", ..)) => None,
             Some(("numeric", _, ..=3)) if config.decimal == DecimalMode::Precise => None,

@@ -14,7 +14,8 @@ impl Codec {
         oid: u32,
         modifier: i32,
     ) -> Option<Self> {
-        let codec = Self::of_debezium(config, types, placeholder, oid, modifier);
+        let codec = Self::in_currency(config, types, oid)
+            .or_else(|| Self::of_debezium(config, types, placeholder, oid, modifier));
         if !config.falls_back_to_text {
             return codec;
         }

@@ -23,7 +23,7 @@ pub(crate) use codec::Codec;
 pub(crate) use decode::{Decode, Placeholder, binary};
 pub(crate) use default::{default_value, is_computed, make_addable};
 pub(crate) use error::DecodeError;
-pub(crate) use exact::{C_MONEY_SCALE, built_in_type, is_money, money_type};
+pub(crate) use exact::{C_MONEY_SCALE, built_in_type, configured_money_scale, is_money, money_type};
 pub(crate) use interval::interval_precision;
 pub(crate) use numeric::fixed;
 pub(crate) use registry::Kind;

@@ -30,29 +30,33 @@ pub(crate) struct TypeInfo {
 
 /// The types by OID.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TypeRegistry(HashMap<u32, TypeInfo>);
+pub(crate) struct TypeRegistry {
+    by_oid: HashMap<u32, TypeInfo>,
+    /// The decimal places of `money` in the database's locale, once a table has needed them.
+    pub money_scale: Option<u8>,
+}
 
 impl TypeRegistry {
     /// Adds or replaces a type.
     pub(crate) fn insert(&mut self, oid: u32, info: TypeInfo) {
-        self.0.insert(oid, info);
+        self.by_oid.insert(oid, info);
     }
 
     /// Whether the type is known.
     pub(crate) fn contains(&self, oid: u32) -> bool {
-        self.0.contains_key(&oid)
+        self.by_oid.contains_key(&oid)
     }
 
     /// The type.
     pub(crate) fn get(&self, oid: u32) -> Option<&TypeInfo> {
-        self.0.get(&oid)
+        self.by_oid.get(&oid)
     }
 
     /// Resolves domains to the base type and the effective modifier. The depth is bounded, whatever the catalog says.
     pub(crate) fn root(&self, oid: u32, modifier: i32) -> Option<(&TypeInfo, u32, i32)> {
         let (mut oid, mut modifier) = (oid, modifier);
         for _ in 0..64 {
-            let info = self.0.get(&oid)?;
+            let info = self.by_oid.get(&oid)?;
             let Kind::Domain(base, of_domain) = info.kind else { return Some((info, oid, modifier)) };
             oid = base;
             if modifier < 0 {
@@ -65,7 +69,7 @@ impl TypeRegistry {
 
 impl Extend<(u32, TypeInfo)> for TypeRegistry {
     fn extend<T: IntoIterator<Item = (u32, TypeInfo)>>(&mut self, types: T) {
-        self.0.extend(types);
+        self.by_oid.extend(types);
     }
 }
 

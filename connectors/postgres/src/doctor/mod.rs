@@ -22,6 +22,7 @@ mod standby_source;
 pub(crate) use awaited_slots::awaited_slots;
 pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use masks::ineffective_masks;
+pub(crate) use money::{misread_money, wrong_money_scale};
 pub(crate) use permissions::try_permissions;
 pub(crate) use provider_schemas::{PROVIDER_SCHEMA, is_unrequested};
 pub(crate) use rules::{dropping_slot, evaluate, partition_caveat, shared_topic, slot_object, too_many};
@@ -169,7 +170,10 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         // The schemas of a mirror have no defaults, and state the scale of `money`.
         if !config.preset.is_mirror() {
             findings.extend(defaults::find(&sql, &filters).await?);
-            findings.extend(Box::pin(money::wrong_scale(&server, &sql, config, &filters)).await?);
+
+            // A role's connection limit must not make the configuration invalid.
+            let name = raw.get("name").map_or("NAME", String::as_str);
+            findings.extend(Box::pin(wrong_money_scale(&server, &sql, config, &filters, name)).await.ok().flatten());
         }
         let standby = synchronous_standby(&sql, config, raw.get("name").map_or("", String::as_str)).await?;
         findings.extend(standby.map(|found| Finding::of("database.hostname", Severity::Warning, found)));

@@ -129,7 +129,11 @@ pub(super) fn field(settings: &Settings, of: &Column) -> Option<Field> {
         Type::FLOAT4 => plain(SchemaType::Float32, Decode::Float32),
         Type::FLOAT8 => plain(SchemaType::Float64, Decode::Float64),
         Type::NUMERIC => numeric(settings, of.modifier),
-        Type::MONEY => plain(SchemaType::Float64, Decode::MoneyDouble),
+        Type::MONEY => {
+            // The URL may choose a locale with other symbols and separators.
+            select.push_str("::numeric");
+            plain(SchemaType::Float64, Decode::Float64)
+        }
         Type::BYTEA => plain(SchemaType::Bytes, Decode::Bytea(BinaryMode::Bytes)),
         Type::DATE => named(SchemaType::Int32, logical::DATE, Convert::Plain(Decode::Days)),
         Type::TIME => named(SchemaType::Int32, logical::TIME, Convert::Plain(Decode::TimeMillis32)),

@@ -12,6 +12,7 @@ mod driver;
 mod fence;
 mod instant;
 mod mapping;
+mod money;
 mod obstacle;
 mod probe;
 mod reader;

@@ -5,6 +5,7 @@ use super::{
     columns::{self, Column},
     config::{Mode, Settings},
     fence::{self, Fence},
+    money::{self, Currency},
     obstacle::{self, Obstacles},
     probe::TargetProbe,
     rows::Plan,
@@ -33,6 +34,8 @@ struct Running {
     has_more: bool,
     /// Columns that were already reported as omitted.
     reported_columns: Vec<String>,
+    /// A `money` column of its last query.
+    money_column: Option<String>,
     obstacles: Obstacles,
 }
 
@@ -44,6 +47,7 @@ pub(super) struct Reader {
     problems: Arc<Problems>,
     /// Used to diagnose a long wait for the server.
     probe: ProbeTarget,
+    currency: Currency,
 }
 
 impl Reader {
@@ -60,7 +64,7 @@ impl Reader {
             server: settings.connection.hostname.clone(),
             pid: Arc::default(),
         };
-        Ok(Self { settings, context, out, sql: None, problems, probe })
+        Ok(Self { settings, context, out, sql: None, problems, probe, currency: Currency::default() })
     }
 
     /// Reads until something fails.
@@ -72,6 +76,7 @@ impl Reader {
             fence: Fence::default(),
             has_more: false,
             reported_columns: Vec::new(),
+            money_column: None,
             obstacles: Obstacles::default(),
         };
         let mut jobs: Vec<_> = jobs.into_iter().map(running).collect();
@@ -105,6 +110,9 @@ impl Reader {
             let missed = jobs.iter().flat_map(|job| job.job.problems(&self.settings, self.context.connector()));
             let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.diagnostics(&job.job)));
             self.problems.set("tables", bounded_problems(problems));
+
+            let misread = jobs.iter().find_map(|job| self.currency.diagnostic(job.money_column.as_ref()?));
+            self.problems.set("money", Vec::from_iter(misread));
         }
     }
 
@@ -174,6 +182,12 @@ impl Reader {
                 None => return Ok(()),
             };
         }
+        if running.money_column.is_some()
+            && let Err(error) = self.currency.check(&sql, &self.settings).await
+        {
+            // The role may be limited to one session.
+            tracing::debug!(%error, "the currency of money columns can't be checked");
+        }
         let held = running.fence.pending();
         if let Err(error) = running.obstacles.check(&sql, &self.settings, (&running.job, &keys), held).await {
             // The rows were still read. A PostgreSQL-compatible server may not support these queries.
@@ -239,12 +253,13 @@ impl Reader {
 
     /// Reads the rows after the position in one transaction. Returns the session, unless it was closed to end the query early.
     async fn copy(&self, sql: Sql, index: usize, running: &mut Running, upper: Upper) -> Result<Option<Sql>> {
-        let Running { job: Job { target, position, .. }, reported_columns, has_more, .. } = running;
+        let Running { job: Job { target, position, .. }, reported_columns, money_column, has_more, .. } = running;
         let settings = &self.settings;
         sql.execute("a transaction can't be begun", &format!("BEGIN{}", settings.isolation.sql())).await?;
         // Describe the table again inside the transaction, where it cannot be altered before it is read.
         let (columns, keys) = self.describe(&sql, target).await?;
         let plan = Plan::new(settings, target, &columns, &keys);
+        *money_column = money::first_column(settings, &columns).map(|name| format!("{name} of {target}"));
         if plan.left_out != *reported_columns {
             reported_columns.clone_from(&plan.left_out);
             if !reported_columns.is_empty() {

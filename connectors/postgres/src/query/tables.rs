@@ -11,9 +11,14 @@ pub(super) use levada_connector_jdbc::query::Target;
 
 /// Opens a session. It has the server's time zone, so that a query returns what it returns to other clients.
 pub(super) async fn connect(settings: &Settings) -> Result<Sql> {
+    connect_except(settings, "timezone").await
+}
+
+/// Opens a session in which the setting `kept` has the server's value, unless the URL sets it.
+pub(super) async fn connect_except(settings: &Settings, kept: &str) -> Result<Sql> {
     let dialer = Dialer::new(&settings.connection)?;
     let application = settings.url.get("ApplicationName").unwrap_or("levada");
-    Sql::connect_except(&dialer, &settings.login, None, (application, &settings.session_options()), "timezone").await
+    Sql::connect_except(&dialer, &settings.login, None, (application, &settings.session_options()), kept).await
 }
 
 /// The relation kinds for a name in `table.types`.

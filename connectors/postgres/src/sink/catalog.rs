@@ -22,7 +22,10 @@ use levada_connector_jdbc::sink::{
     route::MINOR_UNITS,
 };
 use levada_formats::typing::{self, Kind};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// The longest wait for the second session, which reads `lc_monetary`.
+const CURRENCY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// PostGIS replaces a greater SRID by another one.
 const MAX_SRID: i64 = 999_999;
@@ -100,10 +103,14 @@ impl Catalog for Postgres {
 
     async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>, Failure> {
         let table = schema::load(&connection.session, name, &self.settings).await?;
-        if self.settings.mirror.is_some()
-            && table.iter().flat_map(|table| &table.columns).any(|it| scalar(&it.kind).is(&["money"]))
-        {
+        let has_money = table.iter().flat_map(|table| &table.columns).any(|it| scalar(&it.kind).is(&["money"]));
+        if has_money && self.settings.mirror.is_some() {
             money_scale(self).await?;
+        } else if has_money {
+            // Few records need the scale, so a role or a pool that allows only one session must not stop the sink.
+            if !matches!(tokio::time::timeout(CURRENCY_TIMEOUT, money_scale(self)).await, Ok(Ok(_))) {
+                tracing::warn!("lc_monetary could not be read; money columns are assumed to have the source's currency");
+            }
         }
         Ok(table)
     }

@@ -42,7 +42,7 @@ pub(crate) fn entry_points() -> EntryPoints {
 pub(super) struct Postgres {
     pub settings: Settings,
     pub placeholder: Placeholder,
-    /// The decimal places of `money` in the database's locale, once a mirror has needed them.
+    /// The decimal places of `money` in the database's locale, once a table has needed them.
     pub money_scale: OnceLock<u8>,
     has_time_limits: bool,
 }

@@ -8,12 +8,13 @@ const INCOMPLETE_CHANGES: DiagnosticKind = DiagnosticKind::new("incomplete_chang
 const MIXED_FORMATS: DiagnosticKind = DiagnosticKind::new("mixed_formats", Impact::WrongData);
 
 /// The keys that decide how a connector represents values, apart from those of its transforms.
-const FORMAT_KEYS: [&str; 8] = [
+const FORMAT_KEYS: [&str; 9] = [
     "bigint.unsigned.handling.mode",
     "binary.handling.mode",
     "decimal.handling.mode",
     "hstore.handling.mode",
     "interval.handling.mode",
+    "money.fraction.digits",
     "native.types",
     "time.precision.mode",
     "transforms",

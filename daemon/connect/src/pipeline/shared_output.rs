@@ -15,7 +15,7 @@ pub(crate) fn shared_output(sink: &Profile, other: &Profile, topics: &[String]) 
     let has_same_pattern =
         sink.pattern.is_some() && sink.stored.get("topics.regex") == other.stored.get("topics.regex");
     let mut known = topics.iter().chain(&sink.topics).chain(&other.topics);
-    if !has_same_pattern && !known.any(|topic| subscribes(sink, topic) && subscribes(other, topic)) {
+    if !has_same_pattern && !known.any(|topic| sink.subscribes(topic) && other.subscribes(topic)) {
         return None;
     }
 
@@ -26,8 +26,4 @@ pub(crate) fn shared_output(sink: &Profile, other: &Profile, topics: &[String]) 
     );
     let remedy = Remedy::levada("To replace that sink, run", "connectors delete", &[&other.name], &[]);
     Some(Diagnostic::degraded(message).with_kind(SHARED_FOLDER).with_remedy(remedy))
-}
-
-fn subscribes(sink: &Profile, topic: &String) -> bool {
-    sink.topics.contains(topic) || sink.pattern.as_ref().is_some_and(|pattern| pattern.matches(topic).unwrap_or(false))
 }

@@ -101,7 +101,7 @@ impl Planner {
             let declared = column
                 .declared
                 .filter(|_| is_intact)
-                .or_else(|| money_type(&self.types, column.type_oid, self.money_scale));
+                .or_else(|| money_type(&self.types, column.type_oid, self.types.money_scale));
             identity.columns.extend(is_selected.then(|| cdc::Column {
                 number,
                 name: column.name.clone(),
@@ -179,7 +179,7 @@ impl Planner {
         for (column, unused) in columns.iter_mut().zip(1..) {
             let known = copy.layout.columns.iter().find(|known| known.name == column.name);
             column.number = known.map_or(-unused, |known| known.number);
-            column.declared = money_type(&self.types, column.type_id as u32, self.money_scale);
+            column.declared = money_type(&self.types, column.type_id as u32, self.types.money_scale);
         }
         let is_there = |number: &i32| columns.iter().any(|column| column.number == *number);
         let key = match identity {

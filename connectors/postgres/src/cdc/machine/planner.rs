@@ -42,8 +42,6 @@ pub(crate) struct Planner {
     pub(super) sends_indexes: bool,
     /// The types that a mirror has looked for, so that one which the registry never has is looked for once.
     pub sought_types: HashSet<u32>,
-    /// The decimal places of `money` in the database's locale, once a mirror has needed them.
-    pub money_scale: Option<u8>,
     pub(super) builder: Builder,
     /// The queries of `snapshot.select.statement.overrides`, by table.
     overrides: HashMap<String, String>,
@@ -65,7 +63,6 @@ impl Planner {
             copies: Copies::default(),
             sends_indexes: config.preset.sends_indexes,
             sought_types: HashSet::new(),
-            money_scale: None,
             builder,
             overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),
             topics: HashMap::new(),

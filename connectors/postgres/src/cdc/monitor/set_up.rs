@@ -34,6 +34,7 @@ pub(crate) async fn examine(
         settings.context.warn(&finding.to_string());
     }
     report(settings, &findings);
+    examine_money(settings, server, sql, filters).await;
     doctor::failure(&findings)
 }
 
@@ -41,6 +42,22 @@ pub(crate) async fn examine(
 pub(super) async fn reexamine(settings: &Settings, sql: &Sql, filters: &Filters) -> Result<()> {
     report(settings, &doctor::evaluate(&settings.config, &Facts::load(sql, &settings.config, filters).await?));
     Ok(())
+}
+
+/// Reports amounts that are sent wrong. If the check fails, its last result stays.
+pub(super) async fn examine_money(settings: &Settings, server: &SourceServer, sql: &Sql, filters: &Filters) {
+    if settings.config.preset.is_mirror() {
+        return;
+    }
+
+    let connector = settings.context.connector();
+    match Box::pin(doctor::wrong_money_scale(server, sql, &settings.config, filters, connector)).await {
+        Ok(found) => {
+            let problems = found.iter().map(|finding| problem(finding, api::Severity::Degraded)).collect();
+            settings.problems.set("money", problems);
+        }
+        Err(error) => tracing::debug!(%error, "the currency of money columns can't be checked"),
+    }
 }
 
 /// Reports the findings that cause missing changes or expose data as the task's problems.

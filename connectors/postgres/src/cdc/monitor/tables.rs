@@ -3,7 +3,7 @@
 use super::{
     locks::Locks,
     new_tables::NewTables,
-    set_up::{SET_UP, reexamine},
+    set_up::{SET_UP, examine_money, reexamine},
 };
 use crate::{
     catalog::{self, Publication, Revision, revision_lifetime},
@@ -74,6 +74,9 @@ impl Tables {
         }
         if self.examine_at.is_some_and(|at| at <= Instant::now()) {
             reexamine(settings, sql, &self.filters).await?;
+            if let Some(server) = shared.server.get() {
+                examine_money(settings, server, sql, &self.filters).await;
+            }
             self.examine_at = None;
         }
         Ok(())

@@ -8,7 +8,7 @@ use crate::{
     catalog::{self, Publication, Revision, Slot, TableId, TableIdentity, TableInfo},
     cdc::machine::{DatabaseSnapshot, PendingCommits, Planner, Reload},
     config::{GuardrailAction, SourceConfig, identity, server_options, whole_transactions},
-    datatype::is_money,
+    datatype::{configured_money_scale, is_money},
     doctor::too_many,
     error::{Error, Result},
     filter::Filters,
@@ -239,11 +239,17 @@ impl<'a> Database<'a> {
     pub(crate) async fn load_declared(&self, tables: &[TableIdentity], planner: &mut Planner) -> Result<()> {
         let types = || tables.iter().flat_map(|table| &table.columns).map(|column| column.type_oid);
         self.load_new_types(types(), planner).await?;
-        if planner.money_scale.is_none() && types().any(|oid| is_money(&planner.types, oid)) {
-            planner.money_scale =
-                Some(catalog::money_scale(&self.server.connect_with_currency(self.config).await?).await?);
-        }
+        self.load_money_scale(types().collect(), planner).await?;
         planner.note_unversioned(tables);
+        Ok(())
+    }
+
+    /// Reads the decimal places of `money` once, if one of these types needs them.
+    async fn load_money_scale(&self, oids: Vec<u32>, planner: &mut Planner) -> Result<()> {
+        if planner.types.money_scale.is_none() && oids.into_iter().any(|oid| is_money(&planner.types, oid)) {
+            let session = self.server.connect_with_currency(self.config).await?;
+            planner.types.money_scale = Some(catalog::money_scale(&session).await?);
+        }
         Ok(())
     }
 
@@ -259,10 +265,16 @@ impl<'a> Database<'a> {
 
     async fn load_types(&self, relation: &Relation, planner: &mut Planner) -> Result<()> {
         match planner.reload_for(relation) {
-            Some(Reload::Types) => catalog::load_types(&self.sql, &mut planner.types).await,
-            Some(Reload::Labels) => catalog::load_labels(&self.sql, &mut planner.types).await,
-            None => Ok(()),
+            Some(Reload::Types) => catalog::load_types(&self.sql, &mut planner.types).await?,
+            Some(Reload::Labels) => catalog::load_labels(&self.sql, &mut planner.types).await?,
+            None => {}
         }
+
+        if configured_money_scale(&self.config.types).is_some() {
+            let oids = relation.columns.iter().map(|column| column.type_oid).collect();
+            Box::pin(self.load_money_scale(oids, planner)).await?;
+        }
+        Ok(())
     }
 
     /// Which transactions are visible now.
