@@ -138,29 +138,42 @@ def test_arrays_are_compared_and_an_uncaptured_table_gets_its_sources_remedy(dae
     eventually(lambda: cli(daemon, "verify", "lake").returncode, EQUAL, worker)
 
 
-@pytest.mark.long
-def test_a_rejected_resynchronization_names_the_command_that_corrects_the_files(daemons, pg):  # noqa: F811
+def warehouse(server, name):
+    """A sink that keeps the columns `id` and `n` of the table `t` in the database `name`, and applies truncations."""
+    avro = "io.confluent.connect.avro.AvroConverter"
+    return {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "topics": "shop.public.t",
+            "connection.url": f"jdbc:postgresql://127.0.0.1:{server.port}/{name}", "connection.username": "postgres",
+            "insert.mode": "upsert", "primary.key.mode": "record_key", "schema.evolution": "basic",
+            "delete.enabled": "true", "truncate.enabled": "true", "field.include.list": "id,n",
+            "key.converter": avro, "value.converter": avro}
+
+
+@pytest.mark.parametrize(("subcommand", "connector"), [
+    ("verify", "lake"),
+    pytest.param("resync", "lake", marks=pytest.mark.long),
+    pytest.param("resync", "shop", marks=pytest.mark.long),
+])
+def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcommand, connector):  # noqa: F811
+    def printed():
+        return re.findall(f"`levada ({subcommand} [^`]*)`", cli(daemon, "why", connector).stdout)
+
     pg.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1), (2, 2)")
     pg.sql("CREATE DATABASE warehouse")
-    avro = "io.confluent.connect.avro.AvroConverter"
-    warehouse = {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "topics": "shop.public.t",
-                 "connection.url": f"jdbc:postgresql://127.0.0.1:{pg.port}/warehouse", "connection.username": "postgres",
-                 "insert.mode": "upsert", "primary.key.mode": "record_key", "schema.evolution": "basic",
-                 "delete.enabled": "true", "truncate.enabled": "true", "field.include.list": "id,n",
-                 "key.converter": avro, "value.converter": avro}
     daemon = daemons()
     worker = start(daemon, pg, lake=LAKE)
-    assert worker.create("warehouse", warehouse).status == 201
+    assert worker.create("warehouse", warehouse(pg, "warehouse")).status == 201
     worker.wait_for_states("warehouse", "RUNNING", "RUNNING")
     verify(daemon, EQUAL)
 
     pg.sql("ALTER TABLE t ADD vip bool DEFAULT true")
-    eventually(lambda: "`levada resync shop public.t`" in cli(daemon, "why", "lake").stdout, True, worker)
+    eventually(lambda: "empties the copy in sink warehouse" in cli(daemon, "why", connector).stdout, True, worker)
     rejection = cli(daemon, "resync", "shop", "public.t").stderr
     assert "would empty the copy in sink warehouse" in rejection
+    assert re.search("`levada resync .*`", rejection)[0] in cli(daemon, "why", connector).stdout
 
-    remedy = cli(daemon, *shlex.split(re.search("`levada (resync .*)`", rejection)[1]))
+    remedy = cli(daemon, *shlex.split(printed()[0]))
     assert remedy.returncode == 0, remedy
+    eventually(lambda: worker.get("/v1/connectors/shop/table-changes").body, [], worker)
     for sink in ("lake", "warehouse"):
         assert list(counts(verify(daemon, EQUAL, sink=sink)).values()) == [2]
     assert current_rows(daemon.directory / "lake/shop.public.t", "id, vip") == [(1, True), (2, True)]

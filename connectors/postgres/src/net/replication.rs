@@ -42,6 +42,9 @@ pub(crate) enum Frame {
 /// The approximate maximum bytes of frames that are read at once.
 const MAX_DRAINED_BYTES: usize = 1 << 20;
 
+/// SQLSTATE of the warning about a missing publication. Before PostgreSQL 18, the stream fails instead.
+const PUBLICATION_SKIPPED: &str = "55000";
+
 /// A replication session.
 pub(crate) struct Replication {
     session: Session,
@@ -49,6 +52,8 @@ pub(crate) struct Replication {
     drained: VecDeque<Frame>,
     /// The bytes of frames since the socket was last drained.
     burst: usize,
+    /// Whether the server has warned that it skips changes, because the publication did not exist at their time.
+    has_skipped_changes: bool,
 }
 
 impl Replication {
@@ -56,7 +61,7 @@ impl Replication {
     pub(crate) async fn connect(dialer: &Dialer, credentials: &Credentials, application: &str) -> Result<Self> {
         let session =
             dialer.session(async |stream| Session::replication(stream, credentials, application).await).await?;
-        Ok(Self { session, drained: VecDeque::new(), burst: 0 })
+        Ok(Self { session, drained: VecDeque::new(), burst: 0, has_skipped_changes: false })
     }
 
     /// Rows of a replication command or query.
@@ -153,12 +158,23 @@ impl Replication {
                         return Err(ended(server_error("the stream ended", body.fields())));
                     }
                 }
+                b'N' => {
+                    if let Some(Message::NoticeResponse(body)) = Message::parse(&mut self.session.input)? {
+                        let notice = server_error("the stream has a warning", body.fields());
+                        self.has_skipped_changes |= notice.code() == Some(PUBLICATION_SKIPPED);
+                    }
+                }
                 // The server ends the stream because it is shutting down.
                 b'c' => return Err(Error::server("the stream ended", "57P01", "the server is shutting down")),
                 _ => drop(self.take_frame()),
             }
         }
         Ok(None)
+    }
+
+    /// Whether the stream has passed changes for which its publication did not exist.
+    pub(crate) fn has_skipped_changes(&self) -> bool {
+        self.has_skipped_changes
     }
 
     /// Reads the available data, at least one byte. Cancel-safe.
@@ -262,7 +278,7 @@ mod tests {
     fn replication() -> (Replication, UnixStream) {
         let (ours, server) = UnixStream::pair().unwrap();
         let session = Session { stream: Stream::Unix(ours), input: BytesMut::new() };
-        (Replication { session, drained: VecDeque::new(), burst: 0 }, server)
+        (Replication { session, drained: VecDeque::new(), burst: 0, has_skipped_changes: false }, server)
     }
 
     fn message(tag: u8, body: &[u8]) -> Vec<u8> {

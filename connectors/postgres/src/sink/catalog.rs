@@ -109,7 +109,9 @@ impl Catalog for Postgres {
         } else if has_money {
             // Few records need the scale, so a role or a pool that allows only one session must not stop the sink.
             if !matches!(tokio::time::timeout(CURRENCY_TIMEOUT, money_scale(self)).await, Ok(Ok(_))) {
-                tracing::warn!("lc_monetary could not be read; money columns are assumed to have the source's currency");
+                tracing::warn!(
+                    "lc_monetary could not be read; money columns are assumed to have the source's currency"
+                );
             }
         }
         Ok(table)

@@ -7,6 +7,7 @@ use crate::{
     lsn::Lsn,
     net::{Frame, Replication},
 };
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
 use std::{
     pin::pin,
     time::{Duration, Instant},
@@ -17,13 +18,15 @@ pub(super) struct ReplicationLink<'a> {
     replication: Replication,
     feedback: Feedback,
     around: Context<'a>,
+    /// Whether changes that the server skips for lack of the publication have yet to be reported.
+    pub reports_skipped_changes: bool,
 }
 
 impl<'a> ReplicationLink<'a> {
     /// A session that has begun to stream at `from`. The server ends it when it is silent for `server_timeout`.
     pub(super) fn new(around: Context<'a>, replication: Replication, server_timeout: Duration, from: Lsn) -> Self {
         let feedback = Feedback::new(&around.settings.config.streaming, server_timeout, from.0, around.elapsed());
-        Self { replication, feedback, around }
+        Self { replication, feedback, around, reports_skipped_changes: false }
     }
 
     /// Whether the server is on this machine.
@@ -37,7 +40,23 @@ impl<'a> ReplicationLink<'a> {
         if let Some(Frame::Data { start: lsn, .. } | Frame::Keepalive { end: lsn, .. }) = &frame {
             self.feedback.received(*lsn);
         }
+
+        if self.reports_skipped_changes && self.replication.has_skipped_changes() {
+            self.reports_skipped_changes = false;
+            self.report_skipped_changes();
+        }
         Ok(frame)
+    }
+
+    fn report_skipped_changes(&self) {
+        let settings = self.around.settings;
+        let text = "the publication was created or recreated after the stored position, and the server has skipped the \
+                    changes that were made without it";
+        let resync =
+            Remedy::levada("To send all rows again, run", "resync", &[settings.context.connector()], &["--all"]);
+
+        let gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).observed(settings.run_id.clone());
+        settings.problems.set("skipped changes", vec![gap.with_remedy(resync)]);
     }
 
     /// Reads from the socket when the throttle allows it. Cancel-safe.

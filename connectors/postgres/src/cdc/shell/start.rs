@@ -46,8 +46,13 @@ async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<
     catalog::load_types(&database.sql, &mut capture.planner.types).await?;
     stall_probe::clear(&settings.problems);
     monitor::examine(settings, &database.server, &database.sql, capture.planner.filters(), &restart).await?;
+
+    // Debezium's offsets do not identify the publication, so only the stream shows that it was recreated.
+    let is_taken_over = restart.position.as_ref().is_some_and(|at| at.publication.is_none() && !at.in_snapshot());
     let mut start = Box::new(Start::new(capture, restart, connector));
-    let link = Box::pin(open_stream(around, &mut database, &mut start)).await?;
+    let mut link = Box::pin(open_stream(around, &mut database, &mut start)).await?;
+    link.reports_skipped_changes = is_taken_over && !settings.config.preset.is_mirror();
+
     let machine = start.into_stream(database.pending_commits().await?, link.is_loopback(), around.now());
     Box::pin(stream::run(around, database, link, machine)).await
 }

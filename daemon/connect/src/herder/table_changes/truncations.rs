@@ -35,7 +35,8 @@ impl View {
     fn emptied_sink(&self, command: &ResyncCommand<'_>) -> Option<String> {
         let source = self.profile(command.source)?;
         let truncating = self.names().into_iter().filter(|sink| self.resync_truncates(command.source, sink));
-        let mut keyed = truncating.filter_map(|sink| self.profile(&sink)).filter(|sink| sink.keeps_by_key(Some(&source)));
+        let mut keyed =
+            truncating.filter_map(|sink| self.profile(&sink)).filter(|sink| sink.keeps_by_key(Some(&source)));
 
         let emptied = keyed.find(|sink| self.resent_topics(command).iter().any(|topic| sink.subscribes(topic)))?;
         Some(emptied.name.clone())

@@ -1,0 +1,87 @@
+"""PostgreSQL's `money` in a currency without two decimal places, outside a mirror."""
+import re
+from typing import Any
+
+import connect
+import postgres
+from change_files import current_rows, eventually
+from test_changes import FILES, source
+from test_changes_edges import cli
+from test_changes_verify import EQUAL, verify, warehouse
+from test_data_health import expect_health, problems, run_remedy
+from test_mirror_types import yen_server  # noqa: F401
+
+YEN = "ja_JP.UTF-8"
+
+
+def create_prices(server: postgres.Server, database: str, locale: str) -> None:
+    server.sql(f"CREATE DATABASE {database}")
+    server.sql(f"ALTER DATABASE {database} SET lc_monetary = '{locale}'")
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, n money)", database)
+
+
+def test_a_cdc_source_is_degraded_until_its_amounts_are_right(
+    daemons: Any, yen_server: postgres.Server,  # noqa: F811
+) -> None:
+    def amounts(database: str) -> list[str]:
+        return yen_server.sql("SELECT n::numeric FROM t ORDER BY id", database).split()
+
+    for database, locale in [("shop", YEN), ("yen", YEN), ("plain", "C")]:
+        create_prices(yen_server, database, locale)
+    yen_server.sql("INSERT INTO t VALUES (1, 1980)", "shop")
+
+    daemon = daemons()
+    worker = connect.Connect(daemon.rest_url)
+    assert worker.create("shop", source(yen_server) | {"database.dbname": "shop"}).status == 201
+    assert worker.create("lake", FILES | {"path": "lake"}).status == 201
+    for name in ("yen", "plain"):
+        assert worker.create(name, warehouse(yen_server, name) | {"table.name.format": "t"}).status == 201
+
+    folder = daemon.directory / "lake/shop.public.t"
+    eventually(lambda: current_rows(folder, "id"), [(1,)], worker)
+    eventually(lambda: amounts("yen"), ["1980"], worker)
+    expect_health(worker, "shop", "DEGRADED")
+
+    run_remedy(daemon, problems(worker, "shop", "money_scale")[0], 0)
+    expect_health(worker, "shop", "HEALTHY")
+    eventually(lambda: len(problems(worker, "lake", "mixed_formats")), 1, worker)
+    run_remedy(daemon, problems(worker, "lake", "mixed_formats")[0], 0)
+
+    yen_server.sql("INSERT INTO t VALUES (2, -5)", "shop")
+    eventually(lambda: current_rows(folder, "n"), [(1980,), (-5,)], worker)
+    eventually(lambda: amounts("yen"), ["1980", "-5"], worker)
+    eventually(lambda: amounts("plain"), ["1980.00", "-5.00"], worker)
+    verify(daemon, EQUAL)
+
+    yen_server.sql("ALTER TABLE t ADD history money[]", "shop")
+    eventually(lambda: "public.t.history" in str(problems(worker, "shop", "money_scale")), True, worker)
+    expect_health(worker, "shop", "DEGRADED")
+
+
+def test_a_query_source_is_degraded_until_its_amounts_are_right(
+    daemons: Any, yen_server: postgres.Server,  # noqa: F811
+) -> None:
+    create_prices(yen_server, "shop", YEN)
+    yen_server.sql("INSERT INTO t VALUES (1, -1980)", "shop")
+
+    daemon = daemons()
+    worker = connect.Connect(daemon.rest_url)
+    url = f"jdbc:postgresql://127.0.0.1:{yen_server.port}/shop"
+    config = {"connector.class": "io.confluent.connect.jdbc.JdbcSourceConnector", "connection.url": url,
+              "connection.user": "postgres", "mode": "incrementing", "incrementing.column.name": "id",
+              "table.whitelist": "t", "topic.prefix": "polled."}
+    output = daemon.directory / "rows.txt"
+    output.touch()
+    assert worker.create("poll", config).status == 201
+    assert worker.create("rows", connect.file_sink(output, "polled.t")).status == 201
+
+    expect_health(worker, "poll", "DEGRADED")
+    [parameter] = re.findall(r"options=\S+", problems(worker, "poll", "money_scale")[0]["text"])
+
+    assert cli(daemon, "connectors", "stop", "poll", "--wait").returncode == 0
+    assert worker.call("PATCH", "/connectors/poll/config", {"connection.url": f"{url}?{parameter}"}).status == 200
+    assert worker.call("DELETE", "/connectors/poll/offsets").status == 200
+    worker.put("/connectors/poll/resume")
+
+    eventually(lambda: "-1980.0" in output.read_text(), True, worker)
+    expect_health(worker, "poll", "HEALTHY")
