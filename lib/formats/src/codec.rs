@@ -7,6 +7,15 @@ use std::{any::Any, io, sync::Arc};
 /// A value with its schema, if it has one.
 pub type Datum = (Option<Arc<Schema>>, Value);
 
+/// The rows that were skipped because they have no value, such as `,,`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EmptyRows {
+    /// How many there are.
+    pub count: u64,
+    /// The line of the first one.
+    pub first_line: u64,
+}
+
 /// Reads the values of one file in order.
 pub trait RecordReader: Send {
     /// The next value; `None` at the end of the file.
@@ -14,6 +23,11 @@ pub trait RecordReader: Send {
 
     /// The decompressed offset of the next value; `None` if reading cannot resume there.
     fn position(&self) -> Option<u64> {
+        None
+    }
+
+    /// The rows without a value so far, in a format that skips them.
+    fn empty_rows(&self) -> Option<EmptyRows> {
         None
     }
 }

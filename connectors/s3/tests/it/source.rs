@@ -285,3 +285,19 @@ fn a_restore_reports_objects_whose_records_were_interleaved() {
     assert_eq!(overlaps("q/t_0_1.txt", "c\n"), [false, true, true]);
     assert_eq!(overlaps("tombstone/t_0_2.keys.json", "\"key\"\n"), [false, true, true]);
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn csv_rows_without_a_value_are_reported() {
+    let bucket = Bucket::new();
+    assert_eq!(bucket.request("PUT", "/a.csv", b"id,name\n1,a\n,\n\n,\n2,b\n").0, 200);
+    assert_eq!(bucket.request("PUT", "/b.csv", b"id,name\n3,c\n\n").0, 200);
+    let keys = [("mode", "GENERIC"), ("topic", "t"), ("format.class", "CsvFormat")];
+
+    let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
+    assert_eq!(read(&mut run, 3).len(), 3);
+
+    assert_eq!(kinds(&run), ["empty_rows"]);
+    let message = run.context.diagnostics().remove(0).message;
+    assert!(message.starts_with("a.csv: rows without a value were skipped (2, from line 3 on)"), "{message}");
+}

@@ -1,7 +1,7 @@
 //! What a task reports about the files that it has read.
 
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity, SourceTaskContext};
-use levada_formats::csv_read::{CsvReader, EmptyRows};
+use levada_formats::csv_read::EmptyRows;
 
 /// A file was not imported, although the user has not asked to skip any.
 pub const FILE_REJECTED: DiagnosticKind = DiagnosticKind::new("file_rejected", Impact::MissingData);
@@ -62,13 +62,12 @@ impl Findings {
 }
 
 /// Explains why a table has fewer rows than its file. Spreadsheets pad their exports, so this raises no alert.
-pub(crate) fn empty_rows(reader: &CsvReader) -> Option<Diagnostic> {
-    let EmptyRows { count, first_line } = reader.empty_rows()?;
+pub(crate) fn empty_rows(EmptyRows { count, first_line }: EmptyRows) -> Diagnostic {
     let text = format!(
         "rows without a value were skipped ({count}, from line {first_line} on). If such rows matter, export a column \
          that is never empty"
     );
-    Some(Diagnostic::note(text).with_kind(EMPTY_ROWS))
+    Diagnostic::note(text).with_kind(EMPTY_ROWS)
 }
 
 /// The first names of a list, for messages.

@@ -154,7 +154,7 @@ impl FileReader for Rows {
 
     fn findings(&self) -> Vec<Diagnostic> {
         let mut findings = Vec::from_iter(self.table.fields_without_column());
-        findings.extend(empty_rows(&self.reader));
+        findings.extend(self.reader.empty_rows().map(empty_rows));
 
         if self.reports_escapes
             && let Some(line) = self.reader.first_escape_line()
@@ -349,6 +349,10 @@ impl FileReader for Records {
 
     fn offset(&self) -> u64 {
         self.read
+    }
+
+    fn findings(&self) -> Vec<Diagnostic> {
+        self.reader.empty_rows().map(empty_rows).into_iter().collect()
     }
 }
 

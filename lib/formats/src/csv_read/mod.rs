@@ -11,6 +11,7 @@ mod records;
 mod row;
 mod title;
 
+pub use crate::codec::EmptyRows;
 pub use parser::Dialect;
 pub(crate) use records::CsvRecords;
 pub use row::{Cell, Row};
@@ -62,15 +63,6 @@ pub struct CsvReadOptions {
 }
 
 type Input = BufReader<Chain<Cursor<Vec<u8>>, TextReader<Box<dyn Read + Send>>>>;
-
-/// The rows that were skipped because they have no value, such as `,,`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EmptyRows {
-    /// How many there are.
-    pub count: u64,
-    /// The line of the first one.
-    pub first_line: u64,
-}
 
 /// The rows of one file.
 pub struct CsvReader {

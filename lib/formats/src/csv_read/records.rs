@@ -1,7 +1,10 @@
 //! Reads the rows of a CSV file with a header as structs of strings.
 
 use super::{Cell, CsvReadOptions, CsvReader};
-use crate::{Datum, ReadLimits, Result, codec::RecordReader};
+use crate::{
+    Datum, ReadLimits, Result,
+    codec::{EmptyRows, RecordReader},
+};
 use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
 use std::{io::Read, sync::Arc};
@@ -39,5 +42,9 @@ impl RecordReader for CsvRecords {
         };
         let values = row.cells().map(value).collect();
         Ok(Some((Some(Arc::clone(&self.schema)), Value::structure(Arc::clone(&self.schema), values))))
+    }
+
+    fn empty_rows(&self) -> Option<EmptyRows> {
+        self.rows.empty_rows()
     }
 }

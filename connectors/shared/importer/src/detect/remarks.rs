@@ -64,7 +64,9 @@ pub(super) struct Evidence<'a> {
 impl Evidence<'_> {
     pub(super) fn findings(&self, known: &TopicColumns) -> Vec<Diagnostic> {
         let mut findings = Vec::from_iter(self.other_sheets());
-        findings.extend(self.rows.csv().and_then(empty_rows));
+        if let Some(csv) = self.rows.csv() {
+            findings.extend(csv.empty_rows().map(empty_rows));
+        }
         if self.columns.is_empty() {
             return findings;
         }
