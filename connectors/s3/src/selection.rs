@@ -6,7 +6,7 @@ use ring::digest::{SHA256, digest};
 use std::{iter, sync::Arc};
 
 /// The number of lanes for objects that belong to no topic partition.
-const LANES: u64 = 8;
+pub(crate) const LANES: u64 = 8;
 /// What follows the offset in the names of objects with keys, headers and timestamps.
 pub(crate) const SIDECAR_INFIXES: [&str; 3] = [".keys.", ".headers.", ".timestamps."];
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     config::SourceSettings,
-    selection::{Selected, hash},
+    selection::{LANES, Selected, hash},
 };
 use levada_connector_api::{ConnectorError, Result, SourcePartition, SourceTaskContext};
 use levada_connector_importer::is_auxiliary;
@@ -64,6 +64,9 @@ pub(super) struct Discovery {
     /// Whether the current listing began early, because the previous one had more.
     is_repeated: bool,
     lanes: HashMap<String, (Arc<SourcePartition>, Lane)>,
+    /// All lanes as they were stored at the first search for a content. `lanes` lacks those of other tasks, and those
+    /// whose objects are gone.
+    stored_lanes: Option<Vec<Lane>>,
 }
 
 impl Discovery {
@@ -167,6 +170,24 @@ impl Discovery {
     /// Whether another listing would find more at once.
     pub(crate) fn has_more(&self) -> bool {
         self.more
+    }
+
+    /// The key of a recently imported object that had this content.
+    pub(super) fn key_of_content(
+        &mut self,
+        settings: &SourceSettings,
+        content: u64,
+        context: &dyn SourceTaskContext,
+    ) -> Result<Option<&str>> {
+        if self.stored_lanes.is_none() {
+            let bucket = &settings.store.options.endpoint.bucket;
+            let partitions: Vec<_> =
+                (0..LANES).map(|number| lane::partition(bucket, &settings.prefix, &number.to_string())).collect();
+            self.stored_lanes = Some(context.offsets(&partitions)?.iter().flatten().map(Lane::of).collect());
+        }
+
+        let own = self.lanes.values().map(|(_, lane)| lane);
+        Ok(own.chain(self.stored_lanes.iter().flatten()).find_map(|lane| lane.key_of_content(content)))
     }
 
     /// A lane with its source partition.

@@ -62,13 +62,31 @@ fn etag_hash(object: &Listed) -> u64 {
     hash(&object.etag) >> 32
 }
 
+/// Identifies what an object sends to a topic. Some stores list no ETags, or zeros in their place.
+pub(super) fn content_hash(object: &Listed, topic: &str) -> Option<u64> {
+    let digest = object.etag.split('-').next()?;
+    if digest.trim_matches(['"', '0']).is_empty() {
+        return None;
+    }
+    Some(key_hash(&format!("{} {} {topic}", object.etag, object.size?)))
+}
+
+/// What a lane remembers of a finished object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Finished {
+    /// The hash of its ETag. Earlier releases stored none.
+    etag: Option<u64>,
+    /// Its [`content_hash`], if `preset=import` has sent its records.
+    content: Option<u64>,
+}
+
 /// The progress of a lane.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lane {
     /// The low watermark: every object up to this one is finished.
     low: Option<SortKey>,
-    /// The finished objects above the watermark, with the hashes of their ETags. Earlier releases stored no hash.
-    done: BTreeMap<SortKey, Option<u64>>,
+    /// The finished objects above the watermark.
+    done: BTreeMap<SortKey, Finished>,
     /// The greatest modification time and key of a finished object.
     newest: SortKey,
     /// The finished objects up to the watermark; `None` until the lane's first listing has ended.
@@ -111,6 +129,12 @@ impl Lane {
         self.done.keys().any(|(_, done)| done == key)
     }
 
+    /// The key of one of the last finished objects that had this [`content_hash`].
+    pub(super) fn key_of_content(&self, content: u64) -> Option<&str> {
+        let ((_, key), _) = self.done.iter().find(|(_, done)| done.content == Some(content))?;
+        Some(key)
+    }
+
     pub(super) fn begin_listing(&mut self) {
         self.listed = Checksum::default();
     }
@@ -126,7 +150,7 @@ impl Lane {
                 return Some(Priority::Late);
             }
             self.listed.add(&object.key);
-        } else if self.done.get(sort_key).is_none_or(|etag| etag.is_some_and(|etag| etag != etag_hash(object))) {
+        } else if self.done.get(sort_key).is_none_or(|done| done.etag.is_some_and(|etag| etag != etag_hash(object))) {
             return Some(Priority::Regular);
         }
         if self.expected.is_none() {
@@ -169,14 +193,14 @@ impl Lane {
     }
 
     /// Marks an object as finished.
-    pub(super) fn finish(&mut self, sort_key: SortKey, object: &Listed) {
+    pub(super) fn finish(&mut self, sort_key: SortKey, object: &Listed, content: Option<u64>) {
         self.current = None;
         self.note_time(object);
         if self.covers(&sort_key) {
             self.expected.get_or_insert_default().add(&object.key);
             return;
         }
-        self.done.insert(sort_key, Some(etag_hash(object)));
+        self.done.insert(sort_key, Finished { etag: Some(etag_hash(object)), content });
         while self.done.len() > REMEMBERED
             && let Some((oldest, _)) = self.done.pop_first()
         {
@@ -201,7 +225,10 @@ impl Lane {
         if let Some(low) = &self.low {
             offset.insert("before".to_owned(), sort_key(low));
         }
-        let done = self.done.iter().map(|((order, key), etag)| json!([order, key, etag]));
+        let done = self.done.iter().map(|((order, key), done)| match done.content {
+            Some(content) => json!([order, key, done.etag, content]),
+            None => json!([order, key, done.etag]),
+        });
         offset.insert("done".to_owned(), done.collect());
         if let Some(Checksum { count, hashes }) = self.expected {
             offset.insert("checksum".to_owned(), json!([count, hashes]));
@@ -232,11 +259,12 @@ impl Lane {
             })
         };
         let done = offset.get("done").and_then(Json::as_array).into_iter().flatten();
+        let finished = |json: &Json| Finished { etag: json[2].as_u64(), content: json[3].as_u64() };
         let checksum = |json: &Json| Some(Checksum { count: json.get(0)?.as_u64()?, hashes: json.get(1)?.as_u64()? });
         let newest = offset.get("newest").and_then(sort_key);
         Self {
             low: offset.get("before").and_then(sort_key),
-            done: done.filter_map(|json| Some((sort_key(json)?, json.get(2).and_then(Json::as_u64)))).collect(),
+            done: done.filter_map(|json| Some((sort_key(json)?, finished(json)))).collect(),
             expected: offset.get("checksum").and_then(checksum).filter(|_| newest.is_some()),
             newest: newest.unwrap_or_default(),
             missed: number("missed").unwrap_or(0),
@@ -275,7 +303,7 @@ mod tests {
             lane.end_listing();
             for (sort_key, object) in found {
                 read.push(sort_key.0);
-                lane.finish(sort_key, object);
+                lane.finish(sort_key, object, None);
             }
         }
         read
@@ -303,6 +331,13 @@ mod tests {
     }
 
     #[test]
+    fn a_placeholder_for_an_etag_identifies_no_content() {
+        for etag in ["", "\"\"", "\"00000000-1\""] {
+            assert_eq!(content_hash(&object(1, 1, etag), "t"), None);
+        }
+    }
+
+    #[test]
     fn an_offset_without_a_checksum_repeats_nothing() {
         let (_, mut bucket) = finished();
         let stored = json!({"before": [596, "key-596"], "done": [[598, "key-598"]]});
@@ -318,7 +353,7 @@ mod tests {
         let sort_key = |order: i64| (order, format!("key-{order}"));
         for order in (0..1000).filter(|order| *order != 950) {
             assert!(!lane.has_passed(&sort_key(order)));
-            lane.finish(sort_key(order), &object(order, order, "e"));
+            lane.finish(sort_key(order), &object(order, order, "e"), None);
         }
         lane.current = Some(Current { sort_key: sort_key(1000), etag: "\"e\"".into(), records: 7, position: Some(70) });
         let read = Lane::of(&lane.offset());

@@ -5,7 +5,7 @@ use super::{
     discovery::{Candidate, Discovery, SETTLE_MS},
     health::Health,
     importing::Importing,
-    lane::Current,
+    lane::{Current, content_hash},
     reading::Reading,
 };
 use crate::{
@@ -18,7 +18,7 @@ use levada_connector_api::{
 };
 use levada_connector_importer::{
     Method, TopicColumns,
-    findings::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED},
+    findings::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED, FILE_REPEATED},
 };
 use levada_formats::ValueSize;
 use std::{
@@ -221,7 +221,8 @@ impl Running {
         let is_broken = match has_ended {
             Ok(true) => {
                 self.check_order(candidate, current.records)?;
-                return self.finished(candidate, batch);
+                let content = self.check_content(candidate, current.records)?;
+                return self.finished(candidate, content, batch);
             }
             Ok(false) => false,
             // Emit the records that were read first. The object is then reopened at that position.
@@ -301,7 +302,7 @@ impl Running {
             Diagnostic::note(error.to_string())
         };
         self.bucket.health.report(&object.key, report);
-        self.finished(candidate, batch)
+        self.finished(candidate, None, batch)
     }
 
     /// Reports a restored object that overlaps earlier ones.
@@ -314,10 +315,28 @@ impl Running {
         Ok(())
     }
 
+    /// Reports an imported object that repeats another one, and returns the content to remember. S3 renames by copying,
+    /// so a rename cannot be distinguished from a new delivery of the same rows.
+    fn check_content(&mut self, Candidate { object, selected }: &Candidate, records: u64) -> Result<Option<u64>> {
+        if !self.settings.detects() || records == 0 {
+            return Ok(None);
+        }
+        let Some(content) = content_hash(object, &selected.topic) else { return Ok(None) };
+
+        let key = &object.key;
+        if let Some(earlier) = self.discovery.key_of_content(&self.settings, content, &*self.context)?
+            && earlier != key
+        {
+            let text = format!("{key} has the same content as {earlier}, so the target gets those rows twice");
+            self.bucket.health.report(key, Diagnostic::note(text).with_kind(FILE_REPEATED));
+        }
+        Ok(Some(content))
+    }
+
     /// Marks an object as finished, and ends `batch` with the checkpoint.
-    fn finished(&mut self, candidate: &Candidate, mut batch: PackedBatch) -> Result<PackedBatch> {
+    fn finished(&mut self, candidate: &Candidate, content: Option<u64>, mut batch: PackedBatch) -> Result<PackedBatch> {
         let (partition, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
-        lane.finish(candidate.sort_key(), &candidate.object);
+        lane.finish(candidate.sort_key(), &candidate.object, content);
 
         let checkpoint = Checkpoint::new(batch.records.len(), Arc::clone(partition), lane.offset());
         batch.checkpoints.push(checkpoint.of_its_partition());

@@ -301,3 +301,31 @@ fn csv_rows_without_a_value_are_reported() {
     let message = run.context.diagnostics().remove(0).message;
     assert!(message.starts_with("a.csv: rows without a value were skipped (2, from line 3 on)"), "{message}");
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn an_import_reports_renamed_and_copied_objects() {
+    let bucket = Bucket::new();
+    let keys = [("mode", "GENERIC"), ("topic", "t"), ("format.class", "AutoFormat")];
+    let offsets = Offsets::default();
+    let start = || SourceRun::start(&mut *source(), config(&bucket, &keys), &offsets).unwrap();
+    let import = |run: &mut SourceRun, key: &str, id: u8| {
+        assert_eq!(bucket.request("PUT", key, format!("id,name\n{id},a\n").as_bytes()).0, 200);
+        read(run, 1);
+    };
+
+    let mut run = start();
+    import(&mut run, "/a.csv", 1);
+    import(&mut run, "/b.csv", 2);
+    assert!(kinds(&run).is_empty());
+
+    import(&mut run, "/copy.csv", 2);
+    assert_eq!(kinds(&run), ["file_repeated"]);
+    run.stop();
+
+    assert_eq!(bucket.request("DELETE", "/a.csv", b"").0, 204);
+    let mut run = start();
+    import(&mut run, "/done/a.csv", 1);
+    let message = run.context.diagnostics().remove(0).message;
+    assert!(message.starts_with("done/a.csv has the same content as a.csv"), "{message}");
+}
