@@ -11,7 +11,7 @@ use levada_connector_file_sink::sink::{
 };
 use levada_s3::{Client, Error, ObjectInfo, OpenUpload, Result as StoreResult, UploadedPart, WriteOptions};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     mem,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
@@ -31,6 +31,8 @@ const RANGE: &str = "levada-range";
 const MAX_PARTS: i32 = 10_000;
 /// The age at which another task's upload counts as abandoned.
 const STALE_MS: i64 = 600_000;
+/// The number of object names whose topics a task remembers (invariant 9).
+const RECENT_NAMES: usize = 1000;
 
 /// The bucket that a task writes to.
 pub(super) struct Bucket(pub Arc<BucketClient>);
@@ -48,6 +50,8 @@ pub(super) struct BucketClient {
     lacks_conditional_writes: AtomicBool,
     /// Recent multipart uploads, which another task may still be using. Each is aborted once its object is complete.
     young: Mutex<Vec<OpenUpload>>,
+    /// The names of the latest objects, each with its topic before any transform.
+    recent_names: Mutex<VecDeque<(String, Arc<str>)>>,
 }
 
 impl Target for Bucket {
@@ -163,6 +167,7 @@ impl BucketClient {
             honours_conditions: OnceLock::new(),
             lacks_conditional_writes: AtomicBool::new(false),
             young: Mutex::default(),
+            recent_names: Mutex::default(),
         })
     }
 
@@ -187,6 +192,23 @@ impl BucketClient {
             };
             levada_store_probe::honours_conditions_blocking(create).unwrap_or(false)
         })
+    }
+
+    fn remember_name(&self, name: &str, topic: &Arc<str>) {
+        let mut recent = self.recent_names.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.push_front((name.to_owned(), Arc::clone(topic)));
+        recent.truncate(RECENT_NAMES);
+    }
+
+    /// Fails if this task has recently used the name for another topic.
+    fn check_recent_names(&self, name: &str, topic: &Arc<str>) -> StoreResult<()> {
+        let recent = self.recent_names.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some((_, other)) = recent.iter().find(|(used, other)| other != topic && used == name) else {
+            return Ok(());
+        };
+
+        let conflict = Conflict::OtherTopic(other.to_string(), Arc::clone(topic));
+        Err(Error::Config(format!("{name} {conflict}")))
     }
 
     /// Aborts the uploads that a crash left for an object that is now complete.
@@ -318,6 +340,8 @@ impl Object {
             return attempts.persist(|| write(&options)).map(|()| true);
         }
 
+        self.bucket.remember_name(&self.name, &self.origin.topic);
+
         let stays = |overlap: Option<Overlap>| match overlap {
             Some(Overlap::Keep) => {
                 tracing::warn!(key = self.name, "keeping an object that has these records and maybe later ones");
@@ -392,11 +416,13 @@ impl Object {
         }
     }
 
-    /// Like `overlap`, but treats 403 as a missing object. S3 responds with 403 for a missing object unless the
-    /// credentials may list the bucket.
+    /// Like `overlap`, but after a 403 relies on the names that this task remembers. S3 also responds with 403 for a
+    /// missing object, unless the credentials may list the bucket.
     fn overlap_if_readable(&self, attempts: &Attempts<'_>, range: Range) -> StoreResult<Option<Overlap>> {
         match self.overlap(attempts, range) {
-            Err(error) if error.status() == Some(403) => Ok(None),
+            Err(error) if error.status() == Some(403) => {
+                self.bucket.check_recent_names(&self.name, &self.origin.topic).map(|()| None)
+            }
             other => other,
         }
     }

@@ -6,7 +6,7 @@ use crate::{
     store::{Bucket, aiven, confluent, numbered},
 };
 use levada_connector_api::{
-    Config, ConnectorError, ErrorKind, Problem, Severity, Value,
+    Config, ConnectorError, ErrorKind, Problem, Severity, TopicPartition, Value,
     testkit::{GroupOffsets, Offsets, SinkRun, SourceRun, record},
 };
 use levada_connector_s3::sources;
@@ -117,6 +117,32 @@ fn an_upload_that_cannot_be_completed_restarts_the_task() {
     commit_until(&mut run, &mut group, &[(0, 6)]);
     run.stop();
     assert_eq!(bucket.lines().len(), 6);
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_sink_that_may_not_read_keeps_the_object_of_another_topic() {
+    let bucket = Bucket::new();
+    let proxy = Proxy::by_head(&bucket, |head, _| {
+        if head.starts_with("PUT") { Fault::None } else { Fault::Rejected(403, "AccessDenied") }
+    });
+    let config = bucket.confluent(&[("store.url", &proxy.url()), ("flush.size", "1")]);
+    let partitions = [partition(0), TopicPartition { topic: "routed".into(), partition: 0 }];
+
+    let mut group = GroupOffsets::new();
+    let mut run = SinkRun::start(&mut *confluent(), config, &partitions, &group).unwrap();
+    run.put(&numbered(0..1)).unwrap();
+    commit_until(&mut run, &mut group, &[(0, 1)]);
+    let written = bucket.lines();
+
+    let mut routed = record("t", 0, 0, Value::string("other"));
+    routed.original_topic = Some("routed".into());
+    run.put(&[routed]).unwrap();
+    let error = eventually(|| run.commit(&mut group).err());
+    run.stop();
+
+    assert!(error.message.contains("those of topic routed would replace them"), "{error}");
+    assert_eq!(bucket.lines(), written);
 }
 
 /// A listing in which each object has 10 bytes.
