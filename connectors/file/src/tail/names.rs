@@ -29,6 +29,11 @@ pub(crate) fn rotation_stem(path: &Path) -> String {
 /// The suffixes that compression programs append.
 const COMPRESSION_SUFFIXES: [&str; 5] = [".gz", ".zst", ".zstd", ".bz2", ".xz"];
 
+/// Whether the name has the suffix of a compression program.
+pub(super) fn is_compressed(path: &Path) -> bool {
+    COMPRESSION_SUFFIXES.iter().any(|suffix| path.to_string_lossy().ends_with(suffix))
+}
+
 /// The suffix that logrotate's `renamecopy` appends to the log while it copies the log to its rotated name.
 const TEMPORARY: &str = ".tmp";
 
@@ -101,7 +106,7 @@ pub(crate) fn rolled_from(path: &Path) -> Option<PathBuf> {
     }
 
     // Without compression, `a-2.log` is more likely the log of a second process.
-    if !COMPRESSION_SUFFIXES.iter().any(|suffix| path.to_string_lossy().ends_with(suffix)) {
+    if !is_compressed(path) {
         return None;
     }
     let (rest, extension) = stem.rsplit_once('.').filter(|(_, extension)| !extension.contains('/'))?;

@@ -7,7 +7,7 @@ use super::{
     copies::{CopyMatch, Original},
     identity::FileId,
     input::{Input, id_of, open},
-    names::may_be_copy,
+    names::{is_compressed, may_be_copy},
     tracked_file::{MAX_DIRECTORY_ENTRIES, TrackedFile},
 };
 use std::{
@@ -15,7 +15,7 @@ use std::{
     collections::HashSet,
     fs, io,
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 /// The rotated files of one path that are not empty, the newest first.
@@ -56,16 +56,46 @@ impl Siblings {
         self.0.first().filter(|newest| newest.modified > known.modified).map(|newest| newest.path.as_path())
     }
 
-    /// Keeps the siblings that a rotation has only renamed, apart from `known`. A file with an extension such as `.gz` was
-    /// written later than its lines.
-    pub(crate) fn renamed_except(mut self, known: &[FileId]) -> Self {
-        let is_numbered = |path: &Path| {
-            let name = path.to_string_lossy();
-            name.rsplit(['.', '-', '_']).next().is_some_and(|suffix| suffix.bytes().all(|byte| byte.is_ascii_digit()))
-        };
-        self.0.retain(|sibling| is_numbered(&sibling.path) && !known.contains(&sibling.id));
-        self
+    /// The sibling that `file` has become: the file itself, or its compressed copy.
+    pub(crate) fn rotated_from(&self, file: &TrackedFile) -> Option<FileId> {
+        if self.0.iter().any(|sibling| sibling.id == file.id) {
+            return Some(file.id);
+        }
+
+        // Compressors may drop the fraction of the time. The newest sibling is not worth decompressing, because no file
+        // can have been missed after it.
+        let written = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(file.modified.0.try_into().ok()?))?;
+        let mut copies =
+            self.0.iter().skip(1).filter(|sibling| is_compressed(&sibling.path) && sibling.modified >= written);
+
+        let original = file.original();
+        copies.find_map(|sibling| Some(sibling.rest_of(&original).ok()??.id))
     }
+
+    /// Finds a sibling that was rotated after the sibling `id`, and is not among the `queued` files.
+    pub(crate) fn missed_after(&self, id: FileId, queued: &[FileId]) -> Option<&Path> {
+        let known = self.0.iter().find(|sibling| sibling.id == id)?;
+
+        // A compressed file can be much younger than its lines, so its time counts only against another such file.
+        let is_comparable = |path: &Path| is_numbered(path) || (is_compressed(path) && is_compressed(&known.path));
+        if !is_comparable(&known.path) {
+            return None;
+        }
+
+        let mut newer = self.0.iter().take_while(|sibling| sibling.modified > known.modified);
+        let missed = newer.find(|sibling| is_comparable(&sibling.path) && !queued.contains(&sibling.id))?;
+        Some(&missed.path)
+    }
+}
+
+/// Why lines are missing, if this sibling was missed.
+pub(super) fn not_read(rotated: &Path) -> String {
+    format!("the rotated file {} was not read", rotated.display())
+}
+
+fn is_numbered(path: &Path) -> bool {
+    let name = path.to_string_lossy();
+    name.rsplit(['.', '-', '_']).next().is_some_and(|suffix| suffix.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 impl Sibling {

@@ -6,7 +6,7 @@ use super::{
     identity::{Progress, partition_of},
     names::family,
     rotation::{RotationStep, Waits, step},
-    siblings::Siblings,
+    siblings::{Siblings, not_read},
     tracked_file::{ReadError, TrackedFile},
 };
 use levada_connector_api::{Checkpoint, SourcePartition, Str};
@@ -194,16 +194,23 @@ impl Slot {
 
     /// If the scan behind `outcome` found the file truncated, queues the unread rest of its rotated copy first.
     pub(crate) fn read_copy_first(&mut self, outcome: &mut Outcome) {
-        if matches!(outcome.notices.last(), Some(Notice::Truncated { .. } | Notice::Rewritten))
-            && let Some(original) = outcome.retired.last()
-            && let Some(mut copy) = Siblings::of(&self.path).rest_of(original)
-        {
-            // The copy was complete before the file was truncated, so there is no need to wait for late lines.
-            copy.finishing = true;
-            // The path's offset is reset to 0 only after the copy has been read.
-            outcome.checkpoints = vec![self.checkpoint(0, copy.progress())];
-            self.tracked_files.push_front(copy);
+        if !matches!(outcome.notices.last(), Some(Notice::Truncated { .. } | Notice::Rewritten)) {
+            return;
         }
+        let Some(original) = outcome.retired.last() else { return };
+        let siblings = Siblings::of(&self.path);
+        let Some(mut copy) = siblings.rest_of(original) else { return };
+
+        let queued: Vec<_> = self.tracked_files.iter().map(|file| file.id).collect();
+        if let Some(missed) = siblings.missed_after(copy.id, &queued) {
+            self.gap = Some(not_read(missed));
+        }
+
+        // The copy was complete before the file was truncated, so there is no need to wait for late lines.
+        copy.finishing = true;
+        // The path's offset is reset to 0 only after the copy has been read.
+        outcome.checkpoints = vec![self.checkpoint(0, copy.progress())];
+        self.tracked_files.push_front(copy);
     }
 
     /// Finishes the first file. The path's offset becomes the start of the next one.

@@ -6,7 +6,7 @@ use crate::{
     world::{World, lines, texts},
 };
 use levada_connector_api::{Checkpoint, Reach, Severity, testkit::SourceRun};
-use std::{fs, os::unix::fs::symlink};
+use std::{fs, os::unix::fs::symlink, time::Duration};
 
 /// A file operation, or an expectation.
 enum Step {
@@ -407,4 +407,40 @@ fn a_stop_inside_a_compressed_sibling_loses_and_duplicates_nothing() {
     world.write("a.log", lines("new", 1));
     come.extend([100, 200, 1].into_iter().flat_map(read));
     assert_eq!(come, [texts("old", 600), texts("new", 1)].concat());
+}
+
+#[test]
+fn a_running_task_reports_a_missed_rotation_despite_compression_and_truncation() {
+    // The rotated files are listed by their modification times. The task has read "one".
+    let cases = [
+        ([("a.log.2.gz", "one\n"), ("a.log.1.gz", "two\n")], Some("a.log.1.gz was not read")),
+        ([("a.log.2.gz", "one\n"), ("a.log.1", "two\n")], Some("a.log.1 was not read")),
+        ([("a.log.2.gz", "zero\n"), ("a.log.1.gz", "one\n")], None),
+        ([("a.log.1", "one\n"), ("a.log.2.gz", "zero\n")], None),
+    ];
+
+    for is_truncated in [false, true] {
+        for (rotated, expected) in cases {
+            let world = World::new();
+            world.write("a.log", "one\n");
+            let mut run = world.stream("a.log", &[]);
+            assert_eq!(run.take_texts(1), ["one"]);
+
+            let mut modified = fs::metadata(world.path("a.log")).unwrap().modified().unwrap();
+            for (name, text) in rotated {
+                world.write(name, if name.contains(".gz") { gzip(text.as_bytes()) } else { text.into() });
+                fs::File::open(world.path(name)).unwrap().set_modified(modified).unwrap();
+                modified += Duration::from_secs(1);
+            }
+            if !is_truncated {
+                fs::remove_file(world.path("a.log")).unwrap();
+            }
+            world.write("a.log", "three\n");
+            assert_eq!(run.take_texts(1), ["three"]);
+
+            let problems = run.context.problems();
+            assert_eq!(problems.len(), usize::from(expected.is_some()), "{rotated:?}, {is_truncated}: {problems:?}");
+            assert!(expected.is_none_or(|text| problems[0].text.contains(text)), "{problems:?}");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use crate::tail::{
     identity::{FileId, Progress},
     input::Input,
     names::{has_longer_name, may_be_copy, original_families},
-    siblings::Siblings,
+    siblings::{Siblings, not_read},
     slot::{Notice, Slot},
     start_at_end::end_of_lines,
     tracked_file::{TrackedFile, find, fits},
@@ -73,7 +73,8 @@ pub(super) fn begin(
     {
         // The path may have been rotated more than once since the last scan, as during a pause.
         let others: Vec<_> = slot.tracked_files.iter().rev().skip(1).map(|file| file.id).chain([facts.id]).collect();
-        decision.gap = Siblings::of(path).renamed_except(&others).newer_than(last.id).map(not_read);
+        let siblings = Siblings::of(path);
+        decision.gap = siblings.rotated_from(last).and_then(|id| siblings.missed_after(id, &others)).map(not_read);
     }
     let start = match start {
         None if tracker.skips_existing && slot.stored.is_none() => end_of_lines(&mut input, &tracker.settings.rules)?,
@@ -96,10 +97,6 @@ pub(super) fn begin(
     tracked.attach(input)?;
     decision.tracked_files.push(tracked);
     Ok(decision)
-}
-
-fn not_read(rotated: &Path) -> String {
-    format!("the rotated file {} was not read", rotated.display())
 }
 
 /// Handles a single path whose file is not the one that was read up to `own`. The unread lines of that file may be in a
