@@ -18,6 +18,8 @@ mod instant;
 mod marks;
 mod misses;
 mod page_audit;
+mod page_content;
+mod page_zero;
 mod paging;
 mod position;
 mod reports;

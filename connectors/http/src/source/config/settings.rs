@@ -79,6 +79,8 @@ pub(crate) struct Settings {
     pub at_once: bool,
     /// Where reading begins.
     pub start: Position,
+    /// The number of the first page, if the configuration states it.
+    pub first_page: Option<i64>,
     /// Records.
     pub reading: Reading,
     /// The pointer to a record's id, and the number of ids that are remembered.
@@ -284,6 +286,7 @@ impl Settings {
             restart: keys.after_end == AfterEnd::Restart,
             at_once: true,
             start: Position { at, named: keys.sync.start(), ..Position::default() },
+            first_page: first,
             reading,
             id: optional("record.id.pointer", keys.id.as_ref())?.map(|pointer| (pointer, kept)),
             changes: None,
@@ -335,6 +338,7 @@ impl Settings {
             restart: matches!(keys.mode.as_str(), "CURSOR_PAGINATION" | "SNAPSHOT_PAGINATION"),
             at_once: false,
             start: Position { at: Some(at), ..Position::default() },
+            first_page: None,
             reading: Reading {
                 format: Format::Json,
                 list: pointer("http.response.data.json.pointer", &keys.data_pointer)?,
@@ -440,6 +444,7 @@ impl Settings {
             restart: false,
             at_once: false,
             start: Position { named, ..Position::default() },
+            first_page: None,
             id: None,
             interval,
             catchup: if fixed_interval { interval } else { catchup },

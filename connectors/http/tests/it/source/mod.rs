@@ -4,6 +4,7 @@ mod changing_list;
 mod dialects;
 mod errors;
 mod misses;
+mod page_zero;
 mod pages;
 mod secrets;
 mod sync;

@@ -49,9 +49,9 @@ fn a_sorted_list_is_read_down_to_the_watermark() {
     });
     let keys = [("pagination.mode", "page"), ("sync.watermark.pointer", "/at"), ("sync.newest.first", "true")];
 
-    assert_eq!(poll_requests(&mut sync(&server, &keys, &Offsets::default()), &server, 16).len(), 5);
+    assert_eq!(poll_requests(&mut sync(&server, &keys, &Offsets::default()), &server, 18).len(), 5);
     let paths: Vec<_> = server.received().into_iter().map(|request| request.path).collect();
-    assert_eq!(paths[11..16], ["/?page=6", "/", "/?page=2", "/", "/?page=2"]);
+    assert_eq!(paths[13..18], ["/?page=6", "/", "/?page=2", "/", "/?page=2"]);
 }
 
 #[test]

@@ -1,0 +1,127 @@
+//! Decides by probes whether a server counts its pages from 0, although the source counts from 1. Pure.
+//!
+//! A server that counts from 1 may respond to page 0 with an error, no records, page 1, its last page or the whole list.
+//! So page 0 exists only if it shares no record with page 1 or the last page, and is the same before and after page 1.
+
+use super::{page_content::Content, position::Position, reports::UNREAD_PAGES};
+use levada_connector_api::Diagnostic;
+
+/// After a check without a result, at most this many occasions for another one are skipped.
+const MAX_PAUSE: u32 = 100;
+/// After this many failed probes, the server is taken to reject them.
+const MAX_FAILURES: u32 = 3;
+
+/// The pages that one check requests.
+#[derive(Debug)]
+pub(super) struct Pages {
+    /// The request without a number, unless a placeholder needs one. It spares most servers a request for page 0.
+    pub unnumbered: Option<Position>,
+    pub zero: Position,
+    pub one: Position,
+    /// When the check began, in milliseconds since 1970.
+    pub now: i64,
+}
+
+/// The next probe, with what the check knows so far.
+#[derive(Debug)]
+enum Step {
+    First { last: Content },
+    PageOne { first: Content, is_stated: bool },
+    PageZero { first: Content, has_page_one: bool },
+}
+
+/// What is known of an endpoint's page 0.
+#[derive(Debug, Default)]
+pub(super) struct PageZero {
+    check: Option<(Pages, Step)>,
+    is_settled: bool,
+    failures: u32,
+    pause: u32,
+    skipped_occasions: u32,
+    report: Option<Diagnostic>,
+}
+
+impl PageZero {
+    /// Begins a check at the end of the list. `last` is its last page, or empty if none follows page 1.
+    pub(super) fn check_at_end(&mut self, pages: Pages, last: &Content) {
+        if self.is_settled || self.failures >= MAX_FAILURES {
+            return;
+        }
+        if self.skipped_occasions < self.pause {
+            self.skipped_occasions += 1;
+            return;
+        }
+
+        self.skipped_occasions = 0;
+        self.pause = (self.pause * 2 + 1).min(MAX_PAUSE);
+        self.check = Some((pages, Step::First { last: last.clone() }));
+    }
+
+    /// Begins a check of an unnumbered page that calls itself page 0, which may only echo the missing parameter.
+    pub(super) fn check_stated(&mut self, pages: Pages, first: &Content) {
+        if !self.is_settled {
+            self.check = Some((pages, Step::PageOne { first: first.clone(), is_stated: true }));
+        }
+    }
+
+    pub(super) fn probe(&self) -> Option<&Position> {
+        let (pages, step) = self.check.as_ref()?;
+        Some(match step {
+            Step::First { .. } => pages.unnumbered.as_ref().unwrap_or(&pages.zero),
+            Step::PageOne { .. } => &pages.one,
+            Step::PageZero { .. } => &pages.zero,
+        })
+    }
+
+    /// Notes the response to a probe, or `None` if that is no page.
+    pub(super) fn note_probe(&mut self, content: Option<Content>) {
+        let Some((pages, step)) = self.check.take() else { return };
+        let Some(content) = content else {
+            self.failures = self.failures.saturating_add(1);
+            return;
+        };
+
+        match step {
+            Step::First { last } => {
+                if content.count() > 0 && !content.overlaps(&last) {
+                    self.check = Some((pages, Step::PageOne { first: content, is_stated: false }));
+                }
+            }
+            Step::PageOne { first, is_stated } => {
+                let has_page_one = content.count() > 0;
+                if first == content {
+                    self.is_settled = true;
+                    self.report = None;
+                } else if is_stated {
+                    self.conclude(&pages, has_page_one);
+                } else if first.count() >= content.count() && !first.overlaps(&content) {
+                    self.check = Some((pages, Step::PageZero { first, has_page_one }));
+                }
+            }
+            Step::PageZero { first, has_page_one } => {
+                if first == content {
+                    self.conclude(&pages, has_page_one);
+                }
+            }
+        }
+    }
+
+    pub(super) fn report(&self) -> Option<&Diagnostic> {
+        self.report.as_ref()
+    }
+
+    /// Reports that page 0 exists. While the skipped page is empty, that is only a risk, and the checks continue.
+    fn conclude(&mut self, pages: &Pages, has_page_one: bool) {
+        let has_windows = pages.one.window_end.is_some();
+        let key = if has_windows { "pagination.window.pages.start" } else { "pagination.start" };
+        let skipped = u8::from(pages.unnumbered.is_some());
+        let message = format!(
+            "the server counts its pages from 0, so page {skipped} is skipped; set {key}=0, and reset the offsets"
+        );
+        let report = Diagnostic::note(message).with_kind(UNREAD_PAGES).with_key(key);
+
+        let is_loss = skipped == 0 || has_page_one;
+        self.is_settled = is_loss;
+        self.report = Some(if is_loss { report.observed(pages.now.to_string()) } else { report });
+    }
+}
