@@ -395,3 +395,33 @@ fn a_sink_without_the_preset_reports_an_empty_disk_but_not_moved_files() {
     lake.set("path", &lake.world.text("other"));
     assert_eq!(lake.write(16..20), [""; 0], "the user has chosen another directory");
 }
+
+#[test]
+fn no_file_of_a_change_log_follows_a_failed_one_in_any_directory() {
+    let mut lake = Lake::new();
+    lake.set("partitioner.class", "FieldPartitioner");
+    lake.set("partition.field.name", "side");
+    lake.set("rotate.schedule.interval.ms", "-1");
+    lake.write(0..4);
+
+    // An empty file of another program has the name of the fourth file.
+    let obstacle = "out/t/side=1/t+0+0000000005.json";
+    lake.world.write(obstacle, "");
+    let records: Vec<_> = (4..24).map(|offset| change("c", offset)).collect();
+
+    // The second task finds the boundaries of the first, as after a crash.
+    for _ in 0..2 {
+        let mut run = lake.start();
+        put(&mut run, &records);
+        eventually(|| run.commit(&mut lake.group).err());
+        run.context.cancel();
+        run.commit(&mut lake.group).unwrap();
+        run.stop();
+
+        assert_eq!(lake.offsets(), [0, 1, 2, 3, 4, 6]);
+    }
+
+    fs::remove_file(lake.world.path(obstacle)).unwrap();
+    lake.write_records(&records);
+    assert_eq!(lake.offsets(), Vec::from_iter(0..24));
+}

@@ -194,6 +194,7 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
         native_types: None,
         closes_by_schema: kind.format.has_one_schema(),
         latest_only: !template.has_offset(),
+        is_ordered: false,
         layout: Layout::Template { template, zone, event_time: files.time_source.eq_ignore_ascii_case("event") },
         kinds: vec![kind],
         nulls: Nulls::Keep,

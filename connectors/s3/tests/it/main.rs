@@ -5,6 +5,7 @@ mod exactly_once;
 mod faults;
 mod known_target;
 mod odd_stores;
+mod order;
 mod proxy;
 mod readme;
 mod sink;

@@ -14,6 +14,8 @@
 //! step 1. A task that has lost its partitions cannot do step 1, so it never completes a file that the new owner does
 //! not know about.
 //!
+//! With `preset=changes`, a partition's files appear in the order of their first records ([`sequence`]).
+//!
 //! The offsets alone cannot show that the target is ahead after a restore, or is another one. The [`ledger`] finds that
 //! out before a partition is written, and [`existing`] decides about a name that is taken all the same.
 //!
@@ -41,6 +43,7 @@ mod partition;
 mod pool;
 mod published;
 mod record_keys;
+mod sequence;
 mod settings;
 mod spill;
 mod stamp;

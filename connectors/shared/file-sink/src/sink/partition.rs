@@ -9,6 +9,7 @@ use super::{
     naming::Placed,
     published::Published,
     record_keys::admits_null_keys,
+    sequence::Sequence,
     stamp::Stamp,
 };
 use crate::native::TextFallback;
@@ -38,6 +39,8 @@ pub(super) struct OpenFile {
     pub id: u64,
     /// Its name, without the extension.
     pub name: Arc<str>,
+    /// The files with which it stays in order.
+    pub sequence: Arc<Sequence>,
     /// Whether it holds tombstones.
     pub tombstones: bool,
     /// Its first record.
@@ -114,6 +117,8 @@ pub(super) struct Partition {
     extension: String,
     fallback: Option<TextFallback>,
     inference: Option<Inference>,
+    /// Set by the first file, if the files have to appear in order.
+    sequence: Option<Arc<Sequence>>,
     /// The offset of the oldest record that is not in a complete file.
     base: Option<i64>,
     committed: Option<Position>,
@@ -183,6 +188,7 @@ impl Partition {
             extension: settings.kinds.first().map(|kind| kind.extension.clone()).unwrap_or_default(),
             fallback: settings.text_fallback(),
             inference: settings.inference_rules().map(|rules| Inference::new(rules, &committed.metadata)),
+            sequence: None,
             base: committed.offset,
             committed: committed.offset.map(|offset| (offset, committed.metadata.clone())),
             offered: None,
@@ -335,9 +341,19 @@ impl Partition {
             // In a name template, the start offset is that of all open files of the partition, unless each key has its
             // own file.
             let start = if is_first && layout.names_partition_start() { start } else { offset };
+            let name = layout.name(&record, &placed.path, start.saturating_add(name_base), clock);
+
+            let sequence = if settings.is_ordered {
+                // Topics that are routed to one name share a thread, so the second finds the file of the first.
+                Arc::clone(self.sequence.get_or_insert_with(|| Sequence::new(&layout.name(&record, "", 0, 0))))
+            } else {
+                Sequence::new(&name)
+            };
+
             open.files.push(OpenFile {
                 id: *id,
-                name: layout.name(&record, &placed.path, start.saturating_add(name_base), clock),
+                name,
+                sequence,
                 tombstones,
                 origin: Origin {
                     topic: Arc::clone(record.original_topic()),
@@ -518,7 +534,7 @@ impl Partition {
         }
     }
 
-    /// Files that may be completed now.
+    /// Files that may be completed now, in the order of their ids.
     pub(crate) fn take_released(&mut self) -> Vec<Release> {
         let complete_below = self.base.unwrap_or(0);
         let repeatable_from = self.stamp.as_ref().and_then(|stamp| stamp.repeatable_from);

@@ -124,6 +124,8 @@ pub struct Settings {
     pub closes_by_schema: bool,
     /// Whether a file keeps only its latest record.
     pub latest_only: bool,
+    /// Whether a topic partition's files appear in the order of their first records.
+    pub is_ordered: bool,
     /// The back-off before a failed write is retried.
     pub retry_backoff: Duration,
     /// The task's memory for buffered records, in bytes.

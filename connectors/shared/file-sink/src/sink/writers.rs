@@ -1,7 +1,8 @@
 //! The threads that write files.
 //!
-//! Each name is assigned to one thread, which keeps the order of records, and of files that are rewritten under the
-//! same name. Transient errors are retried until the task stops, and are reported in the connector's health meanwhile.
+//! Each [`Sequence`] is assigned to one thread, which keeps the order of its files and records, and of files that are
+//! rewritten under the same name. Transient errors are retried until the task stops, and are reported in the
+//! connector's health meanwhile.
 
 use super::{
     Catalog, Content, FileKind, NameRange, Origin, Output, Range, RetryPolicy, Settings, Target,
@@ -12,6 +13,7 @@ use super::{
     partition::OpenFile,
     pool::Pool,
     record_keys::KeyWriter,
+    sequence::{Sequence, route},
 };
 use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext, TopicPartition};
@@ -22,7 +24,6 @@ use levada_formats::{
 };
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    hash::{DefaultHasher, Hash, Hasher},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -88,6 +89,7 @@ pub(super) struct Failure {
 struct Job {
     id: u64,
     name: Arc<str>,
+    sequence: Arc<Sequence>,
     tombstones: bool,
     nullable_keys: bool,
     origin: Origin,
@@ -232,13 +234,8 @@ impl Writers {
     pub(super) fn resume(&mut self) -> Result<()> {
         for number in self.threads.len()..self.shared.settings.threads {
             let (sender, jobs) = mpsc::channel();
-            let worker = Worker {
-                shared: Arc::clone(&self.shared),
-                number,
-                files: HashMap::new(),
-                broken: HashSet::new(),
-                rows: Rows::default(),
-            };
+            let worker =
+                Worker { shared: Arc::clone(&self.shared), number, files: HashMap::new(), rows: Rows::default() };
             let thread = thread::Builder::new().name(format!("sink-file-{number}")).spawn(move || worker.run(&jobs));
             let thread = thread
                 .map_err(|cause| ConnectorError::retriable(format!("could not start a writer thread: {cause}")))?;
@@ -280,7 +277,7 @@ impl Writers {
     /// Aborts the unfinished files of earlier tasks that have these names.
     pub(super) fn clear(&self, names: Vec<NameRange>) {
         if !names.is_empty() {
-            self.post("", Message::Clear(names));
+            self.post(route(""), Message::Clear(names));
         }
     }
 
@@ -290,13 +287,13 @@ impl Writers {
         place: &TopicPartition,
         job: impl FnOnce(&dyn Catalog, &RetryPolicy<'_>) + Send + 'static,
     ) {
-        self.post(&place.topic, Message::Inspect(Box::new(job)));
+        self.post(route(&place.topic), Message::Inspect(Box::new(job)));
     }
 
     /// Aborts a file.
     pub(crate) fn abandon(&self, file: &OpenFile) {
         if file.streaming {
-            self.post(&file.name, Message::Drop(file.id));
+            self.post(file.sequence.route, Message::Drop(file.id));
         }
     }
 
@@ -305,6 +302,7 @@ impl Writers {
         let job = Job {
             id: file.id,
             name: Arc::clone(&file.name),
+            sequence: Arc::clone(&file.sequence),
             tombstones: file.tombstones,
             nullable_keys: file.nullable_keys,
             origin: file.origin.clone(),
@@ -312,13 +310,11 @@ impl Writers {
             inferred: file.columns.clone().map(|columns| (Arc::clone(&file.topic), columns)),
             end,
         };
-        self.post(&file.name, Message::Write(Box::new(job)));
+        self.post(file.sequence.route, Message::Write(Box::new(job)));
     }
 
-    fn post(&self, name: &str, message: Message) {
-        let mut hasher = DefaultHasher::new();
-        name.hash(&mut hasher);
-        if let Some((sender, _)) = self.threads.get(hasher.finish() as usize % self.threads.len().max(1)) {
+    fn post(&self, route: u64, message: Message) {
+        if let Some((sender, _)) = self.threads.get(route as usize % self.threads.len().max(1)) {
             self.shared.jobs.fetch_add(1, Ordering::AcqRel);
             // A thread that has ended has already reported its error.
             let _ = sender.send(message);
@@ -337,8 +333,6 @@ struct Worker {
     number: usize,
     /// Files that are not complete.
     files: HashMap<u64, Vec<Written>>,
-    /// Files that lack records because a write failed. They are never completed (invariant 7).
-    broken: HashSet<u64>,
     rows: Rows,
 }
 
@@ -429,12 +423,14 @@ impl Worker {
         }
     }
 
-    /// Discards further data for a file whose write has failed. Such data may already be queued, or may be released by
-    /// the failed task's last commit.
+    /// Discards further data for a file whose write has failed (invariant 7), and for the later files of its sequence.
+    /// Such data may already be queued, or may be released by the failed task's last commit.
     fn write_unless_broken(&mut self, job: Job) -> Result<(), Failure> {
         let id = job.id;
-        if self.broken.contains(&id) {
+        let sequence = Arc::clone(&job.sequence);
+        if sequence.is_broken_at(id) {
             self.shared.pool.give(job.batch.bytes());
+            self.discard(id);
             return Ok(());
         }
 
@@ -442,7 +438,7 @@ impl Worker {
         let Err(error) = self.write(job) else { return Ok(()) };
 
         // The task may continue with its other tables, so the file must not keep its encoder.
-        self.broken.insert(id);
+        sequence.fail(id);
         self.discard(id);
         Err(Failure { file: Some(origin), error })
     }

@@ -6,7 +6,7 @@ use crate::{
     sink::{Compatibility, Content, FileKind, Layout, NativeTypes, Nulls, Rotation, Settings},
 };
 use levada_connector_api::{
-    Bytes, Config,
+    Bytes, Config, Preset,
     config::{ConfigErrors, KeyError},
 };
 use levada_connector_support::{TypingRule, plain_json};
@@ -120,6 +120,7 @@ pub fn settings(
         native_types: None,
         closes_by_schema: true,
         latest_only: false,
+        is_ordered: false,
         retry_backoff: Duration::from_secs(5),
         memory: 0,
         spill: 0,
@@ -137,6 +138,7 @@ impl Settings {
         self.spill = own.spill.max(0) as u64 / tasks as u64;
         let directory = own.spill_directory.as_ref().filter(|directory| !directory.is_empty());
         self.spill_directory = directory.map_or_else(levada_connector_support::spill_directory, PathBuf::from);
+        self.is_ordered = Preset::Changes.is_selected(config);
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer)
             .with_preset(plain_json::is_selected(config))
             .validating(own.validate_schema);
