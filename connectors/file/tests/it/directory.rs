@@ -455,3 +455,35 @@ fn a_file_that_fails_after_its_partition_has_moved_does_not_fail_the_task() {
     run.commit(&mut group).unwrap();
     assert_eq!(group[&partition()].0, 0);
 }
+
+#[test]
+fn the_last_record_of_a_spilled_file_still_decides_its_columns() {
+    let document = |offset: i64| {
+        let price = if offset == 799 { Value::Float64(0.5) } else { Value::Int64(offset) };
+        let text = Value::string(offset.to_string() + &"x".repeat(8000));
+        record("t", 0, offset, Value::Map(vec![(Value::string("price"), price), (Value::string("text"), text)]))
+    };
+    let records: Vec<_> = (0..800).map(document).collect();
+
+    let written = |memory: &str| {
+        let world = World::new();
+        let mut group = GroupOffsets::new();
+        let keys = [
+            ("format.class", "CsvFormat"),
+            ("schemaless.schema.infer", "true"),
+            ("flush.size", "800"),
+            ("buffer.memory.bytes", memory),
+        ];
+        let mut run = start(&world, &group, &keys);
+        for batch in records.chunks(30) {
+            run.put(batch).unwrap();
+        }
+        commit_until(&mut run, &mut group, 800);
+        run.stop();
+        files(&world.path("out"))
+    };
+
+    let spilled = written("16777216");
+    assert_eq!(spilled.len(), 1);
+    assert!(spilled == written("1073741824"), "the file differs from one that stayed in memory");
+}

@@ -25,6 +25,8 @@ pub(super) struct Spill {
     limit: u64,
     used: Arc<AtomicU64>,
     last: Option<Arc<Segment>>,
+    /// Whether the last bytes were not stored, because of the limit or an error.
+    pub is_failing: bool,
 }
 
 #[derive(Debug)]
@@ -51,7 +53,7 @@ pub(super) struct Extent {
 impl Spill {
     /// Uses files in `directory` with at most `limit` bytes in total.
     pub(super) fn new(directory: PathBuf, limit: u64) -> Self {
-        Self { directory, limit, used: Arc::default(), last: None }
+        Self { directory, limit, used: Arc::default(), last: None, is_failing: false }
     }
 
     /// Bytes on disk.
@@ -61,6 +63,7 @@ impl Spill {
 
     /// Stores bytes. Returns `None` if they would exceed the limit.
     pub(super) fn keep(&mut self, bytes: &[u8]) -> io::Result<Option<Extent>> {
+        self.is_failing = true;
         if self.used() + bytes.len() as u64 > self.limit {
             return Ok(None);
         }
@@ -76,6 +79,7 @@ impl Spill {
         segment.length.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         self.used.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         self.last = Some(Arc::clone(&segment));
+        self.is_failing = false;
         Ok(Some(Extent { segment, start, length: bytes.len() }))
     }
 

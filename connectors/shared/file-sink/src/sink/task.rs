@@ -35,6 +35,8 @@ const LAST_WAIT: Duration = Duration::from_secs(10);
 
 /// The open files that are passed to the writer threads as they grow. Each needs its own encoder.
 const MAX_STREAMS: usize = 4;
+/// The buffered bytes from which a schemaless file that is already on disk is spilled again.
+const SPILL_STEP_BYTES: usize = 256 * 1024;
 
 /// Parses a configuration and opens the target. The flag is set when the task stops, which must end all waits.
 pub(crate) type Begin = Box<dyn Fn(&Config, Arc<AtomicBool>) -> Result<(Settings, Box<dyn Target>)> + Send>;
@@ -146,6 +148,7 @@ impl SinkTask for FilesTask {
         running.stream_columns();
         // These records are already accepted, so ignore an error here. It recurs before the next records are accepted.
         let _ = running.enforce_memory_limit();
+        running.continue_spills();
         running.release();
         Ok(())
     }
@@ -440,6 +443,23 @@ impl Running {
             }
             self.writers.stream(file);
             self.held = self.held.saturating_sub(bytes);
+        }
+    }
+
+    /// Spills the new records of large schemaless files while they are still in the CPU's cache. Such a file cannot be
+    /// streamed, so they would be spilled later anyway.
+    fn continue_spills(&mut self) {
+        if self.spill.used() == 0 || self.spill.is_failing {
+            return;
+        }
+
+        for file in self.partitions.values_mut().flat_map(Partition::open_files) {
+            let is_due = file.is_inferred && file.batch.has_spilled() && file.batch.bytes() >= SPILL_STEP_BYTES;
+
+            // If the disk has no room, the records stay in memory until `enforce_memory_limit` handles that.
+            if is_due && let Ok(Some(freed)) = file.batch.spill(&mut self.spill) {
+                self.held = self.held.saturating_sub(freed);
+            }
         }
     }
 

@@ -459,7 +459,9 @@ impl Worker {
         let written = job.batch.each(|chunk| {
             match chunk {
                 Chunk::Records(records) => {
-                    records.iter().try_for_each(|record| self.add(kinds, &mut files, builder.as_deref(), record))?;
+                    for record in records {
+                        self.add(kinds, &mut files, builder.as_deref(), &record)?;
+                    }
                 }
                 Chunk::Columns(parts) => {
                     for rows in parts {
@@ -522,14 +524,17 @@ impl Worker {
         builder: Option<&RowBuilder>,
         record: &SinkRecord,
     ) -> Result<()> {
+        // An inferred row that is written as it is needs no copy of itself or of its record.
+        let is_row_alone = matches!(kinds, [FileKind { content: Content::Value, .. }])
+            && files.iter().all(|file| file.rewriter.is_none());
+
         let mut contents_of = |record: &SinkRecord| -> levada_formats::Result<Vec<Datum>> {
             kinds.iter().zip(&mut *files).map(|(kind, file)| file.content(kind, record, &mut self.rows)).collect()
         };
-        let contents = match builder {
-            Some(builder) if !record.value.is_null() => {
-                builder.row(&record.value).and_then(|row| contents_of(&with_value(record, row)))
-            }
-            _ => contents_of(record),
+        let contents = match builder.filter(|_| !record.value.is_null()) {
+            Some(builder) if is_row_alone => builder.row(&record.value).map(|row| vec![row]),
+            Some(builder) => builder.row(&record.value).and_then(|row| contents_of(&with_value(record, row))),
+            None => contents_of(record),
         };
 
         let mut taken = 0;
