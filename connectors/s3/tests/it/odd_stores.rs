@@ -126,7 +126,8 @@ fn a_sink_that_may_not_read_keeps_the_object_of_another_topic() {
     let proxy = Proxy::by_head(&bucket, |head, _| {
         if head.starts_with("PUT") { Fault::None } else { Fault::Rejected(403, "AccessDenied") }
     });
-    let config = bucket.confluent(&[("store.url", &proxy.url()), ("flush.size", "1")]);
+    let url = proxy.url();
+    let config = bucket.confluent(&[("store.url", &url), ("flush.size", "1"), ("behavior.on.null.values", "ignore")]);
     let partitions = [partition(0), TopicPartition { topic: "routed".into(), partition: 0 }];
 
     let mut group = GroupOffsets::new();
@@ -137,7 +138,8 @@ fn a_sink_that_may_not_read_keeps_the_object_of_another_topic() {
 
     let mut routed = record("t", 0, 0, Value::string("other"));
     routed.original_topic = Some("routed".into());
-    run.put(&[routed]).unwrap();
+    // The test kit tracks offsets by the routed name, so a skipped record advances those of the original topic.
+    run.put(&[routed, record("routed", 0, 1, Value::Null)]).unwrap();
     let error = eventually(|| run.commit(&mut group).err());
     run.stop();
 
