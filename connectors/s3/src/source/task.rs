@@ -196,7 +196,9 @@ impl Running {
             return Ok(start);
         }
 
-        if self.settings.detects() && !health.end_rejection(key) && lane.remembers(key) {
+        // An object that is ordered by the offset in its name keeps its place, and is read again only if it has changed.
+        let is_ordered_by_time = candidate.selected.order == candidate.object.modified;
+        if is_ordered_by_time && !health.end_rejection(key) && lane.remembers(key) {
             let text = format!("{key} was overwritten, and is imported again. The target keeps any earlier rows too");
             health.report(key, Diagnostic::note(text).with_kind(FILE_CHANGED));
         } else if lane.has_passed(&start.sort_key) {

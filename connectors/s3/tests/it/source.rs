@@ -329,3 +329,17 @@ fn an_import_reports_renamed_and_copied_objects() {
     let message = run.context.diagnostics().remove(0).message;
     assert!(message.starts_with("done/a.csv has the same content as a.csv"), "{message}");
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn an_overwritten_object_is_reported_without_the_preset() {
+    let bucket = Bucket::new();
+    let keys = [("mode", "GENERIC"), ("topic", "t")];
+    let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
+
+    for (body, expected) in [("1\n", None), ("2\n", Some("file_changed"))] {
+        assert_eq!(bucket.request("PUT", "/a.json", body.as_bytes()).0, 200);
+        read(&mut run, 1);
+        assert_eq!(kinds(&run), expected.as_slice());
+    }
+}
