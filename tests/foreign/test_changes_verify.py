@@ -169,7 +169,9 @@ def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcomma
     eventually(lambda: "empties the copy in sink warehouse" in cli(daemon, "why", connector).stdout, True, worker)
     rejection = cli(daemon, "resync", "shop", "public.t").stderr
     assert "would empty the copy in sink warehouse" in rejection
-    assert re.search("`levada resync .*`", rejection)[0] in cli(daemon, "why", connector).stdout
+    confirmed = re.search("`levada resync .*`", rejection)[0]
+    assert confirmed in cli(daemon, "why", connector).stdout
+    assert confirmed in str(verify(daemon, DIFFERENT)["t"]["causes"])
 
     remedy = cli(daemon, *shlex.split(printed()[0]))
     assert remedy.returncode == 0, remedy

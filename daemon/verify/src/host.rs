@@ -3,7 +3,7 @@
 use crate::pipeline::Stages;
 use levada_bus::{GroupPosition, PartitionRecords};
 use levada_connector_api::{
-    Result, SourceOffset, SourcePartition, SourceRecord, TaskSignal, TopicPartition,
+    Remedy, Result, SourceOffset, SourcePartition, SourceRecord, TaskSignal, TopicPartition,
     verify::{SourceCheck, TargetCheck},
 };
 use levada_env::DiskFile;
@@ -59,6 +59,9 @@ pub trait Host {
 
     /// What the sink has left out of its copies, each after the name of the source table.
     fn remarks(&self) -> Vec<(String, String)>;
+
+    /// The remedy that sends all rows of a table again, in the form that its other sinks allow.
+    fn resync_remedy(&self, instruction: &str, source: &str, table: &str) -> Remedy;
 
     /// Whether the sink consumes a topic.
     fn subscribes(&self, topic: &str) -> bool;

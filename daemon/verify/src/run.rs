@@ -14,7 +14,7 @@ use crate::{
     tables::{Table, Tables},
 };
 use levada_connector_api::{
-    Action, ConnectorError, Result, SinkRecord,
+    ConnectorError, Result, SinkRecord,
     verify::{Effect, Symptom},
 };
 
@@ -265,11 +265,11 @@ fn select(run: &mut Comparison<'_>) -> Result<()> {
 }
 
 /// Users may move or delete a sink's complete files, and nothing records that.
-fn removed_files(feed: &Feed) -> String {
-    let command = Action::levada("resync", &[&feed.source.lock().name, &feed.table.name], &[]);
+fn removed_files(host: &dyn Host, feed: &Feed) -> String {
+    let remedy = host.resync_remedy("To write all rows again, run", &feed.source.lock().name, &feed.table.name);
     format!(
         "files may have been removed, as by a loader or a lifecycle rule, or a migration may have changed the rows \
-         without events. To write all rows again, run `{command}`"
+         without events. {remedy}"
     )
 }
 
@@ -339,7 +339,7 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         let is_change_log = run.sink.target.is_change_log();
         let is_about_files = |kind: &Difference| !matches!(kind, Difference::Altered | Difference::Rejected);
         if is_change_log && report.differences.keys().any(is_about_files) {
-            report.causes.extend(feeds().map(removed_files));
+            report.causes.extend(feeds().map(|feed| removed_files(run.sink.host, feed)));
         }
         let is_filtered =
             run.sink.stages.may_filter() || feeds().any(|feed| feed.source.lock().stages.has_transforms());

@@ -16,10 +16,10 @@ use crate::{
 };
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
 use levada_connector_api::{
-    Action, Config, ConnectorError, DiagnosticKind, NodeSettings, Result, SourceOffset, SourcePartition, TaskSignal,
-    TopicPartition, verify::TargetCheck,
+    Action, Config, ConnectorError, DiagnosticKind, NodeSettings, Remedy, Result, SourceOffset, SourcePartition,
+    TaskSignal, TopicPartition, verify::TargetCheck,
 };
-use levada_connector_mirror::{cutover::Retirement, reconciler::TableRecord};
+use levada_connector_mirror::{cutover::Retirement, reconciler::TableRecord, resync_remedy};
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
 use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
 use levada_telemetry::secrets;
@@ -314,6 +314,11 @@ impl Host for Worker<'_> {
         let notes = self.services.view.current_health(&self.sink.name).findings.into_iter();
         let omitted = notes.filter(|note| note.kind == levada_connector_mirror::format::indexes::OMITTED);
         omitted.filter_map(|note| Some((note.table?, note.message))).collect()
+    }
+
+    fn resync_remedy(&self, instruction: &str, source: &str, table: &str) -> Remedy {
+        let remedy = resync_remedy(instruction, Some(source), table, None);
+        self.services.view.confirming_truncation(&remedy).unwrap_or(remedy)
     }
 
     fn subscribes(&self, topic: &str) -> bool {

@@ -2,7 +2,7 @@
 //! (invariant 15).
 
 use crate::{health::Health, herder::view::View};
-use levada_connector_api::Remedy;
+use levada_connector_api::{ConnectorKind, Remedy};
 use levada_connector_mirror::{ResyncCommand, reconciler::ChangedTable};
 
 impl View {
@@ -13,22 +13,33 @@ impl View {
 
     /// Replaces each `levada resync` that would be rejected with the command that confirms the truncation.
     pub(in crate::herder) fn confirm_truncations(&self, connector: &str, health: &mut Health) {
-        for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
-            let mut is_repairable = false;
-            for remedy in &mut report.remedies {
-                let Some(command) = ResyncCommand::of(remedy) else { continue };
-                let Some(sink) = self.emptied_sink(&command) else { continue };
+        let is_sink = self.profile(connector).is_some_and(|own| own.kind == ConnectorKind::Sink);
 
-                is_repairable = report.kind == ChangedTable::TABLE_CHANGED && command.source != connector;
-                *remedy = command.emptying(&sink);
+        for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
+            let mut empties_copy = false;
+            for remedy in &mut report.remedies {
+                if let Some(confirming) = self.confirming_truncation(remedy) {
+                    *remedy = confirming;
+                    empties_copy = true;
+                }
             }
 
-            if is_repairable && let Some(table) = &report.table {
+            if empties_copy
+                && is_sink
+                && report.kind == ChangedTable::TABLE_CHANGED
+                && let Some(table) = &report.table
+            {
                 let instruction = "To correct only this sink and empty no copy, if the table has a key, run";
                 let options = ["--table", table, "--repair"];
                 report.remedies.push(Remedy::levada(instruction, "verify", &[connector], &options));
             }
         }
+    }
+
+    /// The replacement for a remedy, if it is a `levada resync` that would empty a copy.
+    pub(in crate::herder) fn confirming_truncation(&self, remedy: &Remedy) -> Option<Remedy> {
+        let command = ResyncCommand::of(remedy)?;
+        Some(command.emptying(&self.emptied_sink(&command)?))
     }
 
     /// A sink whose copy the command would empty.
