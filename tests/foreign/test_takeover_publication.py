@@ -11,7 +11,7 @@ import levada
 import postgres
 from change_files import eventually
 from test_changes import MANUAL_FILES, pg  # noqa: F401
-from test_changes_edges import Pipeline
+from test_changes_edges import Pipeline, cli
 from test_data_health import expect_health, problems, run_remedy
 
 pytestmark = pytest.mark.long
@@ -57,6 +57,8 @@ def test_the_changes_that_postgresql_18_skips_are_reported(daemons: Any, pg18: p
     eventually(lambda: len(problems(pipe.worker, "shop", "gap")), 1, pipe.worker)
     expect_health(pipe.worker, "shop", "DEGRADED")
 
+    # The source stores its tables with its first commit.
+    eventually(lambda: cli(pipe.daemon, "resync", "shop", "--all", "--dry-run").returncode, 0, pipe.worker)
     run_remedy(pipe.daemon, problems(pipe.worker, "shop", "gap")[0], 0)
     pipe.expect("t", "id", [(1,), (2,)])
 
