@@ -80,7 +80,9 @@ def of_postgres(server):
 
 
 def of_mariadb(server):
-    printed = ", ".join(f"HEX(CONCAT({name}{' + 0' if column[0].startswith('bit') else ''}))" for name, column in zip(NAMES, COLUMNS, strict=True))
+    # MariaDB prints only six digits of a FLOAT, so the sum makes it a DOUBLE.
+    printed = ", ".join(f"HEX(CONCAT({name}{' + 0' if column[0].startswith(('bit', 'real')) else ''}))"
+                        for name, column in zip(NAMES, COLUMNS, strict=True))
     rows = [line.split("\t") for line in server.sql(f"SELECT id, {printed} FROM copy.items").splitlines()]
     return parsed([key, *(None if text == "NULL" else bytes.fromhex(text) for text in row)] for key, *row in rows)
 
