@@ -6,7 +6,8 @@
 use super::{page_content::Content, position::Position, reports::UNREAD_PAGES};
 use levada_connector_api::Diagnostic;
 
-/// After a check without a result, at most this many occasions for another one are skipped.
+/// After a check without a result, this many occasions for another one are skipped. The number then doubles.
+const MIN_PAUSE: u32 = 5;
 const MAX_PAUSE: u32 = 100;
 /// After this many failed probes, the server is taken to reject them.
 const MAX_FAILURES: u32 = 3;
@@ -53,7 +54,7 @@ impl PageZero {
         }
 
         self.skipped_occasions = 0;
-        self.pause = (self.pause * 2 + 1).min(MAX_PAUSE);
+        self.pause = (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
         self.check = Some((pages, Step::First { last: last.clone() }));
     }
 

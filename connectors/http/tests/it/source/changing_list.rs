@@ -95,6 +95,8 @@ fn converges(seed: u64, mode: &'static str, order: Order, progress: &[(&str, &st
     let paging = [
         ("pagination.mode", mode),
         ("pagination.pointer", if mode == "next-url" { "/url" } else { "/place" }),
+        // The server would count the probes for page 0 as passes.
+        ("pagination.start", if mode == "page" { "1" } else { "" }),
         ("record.pointer", "/items"),
         ("request.interval.ms", "0"),
         ("sync.lookback.ms", "0"),

@@ -143,7 +143,7 @@ fn a_page_that_fills_up_before_the_probe_is_not_reported() {
     let keys = [("pagination.mode", "page"), ("pagination.size", "2")];
     let mut task = run(OWN, &server.url, &keys, &Offsets::default()).unwrap();
 
-    assert_eq!(poll_requests(&mut task, &server, 8), ["1", "2", "3"]);
+    assert_eq!(poll_requests(&mut task, &server, 11), ["1", "2", "3"]);
     assert_eq!(reports(&task), [""; 0]);
 }
 

@@ -267,7 +267,7 @@ fn an_unconfirmed_watermark_is_reported_across_restarts() {
         let keys = [&WATERMARK[..], &[("pagination.mode", "page")]].concat();
         let offsets = Offsets::default();
 
-        for requests in [12, 3] {
+        for requests in [15, 3] {
             let mut task = sync(&server, &keys, &offsets);
             poll_requests(&mut task, &server, requests);
             assert_eq!(reports(&task), expected.as_slice());
