@@ -423,5 +423,5 @@ fn no_file_of_a_change_log_follows_a_failed_one_in_any_directory() {
 
     fs::remove_file(lake.world.path(obstacle)).unwrap();
     lake.write_records(&records);
-    assert_eq!(lake.offsets(), Vec::from_iter(0..24));
+    assert_eq!(lake.offsets(), (0..24).collect::<Vec<_>>());
 }
