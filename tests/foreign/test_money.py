@@ -26,7 +26,7 @@ def test_a_cdc_source_is_degraded_until_its_amounts_are_right(
     def amounts(database: str) -> list[str]:
         return yen_server.sql("SELECT n::numeric FROM t ORDER BY id", database).split()
 
-    for database, locale in [("shop", YEN), ("yen", YEN), ("plain", "C")]:
+    for database, locale in [("shop", YEN), ("yen", YEN), ("own", YEN), ("plain", "C")]:
         create_prices(yen_server, database, locale)
     yen_server.sql("INSERT INTO t VALUES (1, 1980)", "shop")
 
@@ -36,6 +36,9 @@ def test_a_cdc_source_is_degraded_until_its_amounts_are_right(
     assert worker.create("lake", FILES | {"path": "lake"}).status == 201
     for name in ("yen", "plain"):
         assert worker.create(name, warehouse(yen_server, name) | {"table.name.format": "t"}).status == 201
+
+    with_locale = warehouse(yen_server, f"own?options=-c%20lc_monetary={YEN}")
+    assert worker.create("own", with_locale | {"table.name.format": "t"}).status == 201
 
     folder = daemon.directory / "lake/shop.public.t"
     eventually(lambda: current_rows(folder, "id"), [(1,)], worker)
@@ -51,11 +54,37 @@ def test_a_cdc_source_is_degraded_until_its_amounts_are_right(
     eventually(lambda: current_rows(folder, "n"), [(1980,), (-5,)], worker)
     eventually(lambda: amounts("yen"), ["1980", "-5"], worker)
     eventually(lambda: amounts("plain"), ["1980.00", "-5.00"], worker)
+    eventually(lambda: amounts("own"), ["1980", "-5"], worker)
+    eventually(lambda: problems(worker, "yen", "money_scale"), [], worker)
     verify(daemon, EQUAL)
 
     yen_server.sql("ALTER TABLE t ADD history money[]", "shop")
     eventually(lambda: "public.t.history" in str(problems(worker, "shop", "money_scale")), True, worker)
     expect_health(worker, "shop", "DEGRADED")
+
+
+def test_a_sink_is_degraded_while_it_writes_ordinary_numbers_as_yen(
+    daemons: Any, yen_server: postgres.Server,  # noqa: F811
+) -> None:
+    create_prices(yen_server, "yen", YEN)
+    yen_server.sql("CREATE DATABASE shop")
+    yen_server.sql("CREATE TABLE t (id int PRIMARY KEY, n numeric(10, 0)); INSERT INTO t VALUES (1, 1980)", "shop")
+
+    daemon = daemons()
+    worker = connect.Connect(daemon.rest_url)
+    assert worker.create("shop", source(yen_server) | {"database.dbname": "shop"}).status == 201
+    assert worker.create("yen", warehouse(yen_server, "yen") | {"table.name.format": "t"}).status == 201
+
+    eventually(lambda: "multiplied by 100" in str(problems(worker, "yen", "money_scale")), True, worker)
+    expect_health(worker, "yen", "DEGRADED")
+
+    yen_server.sql("ALTER TABLE t ALTER n TYPE numeric", "yen")
+    assert cli(daemon, "connectors", "stop", "yen", "--wait").returncode == 0
+    assert worker.call("DELETE", "/connectors/yen/offsets").status == 200
+    worker.put("/connectors/yen/resume")
+
+    eventually(lambda: yen_server.sql("SELECT n FROM t", "yen"), "1980", worker)
+    expect_health(worker, "yen", "HEALTHY")
 
 
 def test_a_query_source_is_degraded_until_its_amounts_are_right(

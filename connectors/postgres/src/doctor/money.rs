@@ -11,7 +11,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, Severity::Note};
 
-const KIND: DiagnosticKind = DiagnosticKind::new("money_scale", Impact::WrongData);
+pub(crate) const MONEY_SCALE: DiagnosticKind = DiagnosticKind::new("money_scale", Impact::WrongData);
 
 /// The columns of `money`, and of its domains and arrays. The last field says whether it is an array.
 const COLUMNS: &str = "SET LOCAL jit = off; WITH RECURSIVE types AS (\
@@ -31,7 +31,7 @@ pub(crate) fn misread_money(column: &str, scale: u8, fix: &str) -> Diagnostic {
         "the amounts of money columns such as {column} are sent {factor} times too {direction}, because the currency \
          of lc_monetary has {scale} decimal places; {fix}"
     );
-    Diagnostic::degraded(message).with_kind(KIND)
+    Diagnostic::degraded(message).with_kind(MONEY_SCALE)
 }
 
 /// Checks a CDC source that is not a mirror. It needs a second session, which a role's connection limit can prevent.

@@ -9,10 +9,10 @@ use super::{
     },
     failure::Failure,
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
+    money,
     schema::{self, Column, Table},
 };
-use crate::datatype::C_MONEY_SCALE;
-use levada_connector_api::{Schema, SchemaType, Struct};
+use levada_connector_api::{Diagnostic, Schema, SchemaType, Struct};
 use levada_connector_jdbc::sink::{
     columns::{Columns, Mismatch},
     encode::structs::{embeds_srid, srid},
@@ -173,9 +173,8 @@ impl Catalog for Postgres {
     ) -> Result<Encode, Mismatch> {
         let column = &table.columns[column];
         let mut encode = Encode::of(schema, &column.kind, self.settings.encoding()).map_err(Mismatch)?;
-        // The session's C locale reads an amount correctly only if the database has the same decimal places.
-        let is_misread = self.money_scale.get() != Some(&C_MONEY_SCALE);
-        if is_misread && schema.parameters.contains_key(MINOR_UNITS) && scalar(&column.kind).is(&["money"]) {
+        if money::is_misread(self) && schema.parameters.contains_key(MINOR_UNITS) && scalar(&column.kind).is(&["money"])
+        {
             encode = encode.in_minor_units();
         }
         if let Some(literal) = column.literal.as_ref().filter(|_| !self.settings.rounding) {
@@ -185,6 +184,21 @@ impl Catalog for Postgres {
             encode.omit_widen_hint();
         }
         Ok(encode)
+    }
+
+    fn altered_values(&self, table: &Table, fields: &[FieldSelection]) -> Option<Diagnostic> {
+        let scale = *self.money_scale.get()?;
+        if self.settings.mirror.is_some() || !money::is_misread(self) {
+            return None;
+        }
+
+        let names = table.names();
+        let column = fields
+            .iter()
+            .filter(|field| !field.schema.parameters.contains_key(MINOR_UNITS))
+            .filter_map(|field| table.columns.get(names.find(&field.name).ok()?))
+            .find(|column| scalar(&column.kind).is(&["money"]))?;
+        Some(money::report(&names.table.to_string(), &column.name, scale))
     }
 
     fn srid_remedy(table: &Table, column: &PlanColumn, geometry: &Struct) -> Option<&'static str> {

@@ -20,6 +20,7 @@ mod fields;
 mod first_load;
 mod late_key;
 mod mirror;
+mod money;
 mod nested_types;
 mod offsets;
 mod older_snapshots;

@@ -16,15 +16,18 @@ use super::{
     srid::SpatialColumn,
     time_counts::{self, TimeCounts},
 };
-use levada_connector_api::{Schema, SinkRecord, Struct, Value};
+use levada_connector_api::{Diagnostic, Schema, SinkRecord, Struct, Value};
 use levada_formats::typing::ColumnType;
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, atomic::AtomicBool},
 };
 
 /// The maximum number of cached tables and destinations (invariant 9).
 const MAX_TABLES: usize = 4096;
+
+/// The maximum number of tables whose altered values are reported.
+const MAX_REPORTED_TABLES: usize = 20;
 
 /// The schema parameter of an inferred field whose column [`Catalog::widen`] alters to the field's type, if it can.
 pub const WIDENS: &str = "__levada.widens";
@@ -132,6 +135,11 @@ pub trait Catalog: Database {
 
     /// What the user must change, if `column` would drop the SRID that this geometry has.
     fn srid_remedy(table: &Self::Table, column: &PlanColumn<Self::Encoder>, geometry: &Struct) -> Option<&'static str>;
+
+    /// The report of a table that accepts the values of `fields`, but stores other ones.
+    fn altered_values(&self, _table: &Self::Table, _fields: &[FieldSelection]) -> Option<Diagnostic> {
+        None
+    }
 
     /// Rejects a plan that the database would execute incorrectly.
     fn check_plan(&self, _plan: &Plan<Self>) -> DriverResult<(), Self> {
@@ -255,6 +263,8 @@ pub(super) struct Planner<D: Catalog> {
     pub route: Option<Arc<Route>>,
     pub time_counts: TimeCounts,
     pub shared_tables: SharedTables,
+    /// [`Catalog::altered_values`] of each table's latest plan.
+    pub altered_values: BTreeMap<String, Diagnostic>,
 }
 
 impl<D: Catalog> Planner<D> {
@@ -265,6 +275,7 @@ impl<D: Catalog> Planner<D> {
             route: None,
             time_counts: TimeCounts::default(),
             shared_tables: SharedTables::default(),
+            altered_values: BTreeMap::new(),
         }
     }
 
@@ -381,7 +392,19 @@ impl<D: Catalog> Planner<D> {
         if database.widen(connection, &table, &fields).await? {
             table = self.reload(database, connection, name).await?.ok_or_else(vanished)?;
         }
+
         self.time_counts.note(settings, &*table, &fields);
+
+        // A deletion without a row says nothing about the other columns.
+        if fields.iter().any(|field| !field.key) {
+            self.altered_values.remove(&name.to_string());
+        }
+        if self.altered_values.len() < MAX_REPORTED_TABLES
+            && let Some(report) = database.altered_values(&table, &fields)
+        {
+            self.altered_values.insert(name.to_string(), report);
+        }
+
         let plan = Plan::new(database, Some(connection), table, fields, record)?;
         if settings.naming.by_record() && plan.mode != InsertMode::Insert && !plan.is_keyless {
             self.shared_tables.note(name, &record.topic, settings.keys.table);

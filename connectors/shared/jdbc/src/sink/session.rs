@@ -310,6 +310,7 @@ impl<D: Mirroring> Session<D> {
         self.problems.set("srid", self.writer.lost_srids.problems());
         self.problems.set("typing", self.writer.typings.iter().flat_map(|typings| typings.findings()).collect());
         self.problems.set("time counts", self.writer.plans.time_counts.problems());
+        self.problems.set("altered values", self.writer.plans.altered_values.values().cloned().collect());
         self.problems.set("shared tables", self.writer.plans.shared_tables.problems());
     }
 

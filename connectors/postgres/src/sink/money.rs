@@ -1,0 +1,24 @@
+//! Finds out whether the sink writes `money` with other decimal places than the target's currency has.
+
+use super::database::Postgres;
+use crate::{datatype::C_MONEY_SCALE, doctor::MONEY_SCALE};
+use levada_connector_api::Diagnostic;
+
+/// Whether the sessions' locale may have other decimal places than the currency. A locale in the URL applies to both.
+pub(super) fn is_misread(database: &Postgres) -> bool {
+    let has_own_locale = database.settings.url.get("options").is_some_and(|options| options.contains("lc_monetary"));
+    !has_own_locale && database.money_scale.get() != Some(&C_MONEY_SCALE)
+}
+
+/// The report of a column that receives ordinary numbers, although its currency has this `scale`.
+pub(super) fn report(table: &str, column: &str, scale: u8) -> Diagnostic {
+    let factor = 10_u64.saturating_pow(scale.abs_diff(C_MONEY_SCALE).into());
+    let operation = if scale < C_MONEY_SCALE { "multiplied" } else { "divided" };
+
+    let message = format!(
+        "the amounts for the money column {column} of table {table} are {operation} by {factor}, because the currency \
+         of lc_monetary has {scale} decimal places; change the column to numeric, and write its rows again. If the \
+         source reads that currency with two places, the two errors cancel out, and you can dismiss this"
+    );
+    Diagnostic::degraded(message).with_kind(MONEY_SCALE).with_table(table).observed(column)
+}
