@@ -55,7 +55,7 @@ def test_a_cdc_source_is_degraded_until_its_amounts_are_right(
     eventually(lambda: amounts("yen"), ["1980", "-5"], worker)
     eventually(lambda: amounts("plain"), ["1980.00", "-5.00"], worker)
     eventually(lambda: amounts("own"), ["1980", "-5"], worker)
-    eventually(lambda: problems(worker, "yen", "money_scale"), [], worker)
+    assert problems(worker, "plain", "money_scale") == []
     verify(daemon, EQUAL)
 
     yen_server.sql("ALTER TABLE t ADD history money[]", "shop")
@@ -84,6 +84,10 @@ def test_a_sink_is_degraded_while_it_writes_ordinary_numbers_as_yen(
     worker.put("/connectors/yen/resume")
 
     eventually(lambda: yen_server.sql("SELECT n FROM t", "yen"), "1980", worker)
+    eventually(lambda: len(problems(worker, "yen", "money_scale")), 1, worker)
+
+    [report] = problems(worker, "yen", "money_scale")
+    assert cli(daemon, "connectors", "dismiss", "yen", report["id"]).returncode == 0
     expect_health(worker, "yen", "HEALTHY")
 
 

@@ -17,8 +17,8 @@ pub(super) fn report(table: &str, column: &str, scale: u8) -> Diagnostic {
 
     let message = format!(
         "the amounts for the money column {column} of table {table} are {operation} by {factor}, because the currency \
-         of lc_monetary has {scale} decimal places; change the column to numeric, and write its rows again. If the \
-         source reads that currency with two places, the two errors cancel out, and you can dismiss this"
+         of lc_monetary has {scale} decimal places; change the column to numeric, write its rows again, and dismiss \
+         this report. If the source reads that currency with two places, the errors cancel out, so only dismiss it"
     );
     Diagnostic::degraded(message).with_kind(MONEY_SCALE).with_table(table).observed(column)
 }

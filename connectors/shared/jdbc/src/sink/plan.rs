@@ -263,7 +263,7 @@ pub(super) struct Planner<D: Catalog> {
     pub route: Option<Arc<Route>>,
     pub time_counts: TimeCounts,
     pub shared_tables: SharedTables,
-    /// [`Catalog::altered_values`] of each table's latest plan.
+    /// The reports of [`Catalog::altered_values`], by table.
     pub altered_values: BTreeMap<String, Diagnostic>,
 }
 
@@ -394,11 +394,6 @@ impl<D: Catalog> Planner<D> {
         }
 
         self.time_counts.note(settings, &*table, &fields);
-
-        // A deletion without a row says nothing about the other columns.
-        if fields.iter().any(|field| !field.key) {
-            self.altered_values.remove(&name.to_string());
-        }
         if self.altered_values.len() < MAX_REPORTED_TABLES
             && let Some(report) = database.altered_values(&table, &fields)
         {
