@@ -19,7 +19,7 @@ JSON = {"key.converter": connect.JSON, "value.converter": connect.JSON}
 
 @pytest.fixture(scope="module")
 def server():
-    with postgres.temporary_server(fsync="off") as server:
+    with postgres.temporary_server(fsync="off", max_replication_slots=30) as server:
         yield server
 
 
