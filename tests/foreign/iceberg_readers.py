@@ -63,10 +63,15 @@ class Warehouse:
         catalog._namespace_separator = "\x1f"
         return catalog
 
+    @functools.cached_property
+    def glue_catalog(self):
+        """Cached, because each new client parses boto3's service descriptions."""
+        return GlueCatalog("test", **self.glue_properties(), **self.storage_properties())
+
     def load(self, table):
         """The table as PyIceberg has it."""
         if self.glue:
-            return GlueCatalog("test", **self.glue_properties(), **self.storage_properties()).load_table(table)
+            return self.glue_catalog.load_table(table)
         if self.uri:
             return self.catalog().load_table(table)
         return StaticTable.from_metadata(self.directory(table), self.storage_properties())
