@@ -147,6 +147,18 @@ def test_debezium_is_stalled_while_mariadb_is_down(node_with, source, target):
     levada.wait_for(lambda: rest.get("/v1/connectors/shop/health").body["health"] == "HEALTHY", SETTLE, lambda: statuses(node))
 
 
+def test_debezium_is_stalled_if_its_first_connection_ends_at_once(node_with, source, target):
+    node = node_with("debezium-mariadb")
+    replicate(node, source, target)
+
+    def has_sent_events():
+        return "has sent all binlog" in source.sql("SHOW PROCESSLIST")
+
+    levada.wait_for(has_sent_events, SETTLE, lambda: statuses(node))
+    source.kill9()
+    connect.Connect(node.rest_url).wait_for_stall("shop", "not connected to its database")
+
+
 def test_debezium_for_mariadb_into_the_postgresql_sink_survives_kill_9_of_the_jvm_and_the_node(node_with, source, target):
     node = node_with("debezium-mariadb")
     replicate(node, source, target)

@@ -74,11 +74,17 @@ public final class DebeziumMonitor {
         List<Object> connected = attributes("streaming", "Connected");
         List<Object> snapshots = attributes("snapshot", "SnapshotRunning");
         boolean isConnected = !connected.isEmpty() && !connected.contains(false);
-        wasConnected |= isConnected;
+        wasConnected = wasConnected || isConnected || hasStreamed();
         boolean hasMetrics = !connected.isEmpty() || !snapshots.isEmpty();
         hadMetrics |= hasMetrics;
         // Debezium is not connected before it streams, which it may never do. It unregisters its metrics while it waits to restart.
         return isConnected || snapshots.contains(true) || !wasConnected && hasMetrics == hadMetrics;
+    }
+
+    /** A connection can begin and end between two checks, and then only its events show that it existed. */
+    private boolean hasStreamed() throws JMException {
+        return attributes("streaming", "TotalNumberOfEventsSeen").stream()
+                .anyMatch(count -> count instanceof Long events && events > 0);
     }
 
     private List<Object> attributes(String context, String attribute) throws JMException {
