@@ -273,7 +273,8 @@ def test_exactly_once_windows_and_patterns_equal_a_batch_after_kills_and_in_a_re
     print(f"seed {seed}")
     source, bootstrap = random.Random(seed), daemons().bootstrap
     for topic, partitions in (("order-events", 4), ("unpaid-orders", 1), ("revenue", 1), ("late-order-events", 1)):
-        admin.create_topic(bootstrap, topic, partitions)
+        # The events are dated 2023, so retention would delete them during a long run.
+        admin.create_topic(bootstrap, topic, partitions, retention_ms="-1")
 
     def start(application):
         return [Application("unpaid_orders", bootstrap, scratch / application, name, EXACTLY_ONCE, f"application.id={application}",
