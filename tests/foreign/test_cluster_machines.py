@@ -49,7 +49,7 @@ def test_nodes_on_other_machines_join_are_cut_off_and_leave(network, cluster, tm
 
     # The first node gives its host name as its address, which means nothing to the other machines.
     first = cluster.nodes[1] = node(1).start()
-    secret = cluster.command("secret", node=first).strip()
+    secret = levada.wait_for(lambda: cluster.command("secret", node=first), 60, first.log_tail).strip()
     join = ("--join", first.bootstrap, "--join-secret", secret)
     assert "set its broker.advertised.listeners" in node(2, *join).refusal()
     first.stop()
