@@ -47,8 +47,16 @@ class Application:
         self.process.kill()
         self.process.wait(10)
 
+    def handles_sigterm(self):
+        """Whether its start has finished, which can take long with a large state."""
+        assert self.process.poll() is None, f"the application ended by itself\n{self.log()}"
+        status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
+        caught = int(status.split("SigCgt:")[1].split()[0], 16)
+        return caught & (1 << (signal.SIGTERM - 1))
+
     def stop(self):
         """An orderly stop, which commits first."""
+        levada.wait_for(self.handles_sigterm, 120, self.log)
         self.process.terminate()
         assert self.process.wait(60) == 0, self.log()
 
