@@ -22,7 +22,7 @@ mod standby_source;
 pub(crate) use awaited_slots::awaited_slots;
 pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use masks::ineffective_masks;
-pub(crate) use money::{MONEY_SCALE, misread_money, wrong_money_scale};
+pub(crate) use money::{MONEY_SCALE, misread_money, money_factor, wrong_money_scale};
 pub(crate) use permissions::try_permissions;
 pub(crate) use provider_schemas::{PROVIDER_SCHEMA, is_unrequested};
 pub(crate) use rules::{dropping_slot, evaluate, partition_caveat, shared_topic, slot_object, too_many};

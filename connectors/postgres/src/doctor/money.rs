@@ -22,9 +22,14 @@ const COLUMNS: &str = "SET LOCAL jit = off; WITH RECURSIVE types AS (\
     JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
     WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' ORDER BY 1, 2, a.attnum";
 
+/// The factor between an amount in the C locale and in a currency with this `scale`.
+pub(crate) fn money_factor(scale: u8) -> u64 {
+    10_u64.saturating_pow(scale.abs_diff(C_MONEY_SCALE).into())
+}
+
 /// The report of a source that reads `column` in the C locale, although its currency has this `scale`.
 pub(crate) fn misread_money(column: &str, scale: u8, fix: &str) -> Diagnostic {
-    let factor = 10_u64.saturating_pow(scale.abs_diff(C_MONEY_SCALE).into());
+    let factor = money_factor(scale);
     let direction = if scale < C_MONEY_SCALE { "small" } else { "large" };
 
     let message = format!(

@@ -53,4 +53,9 @@ impl Settings {
                 .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.user"))?;
         Ok(Self { shared, connection, login })
     }
+
+    /// Whether the URL's `options` name this server setting.
+    pub(super) fn url_sets(&self, name: &str) -> bool {
+        self.url.get("options").is_some_and(|options| options.contains(name))
+    }
 }

@@ -1,18 +1,21 @@
 //! Finds out whether the sink writes `money` with other decimal places than the target's currency has.
 
 use super::database::Postgres;
-use crate::{datatype::C_MONEY_SCALE, doctor::MONEY_SCALE};
+use crate::{
+    datatype::C_MONEY_SCALE,
+    doctor::{MONEY_SCALE, money_factor},
+};
 use levada_connector_api::Diagnostic;
 
 /// Whether the sessions' locale may have other decimal places than the currency. A locale in the URL applies to both.
 pub(super) fn is_misread(database: &Postgres) -> bool {
-    let has_own_locale = database.settings.url.get("options").is_some_and(|options| options.contains("lc_monetary"));
+    let has_own_locale = database.settings.url_sets("lc_monetary");
     !has_own_locale && database.money_scale.get() != Some(&C_MONEY_SCALE)
 }
 
 /// The report of a column that receives ordinary numbers, although its currency has this `scale`.
 pub(super) fn report(table: &str, column: &str, scale: u8) -> Diagnostic {
-    let factor = 10_u64.saturating_pow(scale.abs_diff(C_MONEY_SCALE).into());
+    let factor = money_factor(scale);
     let operation = if scale < C_MONEY_SCALE { "multiplied" } else { "divided" };
 
     let message = format!(

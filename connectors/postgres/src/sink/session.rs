@@ -130,7 +130,7 @@ impl Session {
     /// Makes the server check during a statement that the client is still connected, if it supports that.
     async fn enable_connection_check(&self, settings: &Settings) {
         let name = "client_connection_check_interval";
-        if !self.keeps_state() || settings.url.get("options").is_some_and(|options| options.contains(name)) {
+        if !self.keeps_state() || settings.url_sets(name) {
             return;
         }
         // Servers before version 14 lack this setting, and some operating systems do not support it.
