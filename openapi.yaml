@@ -2745,6 +2745,7 @@ components:
               key: {type: [string, "null"]}
               task: {type: [integer, "null"]}
               occurrence: {type: [string, "null"], description: Distinguishes problems with the same kind and subject}
+              series: {type: string, description: What it is about if the table and the topic do not say. One report is stored for each kind and series}
               is_observed: {type: boolean, description: Present if a connector has seen wrong or missing data that a user may accept}
               message: {type: string}
               remedies: {$ref: "#/components/schemas/Remedies"}
@@ -2798,6 +2799,33 @@ components:
             properties:
               sql: {type: string}
               command: {type: array, items: {type: string}, description: The program and its arguments}
+          fix:
+            type: object
+            description: What the command does, for programs. Has one of its members. Other remedies lack it, and later releases may add members
+            properties:
+              resync:
+                type: object
+                required: [source, tables, max_deletes]
+                properties:
+                  source: {type: [string, "null"], description: Null if the worker does not know the source connector}
+                  tables:
+                    oneOf:
+                      - enum: [reported, all]
+                      - {type: object, required: [one], properties: {one: {type: string, description: A table or its topic}}}
+                  max_deletes: {type: [integer, "null"], description: The most rows that a copy may lose}
+              repair:
+                type: object
+                required: [sink, table]
+                properties:
+                  sink: {type: string}
+                  table: {type: [string, "null"]}
+              configure:
+                type: object
+                required: [connector, set, remove]
+                properties:
+                  connector: {type: string}
+                  set: {type: array, items: {type: array, items: {type: string}}, description: Pairs of a key and its value}
+                  remove: {type: array, items: {type: string}}
     CauseKinds:
       type: array
       description: The kind of each element of causes, in the same order. Later releases may add kinds

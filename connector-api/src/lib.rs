@@ -53,7 +53,9 @@ pub use connector::{
     ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, PLUGIN_MANIFEST,
 };
 pub use declaration::{Declaration, RowHandling, Setting};
-pub use diagnostic::{Action, Diagnostic, DiagnosticKind, Impact, Remedy};
+pub use diagnostic::{
+    Action, Diagnostic, DiagnosticKind, Ends, Fix, Impact, KindSpec, KindTable, Remedy, ResyncTables,
+};
 pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 /// Derives [`config::ConfigEnum`] for an enum of unit variants.
 pub use levada_connector_derive::ConfigEnum;

@@ -1,9 +1,9 @@
 //! Sinks, which write topics to external systems.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, OffsetChange, OutputRecord,
-    OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord, inventory::Inventory,
-    verify::Written,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind, OffsetChange,
+    OutputRecord, OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
+    inventory::Inventory, verify::Written,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -212,6 +212,12 @@ pub trait SinkTaskContext: Send + Sync {
     /// Like [`Self::set_problems`], with kinds, subjects and remedies. Both calls replace the same list.
     fn set_diagnostics(&self, diagnostics: Vec<Diagnostic>) {
         self.set_problems(diagnostics.into_iter().map(Problem::from).collect());
+    }
+
+    /// Ends the stored report with this kind and [series](Diagnostic::series), also one from before the task's start.
+    /// Returns whether there was one. The call does not cross the plugin interface, so a plugin gets `false`.
+    fn withdraw_diagnostic(&self, _kind: &DiagnosticKind, _series: &str) -> bool {
+        false
     }
 
     /// Writes records to a topic of the worker's cluster, and waits until they are acknowledged. After a retriable error some

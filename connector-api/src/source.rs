@@ -1,9 +1,9 @@
 //! Sources, which read external systems into topics.
 
 use crate::{
-    BackupStatus, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, ExactlyOnceSupport,
-    OffsetChange, PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
-    packed::PackedBatch,
+    BackupStatus, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset,
+    SourcePartition, SourceRecord, packed::PackedBatch,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -191,6 +191,12 @@ pub trait SourceTaskContext: Send + Sync {
     /// Like [`Self::set_problems`], with kinds, subjects and remedies. Both calls replace the same list.
     fn set_diagnostics(&self, diagnostics: Vec<Diagnostic>) {
         self.set_problems(diagnostics.into_iter().map(Problem::from).collect());
+    }
+
+    /// Ends the stored report with this kind and [series](Diagnostic::series), also one from before the task's start.
+    /// Returns whether there was one. The call does not cross the plugin interface, so a plugin gets `false`.
+    fn withdraw_diagnostic(&self, _kind: &DiagnosticKind, _series: &str) -> bool {
+        false
     }
 
     /// Enables signals, which the task then reads with [`SourceTaskContext::take_signals`]. They come from the worker's

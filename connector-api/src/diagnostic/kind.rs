@@ -41,6 +41,8 @@ impl DiagnosticKind {
     pub const AUTHENTICATION: Self = Self::new("authentication", Impact::None);
     /// Changes are known to be missing. Users can dismiss this even though it affects the health.
     pub const GAP: Self = Self::new("gap", Impact::MissingData);
+    /// A change log may lack rows of the table in the report's topic. The worker has that table read again.
+    pub const INCOMPLETE_FILES: Self = Self::new("incomplete_files", Impact::MissingData);
     /// One table has stopped, while the others continue.
     pub const TABLE_STOPPED: Self = Self::new("table_stopped", Impact::MissingData);
     /// A table waits for the user's decision.
@@ -64,6 +66,11 @@ impl DiagnosticKind {
     /// A kind with a name in snake case. Clients may depend on the name, so it must not change.
     pub const fn new(name: &'static str, impact: Impact) -> Self {
         Self { name: Cow::Borrowed(name), impact }
+    }
+
+    /// The same kind, for a report that puts nothing at risk although others of its kind do.
+    pub fn without_impact(self) -> Self {
+        Self { impact: Impact::None, ..self }
     }
 
     /// The name in JSON.

@@ -35,6 +35,9 @@ pub struct Diagnostic {
     pub task: Option<usize>,
     /// Distinguishes it from other problems with the same kind and subject, which a user may have dismissed.
     pub occurrence: Option<String>,
+    /// Names what it is about, if the table and the topic do not. The worker stores one report for each kind and series.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<String>,
     /// Whether its reporter has [seen wrong or missing data](Self::observed).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_observed: bool,
@@ -56,6 +59,7 @@ impl Diagnostic {
             key: None,
             task: None,
             occurrence: None,
+            series: None,
             is_observed: false,
             message: message.into(),
             remedies: Vec::new(),
@@ -112,6 +116,11 @@ impl Diagnostic {
         Self { occurrence: Some(occurrence.into()), ..self }
     }
 
+    /// Sets the [series](Self::series), which is not part of the [id](Self::id).
+    pub fn with_series(self, series: impl Into<String>) -> Self {
+        Self { series: Some(series.into()), ..self }
+    }
+
     /// States that data is wrong or missing, and not merely at risk. The connector is then not healthy (invariant 11).
     ///
     /// A user may accept the damage by dismissing the report. So `occurrence` must stay the same while the same damage
@@ -150,8 +159,9 @@ impl Diagnostic {
 
     /// Every string that could hold a secret, so that a runtime can mask it.
     pub fn strings_mut(&mut self) -> impl Iterator<Item = &mut String> {
-        let subject = [&mut self.table, &mut self.topic, &mut self.key, &mut self.occurrence].into_iter().flatten();
-        subject.chain([&mut self.message]).chain(self.remedies.iter_mut().flat_map(Remedy::strings_mut))
+        let subject = [&mut self.table, &mut self.topic, &mut self.key, &mut self.occurrence, &mut self.series];
+        let remedies = self.remedies.iter_mut().flat_map(Remedy::strings_mut);
+        subject.into_iter().flatten().chain([&mut self.message]).chain(remedies)
     }
 
     /// Truncates a list to its limits, keeping the most severe entries. An oversized remedy is dropped, because a part of it

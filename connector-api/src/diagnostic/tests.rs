@@ -3,11 +3,15 @@
 use super::*;
 use crate::{Problem, Severity, abi::json};
 
+fn resync(source: Option<&str>, tables: ResyncTables, max_deletes: Option<u64>) -> Fix {
+    Fix::Resync { source: source.map(str::to_owned), tables, max_deletes }
+}
+
 fn held(table: &str) -> Diagnostic {
     Diagnostic::degraded(format!("table {table} is held"))
         .with_kind(DiagnosticKind::TABLE_HELD)
         .with_table(table)
-        .with_remedy(Remedy::levada("Run", "resync", &["shop", table], &["--max-deletes", "5"]))
+        .with_remedy(Remedy::fix("Run", resync(Some("shop"), ResyncTables::One(table.to_owned()), Some(5))))
 }
 
 #[test]
@@ -57,4 +61,81 @@ fn limits_keep_the_severe_problems_and_never_cut_a_remedy() {
     all.push(Diagnostic::stalled("s").with_remedy(sql(3000)).with_remedy(sql(1 << 20)));
     let kept = Diagnostic::bounded(all);
     assert_eq!((kept.len(), kept[0].severity, &kept[0].remedies[..]), (100, Severity::Stalled, &[sql(3000)][..]));
+}
+
+/// The fix of a remedy that arrives as JSON with these words and this member `fix`.
+fn decoded(command: &str, fix: Option<serde_json::Value>) -> Option<Fix> {
+    let words: Vec<_> = command.split(' ').collect();
+    let mut encoded = serde_json::json!({"instruction": "Run", "action": {"command": words}});
+    if let Some(fix) = fix {
+        encoded["fix"] = fix;
+    }
+
+    let remedy: Remedy = serde_json::from_value(encoded).unwrap();
+    assert_eq!(remedy.action.to_string(), command);
+    remedy.fix
+}
+
+#[test]
+fn a_remedy_of_an_earlier_release_gets_its_fix() {
+    let one = |table: &str| ResyncTables::One(table.to_owned());
+    let configure =
+        Fix::Configure { connector: "c".into(), set: vec![("k".into(), "a=b".into())], remove: vec!["old".into()] };
+
+    for (command, expected) in [
+        ("levada resync s", Fix::resync("s", ResyncTables::Reported)),
+        ("levada resync s --all", Fix::resync("s", ResyncTables::All)),
+        ("levada resync SOURCE SOURCE", resync(None, one("SOURCE"), None)),
+        ("levada resync --max-deletes 5 -- s --all", resync(Some("s"), one("--all"), Some(5))),
+        ("levada verify s --repair", Fix::repair("s", None)),
+        ("levada verify s --table -t --repair", Fix::repair("s", Some("-t"))),
+        ("levada connectors config c --remove old --set k=a=b", configure),
+    ] {
+        assert_eq!(decoded(command, None), Some(expected), "{command}");
+    }
+}
+
+#[test]
+fn a_command_that_does_something_else_has_no_fix() {
+    for command in [
+        "levada",
+        "levada resync s t --dismiss",
+        "levada resync s t u",
+        "levada resync s t --all",
+        "levada resync s --max-deletes",
+        "levada resync s --max-deletes many",
+        "levada verify s",
+        "levada why resync",
+        "levada connectors config c",
+        "levada connectors config c --set k",
+    ] {
+        assert_eq!(decoded(command, None), None, "{command}");
+    }
+}
+
+#[test]
+fn a_stated_fix_counts_only_if_it_is_known_and_matches_the_command() {
+    let named = Fix::resync("SOURCE", ResyncTables::Reported);
+    let stated = serde_json::to_value(&named).ok();
+    assert_eq!(decoded("levada resync SOURCE", stated.clone()), Some(named));
+    assert_eq!(decoded("levada resync SOURCE --later", stated), None);
+    assert_eq!(decoded("levada rewind s", Some(serde_json::json!({"rewind": {"sink": "s"}}))), None);
+}
+
+#[test]
+fn masking_reaches_every_string_of_a_fix() {
+    let secret = || "hunter2".to_owned();
+    for fix in [
+        Fix::resync(&secret(), ResyncTables::One(secret())),
+        Fix::resync(&secret(), ResyncTables::All),
+        Fix::repair(&secret(), Some(&secret())),
+        Fix::Configure { connector: secret(), set: vec![(secret(), secret())], remove: vec![secret()] },
+    ] {
+        let mut report = Diagnostic::note("n").with_remedy(Remedy::fix("Run", fix));
+        report.strings_mut().for_each(|text| *text = text.replace(&secret(), "hidden"));
+
+        let encoded = serde_json::to_string(&report).unwrap();
+        assert!(!encoded.contains(&secret()), "{encoded}");
+        assert_eq!(serde_json::from_str::<Diagnostic>(&encoded).unwrap(), report);
+    }
 }

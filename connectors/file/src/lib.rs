@@ -6,6 +6,7 @@
 
 mod directory;
 mod hash;
+pub mod kinds;
 mod sink;
 mod source;
 mod spool;

@@ -5,6 +5,7 @@
 
 mod classify;
 mod client;
+pub mod kinds;
 mod pointer;
 mod sink;
 mod source;

@@ -1,8 +1,7 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
-use levada_connector_api::{
-    Committed, Diagnostic, DiagnosticKind, Impact, SinkRecord, TopicPartition, Value, cluster::TRIMMED,
-};
+use crate::kinds::UNTRACKED_TABLES;
+use levada_connector_api::{Committed, Diagnostic, SinkRecord, TopicPartition, Value, cluster::TRIMMED};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -59,7 +58,7 @@ impl Owned {
                 "topic {topic} feeds more than {MAX_TABLE_OFFSETS} tables, so the connector may not notice if one is restored \
                  from a backup; rewind its offsets after such a restore"
             );
-            Diagnostic::note(text).with_kind(DiagnosticKind::new("untracked_tables", Impact::MissingData))
+            Diagnostic::note(text).with_kind(UNTRACKED_TABLES)
         })
     }
 

@@ -18,6 +18,7 @@ mod error;
 mod event;
 mod index;
 mod inventory;
+pub mod kinds;
 mod lane;
 mod mirror;
 mod offsets;

@@ -1,81 +1,28 @@
-//! The command that resynchronizes a table.
+//! The remedies that resynchronize a table.
 
-use levada_connector_api::{Action, Remedy};
+use levada_connector_api::{Fix, Remedy, ResyncTables};
 
-/// Stands for the source connector in a sink's remedies, because a sink does not know it.
-const UNKNOWN_SOURCE: &str = "SOURCE";
-const MAX_DELETES: &str = "--max-deletes";
-
-/// `levada resync` for the table with this qualified name in the source.
+/// `levada resync` for the table with this qualified name in the source. A sink does not know the source connector.
 pub fn resync_remedy(instruction: &str, source: Option<&str>, table: &str, max_deletes: Option<u64>) -> Remedy {
-    let rows = max_deletes.map(|rows| rows.to_string());
-    let options: Vec<_> = rows.iter().flat_map(|rows| [MAX_DELETES, rows]).collect();
-    Remedy::levada(instruction, "resync", &[source.unwrap_or(UNKNOWN_SOURCE), table], &options)
+    let tables = ResyncTables::One(table.to_owned());
+    Remedy::fix(instruction, Fix::Resync { source: source.map(str::to_owned), tables, max_deletes })
 }
 
-/// The argument that the worker fills in, if this is a [`resync_remedy`] without a source.
-pub fn unknown_source(remedy: &mut Remedy) -> Option<&mut String> {
-    match &mut remedy.action {
-        Action::Command(words) => {
-            words.iter_mut().skip_while(|word| *word != "resync").find(|word| *word == UNKNOWN_SOURCE)
-        }
-        _ => None,
+/// Completes a resynchronization that lacks its source connector. Any other remedy stays as it is.
+pub fn name_source(remedy: &mut Remedy, source: impl FnOnce() -> Option<String>) {
+    if let Some(Fix::Resync { source: None, tables, max_deletes }) = &remedy.fix {
+        let fix = Fix::Resync { source: source(), tables: tables.clone(), max_deletes: *max_deletes };
+        *remedy = Remedy::fix(&remedy.instruction, fix);
     }
 }
 
-/// A remedy that has a source send rows again. Only the worker knows what that does to other sinks.
-#[derive(Debug)]
-pub struct ResyncCommand<'a> {
-    /// The source connector.
-    pub source: &'a str,
-    /// A table or its topic. Without one, the command may concern any table.
-    pub table: Option<&'a str>,
-    instruction: &'a str,
-    takes_all: bool,
-}
-
-impl<'a> ResyncCommand<'a> {
-    /// `None` for any other remedy, including a dismissal.
-    pub fn of(remedy: &'a Remedy) -> Option<Self> {
-        let Action::Command(words) = &remedy.action else { return None };
-        let mut words = words.iter().skip(1).map(String::as_str);
-        if words.next()? != "resync" {
-            return None;
-        }
-
-        let mut operands = Vec::new();
-        let mut takes_all = false;
-        while let Some(word) = words.next() {
-            match word {
-                "--" => operands.extend(&mut words),
-                "--all" => takes_all = true,
-                MAX_DELETES => {
-                    words.next();
-                }
-                _ if word.starts_with('-') => return None,
-                _ => operands.push(word),
-            }
-        }
-
-        let (source, table) = match operands[..] {
-            [source] => (source, None),
-            [source, table] => (source, Some(table)),
-            _ => return None,
-        };
-        Some(Self { source, table, instruction: &remedy.instruction, takes_all })
-    }
-
-    /// The same remedy without a limit on deletes, and with a warning of what that means for `sink` (invariant 15).
-    pub fn emptying(&self, sink: &str) -> Remedy {
-        let operands: Vec<_> = [self.source].into_iter().chain(self.table).collect();
-
-        let unlimited = u64::MAX.to_string();
-        let options: Vec<_> = self.takes_all.then_some("--all").into_iter().chain([MAX_DELETES, &unlimited]).collect();
-
-        let instruction =
-            format!("{} this command, which empties the copy in sink {sink} until the rows arrive:", self.instruction);
-        Remedy::levada(instruction, "resync", &operands, &options)
-    }
+/// A resynchronization without a limit on deletes, and with a warning of what that means for `sink` (invariant 15).
+pub fn emptying_remedy(instruction: &str, source: &str, tables: &ResyncTables, sink: &str) -> Remedy {
+    let fix = Fix::Resync { source: Some(source.to_owned()), tables: tables.clone(), max_deletes: Some(u64::MAX) };
+    Remedy::fix(
+        format!("{instruction} this command, which empties the copy in sink {sink} until the rows arrive:"),
+        fix,
+    )
 }
 
 #[cfg(test)]
@@ -83,20 +30,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_command_that_sends_rows_loses_its_limit() {
-        let confirmed = |subcommand, operands: &[&str], options: &[&str]| {
-            let remedy = Remedy::levada("Run", subcommand, operands, options);
-            let command = ResyncCommand::of(&remedy)?.emptying("copy").action.to_string();
-            Some(command.replace(&u64::MAX.to_string(), "MAX"))
+    fn only_a_missing_source_is_named() {
+        let named = |source, table| {
+            let mut remedy = resync_remedy("Run", source, table, Some(5));
+            name_source(&mut remedy, || Some("-shop".to_owned()));
+            remedy.action.to_string()
         };
 
-        assert_eq!(confirmed("resync", &["s", "t"], &[]).unwrap(), "levada resync s t --max-deletes MAX");
-        assert_eq!(confirmed("resync", &["s"], &["--all"]).unwrap(), "levada resync s --all --max-deletes MAX");
-        assert_eq!(
-            confirmed("resync", &["s", "--all"], &[MAX_DELETES, "5"]).unwrap(),
-            "levada resync --max-deletes MAX -- s --all"
-        );
-        assert_eq!(confirmed("resync", &["s", "t"], &["--dismiss"]), None);
-        assert_eq!(confirmed("why", &["resync"], &[]), None);
+        assert_eq!(named(None, "t"), "levada resync --max-deletes 5 -- -shop t");
+        assert_eq!(named(Some("s"), "SOURCE"), "levada resync s SOURCE --max-deletes 5");
+    }
+
+    #[test]
+    fn a_remedy_that_empties_a_copy_has_no_limit() {
+        let remedy = emptying_remedy("Run", "s", &ResyncTables::All, "copy");
+        assert_eq!(remedy.action.to_string(), format!("levada resync s --all --max-deletes {}", u64::MAX));
     }
 }

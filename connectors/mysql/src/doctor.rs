@@ -8,12 +8,13 @@ use crate::{
     event::{Emitter, Origin},
     flavor::Flavor,
     history,
+    kinds::{INEXACT_SNAPSHOT, SHORT_RETENTION, UNLOGGED_CASCADE},
     machine::ServerFacts,
     net::{DumpRequest, DumpStart, Row, Session, quote_name, quote_text},
     server::{self, Server},
     table::{Planner, Scope, Selection, Table, is_helper_table, is_system, mentions},
 };
-use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Impact, Remedy, SchemaType};
+use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy, SchemaType};
 use levada_connector_debezium::{
     redaction::{CheckedColumn, ineffective_rules},
     unmatched::unmatched_patterns,
@@ -31,12 +32,6 @@ const CHECKED_TABLES: usize = 200;
 const NAMED_TABLES: usize = 10;
 /// With a shorter retention, an outage of one night loses changes.
 const MIN_RETENTION_SECONDS: u64 = 24 * 3600;
-/// An outage can outlast the binlog.
-const SHORT_RETENTION: DiagnosticKind = DiagnosticKind::new("short_log_retention", Impact::MissingData);
-/// A snapshot during writes can duplicate rows.
-const INEXACT_SNAPSHOT: DiagnosticKind = DiagnosticKind::new("inexact_snapshot", Impact::None);
-/// A foreign key changes rows without events. The table's history reports it when that happens.
-const UNLOGGED_CASCADE: DiagnosticKind = DiagnosticKind::new("unlogged_cascade", Impact::None);
 
 /// The problems of one configuration.
 #[derive(Default)]

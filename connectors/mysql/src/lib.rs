@@ -20,6 +20,7 @@ mod event;
 mod flavor;
 mod fuzz;
 mod history;
+pub mod kinds;
 mod machine;
 mod net;
 mod offset;

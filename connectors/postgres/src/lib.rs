@@ -17,6 +17,7 @@ mod error;
 mod event;
 mod fuzz;
 mod jdbc;
+pub mod kinds;
 mod libpq;
 mod lsn;
 mod mirror_slot;

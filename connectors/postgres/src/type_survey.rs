@@ -9,10 +9,13 @@ use crate::{
     sink::Available,
 };
 use levada_connector_api::Diagnostic;
-use levada_connector_jdbc::sink::{
-    Settings,
-    declared::{TYPE_LOST, losses, lost_default_collation},
-    route::place_enums,
+use levada_connector_jdbc::{
+    kinds::TYPE_LOST,
+    sink::{
+        Settings,
+        declared::{losses, lost_default_collation},
+        route::place_enums,
+    },
 };
 use levada_connector_mirror::{
     format::{ColumnDescription, Description, Family},

@@ -5,6 +5,7 @@
 
 mod config;
 mod doctor;
+pub mod kinds;
 mod selection;
 mod sink;
 mod source;

@@ -8,7 +8,8 @@ use super::{
     store::{ConnectorStatus, State},
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity};
+use crate::{catalogue, kinds::SKIPPED_RECORDS};
+use levada_connector_api::{Diagnostic, Severity};
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
 
@@ -132,11 +133,8 @@ impl Health {
 /// Whether users may dismiss a problem. One that affects the health must be fixed, except for a gap or other observed
 /// damage, which lies in the past (invariants 11 and 17).
 pub fn is_dismissible(found: &Diagnostic) -> bool {
-    found.severity == Severity::Note || found.is_observed || found.kind == DiagnosticKind::GAP
+    found.severity == Severity::Note || catalogue::ends(found).is_stored()
 }
-
-/// The user has asked for this with `errors.tolerance=all`, so it has no impact.
-const SKIPPED_RECORDS: DiagnosticKind = DiagnosticKind::new("skipped_records", Impact::None);
 
 /// A longer call into a connector is a stall. The limit is below the 10 s within which a stall must be visible
 /// (invariant 11).
@@ -330,6 +328,7 @@ pub fn cause(trace: Option<&str>) -> String {
 mod tests {
     use super::*;
     use crate::store::Status;
+    use levada_connector_api::{DiagnosticKind, Impact};
 
     fn derive(
         status: Option<&ConnectorStatus>,

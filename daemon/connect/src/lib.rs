@@ -2,6 +2,7 @@
 //!
 //! This crate does not depend on the broker. All access to the log goes through [`levada_bus`].
 
+pub mod catalogue;
 mod cause;
 pub mod config_provider;
 pub mod group;
@@ -9,6 +10,7 @@ pub mod health;
 pub mod herder;
 pub mod history;
 mod home;
+mod kinds;
 pub mod metrics;
 pub mod pipeline;
 pub mod plugin;

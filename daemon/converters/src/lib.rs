@@ -11,6 +11,7 @@ mod dry_run;
 mod encoding;
 mod error;
 mod json;
+pub mod kinds;
 mod plugin;
 mod primitive;
 mod schema;

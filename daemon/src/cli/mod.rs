@@ -99,6 +99,8 @@ impl From<LoadError> for CliError {
 
 /// Runs the command line and returns the process's exit code. `--version` prints `version`.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, version: &'static str) -> ExitCode {
+    crate::catalogue::install();
+
     match completions::respond() {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,

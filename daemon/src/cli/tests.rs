@@ -1,7 +1,11 @@
-//! Tests of the command tree: `docs/reference/cli.md` is generated from it, and former names still parse.
+//! Tests of the command tree: `docs/reference/cli.md` is generated from it, and former names and remedies parse.
 
-use super::args::Cli;
+use super::{
+    args::{self, Cli},
+    connectors::ConnectorsCommand,
+};
 use clap::{Arg, Command, CommandFactory, Parser};
+use levada_connector_api::{Action, Fix, ResyncTables};
 use std::{fmt::Write, fs, path::Path};
 
 /// Set to write the reference instead of comparing it.
@@ -136,5 +140,56 @@ fn former_names_mean_the_same_and_are_hidden() {
     let reference = reference();
     for former in ["--login", "--trust", "rights", "dlq send", "--sent", "--every", "grow"] {
         assert!(!reference.contains(former), "{former}");
+    }
+}
+
+/// What the command line understands of a fix's command.
+fn parsed_fix(fix: &Fix) -> Fix {
+    let Action::Command(words) = fix.action() else { panic!("{fix:?} is not a command") };
+    let cli = Cli::try_parse_from(&words).unwrap_or_else(|error| panic!("{words:?}: {error}"));
+
+    match cli.command {
+        args::Command::Resync(resync) => {
+            let tables = match (resync.all, &resync.tables[..]) {
+                (false, []) => ResyncTables::Reported,
+                (true, []) => ResyncTables::All,
+                (false, [table]) => ResyncTables::One(table.clone()),
+                _ => panic!("{words:?} selects several tables"),
+            };
+            Fix::Resync { source: Some(resync.source), tables, max_deletes: resync.max_deletes }
+        }
+        args::Command::Verify(verify) => {
+            assert!(verify.repair, "{words:?}");
+            Fix::repair(&verify.sink, verify.tables.first().map(String::as_str))
+        }
+        args::Command::Connectors(connectors) => {
+            let Some(ConnectorsCommand::Config(config)) = connectors.command else { panic!("{words:?}") };
+            let settings = config.set.iter().map(|setting| setting.split_once('=').unwrap());
+            let set = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            Fix::Configure { connector: config.name, set, remove: config.remove }
+        }
+        _ => panic!("{words:?} is another command"),
+    }
+}
+
+#[test]
+fn the_command_of_each_fix_parses_as_that_fix() {
+    for name in ["shop", "Order Details", "-x", "--all", "--", "-", "-5", "help", "a,b", "it's", "größe\n", "SOURCE"]
+    {
+        let resync = |tables, max_deletes| Fix::Resync { source: Some(name.to_owned()), tables, max_deletes };
+        let set = vec![(name.to_owned(), format!("{name}=1")), ("empty".to_owned(), String::new())];
+
+        for fix in [
+            resync(ResyncTables::Reported, None),
+            resync(ResyncTables::All, Some(u64::MAX)),
+            resync(ResyncTables::One(name.to_owned()), Some(0)),
+            Fix::resync("shop", ResyncTables::One(name.to_owned())),
+            Fix::repair(name, None),
+            Fix::repair(name, Some(name)),
+            Fix::repair("copy", Some(name)),
+            Fix::Configure { connector: name.to_owned(), set, remove: vec![name.to_owned()] },
+        ] {
+            assert_eq!(parsed_fix(&fix), fix);
+        }
     }
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
-use levada_connector_api::Action;
+use levada_connector_api::Fix;
 use levada_env::{
     Instant,
     time::{self, Duration},
@@ -113,7 +113,7 @@ pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: F
         (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
         (Verdict::Different, _) => Err(CliError::drift(format!(
             "the target differs from its source; `{}` corrects missing, extra and different rows",
-            Action::levada("verify", &[&report.connector], &["--repair"])
+            Fix::repair(&report.connector, None).action()
         ))),
         (verdict, Some(reason)) => Err(CliError::runtime(format!("{}: {reason}", verdict.name()))),
         (verdict, None) => Err(CliError::runtime(format!("not every table was compared: {}", verdict.name()))),

@@ -10,8 +10,8 @@ use clap::Args;
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
 use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
-use levada_connect::{health::cause, validate::Finding};
-use levada_connector_api::{Action, DiagnosticKind, Impact};
+use levada_connect::{catalogue, health::cause, validate::Finding};
+use levada_connector_api::{Action, DiagnosticKind, Fix, Impact};
 use levada_env::time::{self, Duration};
 use levada_rest::v1::{CauseKind, ChangeLog, ConnectorEvent, ConnectorEvents, FindingList};
 use serde_json::{Value as Json, json};
@@ -28,9 +28,6 @@ const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The keys under which a check reports a server that does not respond. The configuration was accepted earlier, so such an
 /// error more likely means an outage.
 const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
-
-/// The kinds of the findings that leave a connector healthy, and that nothing else would point the user to.
-const NOTABLE_KINDS: [&str; 3] = ["signal_ignored", "signal_lost", "slot_beyond_checkpoint"];
 
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
@@ -164,7 +161,7 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
                 || found.unsent_note().is_some()
                 || found.changed_tables > 0
                 || found.problems.iter().any(|problem| problem.diagnostic.has_impact())
-                || found.problems.iter().any(|problem| NOTABLE_KINDS.contains(&problem.diagnostic.kind.name()))
+                || found.problems.iter().any(|problem| catalogue::is_notable(&problem.diagnostic))
         };
         for found in connectors.into_iter().filter(needs_attention) {
             all.push(diagnose(rest, found).await);
@@ -259,9 +256,9 @@ fn advice(found: &Overview, errors: &[&Finding]) -> Vec<String> {
         }
         _ if only(CauseKind::TableChanged) => {
             // A limit of deletes is right for one table only.
-            let has_limit = causes().flat_map(|cause| &cause.diagnostic.remedies).any(|remedy| {
-                matches!(&remedy.action, Action::Command(words) if words.iter().any(|word| word == "--max-deletes"))
-            });
+            let has_limit = causes()
+                .flat_map(|cause| &cause.diagnostic.remedies)
+                .any(|remedy| matches!(remedy.fix, Some(Fix::Resync { max_deletes: Some(_), .. })));
             steps.push(if found.kind == "sink" || has_limit {
                 "Run the `levada resync` commands above.".to_owned()
             } else {

@@ -17,6 +17,8 @@ pub(super) const CACHE_FILE: &str = "java-plugins.json";
 /// Loads the plugin registry at startup. If a library hangs while loading, the process restarts without it. So call
 /// this before any step that the restart would have to undo.
 pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry, NodeError> {
+    crate::catalogue::install();
+
     let mut built_in = Registry::default();
     builtin(&mut built_in);
     let data_dir = PathBuf::from(settings.get(keys::node::DATA_DIR));

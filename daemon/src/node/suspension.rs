@@ -11,7 +11,7 @@ use levada_connect::{
     herder::{Divergence, HerderError, HerderHandle, RestoreCheck, View},
     store::TargetState,
 };
-use levada_connector_api::{Action, Remedy, verify::LostPosition};
+use levada_connector_api::{Action, Fix, Remedy, ResyncTables, verify::LostPosition};
 use levada_env::{
     Instant,
     time::{Duration, timeout},
@@ -187,7 +187,8 @@ const APPEND_ADVICE: &str = "Keep the later rows or files: they may be the only 
 
 fn position_gone(name: &str, lost: &LostPosition, is_mirror: bool) -> Problem {
     let settings: Vec<(&str, &str)> = lost.settings.iter().map(|(key, value)| (&**key, &**value)).collect();
-    let then = format!("The gap then stays reported until you run `{}`.", Action::levada("resync", &[name], &[]));
+    let then =
+        format!("The gap then stays reported until you run `{}`.", Fix::resync(name, ResyncTables::Reported).action());
     let advice = if is_mirror {
         MIRROR_ADVICE.to_owned()
     } else if settings.is_empty() {
@@ -202,7 +203,7 @@ fn target_advice(name: &str, is_mirror: bool, is_keyed: bool) -> String {
     if is_mirror {
         MIRROR_ADVICE.to_owned()
     } else if is_keyed {
-        let repair = Action::levada("verify", &[name], &["--repair"]);
+        let repair = Fix::repair(name, None).action();
         format!(
             "Records that a source sends again replace the rows with their key, and are duplicated if they have none. With a CDC source, run `{repair}` after the resume."
         )

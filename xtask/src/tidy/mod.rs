@@ -1,8 +1,9 @@
 //! `cargo xtask tidy`: the rules that the compiler does not enforce.
 //!
 //! It checks file sizes, headers and names, calls to the operating system, cited invariants, import cycles, types that are
-//! implemented in many files, where tests lie, and the vocabulary.
+//! implemented in many files, where tests lie, the catalogue of reports, and the vocabulary.
 
+mod catalogue;
 mod cycles;
 mod glossary;
 mod invariants;
@@ -35,6 +36,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         findings.extend(test_layout::check(file));
         findings.extend(glossary::check_rust(file));
     }
+    findings.extend(catalogue::check(root, &files)?);
     findings.extend(invariants::check(root, &files)?);
     findings.extend(source::read_files(root, "md")?.iter().flat_map(glossary::check_markdown));
     let structure = structure::check(&files);

@@ -6,7 +6,7 @@
 use super::directory::InputFile;
 use flate2::CrcReader;
 use levada_connector_api::{Diagnostic, SourceOffset};
-use levada_connector_importer::findings::{FILE_CHANGED, FILE_PARTLY_SENT};
+use levada_connector_importer::kinds::{FILE_CHANGED, FILE_PARTLY_SENT};
 use levada_connector_support::local_files;
 use std::{
     collections::VecDeque,

@@ -1,9 +1,8 @@
 //! Keys of SpoolDir's connectors.
 
 use super::directory::{Cleanup, DirectorySettings, InputFile, Sorting};
-use levada_connector_api::{
-    Config, ConfigEnum, ConnectorConfig, ConnectorError, Diagnostic, DiagnosticKind, Impact, Result, config::KeyError,
-};
+use crate::kinds::IGNORED_SCHEMA;
+use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, ConnectorError, Diagnostic, Result, config::KeyError};
 use levada_connector_file_sink::partition::Zone;
 use levada_connector_importer::{
     DateFormats, DetectionKeys, FileFormat, Import, Method, NullFields, Parsing, RawFile, SheetSettings, TableSettings,
@@ -380,7 +379,6 @@ fn generates_schemas(config: &Config) -> bool {
 
 /// Reports the schemas that generated ones replace.
 pub(super) fn ignored_schemas(config: &Config) -> Vec<Diagnostic> {
-    const IGNORED_SCHEMA: DiagnosticKind = DiagnosticKind::new("ignored_schema", Impact::WrongData);
     if !generates_schemas(config) {
         return Vec::new();
     }

@@ -4,7 +4,7 @@
 
 use super::{config::TaskSettings, directory::InputFile};
 use levada_connector_api::{Checkpoint, Diagnostic, Result, SourceOffset, SourcePartition, SourceTaskContext};
-use levada_connector_importer::{RawFile, findings::FILE_REPEATED};
+use levada_connector_importer::{RawFile, kinds::FILE_REPEATED};
 use serde_json::json;
 use std::{collections::HashMap, fs, os::unix::fs::MetadataExt, path::Path, sync::Arc};
 

@@ -16,10 +16,7 @@ use levada_connector_api::{
     SourceTask, SourceTaskContext,
     packed::{PackedBatch, PolledRecord},
 };
-use levada_connector_importer::{
-    Import, Method, TopicColumns,
-    findings::{FILE_REJECTED, Findings},
-};
+use levada_connector_importer::{Import, Method, TopicColumns, findings::Findings, kinds::FILE_REJECTED};
 use levada_formats::FormatError;
 use serde_json::json;
 use std::{

@@ -1,10 +1,8 @@
 //! Requests that count as delivered, although their responses leave a doubt. Pure.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SinkRecord};
+use crate::kinds::{ERROR_IN_RESPONSE, UNREAD_RESPONSE};
+use levada_connector_api::{Diagnostic, SinkRecord};
 use std::collections::BTreeMap;
-
-const ERROR_IN_RESPONSE: DiagnosticKind = DiagnosticKind::new("error_in_response", Impact::MissingData);
-const UNREAD_RESPONSE: DiagnosticKind = DiagnosticKind::new("unread_response", Impact::MissingData);
 
 /// Why a response does not confirm its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

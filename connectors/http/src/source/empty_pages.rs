@@ -1,6 +1,6 @@
 //! Slows down a walk through pages that have no records but name a further page. Pure.
 
-use super::reports::UNREAD_PAGES;
+use crate::kinds::UNREAD_PAGES;
 use levada_connector_api::Diagnostic;
 use std::time::Duration;
 

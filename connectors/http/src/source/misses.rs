@@ -2,15 +2,10 @@
 //!
 //! It looks only at the responses that the source gets anyway, and a restart forgets what it has seen.
 
-use super::{
-    config::Settings,
-    instant,
-    paging::Paging,
-    reports::{MISSED_RECORDS, REPEATED_RECORDS},
-    response::Span,
-};
-use crate::pointer::Pointer;
+use super::{config::Settings, instant, paging::Paging, response::Span};
+use crate::{kinds::MISSED_RECORDS, pointer::Pointer};
 use levada_connector_api::Diagnostic;
+use levada_connector_file_sink::kinds::REPEATED_RECORDS;
 use std::{
     collections::HashMap,
     hash::{BuildHasher as _, RandomState},
@@ -111,7 +106,9 @@ impl Misses {
                 "more than record.ids.kept={kept} records are read again, so unchanged ones are repeated; raise it, or \
                  use preset=sync"
             );
-            findings.push(Diagnostic::note(message).with_kind(REPEATED_RECORDS).with_key("record.ids.kept"));
+            findings.push(
+                Diagnostic::note(message).with_kind(REPEATED_RECORDS.without_impact()).with_key("record.ids.kept"),
+            );
         }
         findings
     }

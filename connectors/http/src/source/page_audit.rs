@@ -10,9 +10,8 @@ use super::{
     page_zero::{PageZero, Pages},
     paging::Paging,
     position::Position,
-    reports::UNREAD_PAGES,
 };
-use crate::classify::hints;
+use crate::{classify::hints, kinds::UNREAD_PAGES};
 use levada_connector_api::Diagnostic;
 use reqwest::StatusCode;
 use serde_json::Value as Json;

@@ -3,7 +3,8 @@
 //! A server that counts from 1 may respond to page 0 with an error, no records, page 1, its last page or the whole list.
 //! So page 0 exists only if it shares no record with page 1 or the last page, and is the same before and after page 1.
 
-use super::{page_content::Content, position::Position, reports::UNREAD_PAGES};
+use super::{page_content::Content, position::Position};
+use crate::kinds::UNREAD_PAGES;
 use levada_connector_api::Diagnostic;
 
 /// After a check without a result, this many occasions for another one are skipped. The number then doubles.

@@ -1,17 +1,9 @@
 //! What an endpoint reports in the connector's health. Pure.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use crate::kinds::{ERROR_IN_RESPONSE, INCOMPLETE_WINDOW, MISSED_RECORDS, UNREAD_PAGES};
+use levada_connector_api::Diagnostic;
 use serde_json::{Value as Json, json};
 use std::collections::HashSet;
-
-/// A time window may have had records that were not read.
-pub(super) const INCOMPLETE_WINDOW: DiagnosticKind = DiagnosticKind::new("incomplete_window", Impact::MissingData);
-/// The source has passed records of a list, or will do so.
-pub(super) const MISSED_RECORDS: DiagnosticKind = DiagnosticKind::new("missed_records", Impact::MissingData);
-/// A list has more records than the source remembers.
-pub(super) const REPEATED_RECORDS: DiagnosticKind = DiagnosticKind::new("repeated_records", Impact::None);
-pub(super) const UNREAD_PAGES: DiagnosticKind = DiagnosticKind::new("unread_pages", Impact::MissingData);
-pub(super) const ERROR_IN_RESPONSE: DiagnosticKind = DiagnosticKind::new("error_in_response", Impact::MissingData);
 
 /// The number of gaps that an offset holds (invariant 9). Beyond it, the oldest is dropped.
 const MAX_GAPS: usize = 20;

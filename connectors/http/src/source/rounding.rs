@@ -1,13 +1,13 @@
 //! Reports numbers that structured values cannot hold: without a schema, there are only 64-bit integers and floats.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use crate::kinds::ROUNDED_NUMBERS;
+use levada_connector_api::Diagnostic;
 use serde_json::{Number, Value as Json};
 use std::sync::{
     Arc,
     atomic::{AtomicI64, Ordering::Relaxed},
 };
 
-const ROUNDED_NUMBERS: DiagnosticKind = DiagnosticKind::new("rounded_numbers", Impact::WrongData);
 /// Many programs print a float with up to this many digits, even if fewer identify it.
 const FLOAT_DIGITS: usize = 17;
 /// A float holds every decimal of up to this many digits, unless its exponent is extreme.

@@ -8,11 +8,12 @@ use super::{
     misses::Misses,
     paging::{Page, PageStep, Paging, Window},
     position::Position,
-    reports::{self, ERROR_IN_RESPONSE, GapKind, Gaps},
+    reports::{self, GapKind, Gaps},
     response::{Row, Span},
     short_pages::ShortPages,
     window_pages::{self, WindowPages},
 };
+use crate::kinds::ERROR_IN_RESPONSE;
 use levada_connector_api::{Diagnostic, Severity};
 use reqwest::{
     StatusCode,

@@ -13,12 +13,14 @@ use super::{
     page_content::Content,
     paging::{PageStep, Paging},
     position::Position,
-    reports::{INCOMPLETE_WINDOW, UNREAD_PAGES},
     response::{self, Format, Span},
     sync::Passes,
     tail::{Read, Tail},
 };
-use crate::classify::{Basis, Meaning, Verdict};
+use crate::{
+    classify::{Basis, Meaning, Verdict},
+    kinds::{INCOMPLETE_WINDOW, UNREAD_PAGES},
+};
 use levada_backoff::Backoff;
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, Diagnostic, Result, Severity, SourceBatch, SourceOffset, SourcePartition,

@@ -7,10 +7,10 @@ use super::{
     record::RecordBuilder,
     signature::Signature,
 };
-use crate::source::ValueForm;
+use crate::{kinds::PAYLOAD_REJECTED, source::ValueForm};
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorConfig as _, ConnectorError, Diagnostic, DiagnosticKind, Impact, Result, SourceBatch,
-    SourceOffset, SourcePartition, SourceTask, SourceTaskContext,
+    Checkpoint, Config, ConnectorConfig as _, ConnectorError, Diagnostic, Result, SourceBatch, SourceOffset,
+    SourcePartition, SourceTask, SourceTaskContext,
 };
 use std::{
     collections::VecDeque,
@@ -25,8 +25,6 @@ const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The offset's key: the number of the last request since the task's start. Nothing is read from it.
 const NUMBER: &str = "request";
-/// The sender knows of the failure and still has the payload, so this is no gap.
-const PAYLOAD_REJECTED: DiagnosticKind = DiagnosticKind::new("payload_rejected", Impact::MissingData);
 
 /// The task.
 #[derive(Default)]

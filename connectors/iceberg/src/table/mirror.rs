@@ -6,12 +6,13 @@ use crate::{
     assignment::{Assignment, Owned, Slot},
     error::Failure,
     event::{Action, Event},
+    kinds::NAME_TAKEN,
     mirror::{Layout, Owner, Rules, Shape, Shapes, State, Tracked, table_name},
     offsets,
     row::schema,
     survey::has_rows,
 };
-use levada_connector_api::{ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_api::{ConnectorError, Diagnostic, Remedy};
 use levada_connector_mirror::target::follower::{Adoption, Follower, Step, TableError, Warning, is_ignored};
 use levada_iceberg::{
     Schema,
@@ -28,8 +29,6 @@ use xxhash_rust::xxh3::xxh3_64;
 const MAX_STEPS: usize = 12;
 /// How often a table tries to take a name that is not available.
 const RENAME_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
-
-const NAME_TAKEN: DiagnosticKind = DiagnosticKind::new("name_taken", Impact::None);
 
 /// The link between a topic and its table.
 pub(crate) struct Mirror {

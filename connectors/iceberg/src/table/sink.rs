@@ -11,11 +11,12 @@ use crate::{
     config::{Keys, Routing, Settings, TableSettings},
     error::{Failure, Rejection},
     event::{Action, Event},
+    kinds::FIELD_NOT_WRITTEN,
     mirror::Tracked,
     route::table_of_topic,
     row::{Effect, Key, Mapper, UnknownFields, hazards, replacement::replaced_column, schema},
 };
-use levada_connector_api::{self as connect, ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, SinkRecord};
+use levada_connector_api::{self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, SinkRecord};
 use levada_iceberg::{
     Commit, Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
@@ -34,7 +35,6 @@ const MISSING_FOR: Duration = Duration::from_secs(1);
 const MAX_EVOLUTIONS: usize = 10;
 /// Record schemas that are remembered as needing no evolution.
 const MAX_CHECKED_SCHEMAS: usize = 16;
-const FIELD_NOT_WRITTEN: DiagnosticKind = DiagnosticKind::new("field_not_written", Impact::MissingData);
 /// The records that a failing table keeps when its memory is needed.
 const KEPT_RECORDS: usize = 4;
 

@@ -1,7 +1,10 @@
 //! The end of a sink's writes, and what its later records mean.
 
-use crate::format::{Reload, is_repair, operation};
-use levada_connector_api::{DiagnosticKind, Impact, SinkRecord};
+use crate::{
+    format::{Reload, is_repair, operation},
+    kinds,
+};
+use levada_connector_api::{DiagnosticKind, SinkRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,11 +22,11 @@ pub struct Retirement {
 
 impl Retirement {
     /// The kind of a retired sink's note.
-    pub const RETIRED: DiagnosticKind = DiagnosticKind::new("retired", Impact::None);
+    pub const RETIRED: DiagnosticKind = kinds::RETIRED;
     /// The kind of its report on a table that was written to in the source afterwards.
-    pub const LATE_WRITE: DiagnosticKind = DiagnosticKind::new("write_after_cutover", Impact::MissingData);
+    pub const LATE_WRITE: DiagnosticKind = kinds::WRITE_AFTER_CUTOVER;
     /// The kind of its report on a target that has gone back to a time before the cutover.
-    pub const LOST: DiagnosticKind = DiagnosticKind::new("cutover_lost", Impact::MissingData);
+    pub const LOST: DiagnosticKind = kinds::CUTOVER_LOST;
 
     /// Whether a record shows a write to the source that the target lacks. A reload or a repair only repeats rows, but the first
     /// read of a new table does not.

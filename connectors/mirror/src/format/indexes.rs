@@ -5,15 +5,13 @@
 
 use super::{header_text, text_header};
 use crate::identity::is_default;
-use levada_connector_api::{DiagnosticKind, Header, Headers, Impact};
+use levada_connector_api::{Header, Headers};
 use serde::{Deserialize, Serialize};
 
 /// The source's key that turns indexes on.
 pub const KEY: &str = "mirror.indexes";
 /// What the names of a sink's own indexes begin with.
 pub const NAME_PREFIX: &str = "levada_ix_";
-/// The kind of a sink's note on the indexes that a copy lacks.
-pub const OMITTED: DiagnosticKind = DiagnosticKind::new("indexes_omitted", Impact::None);
 
 const HEADER: &str = "__levada.indexes";
 /// Keeps Connect's header converter from parsing the JSON.

@@ -11,8 +11,9 @@ use super::{
 use crate::{
     change::{Certainty, Change, INEXACT_READ, LogRepair, Revision, SKIPPED},
     history::{GAP, MAX_CHANGES},
+    kinds,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 
 /// A sink that writes each change of a table.
 #[derive(Clone, Debug, Default)]
@@ -39,9 +40,9 @@ impl ChangeLog {
     /// The key with which a sink allows the worker to have rows sent again.
     pub const AUTOMATIC_KEY: &str = "resync.automatic";
     /// The report of a table that is being repaired. Its rows are late, and nobody has to act.
-    pub const TABLE_INCOMPLETE: DiagnosticKind = DiagnosticKind::new("table_incomplete", Impact::None);
+    pub const TABLE_INCOMPLETE: DiagnosticKind = kinds::TABLE_INCOMPLETE;
     /// The finding that says why one is not.
-    pub const NEEDS_RESYNC: DiagnosticKind = DiagnosticKind::new("needs_resync", Impact::None);
+    pub const NEEDS_RESYNC: DiagnosticKind = kinds::NEEDS_RESYNC;
 }
 
 /// Why a user has to decide on a resynchronization.

@@ -15,8 +15,9 @@ use super::{
 use crate::{
     change::Revision,
     evidence::{Probes, UnreadTables},
+    kinds,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, TopicPartition};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -83,7 +84,7 @@ pub struct CopyFreshness {
 
 impl CopyFreshness {
     /// The kind of the report on overdue copies. They are late, and nothing is lost.
-    pub const NOT_CURRENT: DiagnosticKind = DiagnosticKind::new("not_current", Impact::None);
+    pub const NOT_CURRENT: DiagnosticKind = kinds::NOT_CURRENT;
     /// The sink's key that limits the age.
     pub const LIMIT_KEY: &str = "freshness.max.age.ms";
     /// Its default.

@@ -1,9 +1,8 @@
 //! The DuckDB queries that rebuild a table from its change log.
 
-use crate::history::History;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::{history::History, kinds::QUERY_CHANGED};
+use levada_connector_api::{Diagnostic, Remedy};
 
-const QUERY_CHANGED: DiagnosticKind = DiagnosticKind::new("query_changed", Impact::None);
 const AFTER_TRUNCATION: &str = "__offset > coalesce(max(__offset) FILTER (__op = 't') OVER (), -1)";
 
 /// The formats that DuckDB reads without an extension.

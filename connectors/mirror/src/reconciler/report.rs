@@ -1,15 +1,15 @@
 //! The report of a changed table, and how it appears in the health of its source and its sinks (invariant 11).
 
-use crate::resync_remedy;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::{
+    kinds::{self, RESYNCHRONIZING, TABLE_NOTICE},
+    resync_remedy,
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The tables that the health names.
 const NAMED_TABLES: usize = 20;
-
-const TABLE_NOTICE: DiagnosticKind = DiagnosticKind::new("table_notice", Impact::None);
-const RESYNCHRONIZING: DiagnosticKind = DiagnosticKind::new("resynchronizing", Impact::None);
 
 /// The open changes of one table. An element of `GET /v1/connectors/{connector}/table-changes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ pub struct ChangedTable {
 
 impl ChangedTable {
     /// The report of a table whose copies only a user can correct.
-    pub const TABLE_CHANGED: DiagnosticKind = DiagnosticKind::new("table_changed", Impact::WrongData);
+    pub const TABLE_CHANGED: DiagnosticKind = kinds::TABLE_CHANGED;
 
     /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
@@ -53,7 +53,7 @@ impl ChangedTable {
         let named = tables.iter().take(NAMED_TABLES).flat_map(|table| [table.notice(source), table.problem(source)]);
         let others = (tables.len() > NAMED_TABLES).then(|| {
             Diagnostic::note(format!("{} more tables have changed", tables.len() - NAMED_TABLES))
-                .with_remedy(Remedy::levada("for all reported tables, run", "resync", &[source], &[]))
+                .with_remedy(Remedy::fix("for all reported tables, run", Fix::resync(source, ResyncTables::Reported)))
         });
         named.flatten().chain(others).collect()
     }

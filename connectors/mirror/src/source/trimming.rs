@@ -1,11 +1,10 @@
 //! The key with which a source's tables can be larger than the node's disk, and the reports that recommend it.
 
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::kinds::LARGER_THAN_DISK;
+use levada_connector_api::{Config, Diagnostic, Remedy};
 
 /// The source's key that lets a node delete the consumed records of its topics.
 pub const KEY: &str = "topic.trim.consumed";
-
-const LARGER_THAN_DISK: DiagnosticKind = DiagnosticKind::new("larger_than_disk", Impact::MissingData);
 
 /// Whether a source has turned [`KEY`] on.
 pub fn is_enabled(config: &Config) -> bool {

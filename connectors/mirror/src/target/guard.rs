@@ -2,10 +2,11 @@
 
 use crate::{
     format::{ColumnDescription, DeleteLimit, Description, TooManyDeletes},
+    kinds,
     remedy::resync_remedy,
     target::schema_change::Changes,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -61,7 +62,7 @@ pub struct DiscardedReload {
 
 impl DiscardedReload {
     /// The kind of its diagnostic.
-    pub const KIND: DiagnosticKind = DiagnosticKind::new("reload_discarded", Impact::WrongData);
+    pub const KIND: DiagnosticKind = kinds::RELOAD_DISCARDED;
 
     /// The reload of the source's `table` that would have taken a copy from `stored` to `new`.
     pub fn new(table: String, cause: TooManyDeletes, stored: &Description, new: &Description) -> Self {

@@ -4,14 +4,14 @@
 use crate::{
     binlog::TableName,
     error::{During, Result},
+    kinds::UNLOGGED_ENGINE,
     net::{Session, quote_name, quote_text},
     table::quote_table,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::Diagnostic;
 use levada_connector_mirror::source::scheduler::MAX_REPORTED_TABLES;
 use std::collections::BTreeSet;
 
-const KIND: DiagnosticKind = DiagnosticKind::new("unlogged_engine", Impact::MissingData);
 const ACTION: &str = "listing the storage engines";
 const MERGE: &str = "MRG_MYISAM";
 
@@ -48,7 +48,7 @@ pub(crate) async fn indirect_tables(session: &mut Session, captured: &[&TableNam
             continue;
         };
 
-        found.push(Diagnostic::note(text).with_kind(KIND).with_table(name.to_string()));
+        found.push(Diagnostic::note(text).with_kind(UNLOGGED_ENGINE).with_table(name.to_string()));
         if found.len() == MAX_REPORTED_TABLES {
             break;
         }

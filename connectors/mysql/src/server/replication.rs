@@ -3,13 +3,13 @@
 use crate::{
     error::{During, Result},
     flavor::Flavor,
+    kinds::REPLICA_STOPPED,
     net::Session,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_api::{Diagnostic, Remedy};
 use std::time::Duration;
 
 const ACTION: &str = "checking whether the server is a replica";
-const REPLICA_STOPPED: DiagnosticKind = DiagnosticKind::new("replica_stopped", Impact::MissingData);
 
 /// The state of a server's replication. The worst of its channels counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,12 +4,11 @@
 use crate::{
     config::SourceConfig,
     error::Result,
+    kinds::STANDBY_SLOT_UNAVAILABLE,
     net::{Sql, literal},
     provider::{Applied, Provider},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
-
-const KIND: DiagnosticKind = DiagnosticKind::new("standby_slot_unavailable", Impact::None);
+use levada_connector_api::Diagnostic;
 
 /// The problem, if `synchronized_standby_slots` names a slot that is missing, invalid or inactive.
 pub(crate) async fn awaited_slots(sql: &Sql, config: &SourceConfig, version: u32) -> Result<Option<Diagnostic>> {
@@ -31,7 +30,7 @@ pub(crate) async fn awaited_slots(sql: &Sql, config: &SourceConfig, version: u32
         "the server sends no change, and retains its WAL, while no standby reads these slots of synchronized_standby_slots: \
          {absent}. Start their standbys"
     );
-    let mut problem = Diagnostic::stalled(text).with_kind(KIND);
+    let mut problem = Diagnostic::stalled(text).with_kind(STANDBY_SLOT_UNAVAILABLE);
 
     let present = literal(row.get(1).unwrap_or_default());
     let provider = Provider::of(sql).await?;

@@ -9,15 +9,15 @@ use crate::{
     config::SourceConfig,
     error::Result,
     filter::Filters,
+    kinds::OUTSIDE_IDENTITY,
     net::{Sql, literal},
     pattern::Patterns,
     table_reports::{TableProblem, reports, transaction},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_api::{Diagnostic, Remedy};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 const KEY: &str = "message.key.columns";
-const OUTSIDE_IDENTITY: DiagnosticKind = DiagnosticKind::new("key_outside_replica_identity", Impact::WrongData);
 
 /// The facts about the configured key columns of the captured tables.
 #[derive(Clone, Debug, Default)]

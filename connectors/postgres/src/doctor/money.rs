@@ -7,11 +7,10 @@ use crate::{
     datatype::{C_MONEY_SCALE, configured_money_scale},
     error::Result,
     filter::Filters,
+    kinds::MONEY_SCALE,
     net::{SourceServer, Sql},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, Severity::Note};
-
-pub(crate) const MONEY_SCALE: DiagnosticKind = DiagnosticKind::new("money_scale", Impact::WrongData);
+use levada_connector_api::{Diagnostic, Remedy, Severity::Note};
 
 /// The columns of `money`, and of its domains and arrays. The last field says whether it is an array.
 const COLUMNS: &str = "SET LOCAL jit = off; WITH RECURSIVE types AS (\

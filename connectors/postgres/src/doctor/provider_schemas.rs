@@ -1,11 +1,8 @@
 //! Finds the captured tables that belong to a managed service, such as Supabase's `auth.users`. Pure.
 
 use super::{Facts, Finding, Severity};
-use crate::{catalog::TableId, config::SourceConfig, provider::Provider};
-use levada_connector_api::{DiagnosticKind, Impact};
+use crate::{catalog::TableId, config::SourceConfig, kinds::PROVIDER_SCHEMA, provider::Provider};
 use std::collections::BTreeSet;
-
-pub(crate) const PROVIDER_SCHEMA: DiagnosticKind = DiagnosticKind::new("provider_schema", Impact::ExposedData);
 
 /// Whether a table is the provider's, and is selected only because the configuration has no include list.
 pub(crate) fn is_unrequested(config: &SourceConfig, provider: Provider, table: &TableId) -> bool {

@@ -10,22 +10,18 @@ use super::{
 use crate::{
     catalog::{Cause, PublicationState, TableId, Unwritable},
     config::{GuardrailAction, PublicationMode, SnapshotMode, SourceConfig},
+    kinds::{COLUMN_LIST, OMITTED_OPERATIONS, ROW_FILTER, ROW_SECURITY, SHARED_TOPIC},
     naming::Naming,
     net::{identifier, literal},
     pattern::Patterns,
     provider::{Applied, Provider},
     table_reports::{TableProblem, reports, transaction},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SETUP: DiagnosticKind = DiagnosticKind::SERVER_SETUP;
 const NOT_CAPTURED: DiagnosticKind = DiagnosticKind::TABLE_NOT_CAPTURED;
-const OMITTED_OPERATIONS: DiagnosticKind = DiagnosticKind::new("unpublished_operations", Impact::MissingData);
-const ROW_FILTER: DiagnosticKind = DiagnosticKind::new("publication_row_filter", Impact::MissingData);
-const COLUMN_LIST: DiagnosticKind = DiagnosticKind::new("publication_column_list", Impact::MissingData);
-const ROW_SECURITY: DiagnosticKind = DiagnosticKind::new("row_security", Impact::MissingData);
-const SHARED_TOPIC: DiagnosticKind = DiagnosticKind::new("shared_topic", Impact::WrongData);
 
 /// All findings for these facts.
 pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {

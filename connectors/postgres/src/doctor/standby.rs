@@ -3,11 +3,10 @@
 use crate::{
     config::SourceConfig,
     error::Result,
+    kinds::SYNCHRONOUS_STANDBY,
     net::{Sql, application},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
-
-const KIND: DiagnosticKind = DiagnosticKind::new("synchronous_standby", Impact::DatabaseHarm);
+use levada_connector_api::{Diagnostic, Remedy};
 
 /// The problem, if `synchronous_standby_names` matches the stream of this connector.
 pub(crate) async fn synchronous_standby(
@@ -24,7 +23,7 @@ pub(crate) async fn synchronous_standby(
              the connector, and succeed without any real standby. Name only the real standbys in that setting"
         );
         let list = "SELECT application_name, sync_state FROM pg_stat_replication;";
-        Diagnostic::degraded(message).with_kind(KIND).with_remedy(Remedy::sql("to list them, run", list))
+        Diagnostic::degraded(message).with_kind(SYNCHRONOUS_STANDBY).with_remedy(Remedy::sql("to list them, run", list))
     }))
 }
 

@@ -4,13 +4,11 @@
 use crate::{
     config::SourceConfig,
     error::Result,
+    kinds::{NOT_FOLLOWING, SLOT_AT_RISK},
     net::Sql,
     provider::{Applied, Provider},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
-
-const SLOT_AT_RISK: DiagnosticKind = DiagnosticKind::new("standby_slot_at_risk", Impact::MissingData);
-const NOT_FOLLOWING: DiagnosticKind = DiagnosticKind::new("standby_not_following", Impact::None);
+use levada_connector_api::{Diagnostic, Remedy};
 
 /// Returns no row on a primary. A standby with a `restore_command` can follow without a connection.
 const QUERY: &str = "SELECT current_setting('hot_standby_feedback') = 'off', current_setting('primary_slot_name') = '', \

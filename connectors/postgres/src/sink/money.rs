@@ -1,10 +1,7 @@
 //! Finds out whether the sink writes `money` with other decimal places than the target's currency has.
 
 use super::database::Postgres;
-use crate::{
-    datatype::C_MONEY_SCALE,
-    doctor::{MONEY_SCALE, money_factor},
-};
+use crate::{datatype::C_MONEY_SCALE, doctor::money_factor, kinds::MONEY_SCALE};
 use levada_connector_api::Diagnostic;
 
 /// Whether the sessions' locale may have other decimal places than the currency. A locale in the URL applies to both.

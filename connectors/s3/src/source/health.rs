@@ -1,16 +1,14 @@
 //! What a source task reports in the connector's health.
 
 use super::lane::Lane;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SourceTaskContext};
-use levada_connector_importer::findings::{FILE_REJECTED, Findings};
+use crate::kinds::REORDERED;
+use levada_connector_api::{Diagnostic, DiagnosticKind, SourceTaskContext};
+use levada_connector_importer::{findings::Findings, kinds::FILE_REJECTED};
 use levada_s3::Observer;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
 };
-
-/// A restore has sent the records of a partition in another order than they had.
-const REORDERED: DiagnosticKind = DiagnosticKind::new("restore_reordered", Impact::WrongData);
 
 /// The task's current problems. The context takes them only as a whole.
 pub(super) struct Health {

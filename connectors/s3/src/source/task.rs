@@ -18,7 +18,7 @@ use levada_connector_api::{
 };
 use levada_connector_importer::{
     Method, TopicColumns,
-    findings::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED, FILE_REPEATED},
+    kinds::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED, FILE_REPEATED},
 };
 use levada_formats::ValueSize;
 use std::{

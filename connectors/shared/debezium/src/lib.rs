@@ -9,6 +9,7 @@ pub mod envelope;
 pub mod filter;
 pub mod fingerprint;
 pub mod incremental;
+pub mod kinds;
 pub mod load;
 pub mod logical;
 pub mod mask;

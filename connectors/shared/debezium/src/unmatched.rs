@@ -1,11 +1,8 @@
 //! Finds the table patterns of a configuration that match nothing, and says how to correct them.
 
-use crate::pattern::Patterns;
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
+use crate::{kinds::UNMATCHED_EXCLUSION, pattern::Patterns};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
 use levada_java_compat::regex::split_list;
-
-/// A pattern that should keep tables out of the topics matches none.
-const UNMATCHED_EXCLUSION: DiagnosticKind = DiagnosticKind::new("unmatched_exclusion", Impact::ExposedData);
 
 /// The keys that list tables.
 const LISTS: [&str; 4] = [

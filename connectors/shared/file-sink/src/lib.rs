@@ -6,6 +6,7 @@
 //! - [`template`]: file names from `{{topic}}` and similar variables, by the rules of Aiven's connectors.
 
 pub mod json_types;
+pub mod kinds;
 mod name_range;
 pub mod native;
 pub mod partition;

@@ -1,27 +1,8 @@
 //! What a task reports about the files that it has read.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity, SourceTaskContext};
+use crate::kinds::EMPTY_ROWS;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Severity, SourceTaskContext};
 use levada_formats::csv_read::EmptyRows;
-
-/// A file was not imported, although the user has not asked to skip any.
-pub const FILE_REJECTED: DiagnosticKind = DiagnosticKind::new("file_rejected", Impact::MissingData);
-/// Only the first records of a file were sent.
-pub const FILE_PARTLY_SENT: DiagnosticKind = DiagnosticKind::new("file_partly_sent", Impact::MissingData);
-/// A file changed after its records were sent, and is sent again.
-pub const FILE_CHANGED: DiagnosticKind = DiagnosticKind::new("file_changed", Impact::WrongData);
-/// A file has the content of an earlier one, and is sent as well.
-pub const FILE_REPEATED: DiagnosticKind = DiagnosticKind::new("file_repeated", Impact::WrongData);
-
-pub(crate) const MISSING_COLUMN: DiagnosticKind = DiagnosticKind::new("missing_column", Impact::MissingData);
-pub(crate) const REMOVED_ESCAPE: DiagnosticKind = DiagnosticKind::new("removed_escape", Impact::WrongData);
-pub(crate) const COLUMN_STAYS_TEXT: DiagnosticKind = DiagnosticKind::new("column_stays_text", Impact::None);
-pub(crate) const HEADER_CHANGED: DiagnosticKind = DiagnosticKind::new("header_changed", Impact::None);
-pub(crate) const COLUMNS_NAMED: DiagnosticKind = DiagnosticKind::new("columns_named", Impact::None);
-pub(crate) const HEADER_LIKE_DATA: DiagnosticKind = DiagnosticKind::new("header_like_data", Impact::MissingData);
-pub(crate) const UNITS_ROW: DiagnosticKind = DiagnosticKind::new("units_row", Impact::WrongData);
-pub(crate) const TOTALS_ROW: DiagnosticKind = DiagnosticKind::new("totals_row", Impact::WrongData);
-pub(crate) const SHEETS_NOT_READ: DiagnosticKind = DiagnosticKind::new("sheets_not_read", Impact::None);
-const EMPTY_ROWS: DiagnosticKind = DiagnosticKind::new("empty_rows", Impact::None);
 
 /// The most notes of one kind and key, so that a remark on every file displaces no other.
 const MAX_SIMILAR_NOTES: usize = 3;

@@ -13,6 +13,7 @@ mod import;
 mod input;
 mod item;
 mod json;
+pub mod kinds;
 pub mod preset;
 mod reader;
 mod schema;

@@ -2,12 +2,13 @@
 
 use super::{
     excel::{ExcelReader, SheetSettings},
-    findings::{REMOVED_ESCAPE, empty_rows},
+    findings::empty_rows,
     input::{self, Input, RawFile},
     item::{FileReader, Item},
     json::Documents,
     table::{NullFields, Table, TableSettings, missing_fields},
 };
+use crate::kinds::REMOVED_ESCAPE;
 use encoding_rs::Encoding;
 use levada_connector_api::{Diagnostic, Schema, SchemaType, Value};
 use levada_formats::{

@@ -1,10 +1,7 @@
 //! Builds the keys and values of records from rows and JSON objects.
 
-use super::{
-    convert::Parsing,
-    findings::{MISSING_COLUMN, shown},
-    item::Item,
-};
+use super::{convert::Parsing, findings::shown, item::Item};
+use crate::kinds::MISSING_COLUMN;
 use levada_connector_api::{ConfigEnum, Diagnostic, Field, Schema, SchemaType, Value, logical};
 use levada_formats::{
     FormatError, Result, ValueSize,

@@ -2,6 +2,7 @@
 //! the [`Driver`]s that the binary was built with.
 
 mod drivers;
+pub mod kinds;
 pub mod query;
 mod recent;
 pub mod registration;

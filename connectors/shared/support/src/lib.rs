@@ -3,6 +3,7 @@
 pub mod change_events;
 pub mod disk_space;
 pub mod export;
+pub mod kinds;
 pub mod local_files;
 pub mod plain_json;
 pub mod preview;

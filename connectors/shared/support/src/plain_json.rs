@@ -1,6 +1,7 @@
 //! What the sinks of plain JSON share: the defaults of `preset=json`, and the findings about inferred columns.
 
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, Preset, SinkRecord};
+use crate::kinds::{EXTRA_COLUMN, OMITTED_PROPERTY, SECOND_COLUMN};
+use levada_connector_api::{Config, Diagnostic, Preset, SinkRecord};
 use levada_formats::{
     Datum,
     typing::{Columns, EXTRA, Given},
@@ -19,11 +20,6 @@ const WORKER_DEFAULTS: [(&str, &str); 3] = [
 
 /// The names that one finding lists.
 const MAX_NAMES: usize = 12;
-
-// A query of the first column alone misses values, so these have an impact.
-const SECOND_COLUMN: DiagnosticKind = DiagnosticKind::new("second_column", Impact::MissingData);
-const EXTRA_COLUMN: DiagnosticKind = DiagnosticKind::new("extra_column", Impact::MissingData);
-const OMITTED_PROPERTY: DiagnosticKind = DiagnosticKind::new("omitted_property", Impact::MissingData);
 
 /// Whether a configuration has `preset=json`.
 pub fn is_selected(config: &Config) -> bool {

@@ -4,11 +4,13 @@
 //! finds their tables equal, a change log has written their rows again, or a user dismisses them (invariant 17). Pure.
 
 use crate::{
+    catalogue,
     health::{CauseKind, Health, HealthState},
+    kinds::LOST_HISTORY,
     store::{StatusKey, StatusState},
 };
 use levada_bus::{GroupPosition, LostRecords};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, Severity, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Fix, Remedy, Severity, TopicPartition};
 use levada_connector_mirror::reconciler::TableRecord;
 use levada_verify::{TableReport, Verdict};
 use std::collections::BTreeMap;
@@ -16,13 +18,9 @@ use std::collections::BTreeMap;
 /// The maximum number of ranges that are named for one partition.
 const NAMED: usize = 20;
 
-/// What a sink of files reports about a directory that did not begin with all rows of its table.
-pub(super) const INCOMPLETE_FILES: DiagnosticKind = DiagnosticKind::new("incomplete_files", Impact::MissingData);
-const LOST_HISTORY: DiagnosticKind = DiagnosticKind::new("lost_history", Impact::MissingData);
-
 /// The topic of a change log's report, if a truncation and all rows of that topic's table end it.
 pub(super) fn refillable_topic(report: &Diagnostic) -> Option<&String> {
-    let is_gap = report.severity != Severity::Note && [DiagnosticKind::GAP, INCOMPLETE_FILES].contains(&report.kind);
+    let is_gap = report.severity != Severity::Note && catalogue::ends(report) == Ends::AtRefill;
     if is_gap { report.topic.as_ref() } else { None }
 }
 
@@ -103,7 +101,7 @@ impl Gaps {
     /// Adds them to the sink's health. Only a sink that `is_keyed` can be repaired.
     pub(super) fn report(&self, sink: &str, is_keyed: bool, health: &mut Health) {
         let lost = self.skipped().map(|(_, mut gap)| {
-            let repair = Remedy::levada("If they came from a CDC source, run", "verify", &[sink], &["--repair"]);
+            let repair = Remedy::fix("If they came from a CDC source, run", Fix::repair(sink, None));
             gap.remedies.extend(is_keyed.then_some(repair));
             CauseKind::LostRecords.of(gap)
         });
@@ -127,7 +125,7 @@ impl Gaps {
         let lost =
             self.lost.iter().filter(|lost| before.lost.contains(lost) && verified.covers_topic(&lost.partition.topic));
         let is_covered = |gap: &Diagnostic| match (&gap.topic, &gap.table) {
-            _ if gap.kind == LOST_HISTORY => false,
+            _ if catalogue::ends(gap) == Ends::AtDismissal => false,
             (Some(topic), _) => verified.covers_topic(topic),
             (None, Some(name)) => verified.are_equal(|table| table.table == *name),
             (None, None) => verified.is_complete && verified.are_equal(|_| true),

@@ -1,7 +1,8 @@
 //! Warns before retention deletes records that a sink has not written, whether it runs or not.
 
+use crate::kinds::RECORDS_EXPIRING;
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, OffsetReset};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, TopicPartition};
+use levada_connector_api::{Diagnostic, TopicPartition};
 use levada_env::time::{self, Duration};
 use std::collections::BTreeMap;
 
@@ -12,8 +13,6 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const REFRESH_MS: i64 = 30_000;
 /// How long a running sink may hold records, as in an open file, before they are looked up.
 const BUFFERING_MS: i64 = 120_000;
-
-const RECORDS_EXPIRING: DiagnosticKind = DiagnosticKind::new("records_expiring", Impact::MissingData);
 
 /// A partition whose committed offset has not moved since the last poll, although records wait.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,16 +2,14 @@
 
 use crate::{
     health::{CauseKind, Health},
+    kinds::{NOT_VERIFIED, TARGET_DIFFERS},
     store::LastVerification,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, Severity};
+use levada_connector_api::{Diagnostic, Fix, Remedy, Severity};
 use levada_verify::{Report, State, TableReport, Verdict};
 
 /// The tables that a message names.
 const NAMED_TABLES: usize = 5;
-
-const TARGET_DIFFERS: DiagnosticKind = DiagnosticKind::new("target_differs", Impact::WrongData);
-const NOT_VERIFIED: DiagnosticKind = DiagnosticKind::new("not_verified", Impact::None);
 
 /// The result after a run. Only a comparison that finds a table equal clears its difference.
 pub(super) fn updated(before: Option<LastVerification>, report: &Report, is_partial: bool) -> LastVerification {
@@ -48,7 +46,7 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
             if all.len() > NAMED_TABLES { format!(" and {} more", all.len() - NAMED_TABLES) } else { String::new() };
         (!all.is_empty()).then(|| all[..all.len().min(NAMED_TABLES)].join(", ") + &more)
     };
-    let verify = |instruction, options| Remedy::levada(instruction, "verify", &[sink], options);
+    let verify = |instruction| Remedy::levada(instruction, "verify", &[sink], &[]);
     let about = |verdict, mut report: Diagnostic| {
         let mut tables = last.tables.iter().filter(|(_, own)| **own == verdict).map(|(name, _)| name.clone());
         report.table = tables.next().filter(|_| tables.next().is_none());
@@ -57,8 +55,8 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
     if let Some(tables) = names(Verdict::Different) {
         let text = format!("the last verification found that the target differs from its source in {tables}");
         let report = about(Verdict::Different, Diagnostic::degraded(text).with_kind(TARGET_DIFFERS))
-            .with_remedy(verify("to list the rows, run", &[]))
-            .with_remedy(verify("To correct them, run", &["--repair"]));
+            .with_remedy(verify("to list the rows, run"))
+            .with_remedy(Remedy::fix("To correct them, run", Fix::repair(sink, None)));
         if is_change_log {
             // Users may move or delete complete files, so this shows no fault of the sink.
             let mut report = report.with_severity(Severity::Note);
@@ -72,9 +70,7 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
     for verdict in [Verdict::Inconclusive, Verdict::NotVerifiable] {
         let report =
             names(verdict).map(|tables| note(format!("{} in the last verification: {tables}", verdict.name())));
-        health
-            .findings
-            .extend(report.map(|report| about(verdict, report).with_remedy(verify("for the reason, run", &[]))));
+        health.findings.extend(report.map(|report| about(verdict, report).with_remedy(verify("for the reason, run"))));
     }
     health
         .findings

@@ -312,7 +312,7 @@ impl Host for Worker<'_> {
 
     fn remarks(&self) -> Vec<(String, String)> {
         let notes = self.services.view.current_health(&self.sink.name).findings.into_iter();
-        let omitted = notes.filter(|note| note.kind == levada_connector_mirror::format::indexes::OMITTED);
+        let omitted = notes.filter(|note| note.kind == levada_connector_mirror::kinds::INDEXES_OMITTED);
         omitted.filter_map(|note| Some((note.table?, note.message))).collect()
     }
 

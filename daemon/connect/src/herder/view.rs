@@ -18,6 +18,7 @@ use super::{
 use crate::{
     cause::TaskProblems,
     health::{self, Cause, CauseKind, Health, HealthState},
+    kinds::UNFOLLOWED_MIRROR,
     pipeline::Profile,
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
@@ -28,17 +29,16 @@ use crate::{
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, RowHandling, Severity};
+use levada_connector_api::{Config, Diagnostic, RowHandling, Severity};
 use levada_connector_mirror::{
+    name_source,
     reconciler::{ChangeLog, ChangedTable, CopyFreshness, Review, TableRecord},
-    resync_remedy, unknown_source,
+    resync_remedy,
 };
 use levada_env::{Instant, time::Duration};
 use parking_lot::RwLock;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;
-
-const UNFOLLOWED_MIRROR: DiagnosticKind = DiagnosticKind::new("unfollowed_mirror", Impact::WrongData);
 
 /// The herder's read side. Only the herder writes.
 pub struct View {
@@ -444,10 +444,8 @@ impl View {
     /// Completes the commands in a sink's reports with the source that writes their topic.
     fn name_sources(&self, health: &mut Health) {
         for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
-            for argument in report.remedies.iter_mut().filter_map(unknown_source) {
-                if let Some(source) = report.topic.as_deref().and_then(|topic| self.cdc_source_of(topic)) {
-                    *argument = source;
-                }
+            for remedy in &mut report.remedies {
+                name_source(remedy, || self.cdc_source_of(report.topic.as_deref()?));
             }
         }
     }

@@ -1,11 +1,9 @@
 //! Whether a source sends all that a sink with `preset=changes` needs. Pure.
 
 use super::profile::Profile;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Preset, Remedy};
+use crate::kinds::{INCOMPLETE_CHANGES, MIXED_FORMATS};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Preset, Remedy, ResyncTables};
 use levada_connector_mirror::reconciler::TableRecord;
-
-const INCOMPLETE_CHANGES: DiagnosticKind = DiagnosticKind::new("incomplete_changes", Impact::WrongData);
-const MIXED_FORMATS: DiagnosticKind = DiagnosticKind::new("mixed_formats", Impact::WrongData);
 
 /// The keys that decide how a connector represents values, apart from those of its transforms.
 const FORMAT_KEYS: [&str; 9] = [
@@ -28,7 +26,7 @@ pub(crate) fn mixed_formats(before: &Profile, after: &Profile, source: &str) -> 
     let key = keys.find(|key| shapes_rows(key) && before.stored.get(*key) != after.stored.get(*key))?;
 
     let text = format!("{key} of {} has changed, so earlier rows may have other columns, types or values", after.name);
-    let remedy = Remedy::levada("To write all rows again, run", "resync", &[source], &["--all"]);
+    let remedy = Remedy::fix("To write all rows again, run", Fix::resync(source, ResyncTables::All));
     Some(Diagnostic::note(text).with_kind(MIXED_FORMATS).with_remedy(remedy))
 }
 

@@ -4,13 +4,10 @@ use super::{
     change_log::incomplete_changes,
     profile::{Codec, Profile},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Setting};
+use crate::kinds::{CONVERTER_MISMATCH, NO_TIMER, TOMBSTONES_FAIL};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Setting};
 use levada_converters::Compatibility;
 use levada_transforms::Effects;
-
-const CONVERTER_MISMATCH: DiagnosticKind = DiagnosticKind::new("converter_mismatch", Impact::WrongData);
-const TOMBSTONES_FAIL: DiagnosticKind = DiagnosticKind::new("tombstones_fail_sink", Impact::MissingData);
-const NO_TIMER: DiagnosticKind = DiagnosticKind::new("no_rotation_timer", Impact::MissingData);
 
 /// The findings of a sink about one of its sources. `nullable` names a nullable column with a default, if the source has one.
 pub(super) fn pair(

@@ -1,9 +1,7 @@
 //! Finds converter keys that have no effect, because the connector does not name the converter's class. Pure.
 
-use crate::worker::WorkerOptions;
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, Remedy};
-
-const IGNORED_CONVERTER_KEY: DiagnosticKind = DiagnosticKind::new("ignored_converter_key", Impact::WrongData);
+use crate::{kinds::IGNORED_CONVERTER_KEY, worker::WorkerOptions};
+use levada_connector_api::{Config, Diagnostic, Remedy};
 
 /// One finding for each of the worker's converters whose keys `config` tries to change.
 pub(super) fn findings(options: &WorkerOptions, config: &Config) -> Vec<Diagnostic> {

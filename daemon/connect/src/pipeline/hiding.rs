@@ -1,12 +1,11 @@
 //! Finds the ignored keys that were meant to mask or exclude data (invariant 16). Pure.
 
+use crate::kinds::{MISSPELLED_RULE, UNKNOWN_KEY};
 use levada_connector_api::{
-    Config, Diagnostic, DiagnosticKind, Impact, Remedy,
+    Config, Diagnostic, DiagnosticKind, Fix, Remedy,
     config::{HIDDEN, UnknownKey, nearest_within},
 };
 use levada_transforms::{aliases, below};
-
-const MISSPELLED_RULE: DiagnosticKind = DiagnosticKind::new("misspelled_rule", Impact::ExposedData);
 
 /// One finding for each unknown key, and for each transform that should hide fields and does not.
 pub(super) fn findings(
@@ -17,7 +16,7 @@ pub(super) fn findings(
 ) -> Vec<Diagnostic> {
     let of_key = |unknown: UnknownKey| match intended(&unknown, hiding_keys) {
         Some(meant) if stored.get(meant) != stored.get(&unknown.key) => misspelled(name, stored, &unknown.key, meant),
-        _ => Diagnostic::note(unknown.to_string()).with_kind(crate::validate::UNKNOWN_KEY).with_key(unknown.key),
+        _ => Diagnostic::note(unknown.to_string()).with_kind(UNKNOWN_KEY).with_key(unknown.key),
     };
     let defined = stored
         .iter()
@@ -58,8 +57,9 @@ fn misspelled(name: &str, stored: &Config, key: &str, meant: &str) -> Diagnostic
         return found;
     }
     let values: Vec<_> = [meant, key].iter().filter_map(|key| stored.get(*key)).map(String::as_str).collect();
-    let setting = format!("{meant}={}", values.join(","));
-    found.with_remedy(Remedy::levada("Run", "connectors config", &[name], &["--remove", key, "--set", &setting]))
+    let set = vec![(meant.to_owned(), values.join(","))];
+    let fix = Fix::Configure { connector: name.to_owned(), set, remove: vec![key.to_owned()] };
+    found.with_remedy(Remedy::fix("Run", fix))
 }
 
 fn of_transform(name: &str, stored: &Config, alias: &str, class: &str) -> Vec<Diagnostic> {

@@ -1,9 +1,8 @@
 //! Finds two sinks that write one topic into the same folder or table, which needs a single writer. Pure.
 
 use super::profile::Profile;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
-
-const SHARED_FOLDER: DiagnosticKind = DiagnosticKind::new("shared_folder", Impact::WrongData);
+use crate::kinds::SHARED_FOLDER;
+use levada_connector_api::{Diagnostic, Remedy};
 
 /// The report on `sink` if it collides with `other`, which is known to read `topics`.
 pub(crate) fn shared_output(sink: &Profile, other: &Profile, topics: &[String]) -> Option<Diagnostic> {

@@ -1,10 +1,9 @@
 //! Finds which sources feed each sink, and applies the rules to them. Pure.
 
 use super::{compare, profile::Profile, shared_output::shared_output};
-use levada_connector_api::{ConnectorKind, Diagnostic, DiagnosticKind, Impact, config::nearest};
+use crate::kinds::UNWRITTEN_TOPIC;
+use levada_connector_api::{ConnectorKind, Diagnostic, DiagnosticKind, config::nearest};
 use std::{collections::BTreeMap, sync::Arc};
-
-const UNWRITTEN_TOPIC: DiagnosticKind = DiagnosticKind::new("unwritten_topic", Impact::MissingData);
 
 /// A connector, with what the worker has observed of it.
 #[derive(Clone, Debug)]

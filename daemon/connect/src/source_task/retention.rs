@@ -1,12 +1,9 @@
 //! Reports a source whose records are already older than their topic's retention when they are written.
 
-use crate::task::SharedTaskState;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use crate::{kinds::EXPIRED_RECORDS, task::SharedTaskState};
+use levada_connector_api::Diagnostic;
 use levada_env::time;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-
-/// This is a risk only: a sink that misses such records reports its own gap.
-const EXPIRED_RECORDS: DiagnosticKind = DiagnosticKind::new("records_older_than_retention", Impact::MissingData);
 
 /// Younger records cost no lookup.
 const MIN_AGE_MS: i64 = 60_000;

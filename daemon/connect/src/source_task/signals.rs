@@ -1,6 +1,9 @@
 //! Reads signals for a running task from a topic, starting at the offsets that the task supplies.
 
-use crate::task::{BUS_RETRY, SIGNAL_LOST, SharedTaskState, SignalError};
+use crate::{
+    kinds::SIGNAL_LOST,
+    task::{BUS_RETRY, SharedTaskState, SignalError},
+};
 use levada_bus::{BusAdmin, Result, TopicRecord};
 use levada_connector_api::{Diagnostic, SignalTopic, TaskSignal, TopicPartition};
 use levada_env::time;

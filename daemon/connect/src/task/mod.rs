@@ -41,7 +41,6 @@ pub use options_error::OptionsError;
 pub(crate) use overlap::{MIN_OVERLAP, Overlapped};
 pub(crate) use recent_records::FailedRecords;
 pub(crate) use retry::{Tried, converted, with_retries};
-pub(crate) use signals::SIGNAL_LOST;
 pub use signals::SignalError;
 pub(crate) use startup::BUS_RETRY;
 pub use status::{TaskId, TaskStatus, TaskStatusListener};

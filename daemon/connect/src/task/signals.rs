@@ -4,7 +4,8 @@
 //! The health omits the report while the task has the signal, and a commit removes it.
 
 use super::{TaskId, TaskStatusListener};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SignalCheck, TaskSignal};
+use crate::kinds::SIGNAL_LOST;
+use levada_connector_api::{Diagnostic, SignalCheck, TaskSignal};
 use parking_lot::Mutex;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,7 +13,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 const MAX_QUEUED_BYTES: usize = 1 << 20;
 /// Beyond this many, the oldest report is withdrawn (invariant 9).
 const MAX_UNSTORED: usize = 1000;
-pub(crate) const SIGNAL_LOST: DiagnosticKind = DiagnosticKind::new("signal_lost", Impact::None);
 
 /// Why a task can't be signalled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

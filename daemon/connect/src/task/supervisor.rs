@@ -12,6 +12,7 @@ use super::{
     signals::{SignalError, Signals as TaskSignals},
     thread::{self, Next},
 };
+use crate::catalogue;
 use levada_bus::OwnerToken;
 use levada_connector_api::{
     ConnectorError, Diagnostic, DiagnosticKind, Progress, Severity, TaskSignal, TopicPartition,
@@ -358,7 +359,9 @@ impl SharedTaskState {
 
     /// Whether the worker stores a problem and decides when it ends, as for the gaps of a sink (invariant 17).
     fn is_remembered(&self, problem: &Diagnostic) -> bool {
-        problem.is_observed || (self.has_lag && problem.kind == DiagnosticKind::GAP)
+        // A source keeps the other gaps of its stream in its offsets.
+        let is_in_offsets = !self.has_lag && problem.kind == DiagnosticKind::GAP && !problem.is_observed;
+        catalogue::ends(problem).is_stored() && !is_in_offsets
     }
 
     fn current_problems(&self) -> Vec<Diagnostic> {

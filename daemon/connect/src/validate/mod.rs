@@ -23,7 +23,7 @@ pub(crate) use plugin_checks::placement_findings;
 pub(crate) use restrictions::reserved_topic_text;
 pub use restrictions::{LocalFiles, Restrictions, USUAL_CONFIG_TOPIC};
 pub use unknown::needs_attention;
-pub(crate) use unknown::{UNKNOWN_KEY, unknown_keys};
+pub(crate) use unknown::unknown_keys;
 
 use crate::{
     config_provider::{Providers, Resolved},

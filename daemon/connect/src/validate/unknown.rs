@@ -1,13 +1,14 @@
 //! Keys of a configuration that neither the worker, the connector nor its converters read.
 
 use super::{Converters, all_keys, base_def, is_worker_key};
-use crate::plugin::{Placement, Plugin};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, config::UnknownKey};
+use crate::{
+    kinds::UNKNOWN_KEY,
+    plugin::{Placement, Plugin},
+};
+use levada_connector_api::{Config, Diagnostic, config::UnknownKey};
 
 /// Lists the prefixes of the keys of Debezium's post-processors.
 const POST_PROCESSORS: &str = "post.processors";
-
-pub(crate) const UNKNOWN_KEY: DiagnosticKind = DiagnosticKind::new("unknown_key", Impact::None);
 
 /// Whether a user who has just stored a configuration should see this finding.
 pub fn needs_attention(finding: &Diagnostic) -> bool {

@@ -1,6 +1,7 @@
 //! Finds the values that a registered schema changes without an error, as Confluent's converters do (invariant 11).
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Schema, SchemaType, Value};
+use crate::kinds::{RENUMBERED_FIELD, ROUNDED_NUMBER, UNSIGNED_OVERFLOW};
+use levada_connector_api::{Diagnostic, Schema, SchemaType, Value};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeSet,
@@ -42,25 +43,24 @@ impl Loss {
     fn finding(self, field: &str) -> Diagnostic {
         let (kind, text) = match self {
             Self::RoundedToFloat => {
-                ("rounded_number", "has numbers that the registered schema's float rounds; register a wider type")
+                (ROUNDED_NUMBER, "has numbers that the registered schema's float rounds; register a wider type")
             }
             Self::RoundedToDouble => {
-                ("rounded_number", "has integers that the registered schema's double rounds; register an integer type")
+                (ROUNDED_NUMBER, "has integers that the registered schema's double rounds; register an integer type")
             }
             Self::NegativeUnsigned => (
-                "unsigned_overflow",
+                UNSIGNED_OVERFLOW,
                 "is a uint64 with values from 2^63, which are read as negative; add 2^64 to those in the target, or \
                  produce the field as a string",
             ),
             Self::Renumbered => (
-                "renumbered_field",
+                RENUMBERED_FIELD,
                 "has another number than in the subject's previous version, so consumers that were compiled for that \
                  version misread it; register a schema that keeps the numbers, and set auto.register.schemas=false \
                  and use.latest.version=true",
             ),
         };
-        let report =
-            Diagnostic::note(format!("field {field} {text}")).with_kind(DiagnosticKind::new(kind, Impact::WrongData));
+        let report = Diagnostic::note(format!("field {field} {text}")).with_kind(kind);
 
         // The user has chosen the type that rounds, and a renumbered field is only a risk.
         if self == Self::NegativeUnsigned { report.observed(field) } else { report.with_occurrence(field) }

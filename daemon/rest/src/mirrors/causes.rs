@@ -1,7 +1,7 @@
 //! Condenses the causes in the health of a mirror's two connectors, which often report one table several times. Pure.
 
 use crate::v1::ConnectorHealth;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables};
 use std::collections::BTreeSet;
 
 /// More held tables than this share one line.
@@ -14,7 +14,7 @@ pub(super) fn lines(source: &ConnectorHealth, sink: &ConnectorHealth) -> Vec<Str
     let has_many = held().map(|report| &report.table).collect::<BTreeSet<_>>().len() > MAX_HELD;
     let summary = held().next().filter(|_| has_many).map(|first| {
         let instruction = "If the copies of all reported tables should get the source's current rows, run";
-        let remedy = Remedy::levada(instruction, "resync", &[&source.name], &[]);
+        let remedy = Remedy::fix(instruction, Fix::resync(&source.name, ResyncTables::Reported));
         format!("{}: {}. Further tables are held too. {remedy}", source.name, first.message)
     });
     let (mut lines, mut shown) = (Vec::from_iter(summary), Vec::new());

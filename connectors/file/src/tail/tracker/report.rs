@@ -1,13 +1,16 @@
 //! The problems and progress that a tracker reports.
 
 use super::Tracker;
-use crate::tail::{
-    discovery::{Discovery, Found, PathKind},
-    slot::{Notice, reason},
-    tracked_file::ReadError,
+use crate::{
+    kinds::{INVALID_TEXT, MISSED_LINES},
+    tail::{
+        discovery::{Discovery, Found, PathKind},
+        slot::{Notice, reason},
+        tracked_file::ReadError,
+    },
+    text::InvalidText,
 };
-use crate::text::InvalidText;
-use levada_connector_api::{ConnectorError, Diagnostic, DiagnosticKind, Impact, Result};
+use levada_connector_api::{ConnectorError, Diagnostic, Result};
 use std::time::Duration;
 
 /// How long a file may be missing before that counts as a problem: rotations leave a short gap.
@@ -16,9 +19,6 @@ const GAP: Duration = Duration::from_secs(2);
 const HALF_LINE: Duration = Duration::from_secs(5);
 /// The maximum number of listed problems.
 const LISTED: usize = 20;
-
-const MISSED_LINES: DiagnosticKind = DiagnosticKind::new("missed_lines", Impact::MissingData);
-const INVALID_TEXT: DiagnosticKind = DiagnosticKind::new("invalid_text", Impact::WrongData);
 
 impl Tracker {
     /// Updates the problems that stall the task or leave data unread, if they have changed.

@@ -7,18 +7,20 @@
 use super::digests::{Digest, Digests, MAX_STORED, Novelty};
 use crate::{
     classify::hints,
+    kinds::{ERROR_IN_RESPONSE, MISSED_RECORDS},
     source::{
         config::{Settings, SyncSettings},
         error::BodyError,
         fetched::Fetched,
         paging::{PageStep, Paging},
         position::{Position, WATERMARK},
-        reports::{self, ERROR_IN_RESPONSE, MISSED_RECORDS, REPEATED_RECORDS},
+        reports,
         response::Span,
         window_pages,
     },
 };
 use levada_connector_api::Diagnostic;
+use levada_connector_file_sink::kinds::REPEATED_RECORDS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -254,7 +256,7 @@ impl Passes {
                  pass; raise it, or set sync.watermark.pointer",
                 self.sync.kept
             );
-            self.report(Finding::Limit, Diagnostic::note(message).with_kind(REPEATED_RECORDS));
+            self.report(Finding::Limit, Diagnostic::note(message).with_kind(REPEATED_RECORDS.without_impact()));
         }
         (selected, is_newest_first && !self.is_unsorted && is_below)
     }
@@ -393,7 +395,7 @@ impl Passes {
                 "the last pass had more than {MAX_STORED} records, so a restart now repeats the further ones once; \
                  with sync.watermark.pointer, later passes are shorter"
             );
-            self.report(Finding::Limit, Diagnostic::note(message).with_kind(REPEATED_RECORDS));
+            self.report(Finding::Limit, Diagnostic::note(message).with_kind(REPEATED_RECORDS.without_impact()));
         }
     }
 

@@ -1,6 +1,7 @@
 //! When a read that has failed is attempted again, and when it is reported.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::{kinds::SNAPSHOT_SKIPPED, remedy::resync_remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use std::time::Duration;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(500);
@@ -8,9 +9,6 @@ const REPORTED_PAUSE: Duration = Duration::from_secs(5);
 const MAX_PAUSE: Duration = Duration::from_secs(3600);
 /// How long a table may be busy before it is reported.
 const REPORT_AFTER: Duration = Duration::from_secs(15);
-
-/// A failed request harms no data, and its sender can repeat it.
-const SNAPSHOT_SKIPPED: DiagnosticKind = DiagnosticKind::new("snapshot_skipped", Impact::None);
 
 /// Why a table was not read, with the cause as a clause. A broken connection is no table's failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +75,7 @@ fn delayed(table: &str, cause: &str) -> Diagnostic {
 }
 
 fn stopped(connector: &str, table: &str, cause: &str) -> Diagnostic {
-    let resync = Remedy::levada("To resume it at once after the fix, run", "resync", &[connector, table], &[]);
+    let resync = resync_remedy("To resume it at once after the fix, run", Some(connector), table, None);
 
     Diagnostic::degraded(format!("table {table} is stopped: {cause}"))
         .with_kind(DiagnosticKind::TABLE_STOPPED)

@@ -1,7 +1,7 @@
 //! Why a copy may differ from its source although it has all records of its topic.
 
-use crate::{resync_remedy, target::DiscardedReload};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use crate::{kinds, resync_remedy, target::DiscardedReload};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use serde::{Deserialize, Serialize};
 
 /// A reason to resynchronize a copy.
@@ -19,7 +19,7 @@ pub enum Warning {
 
 impl Warning {
     /// The kind of its diagnostic.
-    pub const KIND: DiagnosticKind = DiagnosticKind::new("copy_in_doubt", Impact::WrongData);
+    pub const KIND: DiagnosticKind = kinds::COPY_IN_DOUBT;
 
     fn message(self) -> &'static str {
         match self {

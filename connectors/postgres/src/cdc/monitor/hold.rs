@@ -9,17 +9,17 @@ use crate::{
     },
     doctor,
     error::Result,
+    kinds::SLOT_BEYOND_CHECKPOINT,
     lsn::Lsn,
     net::{Sql, literal},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use levada_connector_api::Diagnostic;
 use std::{
     convert::Infallible,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-const KIND: DiagnosticKind = DiagnosticKind::new("slot_beyond_checkpoint", Impact::None);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The brokers of a separate cluster can restart with checkpoints while the task runs.
 const INTERVAL_WHILE_OFF: Duration = Duration::from_secs(60);
@@ -141,5 +141,5 @@ fn explain(slot: &str, bound: Bound) -> Diagnostic {
         "replication slot {slot} has advanced beyond the last checkpoint, because {cause}. A restore of that \
          checkpoint would lose changes, and read the tables again. {fix}"
     );
-    Diagnostic::note(text).with_kind(KIND)
+    Diagnostic::note(text).with_kind(SLOT_BEYOND_CHECKPOINT)
 }

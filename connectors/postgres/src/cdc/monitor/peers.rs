@@ -7,14 +7,14 @@ use crate::{
     config::mirror_slot_name,
     doctor::dropping_slot,
     error::{Error, Result},
+    kinds::ABANDONED_SLOT,
     net::{Dialer, SourceServer, Sql},
 };
 use futures_util::future::join_all;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use levada_connector_api::{Diagnostic, Remedy};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::{sleep, timeout};
 
-const KIND: DiagnosticKind = DiagnosticKind::new("abandoned_slot", Impact::DatabaseHarm);
 /// The pause between two checks, and the timeout of one.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -75,5 +75,5 @@ async fn drop_or_report(settings: &Settings, sql: &Sql, host: &str) -> Result<Op
          primary's vacuum, and stops the synchronization of slots"
     );
     let remedy = Remedy::sql(format!("Unless something else reads it, run on {host}"), dropping_slot(name));
-    Ok(Some(Diagnostic::degraded(text).with_kind(KIND).with_occurrence(host).with_remedy(remedy)))
+    Ok(Some(Diagnostic::degraded(text).with_kind(ABANDONED_SLOT).with_occurrence(host).with_remedy(remedy)))
 }

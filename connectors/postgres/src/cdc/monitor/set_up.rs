@@ -5,6 +5,7 @@ use crate::{
     doctor::{self, Facts, Finding, Severity},
     error::Result,
     filter::Filters,
+    kinds::PROVIDER_SCHEMA,
     net::{SourceServer, Sql},
 };
 use levada_connector_api as api;
@@ -66,7 +67,7 @@ fn report(settings: &Settings, findings: &[Finding]) {
     settings.problems.set(SET_UP, missing.map(|finding| problem(finding, api::Severity::Degraded)).collect());
 
     let warnings = findings.iter().filter(|finding| finding.severity == Severity::Warning);
-    let exposed = warnings.filter(|finding| finding.diagnostic.kind == doctor::PROVIDER_SCHEMA);
+    let exposed = warnings.filter(|finding| finding.diagnostic.kind == PROVIDER_SCHEMA);
     settings.problems.set("provider", exposed.map(|finding| problem(finding, api::Severity::Note)).collect());
 }
 

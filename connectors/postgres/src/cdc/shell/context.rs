@@ -8,7 +8,8 @@ use crate::{
     },
     error::Result,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_mirror::resync_remedy;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -52,7 +53,7 @@ impl<'a> Context<'a> {
     pub(super) fn report(&self, capture: &mut Capture) {
         let Settings { context, problems, table_changes, .. } = self.settings;
         let resync =
-            |instruction: &str, table: &str| Remedy::levada(instruction, "resync", &[context.connector(), table], &[]);
+            |instruction: &str, table: &str| resync_remedy(instruction, Some(context.connector()), table, None);
         for notice in std::mem::take(&mut capture.output.notices) {
             match notice {
                 Notice::Warning(text) => context.warn(&text),

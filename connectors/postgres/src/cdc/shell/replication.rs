@@ -7,7 +7,7 @@ use crate::{
     lsn::Lsn,
     net::{Frame, Replication},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy, ResyncTables};
 use std::{
     pin::pin,
     time::{Duration, Instant},
@@ -53,7 +53,7 @@ impl<'a> ReplicationLink<'a> {
         let text = "the publication was created or recreated after the stored position, and the server has skipped the \
                     changes that were made without it";
         let resync =
-            Remedy::levada("To send all rows again, run", "resync", &[settings.context.connector()], &["--all"]);
+            Remedy::fix("To send all rows again, run", Fix::resync(settings.context.connector(), ResyncTables::All));
 
         let gap = Diagnostic::degraded(text).with_kind(DiagnosticKind::GAP).observed(settings.run_id.clone());
         settings.problems.set("skipped changes", vec![gap.with_remedy(resync)]);

@@ -4,18 +4,15 @@ use super::{
     rules::{Rules, qualify},
     table::{Table, live},
 };
-use crate::{mask, pattern::Patterns};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::{
+    kinds::{COLUMN_WITHHELD, COMPUTED_COLUMN_WITHHELD, EXCLUDED_ROWS_CAPTURED, RULE_FOLLOWS_RENAME},
+    mask,
+    pattern::Patterns,
+};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
+use levada_connector_mirror::resync_remedy;
 use levada_java_compat::regex::split_list;
 
-/// A rule applies only because of a former name.
-const RULE_FOLLOWS_RENAME: DiagnosticKind = DiagnosticKind::new("rule_follows_rename", Impact::None);
-/// A column is left out, because it may be a masked or excluded one.
-const COLUMN_WITHHELD: DiagnosticKind = DiagnosticKind::new("column_withheld", Impact::MissingData);
-/// A column is left out, because it is computed from a masked or excluded one.
-const COMPUTED_COLUMN_WITHHELD: DiagnosticKind = DiagnosticKind::new("computed_column_withheld", Impact::MissingData);
-/// A captured table may have the rows of an excluded one.
-const EXCLUDED_ROWS_CAPTURED: DiagnosticKind = DiagnosticKind::new("excluded_rows_captured", Impact::ExposedData);
 /// The maximum number of columns that one finding names.
 const MAX_NAMES: usize = 20;
 
@@ -26,9 +23,8 @@ pub(super) fn of_table(table: &Table, rules: &Rules, connector: Option<&str>) ->
         return Vec::new();
     }
     let with_resync = |mut found: Diagnostic| {
-        let resync = |connector| {
-            Remedy::levada("To send what was left out, then run", "resync", &[connector, &name.to_string()], &[])
-        };
+        let resync =
+            |connector| resync_remedy("To send what was left out, then run", Some(connector), &name.to_string(), None);
         found.remedies.extend(connector.map(resync));
         found
     };

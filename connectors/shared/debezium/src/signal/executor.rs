@@ -6,8 +6,10 @@ use super::{
     resolve::resolve,
     worker::JsonSignal,
 };
-use crate::{config::SnapshotConfig, pattern::Patterns, resync::Resync, unmatched::qualification};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, TaskSignal};
+use crate::{
+    config::SnapshotConfig, kinds::SIGNAL_IGNORED, pattern::Patterns, resync::Resync, unmatched::qualification,
+};
+use levada_connector_api::{Diagnostic, TaskSignal};
 use levada_connector_mirror::{
     LogRepair,
     source::{Copies, Resync as CopyResync},
@@ -17,9 +19,6 @@ use std::collections::{BTreeMap, VecDeque};
 /// The limits on the failures that the health shows (invariant 9).
 const MAX_REPORTS: usize = 5;
 const MAX_REPORT_CHARS: usize = 500;
-
-/// A failed request harms no data, so it neither blocks a cutover nor raises an alert.
-const SIGNAL_IGNORED: DiagnosticKind = DiagnosticKind::new("signal_ignored", Impact::None);
 
 /// A source of signals other than the signal table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,9 +7,12 @@ use super::{
     text_rows::{TextRow, TextRows},
     topic_columns::TopicColumns,
 };
-use crate::findings::{
-    COLUMN_STAYS_TEXT, COLUMNS_NAMED, HEADER_CHANGED, HEADER_LIKE_DATA, MISSING_COLUMN, SHEETS_NOT_READ, TOTALS_ROW,
-    UNITS_ROW, empty_rows, shown,
+use crate::{
+    findings::{empty_rows, shown},
+    kinds::{
+        COLUMN_STAYS_TEXT, COLUMNS_NAMED, HEADER_CHANGED, HEADER_LIKE_DATA, MISSING_COLUMN, SHEETS_NOT_READ,
+        TOTALS_ROW, UNITS_ROW,
+    },
 };
 use levada_connector_api::Diagnostic;
 use levada_formats::typing::{

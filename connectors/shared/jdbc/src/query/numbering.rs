@@ -4,7 +4,8 @@
 //! fingerprint. The id up to which rows may have been missed is stored in the offset, so the report lasts until the user changes that.
 
 use super::{Instant, Mode, fingerprint::Fingerprint};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::kinds::MISSED_ROWS;
+use levada_connector_api::{Diagnostic, Remedy};
 use std::fmt::Display;
 
 /// The result of a survey.
@@ -74,7 +75,7 @@ impl Numbering {
             "{target} {cause} may have been missed. To read only this table again, set \"{member}\" in its offset to 0 and remove \
              \"missed_up_to\" with `levada offsets set`; removing only \"missed_up_to\" dismisses this report"
         );
-        let found = Diagnostic::degraded(message).with_kind(DiagnosticKind::new("missed_rows", Impact::MissingData));
+        let found = Diagnostic::degraded(message).with_kind(MISSED_ROWS);
         Some(found.with_remedy(Remedy::levada(
             "To read all tables again, run",
             "offsets reset",

@@ -1,8 +1,8 @@
 //! With `mirror.consistency=transaction`, connects a task's schedule with its runtime: records, seeks, pauses and reports.
 
+use crate::kinds::{CONSISTENCY_EXCEPTION, CUT_WAIT};
 use levada_connector_api::{
-    Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, Result, SinkRecord, SinkTaskContext, Str,
-    TopicPartition,
+    Config, ConnectorError, Diagnostic, Remedy, Result, SinkRecord, SinkTaskContext, Str, TopicPartition,
 };
 use levada_connector_mirror::consistency::{
     Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Report, Schedule, Stored, Wait,
@@ -17,8 +17,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-const CUT_WAIT: DiagnosticKind = DiagnosticKind::new("cut_wait", Impact::None);
-const EXCEPTION: DiagnosticKind = DiagnosticKind::new("consistency_exception", Impact::None);
 /// A running task gets a `put` each second. After a longer pause it was paused or frozen, and has not waited for records.
 const MAX_PUT_INTERVAL: Duration = Duration::from_secs(2);
 /// A paused task rolls its transaction back after this time, so that it holds no locks.
@@ -179,7 +177,7 @@ impl Cuts {
             let names: Vec<_> = self.schedule.tables().values().filter_map(name).take(MAX_NAMES).collect();
             (!names.is_empty()).then(|| {
                 Diagnostic::note(format!("{text}: {}. Table levada_consistency lists all", names.join(", ")))
-                    .with_kind(EXCEPTION)
+                    .with_kind(CONSISTENCY_EXCEPTION)
             })
         };
         let generated = note(
@@ -197,7 +195,7 @@ let text = format!(
                 "the table of topic {topic} stays out of step, because its writes keep failing together with those of other \
                  tables. The log has the errors; a foreign key that the target enforces must be DEFERRABLE"
 );
-Diagnostic::note(text).with_kind(EXCEPTION).with_topic(&**topic)
+Diagnostic::note(text).with_kind(CONSISTENCY_EXCEPTION).with_topic(&**topic)
 });
         generated.into_iter().chain(cascaded).chain(excluded).collect()
     }

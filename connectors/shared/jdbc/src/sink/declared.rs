@@ -3,15 +3,14 @@
 //! The sink, the checks of `levada mirror` and a verification all use the same choice.
 
 use super::{Settings, database::DriverResult, naming::TableName, plan::Catalog};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::kinds::TYPE_LOST;
+use levada_connector_api::{Diagnostic, Remedy};
 use levada_connector_mirror::{
     format::{ColumnDescription, Description, Partition},
     setup::survey::SourceTable,
 };
 use std::collections::BTreeMap;
 
-/// The kind of the reports about a [`Loss`].
-pub const TYPE_LOST: DiagnosticKind = DiagnosticKind::new("type_lost", Impact::None);
 /// The columns that one report of the checks names (invariant 9).
 const MAX_NAMED: usize = 100;
 

@@ -1,12 +1,12 @@
 //! Finds the tables to which a name such as `${source.table}` sends the keyed rows of several topics.
 
 use super::naming::TableName;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact};
+use crate::kinds::SHARED_TABLE;
+use levada_connector_api::Diagnostic;
 use std::collections::{BTreeMap, HashMap};
 
 /// The maximum number of remembered tables (invariant 9).
 const MAX_TABLES: usize = 4096;
-const SHARED_TABLE: DiagnosticKind = DiagnosticKind::new("shared_table", Impact::WrongData);
 
 /// The first topic of each table since the task started.
 #[derive(Default)]

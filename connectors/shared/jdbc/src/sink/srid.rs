@@ -8,7 +8,8 @@ use super::{
     plan::{Catalog, Plan, TableDescription},
     route::Route,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SinkRecord, Struct, Value};
+use crate::kinds::LOST_SRID;
+use levada_connector_api::{Diagnostic, SinkRecord, Struct, Value};
 use levada_connector_mirror::{format::Description, resync_remedy};
 use std::{
     collections::BTreeMap,
@@ -17,7 +18,6 @@ use std::{
 
 /// The maximum number of reported columns (invariant 9).
 const MAX_REPORTED: usize = 100;
-const LOST_SRID: DiagnosticKind = DiagnosticKind::new("lost_srid", Impact::WrongData);
 
 /// A column of a plan that receives geometries.
 #[derive(Debug)]

@@ -10,9 +10,10 @@ use super::{
     session::{Delay, Halt, Session, Work},
     slow_tables::SlowTables,
 };
+use crate::kinds::TABLE_REBUILDING;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Projection, Result, SinkRecord, SinkTask,
-    SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorError, Diagnostic, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
+    TopicPartition,
 };
 use levada_connector_mirror::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
 use levada_connector_mirror::target::follower::is_announcement;
@@ -30,7 +31,6 @@ const RESUME_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(8);
 /// How long one `put` waits for a large table that has the target's only writer. The runtime limits each call's time.
 const WRITER_WAIT: Duration = Duration::from_secs(5);
-const TABLE_REBUILDING: DiagnosticKind = DiagnosticKind::new("table_rebuilding", Impact::None);
 
 /// Creates a started task.
 pub(super) fn start<D: Mirroring>(

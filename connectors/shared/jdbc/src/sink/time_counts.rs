@@ -10,13 +10,13 @@ use super::{
     native::AVRO_LOGICAL_TYPE,
     plan::TableDescription,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Schema, logical};
+use crate::kinds::TIME_AS_COUNT;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Schema, logical};
 use levada_formats::avro::time_unit;
 use std::collections::BTreeMap;
 
 /// The maximum number of remembered columns (invariant 9).
 const MAX_COLUMNS: usize = 4096;
-const TIME_AS_COUNT: DiagnosticKind = DiagnosticKind::new("time_as_count", Impact::None);
 
 /// The unit in which a date or time field counts, or its elements do.
 fn unit(schema: &Schema) -> Option<&'static str> {

@@ -1,6 +1,7 @@
 //! Interrupts a session's work when the task must stop, or when one mirrored table holds up the others.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, SinkTaskContext};
+use crate::kinds::TABLE_SLOW;
+use levada_connector_api::{Diagnostic, Remedy, SinkTaskContext};
 use levada_connector_support::problems::Problems;
 use std::{
     cell::{Cell, RefCell},
@@ -15,7 +16,6 @@ use tokio::time::sleep;
 /// The time that running work gets to finish once the task must stop.
 const GRACE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const TABLE_SLOW: DiagnosticKind = DiagnosticKind::new("table_slow", Impact::None);
 const PART: &str = "slow table";
 
 #[derive(Default)]

@@ -8,13 +8,13 @@ use super::{
 use crate::{
     herder::{
         change_logs::ReaderListing,
-        gaps::{Gaps, INCOMPLETE_FILES, lost_history},
+        gaps::{Gaps, lost_history},
         handle::HerderHandle,
     },
     sink_task::SinkTaskOptions,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, Diagnostic};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
 use levada_connector_mirror::reconciler::{ChangeLog, TableRecord};
 use levada_env::{
     Instant,
@@ -216,7 +216,7 @@ async fn report(herder: &HerderHandle, sink: &str, record: &TableRecord, absence
         Absence::Expired(offset) => ("had no records left when the sink began", offset.to_string()),
     };
     let gap = Diagnostic::degraded(format!("it may lack rows of {table}, because topic {topic} {cause}"))
-        .with_kind(INCOMPLETE_FILES)
+        .with_kind(DiagnosticKind::INCOMPLETE_FILES)
         .with_table(table)
         .with_topic(topic)
         .observed(occurrence);

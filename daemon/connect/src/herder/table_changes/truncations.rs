@@ -2,8 +2,8 @@
 //! (invariant 15).
 
 use crate::{health::Health, herder::view::View};
-use levada_connector_api::{ConnectorKind, Remedy};
-use levada_connector_mirror::{ResyncCommand, reconciler::ChangedTable};
+use levada_connector_api::{ConnectorKind, Fix, Remedy, ResyncTables};
+use levada_connector_mirror::{emptying_remedy, reconciler::ChangedTable};
 
 impl View {
     /// Whether a resynchronization begins with a truncation that the sink applies.
@@ -30,35 +30,35 @@ impl View {
                 && let Some(table) = &report.table
             {
                 let instruction = "To correct only this sink and empty no copy, if the table has a key, run";
-                let options = ["--table", table, "--repair"];
-                report.remedies.push(Remedy::levada(instruction, "verify", &[connector], &options));
+                report.remedies.push(Remedy::fix(instruction, Fix::repair(connector, Some(table))));
             }
         }
     }
 
     /// The replacement for a remedy, if it is a `levada resync` that would empty a copy.
     pub(in crate::herder) fn confirming_truncation(&self, remedy: &Remedy) -> Option<Remedy> {
-        let command = ResyncCommand::of(remedy)?;
-        Some(command.emptying(&self.emptied_sink(&command)?))
+        let Some(Fix::Resync { source: Some(source), tables, .. }) = &remedy.fix else { return None };
+        Some(emptying_remedy(&remedy.instruction, source, tables, &self.emptied_sink(source, tables)?))
     }
 
-    /// A sink whose copy the command would empty.
-    fn emptied_sink(&self, command: &ResyncCommand<'_>) -> Option<String> {
-        let source = self.profile(command.source)?;
-        let truncating = self.names().into_iter().filter(|sink| self.resync_truncates(command.source, sink));
+    /// A sink whose copy a resynchronization of these tables would empty.
+    fn emptied_sink(&self, source: &str, tables: &ResyncTables) -> Option<String> {
+        let profile = self.profile(source)?;
+        let truncating = self.names().into_iter().filter(|sink| self.resync_truncates(source, sink));
         let mut keyed =
-            truncating.filter_map(|sink| self.profile(&sink)).filter(|sink| sink.keeps_by_key(Some(&source)));
+            truncating.filter_map(|sink| self.profile(&sink)).filter(|sink| sink.keeps_by_key(Some(&profile)));
 
-        let emptied = keyed.find(|sink| self.resent_topics(command).iter().any(|topic| sink.subscribes(topic)))?;
+        let emptied =
+            keyed.find(|sink| self.resent_topics(source, tables).iter().any(|topic| sink.subscribes(topic)))?;
         Some(emptied.name.clone())
     }
 
-    /// The topics that may receive a command's rows. A routed table may be in any topic of its source.
-    fn resent_topics(&self, command: &ResyncCommand<'_>) -> Vec<String> {
-        let written = self.topics(command.source);
-        let Some(table) = command.table else { return written };
+    /// The topics that may receive the rows of these tables. A routed table may be in any topic of its source.
+    fn resent_topics(&self, source: &str, tables: &ResyncTables) -> Vec<String> {
+        let written = self.topics(source);
+        let ResyncTables::One(table) = tables else { return written };
 
-        let prefix = self.setting(command.source, "topic.prefix").unwrap_or_default();
+        let prefix = self.setting(source, "topic.prefix").unwrap_or_default();
         let usual = format!("{}.{table}", prefix.trim());
         let own = written.iter().find(|topic| *topic == table || **topic == usual).cloned();
         own.map_or(written, |topic| vec![topic])

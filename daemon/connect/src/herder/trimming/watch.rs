@@ -3,12 +3,13 @@
 use super::rules::{DiskUsage, GroupProgress, Limit, limit};
 use crate::{
     herder::{handle::HerderHandle, health_monitor::of_consumer, verify_host::deliver},
+    kinds::DISK_FULL,
     sink_task::SinkTaskOptions,
     store::TaskRequest,
     task::TaskTimes,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, TopicPartition};
+use levada_connector_api::{Diagnostic, TopicPartition};
 use levada_connector_mirror::{consistency::config::cut_topic, source::trimming};
 use levada_env::{
     Instant,
@@ -23,8 +24,6 @@ use std::{
 const PERIOD: Duration = Duration::from_secs(2);
 /// The longest pause after a slow pass, and the timeout of a request to other workers.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
-
-const DISK_FULL: DiagnosticKind = DiagnosticKind::new("disk_full", Impact::MissingData);
 
 /// The cluster as trimming uses it. A call that fails logs its cause.
 pub trait TrimmedLog: Send + Sync {

@@ -6,13 +6,6 @@ import { applyButton, remedyBlock } from "./remedies.js";
 /** Further problems are folded, so that the rest of the page stays within reach. */
 const MAX_OPEN = 4;
 
-/** The table and the limit of a remedy that is `levada resync SOURCE TABLE [--max-deletes ROWS]`. */
-function resyncOf({ action: { command = [] } }) {
-  const [, subcommand, , table, option, rows] = command;
-  const isPlain = subcommand === "resync" && table && !table.startsWith("-") && [undefined, "--max-deletes"].includes(option);
-  return isPlain ? { table, maxDeletes: rows } : null;
-}
-
 /** The causes of a connector's health, and its findings that put data or a database at risk. */
 function problemsOf({ name, health, causes, problems }) {
   const all = problems.map((problem, index) => ({ ...problem, connector: name, health, isCause: index < causes.length }));
@@ -26,14 +19,15 @@ export function problemsSection({ button, resync }) {
   function item({ id, actions, dismissible, diagnostic, connector, health, isCause, table }) {
     const { kind, message, remedies } = diagnostic;
     const isStopped = isCause && (kind.name === "table_stopped" || ["FAILED", "STALLED"].includes(health));
-    const resyncs = remedies.map(resyncOf).find(Boolean) ?? (table && !remedies.length && { table });
+    const offered = remedies.map(({ fix }) => fix?.resync).find(one => one?.tables.one);
+    const resyncTable = offered?.tables.one ?? (!remedies.length && table);
     return h("li", {}, h("strong", {}, table ?? diagnostic.table ?? connector), h("div", {}, withCode(message)),
-      remedies.map((one, index) => resyncOf(one) ? h("div.remedy.sentence", {}, `${one.instruction} a resynchronization.`)
+      remedies.map((one, index) => one.fix?.resync?.tables.one ? h("div.remedy.sentence", {}, `${one.instruction} a resynchronization.`)
         : remedyBlock(one.instruction, actions[index], one.action.sql ? "Copy SQL" : "Copy command")),
       h("div.row", {},
         remedies.map(one => applyButton(one)),
         isStopped && button("operate", "Retry now", () => post(`${path`/connectors/${connector}/restart`}?includeTasks=true`)),
-        resyncs && button("admin", "Resynchronize…", () => resync(resyncs.table, resyncs.maxDeletes)),
+        resyncTable && button("admin", "Resynchronize…", () => resync(resyncTable, offered?.max_deletes)),
         dismissible && button("operate", "Dismiss", () => put(path`/v1/connectors/${connector}/dismissals/${id}`)),
         h("a.button", { href: path`#/connector/${connector}/log` }, "Show log")));
   }

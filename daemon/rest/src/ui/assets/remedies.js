@@ -5,31 +5,6 @@ import { configChanges, diffLines } from "./diff.js";
 import { ask, copyable, h, toast, withCode } from "./dom.js";
 import { Draft, withChanges } from "./draft.js";
 
-/** The connector and the changes of a remedy that is `levada connectors config NAME --set KEY=VALUE --remove KEY`. */
-function keyChanges({ action: { command = [] } }) {
-  const [, group, subcommand, ...words] = command;
-  if (group !== "connectors" || subcommand !== "config") return null;
-
-  const changes = {};
-  let connector = null;
-  while (words.length) {
-    const word = words.shift();
-    if (word === "--set") {
-      const [key, ...value] = words.shift().split("=");
-      changes[key] = value.join("=");
-    } else if (word === "--remove") {
-      changes[words.shift()] = null;
-    } else if (word === "--") {
-      connector = words.shift();
-    } else if (word.startsWith("-")) {
-      return null;
-    } else {
-      connector = word;
-    }
-  }
-  return Object.keys(changes).length ? { connector, changes } : null;
-}
-
 /** The lines that differ between two configurations, without the secrets that `draft` knows. */
 export function changedLines(draft, before, after) {
   const masked = configChanges(before, after).map(change => ({
@@ -40,8 +15,15 @@ export function changedLines(draft, before, after) {
   return diffLines(masked);
 }
 
+/** The patch of a fix that changes keys, in which a removed key is null. */
+function patchOf({ set, remove }) {
+  return Object.fromEntries([...remove.map(key => [key, null]), ...set]);
+}
+
 /** Shows what would change in a stored connector, and changes it after a confirmation. */
-async function confirmChanges({ connector, changes }) {
+async function confirmChanges(configure) {
+  const { connector } = configure;
+  const changes = patchOf(configure);
   const at = path`/connectors/${connector}/config`;
   const { value: stored, version } = await getVersioned(at);
   const draft = new Draft(connector, withChanges(stored, changes));
@@ -58,9 +40,9 @@ async function confirmChanges({ connector, changes }) {
 
 /** The button of a remedy that changes keys of a stored connector; null for any other remedy. */
 export function applyButton(remedy, refresh) {
-  const wanted = keyChanges(remedy);
+  const wanted = remedy.fix?.configure;
   const onclick = () => confirmChanges(wanted).then(refresh, error => toast(error.message, true));
-  return wanted && h("button.admin", { type: "button", onclick }, "Apply…");
+  return wanted ? h("button.admin", { type: "button", onclick }, "Apply…") : null;
 }
 
 /** A remedy as text to copy. */
@@ -72,14 +54,15 @@ function draftRemedy(remedy, draft, onChange) {
   const { instruction, action } = remedy;
   if (action.sql) return remedyBlock(instruction, action.sql, "Copy SQL");
 
-  const wanted = keyChanges(remedy);
+  const wanted = remedy.fix?.configure;
   if (wanted?.connector !== draft.config.name) {
     return [remedyBlock(instruction, shellCommand(action.command), "Copy command"), applyButton(remedy)];
   }
 
+  const changes = patchOf(wanted);
   return h("div.fix", {},
-    h("div.changes", {}, changedLines(draft, draft.values, withChanges(draft.values, wanted.changes))),
-    h("button", { type: "button", onclick: () => onChange(wanted.changes) }, "Apply"));
+    h("div.changes", {}, changedLines(draft, draft.values, withChanges(draft.values, changes))),
+    h("button", { type: "button", onclick: () => onChange(changes) }, "Apply"));
 }
 
 /** A finding about `draft`, with its remedies. `onChange` gets the changes that the user chooses. */

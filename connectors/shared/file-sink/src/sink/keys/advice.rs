@@ -1,10 +1,11 @@
 //! Findings about configurations that work, but probably not as intended.
 
 use super::rules::simple;
-use crate::sink::{Content, Settings};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, config::KeyError};
-
-const SHARED_NAME: DiagnosticKind = DiagnosticKind::new("shared_object_name", Impact::MissingData);
+use crate::{
+    kinds::SHARED_NAME,
+    sink::{Content, Settings},
+};
+use levada_connector_api::{Config, Diagnostic, config::KeyError};
 
 /// What `levada doctor` recommends for a sink that writes files.
 pub fn advice(settings: &Settings, config: &Config) -> Vec<KeyError> {

@@ -1,15 +1,11 @@
 //! What a sink reports about its target.
 
 use super::decision::Mismatch;
-use crate::sink::stamp::{Incomplete, TargetRecord};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, cluster::Cluster};
-
-/// The worker has a table with this report read again.
-const INCOMPLETE_FILES: DiagnosticKind = DiagnosticKind::new("incomplete_files", Impact::MissingData);
-const TARGET_MISMATCH: DiagnosticKind = DiagnosticKind::new("target_mismatch", Impact::MissingData);
-const TARGET_REPLACED: DiagnosticKind = DiagnosticKind::new("target_replaced", Impact::MissingData);
-const UNCHECKED_TARGET: DiagnosticKind = DiagnosticKind::new("unchecked_target", Impact::WrongData);
-const REPEATED_RECORDS: DiagnosticKind = DiagnosticKind::new("repeated_records", Impact::WrongData);
+use crate::{
+    kinds::{REPEATED_RECORDS, TARGET_MISMATCH, TARGET_REPLACED, UNCHECKED_TARGET},
+    sink::stamp::{Incomplete, TargetRecord},
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, cluster::Cluster};
 
 pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnostic> {
     let (reason, cause) = match record.incomplete? {
@@ -21,7 +17,7 @@ pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnosti
     };
     let report = Diagnostic::degraded(format!("the files of topic {topic} may lack rows, because {cause}"));
     let occurrence = format!("{reason}:{}:{}", record.id, record.recoveries);
-    Some(report.with_kind(INCOMPLETE_FILES).with_topic(topic).observed(occurrence))
+    Some(report.with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic(topic).observed(occurrence))
 }
 
 /// It names no table, because it usually concerns all of them, and one command resolves it for all.

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Backend,
+    kinds::COLUMNS_KEPT,
     sink::{
         columns::{Mismatch, no_table},
         database::{DriverResult, SinkError},
@@ -23,7 +24,7 @@ use crate::{
         route::{MINOR_UNITS, Route, Translation, table_of},
     },
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, SinkRecord};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, SinkRecord};
 use levada_connector_mirror::{
     format::{Constants, Description, DistinctRows, indexes::IndexList},
     resync_remedy,
@@ -33,7 +34,6 @@ use levada_connector_mirror::{
     },
 };
 
-const COLUMNS_KEPT: DiagnosticKind = DiagnosticKind::new("columns_kept", Impact::None);
 /// PostgreSQL's own type for points.
 const PLAIN_POINT: &str = "point";
 

@@ -1,12 +1,12 @@
 //! Keeps the fields with a NUL character, which PostgreSQL stores neither in `text` nor in `jsonb`. Pure.
 
-use levada_connector_api::{Diagnostic, DiagnosticKind, Field, Impact, Schema, Value};
+use crate::kinds::ESCAPED_COLUMN;
+use levada_connector_api::{Diagnostic, Field, Schema, Value};
 use levada_formats::typing::{Classified, Kind};
 use std::sync::Arc;
 
 /// The text column with a JSON object of such fields.
 pub(super) const ESCAPED: &str = "__escaped";
-const ESCAPED_COLUMN: DiagnosticKind = DiagnosticKind::new("escaped_column", Impact::MissingData);
 
 /// The document with those fields in [`ESCAPED`], and nulls in their places. `None` if it has none.
 pub(super) fn escaped(document: &Value) -> Option<Value> {

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     Backend,
+    kinds::STORED_AS_TEXT,
     sink::{
         PkMode, Settings,
         columns::find_name,
@@ -17,7 +18,7 @@ use crate::{
         plan::{TableDescription, WIDENS},
     },
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Schema, Value};
+use levada_connector_api::{Diagnostic, Schema, Value};
 use levada_connector_support::plain_json::column_findings;
 use levada_formats::typing::{
     Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, field_of_second_column,
@@ -30,7 +31,6 @@ use std::{
 /// InnoDB's rows have room for about 190 text columns.
 const MAX_MYSQL_COLUMNS: usize = 150;
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
-const STORED_AS_TEXT: DiagnosticKind = DiagnosticKind::new("stored_as_text", Impact::WrongData);
 const TOO_DEEP: &str = "the value is nested deeper than 128 levels";
 
 /// What a layout is decided from.

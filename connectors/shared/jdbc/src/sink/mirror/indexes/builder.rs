@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Config, ConnectorError, Diagnostic, DiagnosticKind, Result, TopicPartition};
-use levada_connector_mirror::format::indexes::OMITTED;
+use levada_connector_mirror::kinds::INDEXES_OMITTED;
 use levada_connector_support::problems::Problems;
 use std::{
     collections::{BTreeMap, HashSet},
@@ -100,11 +100,13 @@ impl Indexer {
         self.shared.changed.notify_one();
         if let Some(body) = self.body {
             let (shared, span) = (Arc::clone(&self.shared), tracing::Span::current());
-            let work = move || span.in_scope(|| body(&shared)).unwrap_or_else(|error| shared.fail(&error, OMITTED));
+            let work =
+                move || span.in_scope(|| body(&shared)).unwrap_or_else(|error| shared.fail(&error, INDEXES_OMITTED));
             match thread::Builder::new().name("jdbc-indexes".to_owned()).spawn(work) {
                 Ok(_) => self.body = None,
                 Err(error) => {
-                    self.shared.fail(&ConnectorError::retriable("no thread can be started").caused_by(error), OMITTED);
+                    self.shared
+                        .fail(&ConnectorError::retriable("no thread can be started").caused_by(error), INDEXES_OMITTED);
                 }
             }
         }
@@ -152,7 +154,7 @@ impl Shared {
             let table = &job.goal.source_table;
             let list: Vec<_> = job.omitted.iter().map(|(name, reason)| format!("{name} ({reason})")).collect();
             let text = format!("the copy of {table} lacks these indexes: {}", list.join(", "));
-            Diagnostic::note(text).with_kind(OMITTED).with_topic(topic).with_table(table)
+            Diagnostic::note(text).with_kind(INDEXES_OMITTED).with_topic(topic).with_table(table)
         };
         let jobs = self.jobs();
         let mut incomplete = jobs.iter().filter(|(_, job)| !job.omitted.is_empty());
@@ -160,7 +162,8 @@ impl Shared {
         let more = incomplete.count();
         if more > 0 {
             notes.push(
-                Diagnostic::note(format!("{more} more copies lack indexes, which the log names")).with_kind(OMITTED),
+                Diagnostic::note(format!("{more} more copies lack indexes, which the log names"))
+                    .with_kind(INDEXES_OMITTED),
             );
         }
         self.problems.set("indexes", notes);

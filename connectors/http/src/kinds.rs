@@ -1,0 +1,39 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "HTTP";
+    includes = [levada_connector_file_sink::kinds::TABLE];
+
+    /// A response with a successful status seems to report an error. A source may then lack records, and a sink has
+    /// counted its records as delivered. Describe such responses with `response.retry.if` or `response.success.if`, or
+    /// for a sink set `response.body.errors=enforce`. A report of records that were already passed stays until it is
+    /// dismissed.
+    pub(crate) ERROR_IN_RESPONSE = "error_in_response", MissingData, WithCondition;
+
+    /// A time window may have had records that were not read, because its response had an error, no list, or a further
+    /// page. Correct the key that the report names, and reset the offsets to read the window again.
+    /// The report stays until it is dismissed.
+    pub(crate) INCOMPLETE_WINDOW = "incomplete_window", MissingData, WithCondition;
+
+    /// The source has passed records of a list, or will do so, for example because the list has its newest record first
+    /// or changes between pages. The report names the fix, which is often `preset=sync`. A report of records that were
+    /// already passed stays until it is dismissed.
+    pub(crate) MISSED_RECORDS = "missed_records", MissingData, WithCondition;
+
+    /// The webhook has responded with status 422, because a payload could not be stored. Its sender knows of the
+    /// failure and still has the payload. Fix the cause that the report names, and have it sent again.
+    pub(crate) PAYLOAD_REJECTED = "payload_rejected", MissingData, WithCondition;
+
+    /// A source has rounded a number that fits neither a 64-bit integer nor a 64-bit float. To keep all digits, set
+    /// `value.format=text` and use the `StringConverter`.
+    pub(crate) ROUNDED_NUMBERS = "rounded_numbers", WrongData, AtDismissal;
+
+    /// Some pages of a list are not read, because the pagination keys do not match the server: it limits their size,
+    /// ignores their numbers, counts them from 0, or names a further one. Correct the key that the report names, and
+    /// reset the offsets if it says so. A report of pages that were already passed stays until it is dismissed.
+    pub(crate) UNREAD_PAGES = "unread_pages", MissingData, WithCondition;
+
+    /// A response was too large to check for failures, and the sink has counted its records as delivered. Check them at
+    /// the receiver, and lower `batch.max.size`.
+    pub(crate) UNREAD_RESPONSE = "unread_response", MissingData, AtDismissal;
+}

@@ -1,0 +1,18 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "Iceberg";
+    includes = [levada_connector_file_sink::kinds::TABLE];
+
+    /// A table has no column for a field that has values, so these are not written. Add the column, or set
+    /// `iceberg.tables.evolve-schema-enabled=true`, and write the rows again.
+    pub(crate) FIELD_NOT_WRITTEN = "field_not_written", MissingData, AtVerification;
+
+    /// A mirrored table cannot get the name of its source, for example because another table still has it. Its rows are
+    /// written under the name in the report, and the sink keeps trying to rename it. Free the name if it stays taken.
+    pub(crate) NAME_TAKEN = "name_taken", None, WithCondition;
+
+    /// One topic feeds more tables than the sink can track in its offsets, so it may not notice when one of them is
+    /// restored from a backup. Rewind the sink's offsets after such a restore.
+    pub(crate) UNTRACKED_TABLES = "untracked_tables", MissingData, WithCondition;
+}

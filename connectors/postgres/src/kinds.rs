@@ -1,0 +1,64 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "PostgreSQL";
+    includes = [levada_connector_debezium::kinds::TABLE, levada_connector_jdbc::kinds::TABLE];
+
+    /// A standby has an unused replication slot with the connector's name, as after a switchover. It retains WAL there,
+    /// can hold back the primary's vacuum, and stops the synchronization of slots. Drop it with the SQL in the report.
+    pub(crate) ABANDONED_SLOT = "abandoned_slot", DatabaseHarm, WithCondition;
+
+    /// A table's replica identity lacks a column of `message.key.columns`, so a delete gets a wrong key, and a change
+    /// of the key leaves the old row. Set `REPLICA IDENTITY FULL`, or remove the table from that key.
+    pub(crate) OUTSIDE_IDENTITY = "key_outside_replica_identity", WrongData, WithCondition;
+
+    /// A source or a sink has [wrong amounts](postgresql-limits.md#money), because the currency of `lc_monetary` does
+    /// not have two decimal places. For a source, apply the setting that the report names. For a sink, change the
+    /// column to `numeric`, write its rows again, and dismiss the report.
+    pub(crate) MONEY_SCALE = "money_scale", WrongData, WithCondition;
+
+    /// The selected tables include the schemas of a managed service, which can hold password hashes, tokens and keys.
+    /// To capture only the application's tables, set `schema.include.list` as the report says.
+    pub(crate) PROVIDER_SCHEMA = "provider_schema", ExposedData, WithCondition;
+
+    /// The publication's column list lacks columns of a mirrored table, so the copy does not get their values. Publish
+    /// them, or exclude them with `column.exclude.list`.
+    pub(crate) COLUMN_LIST = "publication_column_list", MissingData, WithCondition;
+
+    /// The publication has a row filter for a table, so the table's other rows are not captured. Remove the filter, or
+    /// dismiss the finding if that is intended.
+    pub(crate) ROW_FILTER = "publication_row_filter", MissingData, WithCondition;
+
+    /// Row-level security may hide rows from the connector's role, so snapshots lack them. Give the role `BYPASSRLS` or
+    /// a policy for all rows, and take a snapshot again.
+    pub(crate) ROW_SECURITY = "row_security", MissingData, WithCondition;
+
+    /// Several tables have the same topic, because their names differ only in characters that a topic's name cannot
+    /// have, or beyond its maximum length. Their records are mixed. Rename or exclude all but one.
+    pub(crate) SHARED_TOPIC = "shared_topic", WrongData, WithCondition;
+
+    /// The replication slot has advanced beyond the last checkpoint, because it reached [a bound that protects the
+    /// database](../guides/checkpoints.md#postgresql-sources). A restore of that checkpoint would lose changes, and
+    /// read the tables again. The report names the bound and its remedy.
+    pub(crate) SLOT_BEYOND_CHECKPOINT = "slot_beyond_checkpoint", None, WithCondition, notable;
+
+    /// The server is a standby whose replay is paused, or which is not connected to its primary, so no new change
+    /// arrives. Resume the replay, or find the reason in the standby's log.
+    pub(crate) NOT_FOLLOWING = "standby_not_following", None, WithCondition;
+
+    /// The server is a standby without `hot_standby_feedback=on` or without a `primary_slot_name`. A vacuum on the
+    /// primary can then invalidate the replication slot, and changes are lost. Apply the setting that the report names.
+    pub(crate) SLOT_AT_RISK = "standby_slot_at_risk", MissingData, WithCondition;
+
+    /// No standby reads a slot that `synchronized_standby_slots` names, so the server sends no change and retains its
+    /// WAL. Start that standby, or remove its slot from the setting.
+    pub(crate) STANDBY_SLOT_UNAVAILABLE = "standby_slot_unavailable", None, WithCondition;
+
+    /// `synchronous_standby_names` matches the connector's stream, so the application's commits can wait for the
+    /// connector, and succeed without any real standby. Name only the real standbys in that setting.
+    pub(crate) SYNCHRONOUS_STANDBY = "synchronous_standby", DatabaseHarm, WithCondition;
+
+    /// The publication omits inserts, updates, deletes or truncations, so these changes are missing. Publish them with
+    /// the SQL in the report, or list them in `skipped.operations` if that is intended.
+    pub(crate) OMITTED_OPERATIONS = "unpublished_operations", MissingData, WithCondition;
+}

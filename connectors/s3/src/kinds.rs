@@ -1,0 +1,10 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "S3";
+    includes = [levada_connector_file_sink::kinds::TABLE, levada_connector_importer::kinds::TABLE];
+
+    /// A source has restored a partition from objects that overlap, so a delete or an old value can follow a newer
+    /// value. Check the topic if its keys matter.
+    pub(crate) REORDERED = "restore_reordered", WrongData, AtDismissal;
+}

@@ -1,0 +1,31 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "CDC sources";
+    includes = [];
+
+    /// A column is [left out](../guides/masking.md#withheld-columns-and-tables), because it may be a masked or excluded
+    /// column under a new name. Put the present names in the rules, or add the column to `masking.exempt.list`. Then
+    /// run `levada resync` to send what was left out.
+    pub(crate) COLUMN_WITHHELD = "column_withheld", MissingData, WithCondition;
+
+    /// A column is left out, because it is computed from a masked or excluded one. Mask or exclude it too, or add it to
+    /// `masking.exempt.list` and run `levada resync`.
+    pub(crate) COMPUTED_COLUMN_WITHHELD = "computed_column_withheld", MissingData, WithCondition;
+
+    /// A captured table may have the rows of an excluded one, which then reach the topics. Exclude it too, or add it to
+    /// `masking.exempt.list`.
+    pub(crate) EXCLUDED_ROWS_CAPTURED = "excluded_rows_captured", ExposedData, WithCondition;
+
+    /// A renamed column keeps the mask or exclusion of its former name, although the configuration does not show that.
+    /// Add its present name to the rule.
+    pub(crate) RULE_FOLLOWS_RENAME = "rule_follows_rename", None, WithCondition;
+
+    /// The source has ignored a signal or a part of it, so what was requested does not happen. No data is harmed.
+    /// Correct the signal as the report says, and resend it.
+    pub(crate) SIGNAL_IGNORED = "signal_ignored", None, WithCondition, notable;
+
+    /// A pattern that excludes tables matches none, so the tables that it means may be captured. A pattern must match a
+    /// whole qualified name. Correct or remove it.
+    pub(crate) UNMATCHED_EXCLUSION = "unmatched_exclusion", ExposedData, WithCondition;
+}

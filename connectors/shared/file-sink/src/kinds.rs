@@ -1,0 +1,30 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "Sinks of files and objects";
+    includes = [];
+
+    /// A sink may have written some records to two files, because an earlier file does not state its end. Readers
+    /// should deduplicate them. An HTTP source reports the same kind without an impact when a list has more records
+    /// than it remembers, so that unchanged ones are sent again. Raise the limit that its report names.
+    pub REPEATED_RECORDS = "repeated_records", WrongData, WithCondition;
+
+    /// With `{{key}}` in `file.name.template`, records of several topics can get the same object name, and then replace
+    /// each other. Put `{{topic}}` into the template.
+    pub(crate) SHARED_NAME = "shared_object_name", MissingData, WithCondition;
+
+    /// The sink's directory or prefix [is not the one that it has written
+    /// to](../guides/file-targets.md#the-folders-of-a-change-log), or has the files of another sink, so the sink writes
+    /// nothing. Mount the right volume or choose another place. To continue there with a new read of the tables, run
+    /// the command in the report.
+    pub(crate) TARGET_MISMATCH = "target_mismatch", MissingData, WithCondition;
+
+    /// The sink's directory [was found without its earlier files](../guides/file-targets.md#an-empty-disk), and the
+    /// sink continues there. If a volume is not mounted, stop the sink and move the new files to that volume. If the
+    /// earlier files are lost, reset the sink's offsets.
+    pub(crate) TARGET_REPLACED = "target_replaced", MissingData, WithCondition;
+
+    /// The sink may not list its target, or read or write `.levada-target` in it, so it may write records twice after a
+    /// restore or under a new name. In a bucket, grant `s3:ListBucket`, `s3:GetObject` and `s3:PutObject`.
+    pub(crate) UNCHECKED_TARGET = "unchecked_target", WrongData, WithCondition;
+}

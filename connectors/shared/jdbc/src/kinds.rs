@@ -1,0 +1,59 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "Database sinks and query sources";
+    includes = [];
+
+    /// An adopted table keeps columns that its source no longer has, because the sink drops none from such a table.
+    /// Drop them unless you need them, and restart the task.
+    pub(crate) COLUMNS_KEPT = "columns_kept", None, WithCondition;
+
+    /// With `mirror.consistency=transaction`, some tables or columns are [not in
+    /// step](../guides/consistency.md#exceptions) with the others, so a query can see them at another moment of the
+    /// source. The table `levada_consistency` lists them all.
+    pub(crate) CONSISTENCY_EXCEPTION = "consistency_exception", None, WithCondition;
+
+    /// With `mirror.consistency=transaction`, the next transaction waits for the records of a topic, or for its end.
+    /// Unless the source is still sending a large transaction, check that the topic is available and that the source
+    /// has the same key. `mirror.consistency=table` writes each table on its own.
+    pub(crate) CUT_WAIT = "cut_wait", None, WithCondition;
+
+    /// Some fields of [plain JSON](../guides/plain-json.md) have a NUL character, which PostgreSQL cannot store. They
+    /// are kept as JSON text in the column `__escaped`, so a query of their own columns misses them. Read that column
+    /// too.
+    pub(crate) ESCAPED_COLUMN = "escaped_column", MissingData, WithCondition;
+
+    /// A column cannot hold the SRID of its geometries, which is lost. Change the column as the report says, restart
+    /// the task and run `levada resync`. To accept the loss instead, set `rounding.allowed=true`.
+    pub(crate) LOST_SRID = "lost_srid", WrongData, AtVerification;
+
+    /// A query source's table was recreated, truncated or restored, so rows with an id or a timestamp that counts as
+    /// read may have been missed. Reset the offsets to read the table again. To accept the loss, remove `missed_up_to`
+    /// from its offset.
+    pub(crate) MISSED_ROWS = "missed_rows", MissingData, WithCondition;
+
+    /// One table receives the keyed rows of several topics, which overwrite each other if their keys are equal. Add
+    /// `${source.schema}` or `${source.db}` to the table's name, unless the keys are distinct.
+    pub(crate) SHARED_TABLE = "shared_table", WrongData, WithCondition;
+
+    /// With `schemaless.schema.infer`, a text column receives numbers, booleans or objects, and stores them as text.
+    /// Make it a JSON column, or use `preset=json`.
+    pub(crate) STORED_AS_TEXT = "stored_as_text", WrongData, WithCondition;
+
+    /// A large mirrored table is being altered, refilled or emptied on a connection of its own. Its records wait, while
+    /// the other tables continue. No command is needed.
+    pub(crate) TABLE_REBUILDING = "table_rebuilding", None, WithCondition;
+
+    /// One write to a mirrored table has exceeded `mirror.table.timeout.ms`, so that table falls behind. Check its
+    /// triggers and indexes in the target, or raise the key if such writes are normal.
+    pub(crate) TABLE_SLOW = "table_slow", None, WithCondition;
+
+    /// A numeric column receives dates or times, and stores them as counts without their unit. Give it a date or time
+    /// type, unless its readers expect that unit.
+    pub(crate) TIME_AS_COUNT = "time_as_count", None, WithCondition;
+
+    /// The target lacks a column's type or collation, so the copy has another one, which may behave differently. The
+    /// report names the columns, and any extension that would keep the type. `mirror.column.types` chooses a column's
+    /// type.
+    pub TYPE_LOST = "type_lost", None, WithCondition;
+}

@@ -1,0 +1,91 @@
+//! The kinds of report that this crate raises. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "The worker";
+    includes = [levada_connector_mirror::kinds::TABLE, levada_converters::kinds::TABLE];
+
+    /// The sink's converter fails on the source's records, or reads other values than were written. A failure is a
+    /// cause for a file sink with `preset=changes`. Give the sink the converter keys that the report names.
+    pub(crate) CONVERTER_MISMATCH = "converter_mismatch", WrongData, WithCondition;
+
+    /// The node's disk is full, and a source's largest topic cannot be trimmed further, so no more records can be
+    /// written. The report names the reason, such as a consumer that is behind. Remove that obstacle, or add space.
+    pub(crate) DISK_FULL = "disk_full", MissingData, WithCondition;
+
+    /// A key such as `value.converter.schemas.enable` has no effect, because the connector does not set
+    /// `value.converter`. The worker's converter then keeps its own settings. Set the converter's class too.
+    pub(crate) IGNORED_CONVERTER_KEY = "ignored_converter_key", WrongData, WithCondition;
+
+    /// The sink has `preset=changes`, and its source skips operations, reloads no tables, or sends TOAST placeholders,
+    /// so the target can keep removed rows or get placeholders. This is a cause, unless the source has the preset and
+    /// overrides it. Set the keys that the report names. A finding about the earlier changes then remains until it is
+    /// dismissed or verified.
+    pub(crate) INCOMPLETE_CHANGES = "incomplete_changes", WrongData, WithCondition;
+
+    /// A gap in a change log was repaired by writing the table's current rows again. The changes within the gap are
+    /// still missing from its history, and nothing can restore them. Dismiss the finding once the readers of that
+    /// history know.
+    pub(crate) LOST_HISTORY = "lost_history", MissingData, AtDismissal;
+
+    /// An unknown key resembles one that masks or excludes data, so that data is not hidden. This is a cause. Rename
+    /// the key with the command in the report. Records that were already written keep their values.
+    pub(crate) MISSPELLED_RULE = "misspelled_rule", ExposedData, WithCondition;
+
+    /// The sink has `preset=changes`, and its own or its source's transforms or type handling have changed. Earlier
+    /// rows keep their columns, types and values. To write all rows in the new form, run `levada resync --all`.
+    pub(crate) MIXED_FORMATS = "mixed_formats", WrongData, AtVerification;
+
+    /// No timer closes the sink's files, so the last records of a quiet topic wait until more arrive. Set the interval
+    /// that the report names.
+    pub(crate) NO_TIMER = "no_rotation_timer", MissingData, WithCondition;
+
+    /// The last verification could not compare some tables, or was inconclusive for them, so it says nothing about
+    /// their copies. `levada verify` prints the reason.
+    pub(crate) NOT_VERIFIED = "not_verified", None, WithCondition;
+
+    /// The next record of a sink has used half of its topic's retention, and is lost if it is deleted first. A paused
+    /// or stopped sink gets this finding too. Let the sink write, or raise the topic's `retention.ms` or
+    /// `retention.bytes`.
+    pub(crate) RECORDS_EXPIRING = "records_expiring", MissingData, WithCondition;
+
+    /// A source writes records whose timestamps are already older than the topic's `retention.ms`, so the broker can
+    /// delete them within minutes. Correct the timestamps, raise the retention, or set the topic's
+    /// `message.timestamp.type=LogAppendTime`.
+    pub(crate) EXPIRED_RECORDS = "records_older_than_retention", MissingData, WithCondition;
+
+    /// Two sinks with `preset=changes` write one topic to [the same folder](../guides/file-targets.md) or Iceberg
+    /// table, where their changes would collide. This is a cause for both. Give one of them another directory, prefix
+    /// or warehouse, or delete it.
+    pub(crate) SHARED_FOLDER = "shared_folder", WrongData, WithCondition;
+
+    /// A task has accepted a signal and has not stored it, or the signal topic was replaced and its first signals are
+    /// skipped. The requested snapshot may then never run. Resend the signal. The first form of the report also ends
+    /// when the task stores the signal.
+    pub(crate) SIGNAL_LOST = "signal_lost", None, AtDismissal, notable;
+
+    /// Records have failed and were skipped, as `errors.tolerance=all` requests. The report has their number and the
+    /// last error. To keep a sink's failed records, set `errors.deadletterqueue.topic.name`.
+    pub(crate) SKIPPED_RECORDS = "skipped_records", None, WithCondition;
+
+    /// The last verification has found that a target differs from its source. For
+    /// [files](../guides/verify.md#verify-files), which users may remove, this is only a finding. `levada verify
+    /// --repair` corrects the rows, and an equal verification ends the report.
+    pub(crate) TARGET_DIFFERS = "target_differs", WrongData, WithCondition;
+
+    /// The source sends a tombstone after each delete, and the sink accepts none, so the first deleted row will fail
+    /// it. The command in the report makes the sink accept or drop tombstones.
+    pub(crate) TOMBSTONES_FAIL = "tombstones_fail_sink", MissingData, WithCondition;
+
+    /// A sink keeps the tables of a source with `preset=mirror` by key, but lacks the preset. It follows no migration,
+    /// and the source reports none, so its tables can become out of date unnoticed. Set `preset=mirror` on the sink
+    /// too.
+    pub(crate) UNFOLLOWED_MIRROR = "unfollowed_mirror", WrongData, WithCondition;
+
+    /// Neither the worker, the connector nor its converters read a key of the configuration, so it has no effect.
+    /// Correct its spelling, or remove it.
+    pub(crate) UNKNOWN_KEY = "unknown_key", None, WithCondition;
+
+    /// A sink's topic does not exist or its `topics.regex` matches none, and no connector writes such a topic. The sink
+    /// waits. Correct the name, unless another producer will create the topic.
+    pub(crate) UNWRITTEN_TOPIC = "unwritten_topic", MissingData, WithCondition;
+}
