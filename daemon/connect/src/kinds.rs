@@ -8,8 +8,9 @@ levada_connector_api::declare_kinds! {
     /// cause for a file sink with `preset=changes`. Give the sink the converter keys that the report names.
     pub(crate) CONVERTER_MISMATCH = "converter_mismatch", WrongData, WithCondition;
 
-    /// The node's disk is full, and a source's largest topic cannot be trimmed further, so no more records can be
-    /// written. The report names the reason, such as a consumer that is behind. Remove that obstacle, or add space.
+    /// The node's disk is full, and a source's largest topic keeps its records, because trimming is off or a consumer
+    /// has yet to commit them. No more records can be written. Apply the remedy in the report, let that consumer catch
+    /// up, or add space.
     pub(crate) DISK_FULL = "disk_full", MissingData, WithCondition;
 
     /// A key such as `value.converter.schemas.enable` has no effect, because the connector does not set

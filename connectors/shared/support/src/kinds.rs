@@ -5,7 +5,8 @@ levada_connector_api::declare_kinds! {
     includes = [];
 
     /// Some fields exceed the limit on columns, or have names that no column can have. They are [kept together as
-    /// JSON](../guides/plain-json.md#fields-without-a-column) in one column, from which queries must read them.
+    /// JSON](../guides/plain-json.md#fields-without-a-column) in the column `__extra`, from which queries must read
+    /// them.
     pub(crate) EXTRA_COLUMN = "extra_column", MissingData, WithCondition;
 
     /// Records have properties that `schemaless.schema.file` does not declare, so these are not written. Add them to
