@@ -150,6 +150,9 @@ class Run:
 
     def check_rows(self, sql: Any, table: str) -> None:
         query = QUERY.replace("lake/shop.public.orders", f"shop.public.{table}")
+        for files in self.rest.get(f"/v1/connectors/{self.sink}/files").body["tables"]:
+            if files["table"] == f"public.{table}" and files["queries_current_rows"]:
+                query = files["query"].replace(files["folder"], files["topic"])
         for finding in problems(self.rest, self.sink, "query_changed"):
             if finding["diagnostic"]["table"] == f"public.{table}":
                 query = finding["diagnostic"]["remedies"][0]["action"]["sql"]

@@ -37,6 +37,11 @@ pub(crate) const REDEFINED: &str = "redefined";
 /// The subject of changes that the stream could not read.
 pub(crate) const SKIPPED: &str = "skipped";
 
+/// The subject of a dropped column's notice has this prefix, and then the column's name.
+pub(crate) const DROPPED: &str = "dropped ";
+/// The subject of the notice that no captured table has this name any more.
+pub(crate) const GONE: &str = "gone";
+
 /// What corrects a change log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -121,6 +126,11 @@ impl Change {
     pub(crate) fn is_suspicion(&self) -> bool {
         [CASCADE, INDIRECT, INEXACT_READ, REWRITTEN_PARTITION, CONVERTED, INTERIM, REDEFINED]
             .contains(&self.subject.as_str())
+    }
+
+    /// Whether it says that the table or a column is gone, while the consumers keep what they have.
+    pub(crate) fn is_about_drop(&self) -> bool {
+        self.subject == GONE || self.subject.starts_with(DROPPED)
     }
 
     pub(crate) fn removing_rows(self) -> Self {

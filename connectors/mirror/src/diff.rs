@@ -4,7 +4,7 @@ use crate::{
     change::{
         CONVERTED,
         Certainty::{self, Certain, Likely, Notice, Possible},
-        Change, REDEFINED, REWRITTEN_PARTITION,
+        Change, DROPPED, REDEFINED, REWRITTEN_PARTITION,
     },
     identity::{Column, Table},
 };
@@ -28,7 +28,7 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
     let is_dropped = |old: &&Column| after.column(old.number).is_none() && !after.has_column_named(&old.name);
     for Column { name, .. } in before.columns.iter().filter(is_dropped) {
         let text = format!("column {name} was dropped or is no longer captured, and copies keep its old values");
-        changes.push(Change::new(Notice, format!("dropped {name}"), text));
+        changes.push(Change::new(Notice, format!("{DROPPED}{name}"), text));
     }
     if before.key != after.key {
         let text = format!("its key changed from {} to {}, and a copy needs the new key too", key(before), key(after));

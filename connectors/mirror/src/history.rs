@@ -3,7 +3,7 @@
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
-        Change, INTERIM, LogRepair, REDEFINED, Revision, StreamEvent,
+        Change, GONE, INTERIM, LogRepair, REDEFINED, Revision, StreamEvent,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
     identity::{Table, is_default},
@@ -24,8 +24,7 @@ const MAX_OFFSET_BYTES: usize = 512 << 10;
 /// The omitted columns that a notice names.
 const NAMED_OMISSIONS: usize = 5;
 
-/// The subjects of the notices that last as long as their condition.
-pub(crate) const GONE: &str = "gone";
+/// The subjects of the notices that last as long as their condition, as [`GONE`] does.
 const OMITTED: &str = "omitted";
 const DEFERRABLE: &str = "deferrable";
 

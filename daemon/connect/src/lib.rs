@@ -14,6 +14,7 @@ pub mod pipeline;
 pub mod plugin;
 pub mod preset;
 pub mod preview;
+pub mod repair;
 pub mod schemas;
 pub mod sink_task;
 pub mod source_task;

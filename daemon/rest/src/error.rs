@@ -8,8 +8,9 @@ use axum::{
 };
 use levada_bus::BusError;
 use levada_connect::{
-    herder::{HerderError, ResyncError, VerifyError},
+    herder::{HerderError, VerifyError},
     preview::PreviewError,
+    repair::{Rejection, RepairError},
 };
 use levada_telemetry::LevelError;
 use serde_json::json;
@@ -104,12 +105,15 @@ impl From<VerifyError> for RestError {
     }
 }
 
-impl From<ResyncError> for RestError {
-    fn from(error: ResyncError) -> Self {
-        match error {
-            ResyncError::Rejected(error) => error.into(),
-            other => Self::new(StatusCode::CONFLICT, other.to_string()),
-        }
+impl From<RepairError> for RestError {
+    fn from(error: RepairError) -> Self {
+        let status = match error {
+            RepairError::Herder(error) => return error.into(),
+            RepairError::Rejected(Rejection::Invalid(_)) => StatusCode::BAD_REQUEST,
+            RepairError::Rejected(Rejection::NotReported(..)) => StatusCode::NOT_FOUND,
+            RepairError::Rejected(Rejection::Conflict(_)) => StatusCode::CONFLICT,
+        };
+        Self::new(status, error.to_string())
     }
 }
 

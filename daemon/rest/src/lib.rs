@@ -61,7 +61,9 @@ pub use startup::{Startup, StartupState};
 pub use tls::RestTls;
 
 use crate::admin::{AdminServices, LagHistory, UnsentCounts};
-use levada_connect::{herder::HerderHandle, history::History, schemas::SchemaRegistry, validate::Converters};
+use levada_connect::{
+    herder::HerderHandle, history::History, repair::Repairs, schemas::SchemaRegistry, validate::Converters,
+};
 use levada_env::time::Duration;
 use levada_telemetry::LogControl;
 use std::sync::Arc;
@@ -77,6 +79,8 @@ pub type Report<T> = Arc<dyn Fn() -> levada_client::BoxFuture<'static, T> + Send
 pub struct RestState {
     /// The herder.
     pub herder: HerderHandle,
+    /// The repairs of changed tables.
+    pub repairs: Repairs,
     /// The other workers of the group.
     pub peers: Arc<Peers>,
     /// The schema registry.

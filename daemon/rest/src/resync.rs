@@ -16,12 +16,8 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use levada_connect::{
-    herder::{Cutover, SinkFiles},
-    schemas::for_converters,
-};
+use levada_connect::herder::{Cutover, SinkFiles};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use std::sync::Arc;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -79,7 +75,7 @@ pub(crate) async fn dismiss(
 ) -> Result<Json<Dismissal>> {
     let request: Option<Dismissal> = body::typed(body.unwrap_or_default())?;
     Cutover::expire_checks(&rest.herder, params.get(0)).await?;
-    let tables = rest.herder.dismiss_table_changes(params.get(0), &request.unwrap_or_default().tables).await?;
+    let tables = rest.repairs.dismiss(params.get(0), &request.unwrap_or_default().tables).await?;
     Ok(Json(Dismissal { tables }))
 }
 
@@ -92,8 +88,7 @@ pub(crate) async fn start(
     let request = body::typed::<Option<ResyncRequest>>(body.unwrap_or_default())?.unwrap_or_default();
     let headers = audit::dry_run(request.dry_run);
     let status = if request.dry_run { StatusCode::OK } else { StatusCode::ACCEPTED };
-    let schemas = for_converters(Arc::clone(&rest.schemas), tokio::runtime::Handle::current());
-    let mut resync = Box::pin(rest.herder.resync(params.get(0), request, schemas)).await?;
+    let mut resync = rest.repairs.resync(params.get(0), request).await?;
     match rest.admin.groups.readers_of(&resync.topics).await {
         Ok(groups) => {
             resync.consumer_groups.extend(groups.into_iter().filter(|group| !rest.herder.view().owns_group(group)));
@@ -108,7 +103,7 @@ pub(crate) async fn start(
 /// `GET /v1/connectors/{connector}/resync`.
 pub(crate) async fn get(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<Resync>> {
     let (name, id) = (params.get(0), query.first("id"));
-    rest.herder.view().resync_of(name, id).map(Json).ok_or_else(|| no_resync(&rest, name, id))
+    rest.repairs.resync_of(name, id).map(Json).ok_or_else(|| no_resync(&rest, name, id))
 }
 
 /// `DELETE /v1/connectors/{connector}/resync`.
@@ -118,7 +113,7 @@ pub(crate) async fn cancel(
     query: Query,
 ) -> Result<(StatusCode, Json<Resync>)> {
     let (name, id) = (params.get(0), query.first("id"));
-    Ok((StatusCode::ACCEPTED, Json(rest.herder.cancel_resync(name, id).ok_or_else(|| no_resync(&rest, name, id))?)))
+    Ok((StatusCode::ACCEPTED, Json(rest.repairs.cancel_resync(name, id).ok_or_else(|| no_resync(&rest, name, id))?)))
 }
 
 fn no_resync(rest: &RestState, name: &str, id: Option<&str>) -> RestError {

@@ -67,9 +67,9 @@ pub(crate) async fn alter_offsets(
 /// `DELETE /connectors/{connector}/offsets`.
 pub(crate) async fn reset_offsets(State(rest): State<RestState>, params: Params, query: Query) -> Result<Json<Value>> {
     if !query.flag("force", false) {
-        Box::pin(rest.herder.check_no_held_copy(params.get(0))).await?;
+        rest.repairs.check_reset(params.get(0)).await?;
     }
     Cutover::expire_checks(&rest.herder, params.get(0)).await?;
-    let message = rest.herder.reset_offsets(params.get(0)).await?;
+    let message = rest.herder.reset_offsets(params.get(0), rest.repairs.remember_reset(params.get(0))).await?;
     Ok(Json(json!({ "message": message })))
 }

@@ -92,23 +92,27 @@ impl Api {
         let log_health: Arc<Mutex<LogHealth>> = Arc::default();
         let shown = log_health.clone();
         let clock = Arc::new(RealClock);
+        let admin = AdminServices::new(crate::admin::AdminOptions {
+            transports: Arc::new(|_| Arc::new(NoLog)),
+            dial: Arc::new(|_, _| Arc::new(NoLog)),
+            status: Arc::new(NoLog),
+            node: 1,
+            clock: clock.clone(),
+            internal: crate::admin::InternalTopics::default(),
+            schemas: None,
+        });
+        let schemas = Arc::new(SchemaRegistry::new(bus, 1));
+        let registry = levada_connect::schemas::for_converters(schemas.clone(), tokio::runtime::Handle::current());
         let state = RestState {
-            history: History::new(clock.clone()),
+            history: History::new(clock),
             lags: LagHistory::new(),
             unsent: Arc::default(),
             peers: Arc::default(),
             mirrors: Arc::new(crate::mirrors::Mirrors::new(crate::router, crate::mirrors::Databases::default())),
-            admin: AdminServices::new(crate::admin::AdminOptions {
-                transports: Arc::new(|_| Arc::new(NoLog)),
-                dial: Arc::new(|_, _| Arc::new(NoLog)),
-                status: Arc::new(NoLog),
-                node: 1,
-                clock,
-                internal: crate::admin::InternalTopics::default(),
-                schemas: None,
-            }),
+            repairs: Repairs::start(herder.clone(), registry, admin.groups.clone(), false),
+            admin,
             herder: herder.clone(),
-            schemas: Arc::new(SchemaRegistry::new(bus, 1)),
+            schemas,
             converters: Arc::new(FakeConverters),
             logs: LogControl::detached(Arc::new(RealClock)),
             log_health: Arc::new(move || shown.lock().clone()),

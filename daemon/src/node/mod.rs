@@ -44,6 +44,7 @@ use levada_broker::{
 use levada_connect::{
     herder::{ConnectorFilter, Herder, HerderHandle, Workload},
     history::History,
+    repair::Repairs,
     schemas::SchemaRegistry,
     task::{AbandonedThreads, TaskRuntime},
     worker::ConnectWorker,
@@ -204,10 +205,11 @@ impl Node {
 
         let registry = levada_connect::schemas::for_converters(Arc::clone(&schemas), tokio::runtime::Handle::current());
         // Repairs would write to the real targets.
-        if recovered::rehearsal(&image).is_none() {
+        let is_rehearsal = recovered::rehearsal(&image).is_some();
+        if !is_rehearsal {
             herder.schedule_verifications(registry.clone());
-            herder.watch_table_changes(registry, admin.groups.clone());
         }
+        let repairs = Repairs::start(herder.clone(), registry, admin.groups.clone(), !is_rehearsal);
         herder.watch_pipelines();
         if let Some(trimmed) = log.for_trimming() {
             herder.watch_disk(Arc::new(trimmed));
@@ -221,6 +223,7 @@ impl Node {
             lags: LagHistory::follow(admin.groups.clone(), env.clock.clone()),
             unsent,
             admin,
+            repairs,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),
             mirrors: Arc::new(levada_rest::mirrors::Mirrors::new(levada_rest::router, MIRROR_DATABASES)),

@@ -76,6 +76,10 @@ pub struct Assessment {
     pub steps: Vec<Step>,
     /// What the health of change logs says about the table, with the name of each sink.
     pub log_reports: Vec<(String, Diagnostic)>,
+    /// The change logs that have the current rows again but lack some history, each with the revision of that loss.
+    pub lost_history: Vec<(String, Revision)>,
+    /// What has happened to the table and needs no action.
+    pub news: Vec<String>,
     /// What to merge into the source's review, if every copy has been found equal since the last open change.
     pub settlement: Option<Review>,
 }
@@ -91,7 +95,8 @@ fn last_revision<'a>(changes: impl Iterator<Item = &'a Change>) -> Option<Revisi
 impl TableFacts {
     /// The table's report and its next steps.
     pub fn assess(&self) -> Assessment {
-        let (table, notices) = (self.record.table.clone(), texts(self.record.notices(&self.own)));
+        let table = self.record.table.clone();
+        let notices = texts(self.record.notices(&self.own).filter(|notice| !self.is_news(notice)));
         let report = ChangedTable { table, notices, ..ChangedTable::default() };
         let (mut result, holds) = (Assessment { report, ..Assessment::default() }, texts(self.record.holds(&self.own)));
         if !self.is_mirror {
@@ -100,6 +105,7 @@ impl TableFacts {
                 self.assess_logs(&mut result);
             }
             self.compare_copies(&mut result);
+            self.add_news(&mut result);
         } else if !holds.is_empty() {
             (result.report.causes, result.report.needs_confirmation) = (holds, true);
         } else if !self.record.is_gone {
@@ -117,6 +123,25 @@ impl TableFacts {
         }
         result.report.needs_resync = self.sinks.iter().any(|sink| sink.obstacle == Some(Obstacle::DiscardedReload));
         result
+    }
+
+    /// A change log is meant to keep what its table has dropped. Only a copy of the current rows then needs a decision.
+    fn is_news(&self, notice: &Change) -> bool {
+        !self.is_mirror && self.sinks.is_empty() && !self.logs.is_empty() && notice.is_about_drop()
+    }
+
+    /// Adds the notices that need no action. They are settled with the changes, so that a restart does not repeat them.
+    fn add_news(&self, Assessment { news, settlement, .. }: &mut Assessment) {
+        let notices = self.record.notices(&self.own);
+        let recent: Vec<_> =
+            notices.filter(|notice| self.is_news(notice) && notice.revision > self.own.settled).collect();
+        news.extend(recent.iter().map(|notice| format!("table {}: {}", self.record.table, notice.text)));
+
+        if let Some(last) = last_revision(recent.into_iter())
+            && (settlement.is_some() || self.open().next().is_none())
+        {
+            settlement.get_or_insert_default().merge(Review::settled(last));
+        }
     }
 
     /// Whether a sink that has written the whole topic has all rows of the table.

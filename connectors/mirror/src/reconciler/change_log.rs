@@ -73,30 +73,34 @@ impl TableFacts {
         self.open().filter(|change| change.revision > self.own.sent && change.certainty != Certainty::Possible)
     }
 
-    /// The revision up to which the logs need no report: the rows were sent again, or each log was found equal.
+    /// The revision up to which the logs need no report: the rows were sent again, or each log has them.
     pub(super) fn settled_in_logs(&self) -> Revision {
-        // A verification compares only the current rows.
-        if self.has_lost_history() {
-            return self.own.sent;
-        }
+        let corrected = self.logs.iter().map(|log| self.corrected_in(log)).min();
+        corrected.map_or(self.own.sent, |corrected| corrected.max(self.own.sent))
+    }
 
-        let verified = self.logs.iter().map(|log| log.review.settled).min();
-        verified.map_or(self.own.sent, |verified| verified.max(self.own.sent))
+    /// The revision up to which a log has the table's current rows, because it was found equal or has been reloaded.
+    fn corrected_in(&self, log: &ChangeLog) -> Revision {
+        let reloads = self.open().filter(|change| log.is_reloaded_after_gap && change.subject == GAP);
+        reloads.map(|change| change.revision).fold(log.review.settled, Revision::max)
     }
 
     /// The changes that a log may lack.
     fn missing_from(&self, log: &ChangeLog) -> impl Iterator<Item = &Change> {
-        // A reload has corrected the rows, and only their history is lost.
-        let reloads = self.open().filter(|change| log.is_reloaded_after_gap && change.subject == GAP);
-        let corrected = reloads.map(|change| change.revision).fold(log.review.settled, Revision::max);
+        let corrected = self.corrected_in(log);
 
         // Another read would be no more exact.
         self.unsent().filter(move |change| change.revision > corrected && change.subject != INEXACT_READ)
     }
 
-    /// Whether the source's stream has missed changes since it last sent all rows. No repair restores their history.
-    pub fn has_lost_history(&self) -> bool {
-        self.unsent().any(|change| [GAP, SKIPPED].contains(&change.subject.as_str()))
+    /// The revisions at which the source's stream has missed changes since it last sent all rows.
+    fn losses(&self) -> impl Iterator<Item = Revision> {
+        self.unsent().filter(|change| [GAP, SKIPPED].contains(&change.subject.as_str())).map(|change| change.revision)
+    }
+
+    /// The last of those revisions. No repair restores the history of the missed changes.
+    pub(super) fn lost_history(&self) -> Option<Revision> {
+        self.losses().max()
     }
 
     /// Whether a log may differ from the table even after it has committed the topic.
@@ -138,7 +142,7 @@ impl TableFacts {
     }
 
     /// Adds the reports of the logs, and the step that repairs them.
-    pub(super) fn assess_logs(&self, Assessment { report, steps, log_reports, .. }: &mut Assessment) {
+    pub(super) fn assess_logs(&self, Assessment { report, steps, log_reports, lost_history, .. }: &mut Assessment) {
         let table = &self.record.table;
         let manual_reason = self.manual_reason();
 
@@ -154,6 +158,10 @@ impl TableFacts {
         }
 
         for log in &self.logs {
+            // The report of the change ends once the current rows are right, so the loss needs one of its own.
+            let loss = self.losses().filter(|revision| *revision <= self.corrected_in(log)).max();
+            lost_history.extend(loss.map(|revision| (log.name.clone(), revision)));
+
             let mut add = |found: Diagnostic| log_reports.push((log.name.clone(), found.with_table(table)));
             if log.is_refilling || (report.is_automatic && self.needs_rows(log)) {
                 let text =
@@ -170,18 +178,12 @@ impl TableFacts {
                 continue;
             }
 
-            let is_verified = self.unsent().all(|change| change.revision <= log.review.settled);
+            let is_corrected = self.unsent().all(|change| change.revision <= self.corrected_in(log));
 
             // As for a copy that cannot be compared, a likely change counts (invariant 11).
             if log.is_direct && self.missing_from(log).any(|change| !change.is_suspicion()) {
                 report.outdated_sinks.push(log.name.clone());
-            } else if log.is_direct && self.has_lost_history() && !self.needs_rows(log) {
-                let reason = if is_verified { "it was found equal" } else { "a new snapshot has followed" };
-                report.remarks.push(format!(
-                    "sink {} needs no resynchronization, because {reason}, and only its history lacks those changes",
-                    log.name
-                ));
-            } else if !is_verified {
+            } else if !is_corrected {
                 report.remarks.push(format!("the data of sink {} may be out of date", log.name));
             }
         }

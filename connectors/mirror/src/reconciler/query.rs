@@ -80,6 +80,8 @@ pub struct LogQuery {
     key: Vec<String>,
     /// The columns that only earlier files have.
     former: Vec<String>,
+    /// Whether earlier files may have another key or other types.
+    is_redefined: bool,
 }
 
 impl LogQuery {
@@ -94,11 +96,25 @@ impl LogQuery {
         Some(Self {
             key: table.key_names().into_iter().map(str::to_owned).collect(),
             former: history.former.iter().filter(|name| !is_current(name)).cloned().collect(),
+            is_redefined: history.is_redefined,
         })
     }
 
+    /// Whether the first query may fail or return wrong rows. Otherwise it only returns the former columns too.
+    pub(super) fn is_required(&self) -> bool {
+        self.is_redefined
+    }
+
+    /// The event of a sink whose earlier files have columns that `table` has lost.
+    pub(super) fn news(&self, table: &str) -> Option<String> {
+        let columns = (!self.former.is_empty()).then(|| self.former.join(", "))?;
+        Some(format!(
+            "only earlier files of {table} have the columns {columns}; the web UI has the query that omits them"
+        ))
+    }
+
     /// The finding of a sink that writes `table` to the directory `topic`.
-    pub fn finding(&self, table: &str, topic: &str, format: FileFormat) -> Diagnostic {
+    pub(super) fn finding(&self, table: &str, topic: &str, format: FileFormat) -> Diagnostic {
         let (reader, _) = format.reader(topic);
         let latest_files = latest_files(topic, format);
 

@@ -3,7 +3,23 @@
 use super::freshness::SinkPosition;
 use crate::change::Revision;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The tables of all refills of a source, which share one record (invariant 9). The oldest refills are dropped, and
+/// their gaps stay open.
+pub(super) const MAX_REFILLED_TABLES: usize = 3000;
+
+/// What the next owner of a source needs to continue the repairs of its change logs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogRepairs {
+    /// The ids of the gaps that are older than this state, as after an upgrade. They wait for a user.
+    pub(super) earlier_gaps: BTreeSet<String>,
+    /// The consumer groups of the sinks that allow repairs. A group outlives its sink, and is no unknown consumer then.
+    pub(super) groups: BTreeSet<String>,
+    /// The rows that are on their way.
+    pub refills: Vec<Refill>,
+}
 
 /// The tables of one resynchronization that one sink has yet to write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,8 +58,12 @@ pub enum RefillStage {
 }
 
 impl Refill {
+    pub(super) fn is_reading(&self) -> bool {
+        self.stage == RefillStage::Reading
+    }
+
     /// Notes that the source has sent all but the `unread` tables, whose gaps stay open.
-    pub fn sent(&mut self, unread: &[String]) {
+    pub(super) fn sent(&mut self, unread: &[String]) {
         for table in unread.iter().filter_map(|name| self.tables.remove(name)) {
             self.gaps.retain(|_, topic| table.topic.as_ref().is_some_and(|own| own != topic));
         }
@@ -52,9 +72,9 @@ impl Refill {
 
     /// Takes positions that were listed after the rows were sent. Removes the tables that the sink has committed, and
     /// returns the ids of their gaps.
-    pub fn advance(&mut self, positions: &[SinkPosition]) -> Vec<String> {
+    pub(super) fn advance(&mut self, positions: &[SinkPosition]) -> Vec<String> {
         let mut waiting = BTreeMap::<String, BTreeMap<i32, i64>>::new();
-        if self.stage == RefillStage::Reading {
+        if self.is_reading() {
             return Vec::new();
         }
 

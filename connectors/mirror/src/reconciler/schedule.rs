@@ -87,11 +87,6 @@ impl Batch {
         self.steps.first()?.log_repair()
     }
 
-    /// Whether it has this step.
-    pub fn contains(&self, step: &Step) -> bool {
-        self.steps.contains(step)
-    }
-
     /// The qualified names of its tables.
     pub fn tables(&self) -> BTreeSet<String> {
         self.steps.iter().map(|step| step.table.clone()).collect()
@@ -129,9 +124,9 @@ struct ReadPace {
     expires_at: Duration,
 }
 
-/// Schedules the automatic work of one worker. `now` is the monotonic time since any fixed moment, and only paces that work.
+/// The part of the [`Reconciler`](super::Reconciler) that batches, paces and retries the automatic work.
 #[derive(Debug, Default)]
-pub struct Reconciler {
+pub struct Schedule {
     /// The steps that are due, by source.
     due: BTreeMap<String, BTreeMap<Step, Attempts>>,
     /// When each sink may be compared next.
@@ -140,7 +135,7 @@ pub struct Reconciler {
     paces: BTreeMap<(String, String), ReadPace>,
 }
 
-impl Reconciler {
+impl Schedule {
     /// Replaces the steps that a source's tables need.
     pub fn observe(&mut self, source: &str, steps: Vec<Step>) {
         let mut known = self.due.remove(source).unwrap_or_default();

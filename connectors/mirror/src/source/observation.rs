@@ -4,7 +4,7 @@ use super::{
     copy_state::{Detachment, Phase, ReloadLimit},
     table_copy::{HoldCause, SeenTable, TableCopy},
 };
-use crate::{format::migration, history::GONE};
+use crate::{change::GONE, format::migration};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// The longest name of a topic.

@@ -4,7 +4,7 @@ use super::copy_state::{Detachment, LastScan, Phase, ReloadLimit, State, Unfinis
 use crate::{
     change::{
         Certainty::{Certain, Likely, Notice, Possible},
-        Change, Unlogged,
+        Change, GONE, Unlogged,
     },
     diff::{added_subject, diff},
     format::{
@@ -12,7 +12,7 @@ use crate::{
         indexes::{Index, KnownIndexes},
         migration,
     },
-    history::{GAP, GONE, History},
+    history::{GAP, History},
     identity::{Column, Table},
 };
 use serde::{Deserialize, Serialize};

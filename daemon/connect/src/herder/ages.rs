@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
 /// The evidence that this worker has.
-pub(super) struct Ages {
+pub(crate) struct Ages {
     origin: Instant,
     /// By source and sink.
     pub evidence: Mutex<BTreeMap<String, BTreeMap<String, Freshness>>>,
@@ -21,7 +21,7 @@ impl Default for Ages {
 
 impl Ages {
     /// The monotonic time in which the evidence is expressed.
-    pub(super) fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         self.origin.elapsed().as_millis() as i64
     }
 

@@ -1,8 +1,7 @@
 //! The worker's part of a cutover: it drains a mirror, and keeps the result of its check.
 
-use super::{error::HerderError, handle::HerderHandle, table_changes::Consumers, verify_host::Services};
+use super::{error::HerderError, handle::HerderHandle, verify_host::Services};
 use crate::store::CutoverCheck;
-use levada_connector_mirror::reconciler::TableRecord;
 use levada_converters::BuiltinRegistry;
 use levada_telemetry::secrets;
 use levada_verify::{Control, Drained, Report, Request};
@@ -56,16 +55,5 @@ impl Cutover {
             .map_err(|error| HerderError::Plugin(format!("no thread can be started: {error}")))?;
         let outcome = receiver.await.map_err(|_| HerderError::Plugin("the wait for the sink panicked".to_owned()))?;
         outcome.map_err(|error| HerderError::Plugin(secrets::masked(&error.message).into_owned()))
-    }
-
-    /// The tables whose topics do not account for all their rows. Unlike the health, this reads the source's latest offsets.
-    pub async fn unsettled_tables(&self) -> Result<Vec<String>, HerderError> {
-        let offsets = self.herder.offset_store.all(&self.source).await?;
-        let consumers = Consumers::of(&self.herder, &self.source).await;
-        let current = TableRecord::all(&offsets).filter(|record| !record.is_gone && consumers.is_current(record));
-        Ok(current
-            .filter(|record| !consumers.facts(record).is_settled(&self.sink))
-            .map(|record| record.table)
-            .collect())
     }
 }

@@ -5,6 +5,7 @@ use super::{
     error::HerderError,
     model::{ConnectorDescription, RestartRequest},
     precondition::Precondition,
+    reviews,
     view::View,
 };
 use crate::{
@@ -261,7 +262,7 @@ impl HerderHandle {
         self.forget_findings(name).await;
         self.forget_verifications(name).await;
         if is_sink {
-            self.forget_reviews(name).await;
+            reviews::forget(&self.view, name).await;
         }
         Ok(())
     }

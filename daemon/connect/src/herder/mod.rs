@@ -6,7 +6,6 @@
 
 mod actor;
 mod ages;
-mod baseline;
 mod change_logs;
 mod command;
 mod config_log;
@@ -34,20 +33,21 @@ mod progress;
 mod raised;
 mod rebalance;
 mod reload;
+mod repair_host;
 mod reports;
 mod restarts;
 mod restored;
-mod resync_model;
 mod retention;
+mod reviews;
 mod rotation;
 mod runs;
 mod shared_health;
 mod sink_files;
 mod slot;
-mod table_changes;
 #[cfg(test)]
 mod tests;
 mod trimming;
+mod truncations;
 mod verdicts;
 mod verifications;
 mod verify_host;
@@ -73,11 +73,12 @@ pub(crate) use plan::{FORMAT_LEVEL, Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use precondition::Precondition;
 pub use reload::Reloaded;
+pub(crate) use repair_host::RepairHost;
 pub(crate) use reports::TaskReports;
 pub use restored::{Divergence, RestoreCheck};
-pub use resync_model::{Resync, ResyncRequest, ResyncSink, ResyncTable};
+pub(crate) use reviews::outcome;
+pub(crate) use runs::Runs;
 pub use sink_files::{SinkFiles, TableFiles};
-pub use table_changes::{ResyncError, TopicReaders};
 pub use trimming::{DiskUsage, GroupProgress, TrimmedLog};
 pub use verifications::VerifyError;
 pub use view::View;
@@ -187,7 +188,6 @@ impl Herder {
             changed_tables: RwLock::default(),
             ages: ages::Ages::default(),
             change_logs: change_logs::ChangeLogs::default(),
-            resyncs: parking_lot::Mutex::default(),
             profiles: RwLock::default(),
             pipeline_findings: RwLock::default(),
             disk_findings: RwLock::default(),

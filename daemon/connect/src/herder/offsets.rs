@@ -13,7 +13,7 @@ use crate::{
     plugin::{Lifetime, Plugin},
     sink_task::SinkTaskOptions,
 };
-use levada_bus::Bus;
+use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::{Config, ConnectorKind, OffsetMap, TopicPartition};
 use levada_env::time;
 use serde_json::{Value, json};
@@ -97,7 +97,12 @@ impl HerderHandle {
     }
 
     /// Removes the offsets of a stopped connector, except those that keep masks through renames (invariant 16).
-    pub async fn reset_offsets(&self, name: &str) -> Result<String, HerderError> {
+    /// `before_source_reset` runs only if a source has offsets to remove, while they still exist.
+    pub async fn reset_offsets(
+        &self,
+        name: &str,
+        before_source_reset: BoxFuture<'_, Result<(), HerderError>>,
+    ) -> Result<String, HerderError> {
         let held = self.hold(name).await?;
         self.remember_unconsumed(name);
         let plugin = self.plugin_of(&held.config)?;
@@ -120,7 +125,7 @@ impl HerderHandle {
             }
             None if changes.is_empty() => {}
             None => {
-                self.remember_source_reset(name).await?;
+                before_source_reset.await?;
                 self.offset_store.put(name, &changes, None).await?;
             }
         }

@@ -7,7 +7,6 @@ use crate::{
 };
 use levada_bus::GroupPosition;
 use levada_connector_api::{Diagnostic, TopicPartition};
-use levada_connector_mirror::reconciler::SinkPosition;
 use levada_env::{Instant, time::Duration};
 use levada_telemetry::plural::counted;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,17 +89,6 @@ impl SinkPositions {
         }
         let topics: BTreeSet<&str> = self.partitions.iter().map(|position| &*position.partition.topic).collect();
         topics.into_iter().map(str::to_owned).collect()
-    }
-
-    /// The positions in the reconciler's form.
-    pub(super) fn committed(&self) -> Vec<SinkPosition> {
-        let position = |position: &GroupPosition| SinkPosition {
-            partition: position.partition.clone(),
-            committed: position.committed.unwrap_or(0),
-            // The markers of a committed transaction may not be written yet.
-            end_offset: position.high_watermark,
-        };
-        self.partitions.iter().map(position).collect()
     }
 
     /// The total lag of all partitions.

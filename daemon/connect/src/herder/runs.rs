@@ -16,7 +16,7 @@ struct Entry<T> {
 }
 
 /// Verifications or resynchronizations by connector, newest first.
-pub(super) struct Runs<T>(BTreeMap<String, VecDeque<Entry<T>>>);
+pub(crate) struct Runs<T>(BTreeMap<String, VecDeque<Entry<T>>>);
 
 impl<T> Default for Runs<T> {
     fn default() -> Self {
@@ -26,7 +26,7 @@ impl<T> Default for Runs<T> {
 
 impl<T> Runs<T> {
     /// Adds a connector's latest run. No client waits for an automatic one, so it never displaces a requested one.
-    pub(super) fn push(&mut self, connector: &str, id: String, is_automatic: bool, run: Arc<T>) {
+    pub(crate) fn push(&mut self, connector: &str, id: String, is_automatic: bool, run: Arc<T>) {
         let runs = self.0.entry(connector.to_owned()).or_default();
         runs.retain(|entry| !entry.is_automatic);
         runs.push_front(Entry { id, is_automatic, run });
@@ -34,22 +34,22 @@ impl<T> Runs<T> {
     }
 
     /// The run with this id, or without an id the latest one.
-    pub(super) fn get(&self, connector: &str, id: Option<&str>) -> Option<&Arc<T>> {
+    pub(crate) fn get(&self, connector: &str, id: Option<&str>) -> Option<&Arc<T>> {
         self.0.get(connector)?.iter().find(|entry| id.is_none_or(|id| entry.id == id)).map(|entry| &entry.run)
     }
 
     /// The latest run of each connector.
-    pub(super) fn latest(&self) -> impl Iterator<Item = (&str, &T)> {
+    pub(crate) fn latest(&self) -> impl Iterator<Item = (&str, &T)> {
         self.0.iter().filter_map(|(connector, runs)| Some((connector.as_str(), &*runs.front()?.run)))
     }
 
     /// Keeps the connectors for whose name and latest run `keeps` holds.
-    pub(super) fn retain(&mut self, keeps: impl Fn(&str, &T) -> bool) {
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&str, &T) -> bool) {
         self.0.retain(|connector, runs| runs.front().is_some_and(|latest| keeps(connector, &latest.run)));
     }
 
     /// Forgets a connector, and returns its latest run.
-    pub(super) fn remove(&mut self, connector: &str) -> Option<Arc<T>> {
+    pub(crate) fn remove(&mut self, connector: &str) -> Option<Arc<T>> {
         Some(self.0.remove(connector)?.pop_front()?.run)
     }
 }

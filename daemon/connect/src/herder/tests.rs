@@ -465,7 +465,7 @@ async fn offsets_change_only_while_the_connector_is_stopped() {
     // The same partition with its fields in another order is the same partition.
     handle.alter_offsets("c", vec![(map(r#"{"a":2,"b":1}"#), Some(map(r#"{"position":8}"#)))]).await.unwrap();
     assert_eq!(handle.offsets("c").await.unwrap(), [(map(r#"{"a":2,"b":1}"#), Some(map(r#"{"position":8}"#)))]);
-    handle.reset_offsets("c").await.unwrap();
+    handle.reset_offsets("c", Box::pin(async { Ok(()) })).await.unwrap();
     assert!(handle.offsets("c").await.unwrap().is_empty());
     assert!(matches!(handle.alter_offsets("c", Vec::new()).await, Err(HerderError::BadRequest(_))));
     handle.resume("c").await.unwrap();

@@ -4,7 +4,7 @@
 use super::{
     error::HerderError,
     handle::HerderHandle,
-    table_changes::record_verification,
+    reviews::record_verification,
     verdicts,
     verify_host::{Compared, Services, deliver},
     view::View,

@@ -1,8 +1,8 @@
 //! Gives a verification the connectors, their stages and the log. Everything here blocks.
 
 use super::{
-    baseline::Baseline,
     gaps::{Gaps, Verified},
+    reviews::Coverage,
     view::View,
 };
 use crate::{
@@ -43,7 +43,7 @@ pub(super) struct Services {
 pub(super) struct Compared {
     pub tables: Vec<TableReport>,
     /// What it covers, for each source.
-    pub baselines: Vec<Baseline>,
+    pub baselines: Vec<Coverage>,
 }
 
 /// A connector as it was when the run began.
@@ -108,7 +108,7 @@ impl Services {
                     own.iter().filter(|record| record.is_gone).map(|record| &record.topic).filter(is_retired).cloned(),
                 );
             }
-            baselines.push(Baseline::new(&self.view, &name, &host.sink.name, &own));
+            baselines.push(Coverage::new(&self.view, &name, &host.sink.name, &own));
             records.extend(own);
             sources.push(Source { topics: self.view.topics(&name), retired_topics, name, check, stages });
             host.sources.push(connector);

@@ -10,7 +10,6 @@ use super::{
     outage::Outage,
     plan::TaskSet,
     positions::SinkPositions,
-    resync_model::{Resync, ResyncRun},
     runs::Runs,
     verdicts,
     workload::Workload,
@@ -30,7 +29,7 @@ use crate::{
 };
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact, RowHandling, Severity};
 use levada_connector_mirror::{
-    reconciler::{ChangeLog, ChangedTable, CopyFreshness, Review, TableRecord},
+    reconciler::{ChangeLog, ChangedTable, CopyFreshness},
     resync_remedy, unknown_source,
 };
 use levada_env::{Instant, time::Duration};
@@ -67,8 +66,6 @@ pub struct View {
     pub(super) ages: Ages,
     /// The repairs of their change logs.
     pub(super) change_logs: ChangeLogs,
-    /// The recent resynchronizations of each source on this worker.
-    pub(super) resyncs: parking_lot::Mutex<Runs<ResyncRun>>,
     /// What each connector declares.
     pub(super) profiles: RwLock<BTreeMap<String, crate::pipeline::End>>,
     /// What the last comparison of the profiles has found for each connector.
@@ -340,19 +337,14 @@ impl View {
     }
 
     /// Whether a connector is a source that can tell how current its topics are.
-    pub(super) fn has_evidence(&self, name: &str) -> bool {
+    pub(crate) fn has_evidence(&self, name: &str) -> bool {
         let has_preset = self.is_mirror(name) || self.row_handling(name).truncates_before_snapshot;
         has_preset && self.describe(name).is_some_and(|connector| connector.kind == "source")
     }
 
     /// Whether a connector is a sink with `preset=changes`.
-    pub(super) fn is_change_log(&self, name: &str) -> bool {
+    pub(crate) fn is_change_log(&self, name: &str) -> bool {
         self.profile(name).is_some_and(|sink| sink.is_change_log(None))
-    }
-
-    /// The id and the topic of each gap that a resynchronization would close in a change log.
-    pub(super) fn refillable_gaps(&self, sink: &str) -> BTreeMap<String, String> {
-        self.statuses.read(|all| Gaps::of(all, sink)).refillable(&self.dismissals(sink))
     }
 
     /// Gives the gaps of a change log the command that repairs them, or none if the worker does that.
@@ -379,7 +371,7 @@ impl View {
     }
 
     /// The age beyond which a sink's copies are overdue.
-    pub(super) fn max_age_ms(&self, sink: &str) -> u64 {
+    pub(crate) fn max_age_ms(&self, sink: &str) -> u64 {
         let given = self.setting(sink, CopyFreshness::LIMIT_KEY).and_then(|text| text.trim().parse().ok());
         // Files may stay open for hours on purpose.
         given.unwrap_or(if self.is_mirror(sink) { CopyFreshness::DEFAULT_LIMIT_MS } else { 0 })
@@ -460,16 +452,6 @@ impl View {
     /// The tables that a source reports as changed without row events. Only its owner knows them.
     pub fn changed_tables(&self, source: &str) -> Vec<ChangedTable> {
         self.changed_tables.read().get(source).cloned().unwrap_or_default()
-    }
-
-    /// What a source has recorded about one of its tables.
-    pub(super) fn own_review(&self, source: &str, record: &TableRecord) -> Review {
-        self.statuses.reviews.get(source, source, &record.review_name(self.is_mirror(source)))
-    }
-
-    /// A source's resynchronization on this worker: the one with this id, or the latest.
-    pub fn resync_of(&self, source: &str, id: Option<&str>) -> Option<Resync> {
-        self.resyncs.lock().get(source, id).map(|run| run.report.lock().clone())
     }
 
     /// What the verifications of a sink have found, on any worker.

@@ -5,7 +5,7 @@
 use crate::{cause::TaskProblems, home::Home};
 use levada_bus::WriteRecord;
 use levada_connector_api::Diagnostic;
-use levada_connector_mirror::reconciler::{OutdatedCopy, Refill};
+use levada_connector_mirror::reconciler::{LogRepairs, OutdatedCopy};
 use levada_verify::{TableReport, Verdict};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -65,17 +65,6 @@ pub struct CutoverCheck {
     pub has_uncompared: bool,
     /// Whether the cutover has happened. Only the target decides that, and the sink reports it only while it runs.
     pub is_done: bool,
-}
-
-/// What the next owner of a source needs to continue the repairs of its change logs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct LogRepairs {
-    /// The ids of the gaps that are older than this note, as after an upgrade. They wait for a user.
-    pub earlier_gaps: BTreeSet<String>,
-    /// The consumer groups of the sinks that allow repairs. A group outlives its sink, and is no unknown consumer then.
-    pub groups: BTreeSet<String>,
-    pub refills: Vec<Refill>,
 }
 
 /// The problems of a task, for the other workers.

@@ -11,7 +11,7 @@ const PREFIX: &str = "levada-reviews-";
 const MAX_TABLES: usize = 2000;
 
 /// A review with the names of its source connector and its table.
-pub(crate) type NamedReview = ((String, String), Review);
+type NamedReview = ((String, String), Review);
 
 /// The replayed reviews, by connector. Records are merged, so two workers that write at once lose nothing.
 #[derive(Default)]
@@ -42,14 +42,19 @@ impl Reviews {
         }
     }
 
-    /// What `connector` has recorded about a table of `source`.
-    pub(crate) fn get(&self, connector: &str, source: &str, table: &str) -> Review {
-        let names = (source.to_owned(), table.to_owned());
-        self.0.read().get(connector).and_then(|known| known.get(&names)).cloned().unwrap_or_default()
+    /// What `connector` has recorded about the tables of `source`.
+    pub(crate) fn of(&self, connector: &str, source: &str) -> BTreeMap<String, Review> {
+        let all = self.0.read();
+        let own = all.get(connector).into_iter().flatten().filter(|((of, _), _)| of == source);
+        own.map(|((_, table), review)| (table.clone(), review.clone())).collect()
     }
 
-    /// Adds reviews, and returns the record that stores all of the connector's.
-    pub(crate) fn add(&self, connector: &str, reviews: Vec<NamedReview>) -> WriteRecord {
+    /// Adds reviews of one source's tables, and returns the record that stores all of the connector's.
+    pub(crate) fn add_of_source(&self, connector: &str, source: &str, reviews: Vec<(String, Review)>) -> WriteRecord {
+        self.add(connector, reviews.into_iter().map(|(table, review)| ((source.to_owned(), table), review)).collect())
+    }
+
+    fn add(&self, connector: &str, reviews: Vec<NamedReview>) -> WriteRecord {
         self.merge(connector, reviews);
         let all = self.0.read();
         let value = serde_json::to_vec(&all.get(connector).into_iter().flatten().collect::<Vec<_>>()).ok();
@@ -91,7 +96,7 @@ mod tests {
             replay.apply(Some(&record.key), record.value.as_deref());
         }
         for reviews in [own, replay] {
-            assert_eq!(["a", "b"].map(|source| reviews.get("sink", source, "t")), [Review::default(), stored(9, 0)]);
+            assert_eq!(["a", "b"].map(|source| reviews.of("sink", source).remove("t")), [None, Some(stored(9, 0))]);
         }
     }
 
@@ -104,8 +109,8 @@ mod tests {
         for record in [newer, older] {
             replay.apply(Some(&record.key), record.value.as_deref());
         }
-        assert_eq!(replay.get("sink", "source", "t"), stored(9, 5));
+        assert_eq!(replay.of("sink", "source")["t"], stored(9, 5));
         assert!(replay.remove("sink").is_some_and(|tombstone| tombstone.value.is_none()));
-        assert_eq!(replay.get("sink", "source", "t"), Review::default());
+        assert!(replay.of("sink", "source").is_empty());
     }
 }

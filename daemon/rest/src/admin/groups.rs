@@ -12,7 +12,7 @@ use levada_client::{
     admin::{EARLIEST, LATEST},
     offsets::{self, CommittedOffset, Committer},
 };
-use levada_connect::herder::TopicReaders;
+use levada_connect::repair::TopicReaders;
 use levada_kafka_wire::messages::{
     describe_groups::{DescribeGroupsRequest, DescribedGroupMember},
     list_groups::ListGroupsRequest,

@@ -24,7 +24,7 @@ pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
 pub(crate) use drafts::{DraftDescription, DraftTable};
 pub use levada_connect::{
     health::CauseKind,
-    herder::{Resync, ResyncRequest, ResyncTable},
+    repair::{Resync, ResyncRequest, ResyncTable},
     validate::FindingList,
 };
 pub use levada_connector_mirror::reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus};

@@ -50,9 +50,9 @@ fn migrated(migration: impl Fn(&mut Table), is_empty: bool) -> TableFacts {
 }
 
 fn repair(facts: &TableFacts) -> Option<LogRepair> {
-    let mut reconciler = Reconciler::default();
-    reconciler.observe("shop", facts.assess().steps);
-    reconciler.next("shop", |_| true, Duration::ZERO)?.log_repair()
+    let mut schedule = Schedule::default();
+    schedule.observe("shop", facts.assess().steps);
+    schedule.next("shop", |_| true, Duration::ZERO)?.log_repair()
 }
 
 #[test]
@@ -76,6 +76,16 @@ fn only_a_migration_that_keeps_keys_and_types_needs_no_truncation() {
         assert_eq!(repair(&facts), expected, "{index}");
         assert_eq!(facts.record.query.is_some(), has_query, "{index}");
     }
+}
+
+#[test]
+fn only_another_key_or_type_requires_another_query() {
+    let is_required = |migration: Edit<Table>| migrated(migration, false).record.query.unwrap().is_required();
+
+    assert!(!is_required(|table| table.columns.truncate(1)));
+    assert!(!is_required(|table| table.columns[1].name.push('x')));
+    assert!(is_required(|table| table.key.extend([2])));
+    assert!(is_required(convert));
 }
 
 #[test]
@@ -118,16 +128,16 @@ fn a_log_is_reported_whoever_has_to_repair_it() {
 #[test]
 fn a_table_that_changes_after_each_repair_is_read_ever_less_often() {
     let steps = migrated(add_default, false).assess().steps;
-    let mut reconciler = Reconciler::default();
+    let mut schedule = Schedule::default();
     let mut reads = Vec::new();
 
     for second in (0..100).chain(1000..1005) {
         let now = Duration::from_secs(second);
-        reconciler.source_idle("shop", now);
-        reconciler.observe("shop", steps.clone());
-        if let Some(batch) = reconciler.next("shop", |_| true, now) {
-            reconciler.requested_rows(&batch);
-            reconciler.observe("shop", Vec::new());
+        schedule.source_idle("shop", now);
+        schedule.observe("shop", steps.clone());
+        if let Some(batch) = schedule.next("shop", |_| true, now) {
+            schedule.requested_rows(&batch);
+            schedule.observe("shop", Vec::new());
             reads.push(second);
         }
     }

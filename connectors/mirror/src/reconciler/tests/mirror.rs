@@ -168,15 +168,15 @@ fn a_gap_gets_three_limited_repairs_and_one_snapshot() {
     let sinks = sink(Review::default()).map(|sink| KeyedSink { gap_end_offset: Some(5), ..sink });
     assert_eq!(outcome(&record(Likely, true), &Review::default(), &sinks), "D []", "the table is held");
     let outcomes = [("public.a".to_owned(), Outcome { verdict: Verdict::Different, ..Outcome::default() })].into();
-    let (mut reconciler, mut actions) = (Reconciler::default(), Vec::new());
+    let (mut schedule, mut actions) = (Schedule::default(), Vec::new());
     for now in (0..200).map(Duration::from_secs) {
-        reconciler.observe("shop", assess(&record(Likely, false), &Review::settled(10), &sinks).steps);
-        let Some(batch) = reconciler.next("shop", |_| true, now) else { continue };
+        schedule.observe("shop", assess(&record(Likely, false), &Review::settled(10), &sinks).steps);
+        let Some(batch) = schedule.next("shop", |_| true, now) else { continue };
         assert!(batch.check.iter().all(|check| !check.has_lost_rows));
         actions.push((now.as_secs(), action(batch.check.as_ref())));
         match batch.check {
-            Some(_) => reconciler.checked(&batch, &outcomes, now),
-            None => reconciler.requested_rows(&batch),
+            Some(_) => schedule.checked(&batch, &outcomes, now),
+            None => schedule.requested_rows(&batch),
         }
     }
     assert_eq!(actions, [(0, "Repair"), (2, "Send"), (6, "Repair"), (14, "Repair")]);

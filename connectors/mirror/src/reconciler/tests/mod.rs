@@ -1,7 +1,9 @@
 //! Tests of the reconciler.
 
 mod change_log;
+mod decisions;
 mod mirror;
 mod plain;
 mod simulation;
 mod status;
+mod world;

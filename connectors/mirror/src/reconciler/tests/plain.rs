@@ -126,13 +126,13 @@ fn an_equal_copy_does_not_close_a_change_that_files_lack() {
 }
 
 #[test]
-fn a_risk_and_the_history_that_a_reload_has_lost_are_only_findings_of_files() {
+fn a_risk_is_only_a_finding_of_files_and_a_reload_leaves_only_its_lost_history() {
     use crate::{change::CONVERTED, history::GAP};
 
     for (subjects, is_reloaded_after_gap, expected) in [
         (["cascade", CONVERTED], true, "f"),
         (["added a", CONVERTED], true, "D"),
-        (["added a", GAP], true, "f"),
+        (["added a", GAP], true, "-"),
         ([GAP, "added a"], true, "D"),
         (["cascade", GAP], false, "D"),
     ] {
@@ -144,7 +144,8 @@ fn a_risk_and_the_history_that_a_reload_has_lost_are_only_findings_of_files() {
         let assessment = TableFacts { record, logs, ..TableFacts::default() }.assess();
 
         assert_eq!(shown(&assessment), expected, "{subjects:?}");
-        let is_current = assessment.report.remarks.iter().any(|text| text.contains("needs no resynchronization"));
-        assert_eq!(is_current, subjects == ["added a", GAP], "{subjects:?}");
+        assert_eq!(assessment.settlement.is_some(), expected == "-", "{subjects:?}");
+        let is_reloaded = is_reloaded_after_gap && subjects.contains(&GAP);
+        assert_eq!(assessment.lost_history.len(), usize::from(is_reloaded), "{subjects:?}");
     }
 }

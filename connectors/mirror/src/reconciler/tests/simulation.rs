@@ -1,236 +1,160 @@
-//! Runs the real histories, reviews and reconciler through seeded migrations, gaps, lost writes, and failovers to workers with
-//! other clocks. The databases are reduced to counters: a copy is equal if it has been corrected since its last damage.
+//! Runs the reconciler through seeded migrations, gaps, users' requests, lost writes, and failovers to workers with other
+//! clocks. [`World`] asserts that no command closes a gap early or truncates a table without need or consent.
 
-use crate::{Histories, Scan, StreamEvent, TABLE_KEY, Table, Unlogged, reconciler::*};
-use levada_connector_api::SourceOffset;
-use serde_json::json;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
+use super::world::{Preset, SINKS, SOURCE, TABLES, World};
+use crate::{
+    Unlogged,
+    reconciler::{consumers::Consumers, *},
 };
+use std::time::Duration;
 
-const SOURCE: &str = "shop";
-const TABLES: [&str; 3] = ["a", "b", "c"];
-const SINKS: [&str; 2] = ["copy", "lake"];
-const DAY_MS: u64 = 86_400_000;
+const SECOND: Duration = Duration::from_secs(1);
+const PRESETS: [Preset; 4] = [Preset::None, Preset::Mirror, Preset::Changes, Preset::Changes];
 
-/// A connector and a table.
-type Names = (String, String);
+/// Does something to the pipeline in about 14 of `odds` calls.
+fn disturb(world: &mut World, odds: u64) {
+    let table = TABLES[world.below(3) as usize];
+    let sink = SINKS[world.below(2) as usize];
 
-fn names(connector: &str, table: &str) -> Names {
-    (connector.to_owned(), table.to_owned())
-}
+    // A user's run settles the changes that the source has when the worker first sees its receipt.
+    let may_migrate = !world.is_between_read_and_receipt();
 
-#[derive(Clone, Copy, Default)]
-struct Target {
-    damaged: i64,
-    corrected: i64,
-    gap_end_offset: Option<i64>,
-}
-
-/// A batch, with the revision and the copy of each table at its start.
-struct Run {
-    batch: Batch,
-    before: Vec<(String, Revision, Target)>,
-}
-
-/// What a crash loses.
-#[derive(Default)]
-struct Worker {
-    histories: Histories,
-    reviews: BTreeMap<Names, Review>,
-    reconciler: Reconciler,
-    run: Option<Run>,
-    uptime: Duration,
-    clock_ms: i64,
-}
-
-#[derive(Default)]
-struct World {
-    seed: u64,
-    random: u64,
-    is_mirror: bool,
-    has_faults: bool,
-    offsets: BTreeMap<String, SourceOffset>,
-    status_topic: Vec<(Names, String)>,
-    targets: BTreeMap<Names, Target>,
-    worker: Worker,
-}
-
-impl World {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.random = self.random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.random >> 33) % bound
-    }
-
-    fn fails(&mut self) -> bool {
-        self.has_faults && self.below(5) == 0
-    }
-
-    fn fail_over(&mut self) {
-        let (histories, clock_ms) = (Histories::load(self.offsets.clone()), (DAY_MS + self.below(DAY_MS)) as i64);
-        self.worker = Worker { histories, clock_ms, ..Worker::default() };
-        // The order of the records must not matter.
-        for (names, review) in self.status_topic.iter().rev() {
-            self.worker.reviews.entry(names.clone()).or_default().merge(serde_json::from_str(review).unwrap());
+    match world.below(odds) {
+        kind @ 0..3 if may_migrate => {
+            let cause = [Unlogged::Cascade, Unlogged::Indirect, Unlogged::MovedRows][kind as usize];
+            let changes_rows = world.below(2) == 0;
+            world.unlogged(sink, table, cause, changes_rows);
         }
-    }
-
-    fn scan(&mut self, excluded: Option<&str>) {
-        let entry = |(name, id): (&str, u64)| (name.to_owned(), (name.to_owned(), Table { id, ..Table::default() }));
-        let tables = TABLES.into_iter().zip(1..).filter(|(name, _)| Some(*name) != excluded).map(entry).collect();
-        let scan = Scan { tables, ..Scan::default() };
-        self.worker.histories.observe(&scan, &BTreeSet::new(), |name| Some(name) != excluded, self.worker.clock_ms);
-        self.offsets.extend(self.worker.histories.take_unstored());
-    }
-
-    fn target(&mut self, sink: &str, table: &str) -> &mut Target {
-        self.targets.entry(names(sink, table)).or_default()
-    }
-
-    fn disturb(&mut self) {
-        let (table, sink) = (TABLES[self.below(3) as usize], SINKS[self.below(2) as usize]);
-        match self.below(50) {
-            kind @ 0..3 => {
-                let cause = [Unlogged::Cascade, Unlogged::Indirect, Unlogged::MovedRows][kind as usize];
-                self.worker.histories.streamed(table, StreamEvent::Unlogged(cause), self.worker.clock_ms);
-                self.scan(None);
-                self.target(sink, table).damaged += self.below(2) as i64;
-            }
-            3 => {
-                // An excluded table's history has no change from which its revision could be derived.
-                self.scan(Some(table));
-                self.scan(None);
-                self.target(sink, table).damaged += 1;
-            }
-            4 if self.is_mirror => {
-                let target = self.target(sink, table);
-                target.damaged += 1;
-                target.gap_end_offset = Some(target.damaged);
-            }
-            5 | 6 => self.fail_over(),
-            _ => {}
+        3 if may_migrate => world.exclude_for_a_while(sink, table),
+        4 if may_migrate => world.add_default(sink, table),
+        5 | 6 if world.preset != Preset::None => world.expire(sink, table),
+        7 => world.crash(),
+        8 => assert!(matches!(world.request(table), Ok(()) | Err(Rejection::Conflict(Interruption::Busy(_))))),
+        9 => {
+            let id = world.worker.run.as_ref().map(|run| run.id.clone()).unwrap_or_default();
+            world.worker.reconciler.cancel(SOURCE, &id);
         }
+        10 => world.lose_signal(),
+        11 => world.is_reconfiguring = true,
+        12 => world.is_manual = true,
+        // The groups are listed before a run, so it cannot know of one that appears later.
+        13 if !world.worker.reconciler.has_run(SOURCE) => world.foreign_reader = Some(table),
+        _ => {}
     }
 
-    fn review(&self, connector: &str, table: &str) -> Review {
-        self.worker.reviews.get(&names(connector, table)).cloned().unwrap_or_default()
+    if world.below(6) == 0 {
+        end_restrictions(world);
     }
+}
 
-    fn store(&mut self, connector: &str, table: &str, review: Review) {
-        if !self.fails() {
-            self.status_topic.push((names(connector, table), json!(review).to_string()));
-        }
-        self.worker.reviews.entry(names(connector, table)).or_default().merge(review);
-    }
+fn end_restrictions(world: &mut World) {
+    world.is_reconfiguring = false;
+    world.is_manual = false;
+    world.foreign_reader = None;
+}
 
-    fn record(&self, table: &str) -> TableRecord {
-        let partition = json!({ "server": SOURCE, TABLE_KEY: table });
-        TableRecord::parse(partition.as_object().unwrap(), &self.offsets[table]).unwrap()
-    }
+/// Each wrong copy has to be reported or worked on.
+fn check_reports(world: &mut World) {
+    let pipeline = world.pipeline();
+    let consumers = Consumers::of(&pipeline);
 
-    fn is_equal(&mut self, sink: &str, table: &str) -> bool {
-        let target = self.target(sink, table);
-        target.corrected == target.damaged
-    }
+    for record in &pipeline.records {
+        let table = &record.table;
+        let steps = consumers.facts(record).assess().steps;
 
-    /// Also checks that each wrong copy is reported or worked on.
-    fn assess(&mut self, table: &str) -> Assessment {
-        let sinks = SINKS.map(|sink| KeyedSink {
-            name: sink.to_owned(),
-            is_direct: true,
-            compares: true,
-            fills_constants: false,
-            review: self.review(sink, table),
-            gap_end_offset: self.target(sink, table).gap_end_offset,
-            obstacle: None,
-        });
-        let (record, own) = (self.record(table), self.review(SOURCE, table));
-        let result =
-            TableFacts { record, is_mirror: self.is_mirror, own, sinks: sinks.into(), logs: Vec::new() }.assess();
         for sink in SINKS {
-            let is_due = result.steps.iter().any(|step| step.check.as_ref().is_none_or(|check| check.sink == sink));
-            let is_reported = result.report.outdated_sinks.iter().any(|name| name == sink);
-            assert!(self.is_equal(sink, table) || is_due || is_reported, "seed {}: {table} in {sink}", self.seed);
-        }
-        result
-    }
+            let shown = &world.worker.shown;
+            let report = shown.tables.iter().find(|report| report.table == *table);
 
-    fn finish(&mut self, Run { batch, before }: Run) {
-        let mut outcomes = BTreeMap::new();
-        for (table, baseline, then) in before {
-            let Some(Check { sink, repairs, .. }) = &batch.check else {
-                let review = if self.fails() { Review::unread(baseline, "locked") } else { Review::sent(baseline) };
-                self.store(SOURCE, &table, review);
-                continue;
-            };
-            let verdict = if self.fails() {
-                Verdict::Inconclusive
-            } else if *repairs || then.corrected == then.damaged {
-                let target = self.target(sink, &table);
-                target.corrected = then.damaged;
-                target.gap_end_offset.take_if(|end| Some(*end) == then.gap_end_offset);
-                Verdict::Equal
+            let is_known = if world.preset == Preset::Changes {
+                let mut of_log = shown.logs.iter().filter_map(|logs| logs.get(sink)).flatten();
+                of_log.any(|report| report.table.as_ref() == Some(table))
+                    || report.is_some_and(|report| !report.causes.is_empty())
+                    || world.target(sink, table).gap_end_offset.is_some()
             } else {
-                Verdict::Different
+                steps.iter().any(|step| step.check.as_ref().is_none_or(|check| check.sink == sink))
+                    || report.is_some_and(|report| report.outdated_sinks.iter().any(|name| name == sink))
             };
-            let outcome = Outcome { verdict, ..Outcome::default() };
-            self.store(sink, &table, self.review(sink, &table).compared(baseline, &outcome, *repairs, self.is_mirror));
-            outcomes.insert(table, outcome);
+            assert!(is_known || world.is_right(sink, table), "{}: {table} in {sink} is wrong", world.label);
         }
-        self.worker.reconciler.checked(&batch, &outcomes, self.worker.uptime);
+    }
+}
+
+/// Disturbs a pipeline for some seconds, and then checks that every repair completes.
+fn simulate(mut world: World, seconds: u32, odds: u64) -> Vec<Command> {
+    world.has_faults = true;
+    for _ in 0..seconds {
+        disturb(&mut world, odds);
+        world.tick(SECOND);
+        check_reports(&mut world);
     }
 
-    fn tick(&mut self, time: Duration) {
-        self.worker.uptime += time;
-        self.worker.clock_ms += time.as_millis() as i64;
-        if self.below(3) > 0
-            && let Some(run) = self.worker.run.take()
-        {
-            self.finish(run);
+    world.has_faults = false;
+    end_restrictions(&mut world);
+
+    // No pause of the reconciler is longer than two of these ticks.
+    let mut idle_ticks = 0;
+    for tick in 0.. {
+        let before = world.executed.len();
+        world.tick(SECOND * 3600);
+        check_reports(&mut world);
+
+        let is_refilling = world.repairs.iter().any(|repairs| !repairs.refills.is_empty());
+        idle_ticks = if world.executed.len() == before && !is_refilling { idle_ticks + 1 } else { 0 };
+        if idle_ticks > 8 {
+            break;
         }
-        let mut due = Vec::new();
-        for table in TABLES {
-            let Assessment { steps, settlement, .. } = self.assess(table);
-            due.extend(steps);
-            if let Some(review) = settlement {
-                self.store(SOURCE, table, review);
-            }
-        }
-        let Worker { reconciler, run, uptime, .. } = &mut self.worker;
-        reconciler.observe(SOURCE, due);
-        let Some(batch) = reconciler.next(SOURCE, |_| true, *uptime).filter(|_| run.is_none()) else { return };
-        if batch.check.is_none() {
-            reconciler.requested_rows(&batch);
-        }
-        let reviewer = batch.check.as_ref().map_or(SOURCE, |check| &check.sink);
-        let start = |table: String| {
-            let baseline = self.review(reviewer, &table).baseline(self.record(&table).revision);
-            (table.clone(), baseline, *self.target(reviewer, &table))
-        };
-        let before = batch.tables().into_iter().map(start).collect();
-        self.worker.run = Some(Run { batch, before });
+        assert!(tick < 200, "{}: the work never ends: {:?}", world.label, world.executed.last());
     }
+
+    check_result(&mut world);
+    world.executed
+}
+
+/// With a preset, everything is right and nothing is reported. Without one, exactly the wrong copies are reported.
+fn check_result(world: &mut World) {
+    let label = world.label.clone();
+    let shown = world.worker.shown.clone();
+
+    for table in TABLES {
+        let wrong: Vec<_> = SINKS.into_iter().filter(|sink| !world.is_right(sink, table)).collect();
+        let report = shown.tables.iter().find(|report| report.table == table).cloned().unwrap_or_default();
+
+        assert_eq!(report.outdated_sinks, wrong, "{label}: {table}");
+        assert!(world.preset == Preset::None || report.is_empty(), "{label}: {report:?}");
+        assert!(SINKS.iter().all(|sink| world.target(sink, table).gap_end_offset.is_none()), "{label}: {table}");
+    }
+
+    let of_logs = shown.logs.unwrap_or_default();
+    assert!(of_logs.is_empty(), "{label}: {of_logs:?}");
 }
 
 #[test]
 fn no_crash_and_no_clock_hides_a_wrong_copy() {
-    for seed in 0..100 {
-        let mut world = World { seed, random: seed, is_mirror: seed % 4 > 0, has_faults: true, ..World::default() };
-        world.scan(None);
-        for _ in 0..150 {
-            world.disturb();
-            world.tick(Duration::from_secs(1));
-        }
-        world.has_faults = false;
-        for _ in 0..60 {
-            world.tick(Duration::from_secs(600));
-        }
-        for table in TABLES {
-            let Assessment { report, steps, .. } = world.assess(table);
-            let wrong: Vec<_> = SINKS.into_iter().filter(|sink| !world.is_equal(sink, table)).collect();
-            assert_eq!(report.outdated_sinks, wrong, "seed {seed}");
-            assert!(steps.is_empty() && (report.is_empty() || !world.is_mirror), "seed {seed}: {report:?} {steps:?}");
-        }
+    for (seed, preset) in (0..100).zip(PRESETS.into_iter().cycle()) {
+        simulate(World::new(seed, preset), 150, 60);
     }
+}
+
+#[test]
+fn every_repair_completes_after_a_crash_after_any_command() {
+    let mut all = Vec::new();
+    for (seed, preset) in (0..12).zip(PRESETS.into_iter().cycle()) {
+        let commands = simulate(World::new(seed, preset), 15, 20);
+
+        for count in 1..=commands.len() {
+            let mut world = World::new(seed, preset);
+            world.crash_after = Some(count);
+            world.label = format!("{}, crash after {:?}", world.label, commands[count - 1]);
+            simulate(world, 15, 20);
+        }
+        all.extend(commands);
+    }
+
+    // The seeds have to reach the commands whose order matters.
+    assert!(all.iter().any(|command| matches!(command, Command::CloseGaps { .. })));
+    assert!(all.iter().any(|command| matches!(command, Command::StoreRepairs(_))));
+    assert!(all.iter().any(|command| matches!(command, Command::Signal { .. })));
+    assert!(all.iter().any(|command| matches!(command, Command::Compare(request) if request.is_requested)));
+    assert!(all.iter().any(|command| matches!(command, Command::Compare(request) if !request.is_requested)));
 }

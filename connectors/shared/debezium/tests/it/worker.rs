@@ -1,4 +1,4 @@
-//! The worker, which carries out the steps of `Reconciler` and feeds `Freshness`. A crash keeps only the reviews.
+//! The worker, which carries out the steps of `Schedule` and feeds `Freshness`. A crash keeps only the reviews.
 
 use crate::{
     database::{Database, TABLES, index_of},
@@ -125,7 +125,7 @@ impl Job {
 
 #[derive(Default)]
 pub(crate) struct Worker {
-    reconciler: Reconciler,
+    schedule: Schedule,
     batch: Option<Batch>,
     jobs: Vec<Job>,
     outcomes: BTreeMap<String, Outcome>,
@@ -151,15 +151,15 @@ impl Worker {
             false
         });
         if let Some(batch) = self.batch.take_if(|_| self.jobs.is_empty()) {
-            self.reconciler.checked(&batch, &std::mem::take(&mut self.outcomes), now);
+            self.schedule.checked(&batch, &std::mem::take(&mut self.outcomes), now);
         }
         for table in 0..TABLES.len() {
             let assessment = pipeline.facts(table).map(|facts| facts.assess()).unwrap_or_default();
             pipeline.reviews[table].0.merge(assessment.settlement.unwrap_or_default());
             steps.extend(assessment.steps);
         }
-        self.reconciler.observe(SOURCE, steps);
-        let Some(batch) = self.reconciler.next(SOURCE, |_| true, now).filter(|_| self.jobs.is_empty()) else { return };
+        self.schedule.observe(SOURCE, steps);
+        let Some(batch) = self.schedule.next(SOURCE, |_| true, now).filter(|_| self.jobs.is_empty()) else { return };
         let check = batch.check.as_ref();
         let limit = DeleteLimit::new(None, check.is_some_and(|check| check.has_lost_rows));
         for table in batch.tables().iter().map(|name| index_of(name)) {
@@ -169,7 +169,7 @@ impl Worker {
             self.jobs.push(Job::new(pipeline, table, check.is_none(), check.map(|check| check.repairs), limit));
         }
         if check.is_none() {
-            self.reconciler.requested_rows(&batch);
+            self.schedule.requested_rows(&batch);
         }
         self.batch = Some(batch);
     }

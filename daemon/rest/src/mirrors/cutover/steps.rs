@@ -124,7 +124,7 @@ impl Steps {
         let busy = busy.map(|(_, table)| format!("table {table} has changed"));
         require_none(rules::listing("the source is still being written to", busy))?;
         require_none([rules::in_use(&before, &now), rules::out_of_step(&mirror)].concat())?;
-        let unsettled = self.worker.unsettled_tables().await?;
+        let unsettled = self.rest.repairs.unsettled_tables(&self.worker.source, &self.worker.sink).await?;
         require_none(rules::listing("tables are out of step until the mirror has corrected them", unsettled))?;
         let Comparison { mut findings, values, obstacles, .. } =
             compare(&source, &now, &target, &rules::tables(&mirror));

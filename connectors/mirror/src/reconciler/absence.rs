@@ -1,0 +1,149 @@
+//! Finds the tables that reach a change log with no record at all, which no task can notice. Ends the gaps for which no
+//! table has rows.
+
+use super::{
+    command::{Command, Response},
+    pipeline::{PartitionPosition, Sink},
+    record::TableRecord,
+    turn::Turn,
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind};
+use std::{collections::BTreeMap, time::Duration};
+
+/// The occurrence of a deleted topic's gap begins with this.
+const DELETED: &str = "deleted";
+/// A search visits every table for every sink, so this limits its rate. No result depends on it.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(4);
+
+/// Why a sink gets no record of a table that has had some.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Absence {
+    TopicDeleted,
+    /// All records had expired before the sink began, up to this offset.
+    Expired(i64),
+}
+
+/// The searches of one source.
+#[derive(Default)]
+pub(super) struct Absences {
+    next_search: Duration,
+    /// What the last search has found, with the sink and the topic, and when it was first found.
+    found: BTreeMap<(String, String, Absence), Duration>,
+}
+
+impl Absences {
+    pub(super) fn search(&mut self, turn: &mut Turn<'_>) {
+        let has_response = turn.responses.iter().any(|response| matches!(response, Response::MissingTopic(_)));
+        if turn.now < self.next_search && !has_response {
+            return;
+        }
+        self.next_search = turn.now + SEARCH_INTERVAL;
+
+        let pipeline = turn.pipeline;
+        let before = std::mem::take(&mut self.found);
+        for sink in pipeline.sinks.iter().filter(|sink| sink.is_change_log() && sink.connector.is_working) {
+            close_obsolete_gaps(turn, sink);
+            forget_deletions(turn, sink);
+
+            for (record, absence) in absences(turn, sink) {
+                let key = (sink.name().to_owned(), record.topic.clone(), absence);
+                let since = before.get(&key).copied().unwrap_or(turn.now);
+                self.found.insert(key, since);
+
+                // Earlier positions may be older than the topic.
+                if sink.positions_after(since).is_some() {
+                    report(turn, sink, record, absence);
+                }
+            }
+        }
+    }
+}
+
+/// The written tables without a gap of which the sink's last positions show no record.
+fn absences<'a>(turn: &Turn<'a>, sink: &Sink) -> Vec<(&'a TableRecord, Absence)> {
+    let Some(positions) = &sink.positions else { return Vec::new() };
+    let by_topic: BTreeMap<_, _> = positions.partitions.iter().map(|one| (&*one.partition.topic, one)).collect();
+
+    let absence = |record: &TableRecord| match by_topic.get(record.topic.as_str()).copied() {
+        None if sink.subscription.contains(&record.topic) => Some(Absence::TopicDeleted),
+        Some(&PartitionPosition { committed: None, start_offset, stable_end_offset, .. })
+            if start_offset > 0 && start_offset >= stable_end_offset =>
+        {
+            Some(Absence::Expired(start_offset))
+        }
+        _ => None,
+    };
+
+    let pipeline = turn.pipeline;
+    let written = pipeline.captured().filter(|record| pipeline.source.connector.topics.contains(&record.topic));
+    let without_gap = written.filter(|record| sink.gaps.refillable.values().all(|topic| *topic != record.topic));
+    without_gap.filter_map(|record| Some((record, absence(record)?))).collect()
+}
+
+fn report(turn: &mut Turn<'_>, sink: &Sink, record: &TableRecord, absence: Absence) {
+    let TableRecord { table, topic, .. } = record;
+    let (cause, occurrence) = match absence {
+        Absence::TopicDeleted => ("was deleted", format!("{DELETED} at {}", turn.pipeline.wall_ms)),
+        Absence::Expired(offset) => ("had no records left when the sink began", offset.to_string()),
+    };
+    let gap = Diagnostic::degraded(format!("it may lack rows of {table}, because topic {topic} {cause}"))
+        .with_kind(DiagnosticKind::INCOMPLETE_FILES)
+        .with_table(table)
+        .with_topic(topic)
+        .observed(occurrence);
+    if sink.dismissals.contains(&gap.id()) {
+        return;
+    }
+
+    if absence == Absence::TopicDeleted {
+        if dismissed_deletions(sink).any(|gap| gap.topic.as_ref() == Some(topic)) {
+            return;
+        }
+
+        // ACLs may hide an existing topic from the sink.
+        let is_missing = |response: &Response| matches!(response, Response::MissingTopic(missing) if missing == topic);
+        if !turn.responses.iter().any(is_missing) {
+            turn.commands.push(Command::FindTopic(topic.clone()));
+            return;
+        }
+        turn.remember_lost_history(sink.name(), topic, turn.pipeline.wall_ms);
+    }
+    turn.commands.push(Command::AddGap { sink: sink.name().to_owned(), gap: Box::new(gap) });
+}
+
+fn dismissed_deletions(sink: &Sink) -> impl Iterator<Item = &Diagnostic> {
+    sink.gaps.dismissed.iter().filter(|gap| {
+        let is_deletion = gap.occurrence.as_ref().is_some_and(|occurrence| occurrence.starts_with(DELETED));
+        is_deletion && gap.kind == DiagnosticKind::INCOMPLETE_FILES
+    })
+}
+
+/// Removes the dismissed gaps of topics that exist again, so that their next deletion is reported (invariant 17).
+fn forget_deletions(turn: &mut Turn<'_>, sink: &Sink) {
+    let partitions = || sink.positions.iter().flat_map(|positions| &positions.partitions);
+    let exists = |gap: &&Diagnostic| partitions().any(|one| gap.topic.as_deref() == Some(&*one.partition.topic));
+
+    turn.close_gaps(sink.name(), dismissed_deletions(sink).filter(exists).map(Diagnostic::id).collect());
+}
+
+/// Ends the gaps of dropped tables, and those of skipped heartbeats or transaction markers.
+fn close_obsolete_gaps(turn: &mut Turn<'_>, sink: &Sink) {
+    let pipeline = turn.pipeline;
+    if sink.gaps.refillable.is_empty() || !sink.allows_resync || !pipeline.source.is_loaded {
+        return;
+    }
+
+    // Any topic may then have the rows of a table.
+    if pipeline.captured().next().is_none() || pipeline.captured().any(|record| pipeline.is_routed(record)) {
+        return;
+    }
+
+    let without_table = turn.consumers.routed_topics();
+    let was_table = |topic: &String| pipeline.records.iter().any(|record| record.is_gone && record.topic == *topic);
+    let is_obsolete = |(id, topic): &(&String, &String)| {
+        without_table.contains(topic) && (sink.gaps.skipped_ids.contains(id) || was_table(topic))
+    };
+
+    let ids = sink.gaps.refillable.iter().filter(is_obsolete).map(|(id, _)| id.clone()).collect();
+    turn.close_gaps(sink.name(), ids);
+}

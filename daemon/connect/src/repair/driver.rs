@@ -1,0 +1,49 @@
+//! Connects the reconciler with its facts and its executor.
+
+use super::{executor::Executor, facts};
+use crate::herder::RepairHost;
+use levada_connector_mirror::reconciler::Reconciler;
+use parking_lot::Mutex;
+
+/// The repairs of one worker.
+pub(super) struct Driver {
+    pub host: RepairHost,
+    pub executor: Executor,
+    pub reconciler: Mutex<Reconciler>,
+    /// Held from the gathering of facts until their commands are executed, so that no decision misses an earlier one.
+    pub turn: tokio::sync::Mutex<()>,
+}
+
+impl Driver {
+    /// Whether the reconciler has to follow a connector.
+    pub(super) fn is_followed(&self, name: &str) -> bool {
+        let is_candidate =
+            self.host.view().setting(name, "topic.prefix").is_some() || self.reconciler.lock().has_run(name);
+        is_candidate && self.host.owns(name)
+    }
+
+    /// Does everything that a source needs now.
+    pub(super) async fn step(&self, source: &str) {
+        let _turn = self.turn.lock().await;
+
+        loop {
+            // The facts have to include the effects of whatever has responded.
+            let responses = self.executor.inbox.take(source);
+            let pipeline = facts::gather(&self.host, source).await;
+
+            let commands = self.reconciler.lock().step(&pipeline, &responses, self.host.now());
+            if !self.executor.execute(source, commands).await {
+                return;
+            }
+        }
+    }
+
+    /// Ends all work for a source that this worker no longer owns.
+    pub(super) async fn forget(&self, source: &str) {
+        let _turn = self.turn.lock().await;
+
+        let commands = self.reconciler.lock().forget(source);
+        self.executor.execute(source, commands).await;
+        self.host.forget(source);
+    }
+}
