@@ -797,6 +797,10 @@ paths:
                 properties:
                   name: {type: string}
                   health: {enum: [STARTING, HEALTHY, PAUSED, STOPPED, DEGRADED, STALLED, FAILED]}
+                  revision:
+                    type: [string, "null"]
+                    description: The ETag, without its quotes, of the configuration with which all tasks have started; null during a change, and if that is not known
+                  is_changing: {type: boolean, description: "Whether some worker has yet to apply the last change, resumption or restart"}
                   causes: {type: array, items: {type: string}}
                   cause_kinds: {$ref: "#/components/schemas/CauseKinds"}
                   findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
@@ -907,6 +911,17 @@ paths:
                         lag_records: {type: [integer, "null"], description: sinks}
                         in_flight_bytes: {type: [integer, "null"]}
                         told_at: {type: [integer, "null"], description: milliseconds since 1970}
+                        activity: {$ref: "#/components/schemas/Activity"}
+                        applied:
+                          type: [object, "null"]
+                          description: The moment of the source that a mirror's sink has committed last, if it applies whole transactions
+                          required: [position, time_ms, in_step, are_others_in_step]
+                          properties:
+                            position: {type: string}
+                            time_ms: {type: integer}
+                            in_step: {type: object, additionalProperties: {type: boolean}, description: "For each topic, whether its table shows that moment"}
+                            are_others_in_step: {type: boolean, description: Whether the tables of the topics that are not listed show it}
+                          additionalProperties: false
                         progress:
                           type: [object, "null"]
                           required: [phase, percent, tables, rows, eta_ms, lag_ms, lag_bytes, items, gauges]
@@ -2818,6 +2833,7 @@ components:
         causes: {type: array, items: {type: string}}
         problems: {$ref: "#/components/schemas/Problems"}
         phase: {type: string, description: What the source is doing, examples: [snapshot, streaming]}
+        activity: {$ref: "#/components/schemas/Activity"}
         lag: {type: [integer, "null"], description: The records that the sink has yet to write}
         age_ms: {type: [integer, "null"], description: The greatest age of a table; null unless all are known}
         slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless a PostgreSQL source runs}
@@ -2978,11 +2994,16 @@ components:
                   sent: {type: integer}
                   not_repairable: {type: integer}
                   reason: {type: [string, "null"]}
+    Activity:
+      description: What a task or a mirror is doing. Branch on this, because the text of a phase may change. Later releases may add values.
+      type: string
+      examples: [snapshot, incremental_snapshot, paused_incremental_snapshot, streaming, done, retired, unknown]
     SnapshotProgress:
       description: Null unless a snapshot is running
       type: [object, "null"]
       required: [phase, percent, eta_ms, rows_done, rows_total]
       properties:
+        activity: {$ref: "#/components/schemas/Activity"}
         phase: {type: string}
         percent: {type: [number, "null"], minimum: 0, maximum: 100}
         eta_ms: {type: [integer, "null"]}

@@ -38,6 +38,7 @@ pub mod schema;
 mod sink;
 mod source;
 mod source_batch;
+mod state;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod text;
@@ -75,6 +76,7 @@ pub use source::{
     TransactionEnd,
 };
 pub use source_batch::{Checkpoint, Reach, SourceBatch};
+pub use state::{Activity, AppliedPosition, TableCondition, TableFault, TaskState};
 pub use text::Str;
 pub use value::{Struct, Value};
 // A plugin needs no dependency of its own to log, or to build offsets and JSON values.

@@ -2,8 +2,8 @@
 
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, OffsetChange, OutputRecord,
-    OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord, inventory::Inventory,
-    verify::Written,
+    OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord, TaskState,
+    inventory::Inventory, verify::Written,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -204,6 +204,10 @@ pub trait SinkTaskContext: Send + Sync {
     /// Reports the task's progress, replacing the previous report. Cheap enough to call once a second, but not for each
     /// record.
     fn set_progress(&self, _progress: Progress) {}
+
+    /// Publishes the task's state, replacing the previous one. The worker decides from it, and only shows the progress.
+    /// For a task in a library or in a process, the worker derives the state from its progress and diagnostics instead.
+    fn set_state(&self, _state: TaskState) {}
 
     /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
     /// until the next call replaces them; an empty list clears them.

@@ -12,8 +12,8 @@ use crate::{
     table::{Maintainer, Services, TableSink},
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress, Progress,
-    Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress,
+    Progress, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::{catalog::Catalog, storage::Observer};
@@ -78,6 +78,8 @@ impl Observer for Watch {
 impl SinkTask for IcebergTask {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(&config)?;
+        context.set_state(TaskState::new(Activity::Streaming));
+
         let reporter = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |problems| reporter.set_diagnostics(problems)));
         let catalog = match self.catalog.take() {

@@ -150,7 +150,7 @@ impl SourceTask for MySqlSourceTask {
         if let Some(Running { settings, work, runtime, .. }) = self.running.take() {
             drop(work);
             // The runtime keeps the last report of a task that has failed for a reason of its own.
-            report_last_progress(&settings);
+            settings.progress.publish_last(&*settings.context);
             // A name lookup may still be running.
             runtime.shutdown_background();
         }
@@ -215,7 +215,7 @@ impl Running {
     fn report_progress(&mut self) {
         if self.reported_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
             self.reported_at = Some(Instant::now());
-            self.settings.context.set_progress(self.settings.progress.progress());
+            self.settings.progress.publish(&*self.settings.context);
         }
     }
 
@@ -223,7 +223,7 @@ impl Running {
     fn failed(&mut self, error: Error) -> ConnectorError {
         let settings = &self.settings;
         settings.disconnected();
-        report_last_progress(settings);
+        settings.progress.publish_last(&*settings.context);
         let (error, max) = (ConnectorError::from(error), settings.config.binlog.max_retries);
         self.failures = self.failures.saturating_add(1);
         if error.kind == ErrorKind::Retriable && max >= 0 && self.failures > max {
@@ -231,12 +231,6 @@ impl Running {
             return ConnectorError::retries_used_up(text, error);
         }
         error
-    }
-}
-
-fn report_last_progress(settings: &Settings) {
-    if let Some(progress) = settings.progress.last_progress() {
-        settings.context.set_progress(progress);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Merges the reports of many tables with the same problem into one, with one SQL script.
 
-use levada_connector_api::{Diagnostic, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
 
 /// Fewer tables than this keep a report each, whose field `table` names them.
 const MIN_MERGED: usize = 3;
@@ -51,7 +51,11 @@ pub(crate) fn reports(problems: impl IntoIterator<Item = TableProblem>) -> Vec<D
     }
 
     reports.sort_by_key(|(table, _)| *table);
-    reports.into_iter().take(MAX_REPORTS).map(|(_, report)| report).collect()
+
+    // The worker decides from the tables that are not captured, so it needs all of them.
+    let further = reports.split_off(reports.len().min(MAX_REPORTS));
+    reports.extend(further.into_iter().filter(|(_, report)| report.kind == DiagnosticKind::TABLE_NOT_CAPTURED));
+    reports.into_iter().map(|(_, report)| report).collect()
 }
 
 fn merged(group: &[TableProblem], tables: &[&str], plural: &str) -> Diagnostic {

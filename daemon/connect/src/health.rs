@@ -5,6 +5,7 @@
 pub use super::cause::{Cause, CauseKind};
 use super::{
     cause::TaskProblems,
+    facts::RunState,
     store::{ConnectorStatus, State},
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
@@ -162,11 +163,12 @@ pub(crate) fn derive(
     remote: Vec<TaskProblems>,
     operation: Option<(&'static str, Duration)>,
 ) -> Health {
+    let run = run_state(status, tasks, &remote, operation);
     let slow = operation.filter(|(_, age)| *age > SLOW_CALL);
     let slow = slow.map(|(what, age)| format!("connector: its {what} has been running for {} s", age.as_secs()));
     let slow = slow.map(|message| CauseKind::Hung.with(message));
     let Some(status) = status else {
-        let state = if slow.is_some() { HealthState::Stalled } else { HealthState::Starting };
+        let state = if run == RunState::Stalled { HealthState::Stalled } else { HealthState::Starting };
         return Health { state, causes: slow.into_iter().collect(), findings: Vec::new() };
     };
     let mut causes = Vec::new();
@@ -189,37 +191,43 @@ pub(crate) fn derive(
         causes.extend(problems.stalls);
         others.extend(problems.others);
     }
-    let stalls = causes.len();
     for other in others {
         match other.diagnostic.severity {
             Severity::Note => findings.push(other.diagnostic),
             _ => causes.push(other),
         }
     }
-    let all_failed = !status.tasks.is_empty() && failed.len() == status.tasks.len();
-    let unsettled = |state| matches!(state, State::Unassigned | State::Restarting);
+
+    let state = match run {
+        RunState::Failed => HealthState::Failed,
+        _ if failures => HealthState::Degraded,
+        RunState::Paused => HealthState::Paused,
+        RunState::Stopped => HealthState::Stopped,
+        RunState::Stalled => HealthState::Stalled,
+        _ if !causes.is_empty() => HealthState::Degraded,
+        RunState::Starting => HealthState::Starting,
+        RunState::Working => HealthState::Healthy,
+    };
+    Health { state, causes, findings }
+}
+
+/// Whether a connector moves records, from the same inputs as [`derive`].
+pub(crate) fn run_state(
+    status: Option<&ConnectorStatus>,
+    tasks: &[(usize, TaskHealth)],
+    remote: &[TaskProblems],
+    operation: Option<(&'static str, Duration)>,
+) -> RunState {
+    let has_stalled_task = tasks.iter().any(|(number, health)| !task_problems(*number, health).stalls.is_empty())
+        || remote.iter().any(|problems| !problems.stalls.is_empty());
+    let is_stalled = operation.is_some_and(|(_, age)| age > SLOW_CALL) || (status.is_some() && has_stalled_task);
+
     // The statuses may still be those of the tasks that are being replaced. Tasks that are being started have no
     // RUNNING status yet, so that operation need not have ended.
     let is_changing = operation.is_some_and(|(what, _)| what != STARTING_TASKS)
         || tasks.iter().any(|(_, health)| !health.ended && health.call.is_some_and(|(call, _)| call == "start"));
-    let state = if all_failed || (connector == State::Failed && status.tasks.is_empty()) {
-        HealthState::Failed
-    } else if failures {
-        HealthState::Degraded
-    } else if connector == State::Paused {
-        HealthState::Paused
-    } else if connector == State::Stopped {
-        HealthState::Stopped
-    } else if stalls > 0 {
-        HealthState::Stalled
-    } else if !causes.is_empty() {
-        HealthState::Degraded
-    } else if is_changing || unsettled(connector) || status.tasks.iter().any(|(_, task)| unsettled(task.state)) {
-        HealthState::Starting
-    } else {
-        HealthState::Healthy
-    };
-    Health { state, causes, findings }
+
+    RunState::of(status, is_stalled, is_changing)
 }
 
 /// The problems of the task with this number.

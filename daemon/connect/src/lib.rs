@@ -4,6 +4,7 @@
 
 mod cause;
 pub mod config_provider;
+pub mod facts;
 pub mod group;
 pub mod health;
 pub mod herder;
@@ -18,6 +19,7 @@ pub mod schemas;
 pub mod sink_task;
 pub mod source_task;
 pub mod stages;
+pub mod state_adapter;
 pub mod store;
 mod submitted_records;
 pub mod task;

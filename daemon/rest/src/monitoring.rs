@@ -67,9 +67,12 @@ fn topics(rest: &RestState, name: &str) -> Vec<String> {
 /// The progress of the connector's first task that is taking a snapshot.
 pub(super) fn snapshot_progress(running: &Running, name: &str) -> Option<SnapshotProgress> {
     let tasks = running.iter().filter(|(id, task)| *id.connector == *name && !task.health().ended);
-    let (_, progress) =
-        tasks.filter_map(|(_, task)| task.progress()).find(|(_, progress)| progress.phase.contains("snapshot"))?;
+    let (task, activity) =
+        tasks.map(|(_, task)| (task, task.state().state.activity)).find(|(_, activity)| activity.is_snapshot())?;
+
+    let (_, progress) = task.progress()?;
     Some(SnapshotProgress {
+        activity: Some(activity),
         percent: progress.percent(),
         eta_ms: progress.eta_ms,
         rows_done: progress.rows.map(|rows| rows.done),

@@ -16,6 +16,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Redirect, Response},
 };
+use levada_connect::facts::Configuration;
 use levada_telemetry::Logger;
 use serde_json::{Map, Value, json};
 
@@ -84,6 +85,8 @@ pub(crate) async fn set_logger(
 pub(crate) async fn connector_health(State(rest): State<RestState>, params: Params) -> Result<Json<ConnectorHealth>> {
     let name = params.get(0);
     let view = rest.herder.view();
+    // This is read first, so that the health describes no earlier configuration.
+    let configuration = view.configuration(name);
     let status = view.status(name);
     if status.is_none() && !view.contains(name) {
         return Err(not_found(name));
@@ -115,6 +118,11 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         location,
         name: name.to_owned(),
         health: health.state.name().to_owned(),
+        is_changing: configuration == Configuration::Changing,
+        revision: match configuration {
+            Configuration::Applied(revision) => Some(revision),
+            Configuration::Changing | Configuration::Unknown => None,
+        },
         causes: health.cause_messages(),
         cause_kinds: health.cause_kinds(),
         problems: health.diagnostics().map(crate::v1::Problem::from).collect(),
@@ -142,6 +150,7 @@ pub(crate) async fn progress(State(rest): State<RestState>, params: Params) -> R
         .zip(&all)
         .map(|((id, task), (_, health))| {
             let reported = task.progress();
+            let state = task.state().state;
             TaskProgress {
                 id: id.task,
                 ms_since_progress: health.since_progress.as_millis() as u64,
@@ -149,6 +158,8 @@ pub(crate) async fn progress(State(rest): State<RestState>, params: Params) -> R
                 in_flight_bytes: health.in_flight_bytes,
                 reported_at: reported.as_ref().map(|(at, _)| *at),
                 progress: reported.map(|(_, progress)| progress.to_json()),
+                activity: state.activity,
+                applied: state.applied,
             }
         })
         .collect();

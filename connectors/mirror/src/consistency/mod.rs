@@ -18,5 +18,5 @@ pub use cut::{Boundary, Cut, Membership, RESELECTED_HEADER, Reason};
 pub use cutter::Cutter;
 pub use inbox::Bookmark;
 pub use lane::{Flow, Record};
-pub use report::{Applied, Report};
+pub use report::Applied;
 pub use schedule::{Action, Blame, Commit, Obstacles, Schedule, Slice, Stored, Wait};

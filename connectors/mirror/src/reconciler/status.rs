@@ -9,7 +9,7 @@ use crate::{
     history::TABLE_KEY,
     source::{Phase, TableCopy},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Progress, SourceOffset, SourcePartition};
+use levada_connector_api::{Diagnostic, Progress, SourceOffset, SourcePartition, TableCondition, TableFault};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,6 +89,10 @@ pub struct MirrorFacts {
     pub source_causes: Vec<Diagnostic>,
     /// Why the sink is not healthy.
     pub sink_causes: Vec<Diagnostic>,
+    /// All faults of the source's tables. The causes name only some of many.
+    pub source_faults: Vec<TableFault>,
+    /// All faults of the sink's tables.
+    pub sink_faults: Vec<TableFault>,
     /// The sink's lag by topic.
     pub lags: BTreeMap<String, u64>,
     /// How current the sink's copies are, by source table.
@@ -127,18 +131,33 @@ impl MirrorFacts {
                 target_names(table, schemas.len() == 1, self.name_format.as_deref()),
                 self.changes.iter().find(|change| change.table == *table),
             );
-            let is_about = |cause: &&Diagnostic| match &cause.topic {
-                Some(own) => topic == Some(own),
-                None => cause.table.as_ref().is_some_and(|own| names.contains(own)),
+            let is_about = |own_topic: Option<&str>, own_table: Option<&String>| match own_topic {
+                Some(_) => topic == own_topic,
+                None => own_table.is_some_and(|own| names.contains(own)),
             };
-            let of_sink: Vec<_> = self.sink_causes.iter().filter(is_about).collect();
+            let of_sink: Vec<_> = self
+                .sink_causes
+                .iter()
+                .filter(|cause| is_about(cause.topic.as_deref(), cause.table.as_ref()))
+                .collect();
+            let faults: Vec<_> = self
+                .sink_faults
+                .iter()
+                .filter(|fault| is_about(fault.topic.as_deref(), fault.table.as_ref()))
+                .collect();
             // The source names a table that it does not follow if it holds the table, or cannot read it.
             let is_unread =
                 |cause: &&Diagnostic| copy.phase() != Phase::Following && cause.table.as_deref() == Some(*table);
             let of_source = self.source_causes.iter().rfind(is_unread);
+            let keeps_unread = |fault: &TableFault| {
+                fault.condition != TableCondition::PartlyCaptured && fault.table.as_deref() == Some(*table)
+            };
             let is_stopped = copy.phase() == Phase::Held
                 || of_source.is_some()
-                || of_sink.iter().any(|cause| cause.kind == DiagnosticKind::TABLE_STOPPED);
+                || (copy.phase() != Phase::Following && self.source_faults.iter().any(keeps_unread))
+                || faults.iter().any(|fault| fault.condition == TableCondition::Stopped);
+            let unlisted = faults.iter().filter(|_| of_sink.is_empty()).map(|fault| fault.reason.clone());
+            let unlisted: Vec<_> = unlisted.collect();
             let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
             let lag = topic.and_then(|topic| self.lags.get(topic)).copied();
             let verdict = names.iter().find_map(|name| self.verdicts.get(name)).copied();
@@ -151,6 +170,7 @@ impl MirrorFacts {
                 () if rows_read.is_some() => TableState::Copying,
                 () if is_reported || uncompared.is_some() => TableState::OutOfDate,
                 () if of_sink.iter().any(|cause| cause.has_impact()) => TableState::OutOfDate,
+                () if faults.iter().any(|fault| fault.condition.is_damage()) => TableState::OutOfDate,
                 () if verdict == Some(Verdict::Different) => TableState::OutOfDate,
                 () if lag.is_none() || copy.phase() != Phase::Following => TableState::Waiting,
                 () => TableState::Streaming,
@@ -166,6 +186,7 @@ impl MirrorFacts {
                     .into_iter()
                     .chain(of_sink)
                     .map(ToString::to_string)
+                    .chain(unlisted)
                     .chain(uncompared.into_iter().chain(remarks).cloned())
                     .collect(),
                 rows_read,

@@ -18,8 +18,6 @@ pub(crate) const UNSETTLED: &str = "levada_unsettled";
 const RESYNC: &str = "levada_resync";
 /// The member that a change log's offset has while rows of cascades are missing: the ordinal before which none are.
 const CASCADED: &str = "levada_cascaded";
-/// The maximum number of tables that are named in the connector's health.
-pub(super) const MAX_PROBLEMS: usize = 20;
 
 /// The ordinal of the position up to which an offset covers all changes, unless the histories are behind it.
 pub(crate) fn covered_position(offset: &SourceOffset) -> Option<u64> {

@@ -7,7 +7,6 @@
 use super::{
     capture::{Capture, Notice},
     command::{CatalogScan, Command, ScanRequest},
-    history::MAX_PROBLEMS,
     mirror, read_requests,
     timers::Now,
 };
@@ -190,7 +189,7 @@ fn take_scan(mut scan: CatalogScan, is_baseline: bool, capture: &mut Capture, no
         }
         history.estimates = scan.listed.iter().map(|(name, rows)| (name.to_string(), *rows)).collect();
         // Without the preset, the task fails at the first row of such a table.
-        let unusable = history.unusable.iter().filter(|_| history.tracker.copies.is_some()).take(MAX_PROBLEMS);
+        let unusable = history.unusable.iter().filter(|_| history.tracker.copies.is_some());
         let problem = |(name, reason): (&TableName, &String)| {
             Diagnostic::degraded(reason).with_kind(DiagnosticKind::TABLE_NOT_CAPTURED).with_table(name.to_string())
         };

@@ -95,9 +95,7 @@ fn run(settings: &Settings, restart: Restart, shared: &Shared) {
         }
         Err(failure.error)
     });
-    if let Some(progress) = shared.progress.last_progress() {
-        settings.context.set_progress(progress);
-    }
+    shared.progress.publish_last(&*settings.context);
     shared.queue.end(end);
     runtime.shutdown_timeout(Duration::from_millis(100));
 }

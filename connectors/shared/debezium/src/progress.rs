@@ -1,7 +1,7 @@
 //! The progress that a task reports: the state of its snapshot, the stream's lag, and the server's log.
 
 use crate::incremental::IncrementalProgress;
-use levada_connector_api::{Done, Gauge, ItemProgress, Progress};
+use levada_connector_api::{Activity, Done, Gauge, ItemProgress, Progress, SourceTaskContext, TaskState};
 use levada_connector_mirror::{Probes, SourceEvidence, UnreadTables};
 use std::{
     sync::{
@@ -209,23 +209,32 @@ impl ProgressTracker {
         self.state().unread = unread;
     }
 
-    /// The last report of a reader that has ended, without the log's state and the lag, which nothing updates any more.
-    /// `None` if there was no earlier report to replace.
-    pub fn last_progress(&self) -> Option<Progress> {
-        self.set_log(None);
-        let is_reported = self.state().is_reported;
-        is_reported.then(|| Progress { lag_ms: None, eta_ms: None, ..self.progress() })
+    /// Passes the state and the progress to the worker.
+    pub fn publish(&self, context: &dyn SourceTaskContext) {
+        let (activity, progress) = self.report();
+
+        context.set_state(TaskState::new(activity));
+        context.set_progress(progress);
     }
 
-    /// The complete report.
-    pub fn progress(&self) -> Progress {
+    /// Replaces an earlier report of a reader that has ended. It omits the log's state and the lag, which nothing updates
+    /// any more.
+    pub fn publish_last(&self, context: &dyn SourceTaskContext) {
+        self.set_log(None);
+        if !self.state().is_reported {
+            return;
+        }
+
+        let (activity, progress) = self.report();
+        context.set_state(TaskState::new(activity));
+        context.set_progress(Progress { lag_ms: None, eta_ms: None, ..progress });
+    }
+
+    fn report(&self) -> (Activity, Progress) {
         let mut state = self.state();
         state.is_reported = true;
-        let phase = match &state.snapshot {
-            Some(_) => "snapshot",
-            None if state.done => "done",
-            None => "streaming",
-        };
+
+        let (activity, phase) = state.activity();
         let mut progress = Progress { phase: phase.to_owned(), ..Progress::default() };
         match &state.snapshot {
             Some(snapshot) => snapshot.report(&mut progress),
@@ -241,11 +250,24 @@ impl ProgressTracker {
         let age = state.stored.and_then(|stored| state.probes.reach(stored)).map(|at| at.elapsed());
         progress.gauges.extend(SourceEvidence { age, upstream_waits: state.upstream_waits }.gauges());
         progress.gauges.extend(state.unread.gauges());
-        progress
+        (activity, progress)
     }
 }
 
 impl State {
+    /// What the task is doing, and the phase that users see for it.
+    fn activity(&self) -> (Activity, &'static str) {
+        match &self.incremental {
+            Some((incremental, ..)) if incremental.paused => {
+                (Activity::PausedIncrementalSnapshot, "incremental snapshot, paused")
+            }
+            Some(_) => (Activity::IncrementalSnapshot, "incremental snapshot"),
+            None if self.snapshot.is_some() => (Activity::Snapshot, "snapshot"),
+            None if self.done => (Activity::Done, "done"),
+            None => (Activity::Streaming, "streaming"),
+        }
+    }
+
     /// The gauges of the stream and of the current or last snapshot.
     fn gauges(&self, connector: &'static str) -> impl Iterator<Item = Gauge> {
         let snapshot = self.snapshot.as_ref().or(self.last_snapshot.as_ref());
@@ -264,8 +286,6 @@ impl State {
 }
 
 fn report_incremental(incremental: &IncrementalProgress, since: Instant, before: u64, progress: &mut Progress) {
-    let phase = if incremental.paused { "incremental snapshot, paused" } else { "incremental snapshot" };
-    phase.clone_into(&mut progress.phase);
     (progress.tables, progress.rows) = (Some(incremental.tables), Some(incremental.rows));
     progress.items.push(ItemProgress { name: incremental.table.clone(), rows: incremental.rows, finished: false });
     let left = incremental.rows.total.unwrap_or(0).saturating_sub(incremental.rows.done);
@@ -307,30 +327,30 @@ mod tests {
         let tracker = ProgressTracker::new("c");
         tracker.begin_snapshot(1, &[100, 50]);
         tracker.begin_table("s.a", 100).store(20, Ordering::Relaxed);
-        let reported = tracker.progress();
+        let reported = tracker.report().1;
         assert_eq!((reported.phase.as_str(), reported.tables), ("snapshot", Some(Done { done: 1, total: Some(3) })));
         assert_eq!(reported.rows, Some(Done { done: 20, total: Some(150) }));
         assert_eq!(reported.items[0].rows, Done { done: 20, total: Some(100) });
         assert!(reported.eta_ms.is_some());
         tracker.begin_table("s.b", 50).store(1, Ordering::Relaxed);
         tracker.end_table("s.a");
-        assert_eq!(tracker.progress().rows, Some(Done { done: 21, total: Some(70) }));
+        assert_eq!(tracker.report().1.rows, Some(Done { done: 21, total: Some(70) }));
         tracker.end_snapshot();
         let rows = |done| Done { done, total: Some(100) };
         let incremental =
             |done, paused| IncrementalProgress { table: "s.a".to_owned(), rows: rows(done), tables: rows(1), paused };
         tracker.set_incremental(Some(incremental(10, false)));
-        assert_eq!(tracker.progress().eta_ms, None, "nobody knows yet how fast it is");
+        assert_eq!(tracker.report().1.eta_ms, None, "nobody knows yet how fast it is");
         tracker.set_incremental(Some(incremental(20, false)));
-        let reported = tracker.progress();
+        let reported = tracker.report().1;
         assert_eq!((reported.phase.as_str(), reported.rows), ("incremental snapshot", Some(rows(20))));
         assert!(reported.eta_ms.is_some() && reported.lag_ms.is_some());
         tracker.set_incremental(Some(incremental(20, true)));
-        let reported = tracker.progress();
+        let reported = tracker.report().1;
         assert_eq!((reported.phase.as_str(), reported.eta_ms), ("incremental snapshot, paused", None));
         tracker.set_incremental(None);
         tracker.set_lag(Duration::from_millis(7));
-        let reported = tracker.progress();
+        let reported = tracker.report().1;
         assert_eq!((reported.phase.as_str(), reported.lag_ms, reported.rows), ("streaming", Some(7), None));
     }
 }

@@ -101,10 +101,12 @@ impl Reconciler {
         };
         if let Some(operation) = step.name() {
             slot.busy = true;
+            self.view.settled.write().remove(name);
             self.view.operations.write().insert(name.to_owned(), (operation, Instant::now()));
         }
         if step == ReconcileStep::Forget {
             self.slots.remove(name);
+            self.view.settled.write().remove(name);
             return Action::Removed;
         }
         let Some(slot) = self.slots.get_mut(name) else { return Action::Wait };

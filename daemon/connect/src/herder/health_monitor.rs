@@ -4,13 +4,14 @@
 use super::{gaps, positions::SinkPositions, retention, view::View};
 use crate::{
     config_provider::Providers,
+    facts::RunState,
     health::{Health, HealthState},
     sink_task::SinkTaskOptions,
     task::TaskTimes,
     worker::WorkerOptions,
 };
 use levada_bus::{Bus, OffsetReset};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
+use levada_connector_api::{Config, TableCondition};
 use levada_env::{
     Instant,
     time::{self, Duration},
@@ -67,17 +68,15 @@ async fn poll_positions(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
                 let previous = view.positions(&name).unwrap_or_default();
                 found.track_transactions(Some(&previous), Instant::now());
 
-                let health = view.current_health(&name);
-                let is_stop = |report: &Diagnostic| report.kind == DiagnosticKind::TABLE_STOPPED;
-                let stops_tables = is_mirror || health.diagnostics().any(is_stop);
+                let facts = view.facts(&name);
+                let stops_tables = is_mirror || facts.with_condition(TableCondition::Stopped).next().is_some();
                 if stops_tables {
                     for lost in gaps::never_consumed(&previous.partitions, &found.partitions) {
                         view.statuses.put_lost(&name, &lost);
                     }
                 }
 
-                let is_running =
-                    matches!(health.state, HealthState::Healthy | HealthState::Degraded | HealthState::Starting);
+                let is_running = matches!(facts.run, RunState::Working | RunState::Starting);
                 let may_buffer = is_running && !stops_tables;
                 let bus = own.as_deref().unwrap_or(bus);
                 let now_ms = view.events.clock.wall_ms();

@@ -5,6 +5,7 @@
 //! and never wait for the actor. Changes go through its queue.
 
 mod actor;
+mod adoption;
 mod ages;
 mod baseline;
 mod change_logs;
@@ -17,6 +18,7 @@ mod error;
 mod events;
 mod fencing;
 mod gaps;
+mod gathering;
 mod handle;
 mod health_monitor;
 mod inspection;
@@ -181,6 +183,7 @@ impl Herder {
             workload: watch::Sender::new(self.workload),
             config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
+            settled: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
             verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),

@@ -5,7 +5,7 @@
 
 use super::{error::HerderError, handle::HerderHandle, view::View};
 use crate::{
-    health::{self, HealthState},
+    health,
     pipeline::{self, End, Profile},
     plugin::{Lifetime, Registry},
     store::{OffsetStore, State},
@@ -279,7 +279,7 @@ impl HerderHandle {
         view.config_of(name)?;
         let mut ids = view.dismissals(name);
         if ids.iter().all(|known| known != id) {
-            let health = view.current_health(name);
+            let health = view.shown_health(name);
             let found = health.diagnostics().find(|found| found.id() == id);
             let found = found.ok_or_else(|| {
                 HerderError::NotFound(format!(
@@ -351,8 +351,7 @@ impl HerderHandle {
             profiles.retain(|profile| profile.declaration.monitors_advice);
             for profile in profiles {
                 let name = &profile.name;
-                let (tasks, health) = view.health(name, view.status(name).as_ref(), &view.running_tasks());
-                if !matches!(health.state, HealthState::Healthy | HealthState::Degraded) {
+                if !view.facts(name).is_working() {
                     continue;
                 }
                 if lacks_topic && !listed.contains_key(name) {
@@ -360,7 +359,9 @@ impl HerderHandle {
                     listed.insert(name.clone(), Instant::now() + pause);
                 }
                 // When a task's problem ends, the warning that predicted it is out of date.
-                let reported = tasks.iter().flat_map(|(_, task)| &task.problems).filter(|one| one.has_impact()).count();
+                let tasks = view.running_tasks().into_iter().filter(|(id, _)| *id.connector == **name);
+                let reported =
+                    tasks.flat_map(|(_, task)| task.health().problems).filter(Diagnostic::has_impact).count();
                 let (due, before) =
                     advised.entry(name.clone()).or_insert((Instant::now() + RECHECK_INTERVAL, reported));
                 let (began, has_fewer) = (Instant::now(), reported < std::mem::replace(before, reported));

@@ -49,13 +49,7 @@ impl SinkPositions {
 
     /// Adds the oldest open transaction that blocks the sink to its health (invariant 11).
     pub(super) fn report_transaction(&self, health: &mut Health) {
-        let opened = self
-            .partitions
-            .iter()
-            .filter_map(|position| Some((position, self.open_transactions.get(&position.partition)?.1)));
-        let oldest = opened.min_by_key(|(_, since)| *since);
-        let Some(((position, since), read_at)) = oldest.zip(self.read_at) else { return };
-        let age = read_at - since;
+        let Some((position, age)) = self.oldest_transaction() else { return };
         if age < SLOW_TRANSACTION || matches!(health.state, HealthState::Paused | HealthState::Stopped) {
             return;
         }
@@ -75,6 +69,22 @@ impl SinkPositions {
         if health.state == HealthState::Healthy {
             health.state = HealthState::Stalled;
         }
+    }
+
+    /// Whether an open transaction has blocked the sink for so long that it counts as stalled.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.oldest_transaction().is_some_and(|(_, age)| age >= STUCK_TRANSACTION)
+    }
+
+    /// The partition with the oldest open transaction, and the age of that transaction.
+    fn oldest_transaction(&self) -> Option<(&GroupPosition, Duration)> {
+        let opened = self
+            .partitions
+            .iter()
+            .filter_map(|position| Some((position, self.open_transactions.get(&position.partition)?.1)));
+        let (position, since) = opened.min_by_key(|(_, since)| *since)?;
+
+        Some((position, self.read_at? - since))
     }
 
     /// The number of records in a partition that the group has not committed.

@@ -177,7 +177,8 @@ impl ProgressRecorder {
         None
     }
 
-    /// Publishes PAUSED or STOPPED once a connector has reached that state, and removes the statuses of deleted tasks.
+    /// Publishes PAUSED or STOPPED once a connector has reached that state, removes the statuses of deleted tasks, and notes
+    /// the change that this worker has applied.
     pub(super) fn settled(&self, name: &str, slot: &Slot, entry: &ConnectorEntry) {
         let reached = match entry.target {
             TargetState::Stopped => Some(State::Stopped),
@@ -197,6 +198,9 @@ impl ProgressRecorder {
         for number in gone {
             self.view.statuses.remove(StatusKey::Task(name.to_owned(), number));
         }
+
+        let mark = self.view.config.read().mark(name);
+        self.view.settled.write().extend(mark.map(|mark| (name.to_owned(), mark)));
     }
 
     /// Removes the events and statuses of a deleted connector.

@@ -1,7 +1,7 @@
 //! Resolves the config providers of a connector again while it has a problem, and requests a restart once a value has
 //! changed.
 //!
-//! Plugins have no common error for rejected credentials, so every cause of the health counts. A healthy connector is
+//! Plugins have no common error for rejected credentials, so every problem counts. A healthy connector is
 //! left alone, because a secret manager may publish a password before the server accepts it.
 
 use super::{
@@ -9,13 +9,12 @@ use super::{
     view::View,
 };
 use crate::{
-    cause::CauseKind,
     config_provider::ValuesInUse,
-    health::Health,
+    facts::ConnectorFacts,
     worker::{RestartPolicy, WorkerOptions},
 };
 use levada_backoff::Backoff;
-use levada_connector_api::{Config, DiagnosticKind};
+use levada_connector_api::Config;
 use levada_env::time::{self, Duration, Instant};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::mpsc::Sender;
@@ -53,7 +52,7 @@ pub(super) async fn run(view: Arc<View>, options: Arc<WorkerOptions>, values: Ar
             if previous.is_some_and(|previous| previous.last_at.elapsed() < backoff.delay(previous.earlier)) {
                 continue;
             }
-            if !view.config_of(&name).is_ok_and(|config| wants_new_values(&config, &view.current_health(&name))) {
+            if !view.config_of(&name).is_ok_and(|config| wants_new_values(&config, &view.facts(&name))) {
                 continue;
             }
 
@@ -75,11 +74,11 @@ async fn take_changed(values: Arc<ValuesInUse>, options: Arc<WorkerOptions>, nam
     tokio::task::spawn_blocking(move || values.take_changed(&name, &options.providers)).await.unwrap_or_default()
 }
 
-fn wants_new_values(config: &Config, health: &Health) -> bool {
+fn wants_new_values(config: &Config, facts: &ConnectorFacts) -> bool {
     if crate::preset::is(config, "config.action.reload", "none") {
-        return health.cause_kinds().contains(&CauseKind::Failed);
+        return facts.has_failure;
     }
-    !health.causes.is_empty() || health.findings.iter().any(|finding| finding.kind == DiagnosticKind::AUTHENTICATION)
+    facts.has_problem || facts.is_login_rejected
 }
 
 /// The wait before values that were rejected `since_change` after their rotation are tried again, because the server

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const CONFIGS: &str = "connect-configs";
 
-fn config(name: &str, more: &[(&str, &str)]) -> RawConfig {
+pub(super) fn config(name: &str, more: &[(&str, &str)]) -> RawConfig {
     let base = [("name", name), ("connector.class", "FakeSource"), ("tasks.max", "4"), ("file", "/a")];
     base.iter().chain(more).map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect()
 }
@@ -32,7 +32,7 @@ fn task_states(handle: &HerderHandle, name: &str) -> Vec<State> {
         .unwrap_or_default()
 }
 
-async fn runs(handle: &HerderHandle, name: &str, tasks: usize) {
+pub(super) async fn runs(handle: &HerderHandle, name: &str, tasks: usize) {
     eventually(|| {
         state(handle, name) == Some(State::Running) && task_states(handle, name) == vec![State::Running; tasks]
     })
@@ -69,7 +69,7 @@ async fn a_new_connector_is_written_in_connects_order_and_runs() {
 }
 
 /// The workload of a member that runs these tasks of the connector `c`.
-fn workload(numbers: &[usize]) -> Workload {
+pub(super) fn workload(numbers: &[usize]) -> Workload {
     let tasks = numbers.iter().map(|number| ("c".to_owned(), *number)).collect();
     let plan = Plan { workers: vec![Placement { tasks, ..Placement::default() }], ..Plan::default() };
     Workload::Member(Arc::new(Assignment { plan, ..Assignment::default() }))
@@ -149,7 +149,10 @@ async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
     };
     let written = async || {
         handle.view().statuses.flush().await;
-        [CONFIGS, "connect-offsets", "connect-status"].map(|topic| bus.records(topic))
+        let mut topics = [CONFIGS, "connect-offsets", "connect-status"].map(|topic| bus.records(topic));
+        // The notes of tasks need no lease, because they count only together with a status.
+        topics[2].retain(|(key, _)| !key.starts_with("levada-problems-"));
+        topics
     };
     handle.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;

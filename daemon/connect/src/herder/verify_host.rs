@@ -6,7 +6,7 @@ use super::{
     view::View,
 };
 use crate::{
-    health::HealthState,
+    facts::RunState,
     plugin::{Factory, Plugin, Registry},
     preset,
     sink_task::SinkTaskOptions,
@@ -16,10 +16,10 @@ use crate::{
 };
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
 use levada_connector_api::{
-    Action, Config, ConnectorError, DiagnosticKind, NodeSettings, Remedy, Result, SourceOffset, SourcePartition,
-    TaskSignal, TopicPartition, verify::TargetCheck,
+    Action, Config, ConnectorError, NodeSettings, Remedy, Result, SourceOffset, SourcePartition, TableCondition,
+    TableFault, TaskSignal, TopicPartition, verify::TargetCheck,
 };
-use levada_connector_mirror::{cutover::Retirement, reconciler::TableRecord, resync_remedy};
+use levada_connector_mirror::{reconciler::TableRecord, resync_remedy};
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
 use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
 use levada_telemetry::secrets;
@@ -74,7 +74,7 @@ impl Services {
         let (registry, unregistered) = (self.view.registry(), Unregistered::default());
         let (plugins, sink) = (PluginStages::for_request(&registry), self.connector(name, &registry)?);
         if self.view.statuses.notes.cutover_checks.get(name).is_some_and(|check| check.is_done)
-            || self.view.current_health(name).diagnostics().any(|report| report.kind == Retirement::RETIRED)
+            || self.view.facts(name).is_retired()
         {
             return Err(unusable("a cutover has retired the sink, so its target is no longer a copy"));
         }
@@ -290,28 +290,29 @@ impl Host for Worker<'_> {
     }
 
     fn stopped_table(&self, topic: &str) -> Option<String> {
-        let (view, name) = (&self.services.view, &self.sink.name);
-        let health = view.current_health(name);
-        let mut stops = health.diagnostics().filter(|report| report.kind == DiagnosticKind::TABLE_STOPPED);
-        stops.find(|report| report.topic.as_deref() == Some(topic)).map(ToString::to_string)
+        let facts = self.services.view.facts(&self.sink.name);
+        let stop = facts.with_condition(TableCondition::Stopped).find(|fault| fault.topic.as_deref() == Some(topic))?;
+        Some(stop.reason.clone())
     }
 
     fn uncaptured_table(&self, source: &str, table: &str) -> Option<String> {
-        let health = self.services.view.current_health(source);
-        let reports = || health.diagnostics().filter(|report| report.kind == DiagnosticKind::TABLE_NOT_CAPTURED);
-        if let Some(own) = reports().find(|report| report.table.as_deref() == Some(table)) {
-            return Some(own.to_string());
+        let is_uncaptured = |fault: &TableFault| {
+            matches!(fault.condition, TableCondition::NotCaptured | TableCondition::PartlyCaptured)
+        };
+        let faults: Vec<_> = self.services.view.facts(source).faults.into_iter().filter(is_uncaptured).collect();
+        if let Some(own) = faults.iter().find(|fault| fault.table.as_deref() == Some(table)) {
+            return Some(own.reason.clone());
         }
 
         // A report about many tables has none of its own.
-        let shared = reports().find(|report| report.table.is_none())?;
+        let shared = faults.into_iter().find(|fault| fault.table.is_none())?;
         let offsets = self.source_offsets(source).ok()?;
         let is_captured = TableRecord::all(&offsets).any(|record| !record.is_gone && record.table == table);
-        (!is_captured).then(|| shared.to_string())
+        (!is_captured).then_some(shared.reason)
     }
 
     fn remarks(&self) -> Vec<(String, String)> {
-        let notes = self.services.view.current_health(&self.sink.name).findings.into_iter();
+        let notes = self.services.view.shown_health(&self.sink.name).findings.into_iter();
         let omitted = notes.filter(|note| note.kind == levada_connector_mirror::format::indexes::OMITTED);
         omitted.filter_map(|note| Some((note.table?, note.message))).collect()
     }
@@ -353,12 +354,17 @@ impl Host for Worker<'_> {
 
     fn obstacle(&self, connector: &str) -> Option<Obstacle> {
         let view = &self.services.view;
-        let health = view.current_health(connector);
-        let is_lasting = matches!(health.state, HealthState::Paused | HealthState::Stopped);
-        let cause = health.causes.first().filter(|_| !is_lasting).map(|cause| format!(": {}", cause.message()));
-        let text = format!("it is {}{}", health.state.name(), cause.unwrap_or_default());
-        (is_lasting || matches!(health.state, HealthState::Failed | HealthState::Stalled))
-            .then_some(Obstacle { text, is_lasting })
+        let run = view.facts(connector).run;
+        let text = format!("it is {}", run.name());
+
+        match run {
+            RunState::Starting | RunState::Working => None,
+            RunState::Paused | RunState::Stopped => Some(Obstacle { text, is_lasting: true }),
+            RunState::Failed | RunState::Stalled => {
+                let cause = view.shown_health(connector).causes.first().map(|cause| format!(": {}", cause.message()));
+                Some(Obstacle { text: text + &cause.unwrap_or_default(), is_lasting: false })
+            }
+        }
     }
 
     fn check_unchanged(&self) -> Result<()> {

@@ -16,14 +16,13 @@ use super::{
     workload::Workload,
 };
 use crate::{
-    cause::TaskProblems,
     health::{self, Cause, CauseKind, Health, HealthState},
     pipeline::Profile,
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
     sink_task::SinkTaskOptions,
     store::{
-        ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, State, Status, StatusKey, StatusStore, TargetState,
+        ConfigMark, ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState,
     },
     task::{TaskHealth, TaskId},
     worker::RunningTask,
@@ -55,6 +54,8 @@ pub struct View {
     pub(super) config_changed: watch::Sender<()>,
     /// The operation in progress for each connector, and its start time.
     pub(super) operations: RwLock<BTreeMap<String, (&'static str, Instant)>>,
+    /// The last change of each connector that this worker has applied, unless an operation has begun since.
+    pub(super) settled: RwLock<BTreeMap<String, ConfigMark>>,
     /// The consumer group positions of sinks at the last poll.
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
     /// The recent verifications of each sink on this worker.
@@ -259,8 +260,8 @@ impl View {
     ) -> (Vec<(usize, TaskHealth)>, Health) {
         let own = || running.iter().filter(|(id, _)| *id.connector == *name);
         let tasks: Vec<_> = own().map(|(id, task)| (id.task, task.health())).collect();
-        let mut health =
-            health::derive(status, &tasks, self.remote_problems(name, status, &tasks), self.operation(name));
+        let remote = self.remote_tasks(name, status, &tasks).into_iter().map(|note| note.problems).collect();
+        let mut health = health::derive(status, &tasks, remote, self.operation(name));
         let configured = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
         if status.is_some_and(|status| status.tasks.len() < configured) {
             health.report_missing_task();
@@ -295,24 +296,14 @@ impl View {
         (tasks, health)
     }
 
-    /// A connector's health now.
-    pub(super) fn current_health(&self, name: &str) -> Health {
+    /// A connector's health as users see it now. It is for messages and dismissals; decisions read [`View::facts`].
+    pub(super) fn shown_health(&self, name: &str) -> Health {
         self.health(name, self.status(name).as_ref(), &self.running_tasks()).1
     }
 
-    /// What other workers have shared about a connector's running tasks.
-    fn remote_problems(
-        &self,
-        name: &str,
-        status: Option<&ConnectorStatus>,
-        local: &[(usize, TaskHealth)],
-    ) -> Vec<TaskProblems> {
-        let shared = |task: usize, status: &Status| {
-            let note = self.statuses.notes.tasks.get(&TaskId { connector: name.into(), task }.to_string())?;
-            let is_current = status.state == State::Running && status.worker_id == note.worker_id;
-            (is_current && local.iter().all(|(number, _)| *number != task)).then_some(note.problems)
-        };
-        status.iter().flat_map(|status| &status.tasks).filter_map(|(task, status)| shared(*task, status)).collect()
+    /// A connector's health now.
+    pub(super) fn current_health(&self, name: &str) -> Health {
+        self.health(name, self.status(name).as_ref(), &self.running_tasks()).1
     }
 
     /// How current the copies and change logs of a source are. Only its owner knows that.

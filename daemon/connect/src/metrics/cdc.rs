@@ -1,7 +1,7 @@
 //! The gauges of the CDC sources, and the same figures under the names that Debezium's JMX exporter rules give.
 
 use crate::task::TaskHealth;
-use levada_connector_api::{Progress, Severity};
+use levada_connector_api::{Activity, Progress, Severity};
 use levada_telemetry::prometheus::{Metric, MetricsPage};
 
 // The connector reports these as gauges of its progress; only their documentation is here.
@@ -81,6 +81,7 @@ pub(super) fn write(
     name: &str,
     class: &str,
     progress: &Progress,
+    activity: Activity,
     health: &TaskHealth,
     page: &mut MetricsPage,
 ) {
@@ -114,7 +115,7 @@ pub(super) fn write(
         }
     }
 
-    let is_running = progress.phase == "snapshot" && !health.ended;
+    let is_running = activity == Activity::Snapshot && !health.ended;
     let remaining = gauge("snapshot_remaining_tables");
     add(&SNAPSHOT_RUNNING, "snapshot", i64::from(is_running));
     add(&SNAPSHOT_COMPLETED, "snapshot", i64::from(!is_running && remaining == Some(0)));
@@ -134,17 +135,18 @@ mod tests {
     use levada_connector_api::Gauge;
 
     /// Debezium's flags that are set.
-    fn flags(phase: &str, gauges: &[(&str, i64)], ended: bool) -> Vec<&'static str> {
+    fn flags(activity: Activity, gauges: &[(&str, i64)], ended: bool) -> Vec<&'static str> {
         let gauge =
             |(name, value): &(&str, i64)| Gauge { name: format!("postgres_{name}"), labels: Vec::new(), value: *value };
         let gauges = gauges.iter().map(gauge).collect();
-        let progress = Progress { phase: phase.to_owned(), gauges, ..Progress::default() };
+        let progress = Progress { gauges, ..Progress::default() };
         let lines = lines(|page| {
             write(
                 "c",
                 "shop",
                 "io.debezium.connector.postgresql.PostgresConnector",
                 &progress,
+                activity,
                 &TaskHealth { ended, ..TaskHealth::default() },
                 page,
             );
@@ -159,12 +161,16 @@ mod tests {
     #[test]
     fn flags_follow_the_snapshot_and_the_slot() {
         let copying = [("changes", 0), ("slot_active", 0), ("snapshot_remaining_tables", 2)];
-        assert_eq!(flags("snapshot", &copying, false), ["SnapshotRunning"]);
-        assert_eq!(flags("snapshot", &copying, true), ["SnapshotAborted"]);
+        assert_eq!(flags(Activity::Snapshot, &copying, false), ["SnapshotRunning"]);
+        assert_eq!(flags(Activity::Snapshot, &copying, true), ["SnapshotAborted"]);
         let streaming = [("changes", 5), ("slot_active", 1), ("snapshot_remaining_tables", 0)];
-        assert_eq!(flags("streaming", &streaming, false), ["Connected", "SnapshotCompleted"]);
-        assert_eq!(flags("streaming", &streaming, true), ["SnapshotCompleted"]);
-        assert_eq!(flags("streaming", &streaming[..2], false), ["Connected"], "a restarted task took no snapshot");
-        assert!(flags("snapshot", &[], false).is_empty(), "another connector");
+        assert_eq!(flags(Activity::Streaming, &streaming, false), ["Connected", "SnapshotCompleted"]);
+        assert_eq!(flags(Activity::Streaming, &streaming, true), ["SnapshotCompleted"]);
+        assert_eq!(
+            flags(Activity::Streaming, &streaming[..2], false),
+            ["Connected"],
+            "a restarted task took no snapshot"
+        );
+        assert!(flags(Activity::Snapshot, &[], false).is_empty(), "another connector");
     }
 }

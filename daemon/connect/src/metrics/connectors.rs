@@ -122,7 +122,7 @@ pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
         }
         if let Some((reported, prefix)) = reported.zip(view.setting(&id.connector, "topic.prefix")) {
             let class = view.plugin_of(&id.connector).map(|(plugin, _)| plugin.info.class.clone()).unwrap_or_default();
-            cdc::write(&id.connector, prefix.trim(), &class, &reported, &health, page);
+            cdc::write(&id.connector, prefix.trim(), &class, &reported, task.state().state.activity, &health, page);
         }
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use levada_bus::{BusError, ConsumedRecord, ConsumerOptions, PartitionRecords};
 use levada_connector_api::{
     ConnectorError, Diagnostic, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
-    SinkTaskContext, TopicPartition, verify::REPAIR_HEADER,
+    SinkTaskContext, TaskState, TopicPartition, verify::REPAIR_HEADER,
 };
 use levada_converters::{Converter, HeaderConverter};
 use levada_env::time;
@@ -296,6 +296,10 @@ impl SinkTaskContext for Context {
 
     fn set_progress(&self, progress: Progress) {
         self.shared.set_progress(progress);
+    }
+
+    fn set_state(&self, state: TaskState) {
+        self.shared.set_state(state);
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {

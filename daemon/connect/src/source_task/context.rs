@@ -4,7 +4,7 @@ use super::{Backups, OffsetStore, record_limit::RecordLimit, signals};
 use crate::task::SharedTaskState;
 use levada_connector_api::{
     BackupStatus, Config, ConnectorError, Diagnostic, Problem, Progress, Result, SignalCheck, SignalTopic,
-    SourceOffset, SourcePartition, SourceTaskContext, TaskSignal,
+    SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TaskState,
 };
 use parking_lot::Mutex;
 use std::{
@@ -120,12 +120,16 @@ impl SourceTaskContext for Context {
         self.shared.set_progress(progress);
     }
 
+    fn set_state(&self, state: TaskState) {
+        self.shared.set_state(state);
+    }
+
     fn set_problems(&self, problems: Vec<Problem>) {
         self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
     }
 
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
-        self.report(|all| all.of_task = Diagnostic::bounded(problems));
+        self.report(|all| all.of_task = problems);
     }
 
     fn accept_signals(&self, topic: Option<&SignalTopic>) -> Result<()> {

@@ -6,7 +6,9 @@ use super::{
     config_history::{ConfigVersion, History},
     record::{self, ConfigKey, TargetState},
 };
+use levada_bus::TopicRecord;
 use levada_connector_api::Config;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
 /// One connector's state in the topic.
@@ -24,8 +26,19 @@ pub(crate) struct ConnectorEntry {
     /// Whether the last commit still lacks its task count record. If so, tasks of an earlier generation may still be
     /// able to write.
     pub is_fencing_due: bool,
+    /// The offset of the last record that has changed it or restarted it.
+    last_offset: i64,
     /// Task configurations without a commit.
     pending: HashMap<usize, Config>,
+}
+
+/// Identifies the last change of a connector, in the same way on every worker. Workers exchange it, so this is a stored
+/// format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConfigMark {
+    /// The revision of the connector's configuration.
+    pub revision: String,
+    last_offset: i64,
 }
 
 /// What a record changed.
@@ -94,12 +107,33 @@ impl ConfigState {
         self.histories.get(name).map(History::revision)
     }
 
+    /// Identifies the last change of a connector's configuration, tasks or target state, or its last restart.
+    pub(crate) fn mark(&self, name: &str) -> Option<ConfigMark> {
+        Some(ConfigMark { revision: self.revision(name)?, last_offset: self.connector(name)?.last_offset })
+    }
+
     #[cfg(test)]
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<ConfigChange> {
         self.apply_at(0, key, value)
     }
 
-    /// Applies one record. `None` if it changes nothing or has an unknown format.
+    /// Applies one record of the topic, and makes it the [mark](Self::mark) of the connector that it changes.
+    pub(crate) fn apply_record(&mut self, record: &TopicRecord) -> Option<ConfigChange> {
+        let change =
+            self.apply_at(record.timestamp, record.key.as_deref().unwrap_or_default(), record.value.as_deref())?;
+
+        if let ConfigChange::Connector(name)
+        | ConfigChange::Tasks(name)
+        | ConfigChange::Target(name)
+        | ConfigChange::Restart { connector: name, .. } = &change
+            && let Some(entry) = self.connectors.get_mut(name)
+        {
+            entry.last_offset = record.offset;
+        }
+        Some(change)
+    }
+
+    /// Applies a key and its value. `None` if they change nothing or have an unknown format.
     pub(crate) fn apply_at(&mut self, timestamp: i64, key: &[u8], value: Option<&[u8]>) -> Option<ConfigChange> {
         match (ConfigKey::parse(key)?, value) {
             (ConfigKey::Connector(name), Some(value)) => {

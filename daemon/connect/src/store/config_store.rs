@@ -50,9 +50,7 @@ impl ConfigStore {
         let records = std::mem::take(&mut self.unapplied);
         // Apply the records even if the read ended early, because the reader does not return them again.
         let mut state = self.state.write();
-        let changes = records.iter().filter_map(|record| {
-            state.apply_at(record.timestamp, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
-        });
+        let changes = records.iter().filter_map(|record| state.apply_record(record));
         self.unreported.extend(changes);
         outcome
     }

@@ -19,10 +19,10 @@ mod topic;
 mod write_lease;
 
 pub use config_history::ConfigVersion;
-pub(crate) use config_state::{ConfigChange, ConfigState, ConnectorEntry};
+pub(crate) use config_state::{ConfigChange, ConfigMark, ConfigState, ConnectorEntry};
 pub(crate) use config_store::ConfigStore;
 pub use notes::CutoverCheck;
-pub(crate) use notes::{LastVerification, LogRepairs, TaskNote, TaskRequest};
+pub(crate) use notes::{LastVerification, LogRepairs, TaskNote, TaskRequest, TaskRun};
 pub use offset_store::OffsetStore;
 pub use record::TargetState;
 pub(crate) use reviews::NamedReview;

@@ -2,9 +2,10 @@
 //! connector, outdated and overdue copies, the problems of tasks, and requests to tasks on other workers.
 //! Earlier releases skip their keys.
 
+use super::config_state::ConfigMark;
 use crate::{cause::TaskProblems, home::Home};
 use levada_bus::WriteRecord;
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, TaskState};
 use levada_connector_mirror::reconciler::{OutdatedCopy, Refill};
 use levada_verify::{TableReport, Verdict};
 use parking_lot::RwLock;
@@ -78,12 +79,28 @@ pub(crate) struct LogRepairs {
     pub refills: Vec<Refill>,
 }
 
-/// The problems of a task, for the other workers.
+/// The problems and the state of a task, for the other workers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskNote {
     /// It counts only while the task's status says that it runs on this worker (invariant 8).
     pub worker_id: String,
     pub problems: TaskProblems,
+    /// Older workers omit this, and write no note for a task without problems.
+    pub run: Option<TaskRun>,
+}
+
+/// The typed part of a [`TaskNote`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TaskRun {
+    /// It lacks the applied position, which changes too often.
+    pub state: TaskState,
+    /// Whether the task may have further faults.
+    pub is_partial: bool,
+    /// The last change of its connector that it has adopted; `None` while it is being replaced.
+    pub adopted: Option<ConfigMark>,
+    /// Whether its status is FAILED.
+    pub has_failed: bool,
 }
 
 impl TaskNote {
@@ -95,7 +112,13 @@ impl TaskNote {
                 (cause.kind, severity, kind, table, topic, occurrence)
             })
         });
-        self.worker_id == other.worker_id && own.eq(others)
+        let [own_run, other_run] = [self, other].map(|note| {
+            let mut run = note.run.clone()?;
+            run.state.faults.iter_mut().for_each(|fault| fault.reason.clear());
+            Some(run)
+        });
+
+        self.worker_id == other.worker_id && own.eq(others) && own_run == other_run
     }
 }
 
@@ -167,7 +190,7 @@ pub(crate) struct Notes {
     pub overdue: PerConnector<BTreeMap<String, Vec<Diagnostic>>>,
     /// Since when each of those copies has had no evidence, by sink and table, in milliseconds since the epoch.
     pub waiting: PerConnector<BTreeMap<String, BTreeMap<String, i64>>>,
-    /// The problems of each task, under its id in place of a connector's name.
+    /// The problems and the state of each task, under its id in place of a connector's name.
     pub tasks: PerConnector<TaskNote>,
     /// The id of the topic from which a source last read signals. Like its offsets, this outlives the connector.
     pub signal_topics: PerConnector<String>,

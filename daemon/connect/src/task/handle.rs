@@ -1,6 +1,6 @@
 //! The herder's handle to a running task.
 
-use super::{FailedRecords, FailingCall, SignalError, TaskId, TaskMetrics, supervisor::SharedTaskState};
+use super::{FailedRecords, FailingCall, KnownState, SignalError, TaskId, TaskMetrics, supervisor::SharedTaskState};
 use levada_bus::BoxFuture;
 use levada_connector_api::{Diagnostic, Progress, TaskSignal, TopicPartition};
 use std::{
@@ -83,6 +83,8 @@ pub struct TaskHealth {
     pub unread: Option<u64>,
     /// Sink: the partitions that it has, or had when it failed.
     pub partitions: Vec<TopicPartition>,
+    /// Whether it has yet to report a status, so that the stored one is that of an earlier run.
+    pub is_starting: bool,
     /// Whether it has ended. The other fields then describe its last state.
     pub ended: bool,
     /// Whether the task's thread was abandoned.
@@ -153,6 +155,11 @@ impl TaskHandle {
     /// The progress that the task last reported, and the time of that report in milliseconds since the epoch.
     pub fn progress(&self) -> Option<(i64, Progress)> {
         self.shared.progress()
+    }
+
+    /// The task's last state.
+    pub(crate) fn state(&self) -> KnownState {
+        self.shared.state()
     }
 
     /// Asks the task to commit at its next opportunity, because a verification waits for that.

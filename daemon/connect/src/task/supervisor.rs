@@ -9,12 +9,14 @@ use super::{
     call_watch::{CallGuard, CallWatch},
     failing_calls::FailingCalls,
     problems::Problems,
+    published::{KnownState, Published},
     signals::{SignalError, Signals as TaskSignals},
     thread::{self, Next},
 };
+use crate::state_adapter::{self, Implied};
 use levada_bus::OwnerToken;
 use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, Progress, Severity, TaskSignal, TopicPartition,
+    ConnectorError, Diagnostic, DiagnosticKind, Progress, Severity, TaskSignal, TaskState, TopicPartition,
 };
 use levada_converters::Converter;
 use levada_env::{Instant, blocking::block_on};
@@ -62,6 +64,9 @@ pub(crate) struct SharedTaskState {
     partitions: Mutex<Vec<TopicPartition>>,
     failing: FailingCalls,
     reported_progress: Mutex<Option<(i64, Progress)>>,
+    published: Published,
+    /// Whether this run has reported a status.
+    has_status: AtomicBool,
     problems: Problems,
     /// The tables that the runner has stopped.
     stopped_tables: Problems,
@@ -107,6 +112,8 @@ impl SharedTaskState {
             partitions: Mutex::default(),
             failing: FailingCalls::default(),
             reported_progress: Mutex::new(None),
+            published: Published::default(),
+            has_status: AtomicBool::new(false),
             problems: Problems::default(),
             stopped_tables: Problems::default(),
             converters: OnceLock::new(),
@@ -328,8 +335,18 @@ impl SharedTaskState {
         *reported = Some((now, progress));
     }
 
-    /// Stores the problems that the task reports (invariant 11).
+    /// Stores the state that the task publishes.
+    pub(crate) fn set_state(&self, state: TaskState) {
+        self.published.set_state(state);
+    }
+
+    pub(super) fn state(&self) -> KnownState {
+        self.published.get(self.reported_progress.lock().as_ref().map(|(_, progress)| progress))
+    }
+
+    /// Stores the problems that the task reports (invariant 11). The list must not have been shortened.
     pub(crate) fn set_problems(&self, problems: Vec<Diagnostic>) {
+        self.published.set_reported(Implied::by(problems.iter().filter(|problem| !self.is_remembered(problem))));
         self.replace_problems(&self.problems, problems);
     }
 
@@ -353,6 +370,7 @@ impl SharedTaskState {
 
     /// Stores the reports of the tables that the runner has stopped.
     pub(crate) fn set_stopped_tables(&self, reports: Vec<Diagnostic>) {
+        self.published.set_stopped(reports.iter().filter_map(state_adapter::fault).collect());
         self.stopped_tables.replace(reports);
     }
 
@@ -394,6 +412,7 @@ impl SharedTaskState {
         let end = self.end.lock();
         if end.is_none() {
             self.runtime.listener.task_status(&self.id, status);
+            self.has_status.store(true, Ordering::Release);
         }
     }
 
@@ -484,6 +503,7 @@ impl SharedTaskState {
             guarantee: *self.guarantee.lock(),
             unread: self.has_lag.then(|| self.unread.load(Ordering::Relaxed)),
             partitions: self.partitions.lock().clone(),
+            is_starting: !self.has_status.load(Ordering::Acquire) && !self.is_ended(),
             ended: self.is_ended(),
             abandoned: *self.end.lock() == Some(End::Abandoned),
             failing: self.failing.list(),

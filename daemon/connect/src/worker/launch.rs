@@ -15,7 +15,7 @@ use crate::{
     source_task::{self, Backups, SourceTaskOptions, SourceTaskSpec},
     stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
-    task::{SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
+    task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
     validate::Transactions,
 };
 use levada_bus::{BoxFuture, OwnerToken};
@@ -508,6 +508,10 @@ impl RunningTask for TaskHandle {
 
     fn progress(&self) -> Option<(i64, Progress)> {
         Self::progress(self)
+    }
+
+    fn state(&self) -> KnownState {
+        Self::state(self)
     }
 
     fn demand_commit(&self) {

@@ -22,7 +22,7 @@ use super::{
     home::Home,
     plugin::{Plugin, Registry},
     store::OwnerCheck,
-    task::{SignalError, TargetState, TaskHealth, TaskId, TaskMetrics},
+    task::{KnownState, SignalError, TargetState, TaskHealth, TaskId, TaskMetrics},
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, ConnectorContext, Diagnostic, OffsetChange, Progress, TaskSignal};
@@ -65,6 +65,10 @@ pub trait RunningTask: Send + Sync {
     /// Its last reported progress, and the time of the report; see [`super::task::TaskHandle::progress`].
     fn progress(&self) -> Option<(i64, Progress)> {
         None
+    }
+    /// Its last state.
+    fn state(&self) -> KnownState {
+        KnownState::default()
     }
     /// Asks it to commit soon.
     fn demand_commit(&self) {}

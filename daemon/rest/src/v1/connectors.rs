@@ -2,7 +2,7 @@
 
 use axum::http::HeaderName;
 use levada_connect::health::{CauseKind, is_dismissible};
-use levada_connector_api::{Config, Diagnostic};
+use levada_connector_api::{Activity, AppliedPosition, Config, Diagnostic};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -93,6 +93,9 @@ pub struct Dismissal {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SnapshotProgress {
+    /// The kind of snapshot. Older nodes do not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub activity: Option<Activity>,
     /// For example `snapshot` or `incremental snapshot, paused`.
     pub phase: String,
     /// From 0 to 100.
@@ -103,6 +106,13 @@ pub struct SnapshotProgress {
     pub rows_done: Option<u64>,
     /// Estimated rows in all.
     pub rows_total: Option<u64>,
+}
+
+impl SnapshotProgress {
+    /// The kind of snapshot, also in the response of an older node.
+    pub fn activity(&self) -> Activity {
+        levada_connect::state_adapter::activity(self.activity, &self.phase)
+    }
 }
 
 /// `GET /v1/connectors/{connector}/history`.
@@ -139,6 +149,11 @@ pub struct ConnectorHealth {
     pub name: String,
     /// The derived health, such as `HEALTHY`.
     pub health: String,
+    /// The revision of the configuration with which all its tasks have started, as in the configuration's `ETag`. `None`
+    /// during a change, and if that is not known.
+    pub revision: Option<String>,
+    /// Whether some worker has yet to apply the last change, resumption or restart. Older nodes do not send it.
+    pub is_changing: bool,
     /// Why the connector is not healthy.
     pub causes: Vec<String>,
     /// The kind of each cause, in the same order. Older nodes do not send it.
@@ -217,6 +232,8 @@ pub(crate) struct TaskProgress {
     pub(crate) reported_at: Option<i64>,
     /// In the format that the connector API defines.
     pub(crate) progress: Option<Value>,
+    pub(crate) activity: Activity,
+    pub(crate) applied: Option<AppliedPosition>,
 }
 
 /// `GET /v1/connectors/{connector}/events`.

@@ -19,6 +19,9 @@ pub(in crate::cli) struct Overview {
     #[serde(rename = "type")]
     pub(in crate::cli) kind: String,
     pub(in crate::cli) health: String,
+    /// Whether the health still describes an earlier configuration or run. Only [`overview_of`] finds that out.
+    #[serde(skip)]
+    pub(in crate::cli) is_outdated: bool,
     /// When the health last changed, in milliseconds since the epoch.
     pub(in crate::cli) since: Option<i64>,
     pub(in crate::cli) causes: Vec<String>,
@@ -126,14 +129,17 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
 
 /// One connector.
 pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overview, CliError> {
-    let info = rest.get(&["connectors", name]).await?;
+    let (info, tag) = rest.get_tagged(&["connectors", name]).await?;
     // A connector that was just created has no status yet.
     let status = match rest.get(&["connectors", name, "status"]).await {
         Err(failure) if failure.is_not_found() => Json::Null,
         response => response?,
     };
     let health = rest.find(&["v1", "connectors", name, "health"]).await?;
-    let summary = health.as_ref().map(decode).transpose()?.map(
+    let health: Option<ConnectorHealth> = health.as_ref().map(decode).transpose()?;
+    let is_outdated = health.as_ref().is_some_and(|health| is_outdated(health, tag.as_deref()));
+
+    let summary = health.map(
         |ConnectorHealth {
              health,
              causes,
@@ -162,7 +168,16 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
             ..ConnectorSummary::default()
         },
     );
-    Ok(read(name.to_owned(), &status, &info["config"], summary))
+    Ok(Overview { is_outdated, ..read(name.to_owned(), &status, &info["config"], summary) })
+}
+
+/// Whether a health is known to describe something else than the configuration with this entity tag. Kafka Connect and
+/// older nodes name no revision.
+fn is_outdated(health: &ConnectorHealth, tag: Option<&str>) -> bool {
+    // A proxy that compresses responses makes their tags weak.
+    let stored = tag.map(|tag| tag.trim_start_matches("W/").trim_matches('"'));
+
+    health.is_changing || health.revision.as_deref().zip(stored).is_some_and(|(described, stored)| described != stored)
 }
 
 fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSummary>) -> Overview {
@@ -206,6 +221,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         name,
         kind,
         health,
+        is_outdated: false,
         since,
         causes,
         cause_kinds,

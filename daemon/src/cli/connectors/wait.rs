@@ -4,7 +4,7 @@ use super::{Overview, overview::progress_text, overview_of};
 use crate::cli::{CliError, output::say, remote::Rest};
 use clap::Args;
 use levada_connect::store::TargetState;
-use levada_connector_api::Action;
+use levada_connector_api::{Action, Activity};
 use levada_env::{
     Instant,
     time::{self, Duration},
@@ -13,15 +13,15 @@ use levada_env::{
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The number of consecutive polls that must see the connector running, because a restart may not have begun at the
-/// first poll.
+/// The number of consecutive polls that must see the connector running, because a task may fail at its first
+/// records. With older nodes, which name no revision, this also gives a restart the time to begin.
 const DONE_POLLS: u32 = 2;
 
 /// How many polls a healthy CDC source gets for its first progress report.
 const REPORT_POLLS: u32 = 15;
 
-/// The number of consecutive polls that must see the connector failing. After a change, the old failure stays visible
-/// until the tasks have restarted.
+/// The number of consecutive polls that must see the connector failing. A task may recover by itself, and older
+/// nodes show the failure of an earlier configuration until the tasks have restarted.
 const FAILED_POLLS: u32 = 8;
 
 /// Whether to wait for what was asked for.
@@ -101,7 +101,7 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
                 Action::levada("why", &[name], &[])
             )));
         }
-        match snapshot.filter(|snapshot| snapshot.phase == "snapshot") {
+        match snapshot.filter(|snapshot| snapshot.activity() == Activity::Snapshot) {
             Some(snapshot) if seen > 0 && is_last_poll => {
                 say(&format!("{name} is running and continues its {}", progress_text(&snapshot)));
                 return Ok(());
@@ -143,6 +143,7 @@ async fn has_reported_progress(rest: &Rest, name: &str) -> bool {
 fn assess(found: Option<&Overview>, wanted: Wanted) -> Poll {
     let Some(found) = found else { return if wanted == Wanted::Gone { Poll::Done } else { Poll::Pending } };
     match (wanted, found.health.as_str()) {
+        (Wanted::Running, _) if found.is_outdated => Poll::Pending,
         (Wanted::Running, "HEALTHY") => Poll::Done,
         (Wanted::Running, "FAILED" | "DEGRADED") => Poll::Failed,
         (Wanted::Paused, _) if found.state == "PAUSED" && found.tasks.iter().all(|task| task.state != "RUNNING") => {
@@ -168,5 +169,14 @@ mod tests {
         );
         assert_eq!(assess(Some(&found("FAILED", "PAUSED")), Wanted::Paused), Poll::Done);
         assert_eq!(assess(None, Wanted::Gone), Poll::Done);
+    }
+
+    #[test]
+    fn the_health_of_an_earlier_configuration_ends_no_wait() {
+        for health in ["HEALTHY", "DEGRADED", "FAILED"] {
+            let found = Overview { health: health.into(), is_outdated: true, ..Overview::default() };
+
+            assert_eq!(assess(Some(&found), Wanted::Running), Poll::Pending);
+        }
     }
 }

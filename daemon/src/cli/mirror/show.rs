@@ -5,6 +5,7 @@ use crate::cli::{
     output::{Cell, Output, Table, Tone, clean, painted, say, units},
     remote::{Rest, decode},
 };
+use levada_connector_api::Activity;
 use levada_rest::v1::{Mirror, MirrorFinding, MirrorMigration, MirrorSettings, TableState, TableStatus};
 use levada_verify::Verdict;
 
@@ -84,7 +85,7 @@ pub(super) async fn status(rest: &Rest, name: &str, lists_all: bool) -> Result<O
     }
     let mut lines = vec![format!("Mirror {name} is {}", mirror.health)];
     lines.extend(
-        (mirror.phase == "cut over")
+        (mirror.activity() == Activity::Retired)
             .then(|| "  It is cut over: its sink writes nothing, and only reports later writes".to_owned()),
     );
     lines.extend(mirror.causes.iter().map(|cause| format!("  {cause}")));

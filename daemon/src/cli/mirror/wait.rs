@@ -7,7 +7,7 @@ use crate::cli::{
     remote::{Rest, RestFailure, decode},
     verify,
 };
-use levada_connector_api::Action;
+use levada_connector_api::{Action, Activity};
 use levada_env::{
     Instant,
     time::{self, Duration},
@@ -170,7 +170,7 @@ fn is_pending(table: &TableStatus) -> bool {
 
 /// Whether the source has read all tables, and the sink has found their topics.
 fn is_read(plan: &MirrorPlan, mirror: &Mirror) -> bool {
-    mirror.phase == "streaming"
+    mirror.activity() == Activity::Streaming
         && !mirror.tables.is_empty()
         && !mirror.tables.iter().any(is_pending)
         && !lacks_table(plan, mirror)

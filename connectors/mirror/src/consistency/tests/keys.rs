@@ -1,6 +1,6 @@
 //! Tests of the configuration and the report.
 
-use crate::consistency::{Applied, Report, config::*};
+use crate::consistency::config::*;
 use levada_connector_api::{
     Config,
     ConnectorKind::{Sink, Source},
@@ -38,14 +38,4 @@ fn only_whole_transactions_change_the_defaults() {
     assert_eq!(commit_interval(&config(&[("mirror.commit.interval.ms", "0")])), None);
     let by_table = config(&[(KEY, TABLE)]);
     assert_eq!((cut_topic_of_sink(&by_table), commit_interval(&by_table)), (None, None));
-}
-
-#[test]
-fn a_truncated_report_calls_no_table_in_step_that_is_not() {
-    let topics: Vec<_> = (0..1500).map(|number| number.to_string()).collect();
-    for (in_step, reported) in [(1400, 1400), (100, 0)] {
-        let progress = Report::progress(&Applied::default(), topics.iter().zip((0..).map(|number| number < in_step)));
-        let report = Report::of(&progress.bounded()).unwrap();
-        assert!(topics.iter().filter(|topic| report.is_in_step(topic)).eq(&topics[..reported]));
-    }
 }

@@ -1,7 +1,7 @@
 //! The states of a mirror's tables.
 
 use crate::reconciler::{CopyFreshness, MirrorFacts, Stage, TableState, Verdict};
-use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_api::{Diagnostic, DiagnosticKind, TableCondition, TableFault};
 use serde_json::json;
 
 #[test]
@@ -10,6 +10,8 @@ fn each_table_has_its_own_state() {
         let history = json!({ "levada_topic": format!("m.{topic}"), "mirror": { "phase": phase } });
         (json!({ "levada_table": table }).as_object().cloned().unwrap(), history.as_object().cloned())
     };
+    let stop =
+        Diagnostic::degraded("a view joins table a").with_kind(DiagnosticKind::TABLE_STOPPED).with_topic("m.a_b");
     let mut facts = MirrorFacts {
         is_running: true,
         offsets: vec![
@@ -21,10 +23,8 @@ fn each_table_has_its_own_state() {
             history("public.old", "old", "vacated"),
         ],
         source_causes: vec![Diagnostic::degraded("unlike table public.new, it is held").with_table("public.held")],
-        sink_causes: vec![
-            Diagnostic::degraded("a view joins table a").with_kind(DiagnosticKind::TABLE_STOPPED).with_topic("m.a_b"),
-            Diagnostic::degraded("its maintenance has stopped").with_topic("m.a"),
-        ],
+        sink_faults: vec![TableFault::new(TableCondition::Stopped, &stop)],
+        sink_causes: vec![stop, Diagnostic::degraded("its maintenance has stopped").with_topic("m.a")],
         lags: [("m.a".to_owned(), 3)].into(),
         ..MirrorFacts::default()
     };
@@ -47,4 +47,10 @@ fn each_table_has_its_own_state() {
     // A source names only some of many held tables.
     facts.source_causes.clear();
     assert_eq!(facts.tables()[3].state, TableState::Stopped);
+
+    // A sink's health names only some of many stopped tables.
+    facts.sink_causes.clear();
+    let unlisted = facts.tables().remove(1);
+    assert_eq!(unlisted.state, TableState::Stopped);
+    assert_eq!(unlisted.details, ["a view joins table a"]);
 }

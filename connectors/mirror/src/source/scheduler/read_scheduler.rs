@@ -8,7 +8,7 @@ use crate::source::reader::{Limits, Reader};
 use levada_connector_api::Diagnostic;
 use std::{collections::BTreeMap, time::Duration};
 
-/// The maximum number of tables that one kind of problem names in a connector's health.
+/// The maximum number of tables that one kind of note names in a connector's health.
 pub const MAX_REPORTED_TABLES: usize = 20;
 /// The number of partly read tables at which no further one begins. Each has stored progress (invariant 9).
 pub(super) const MAX_UNFINISHED_TABLES: usize = 128;
@@ -177,7 +177,8 @@ impl<P: Ord, D: Clone, R> ReadScheduler<P, D, R> {
         self.retries.iter().filter(|(_, retry)| retry.is_stuck()).map(|(purpose, _)| *purpose)
     }
 
-    /// All reports for the connector's health, if they or [`Self::stuck`] may have changed since the last call.
+    /// All reports for the connector's health, if they or [`Self::stuck`] may have changed since the last call. The worker
+    /// decides from the stopped and delayed tables, so none of them is omitted.
     pub fn take_reports(&mut self) -> Option<Vec<Diagnostic>> {
         if !std::mem::take(&mut self.have_reports_changed) {
             return None;
@@ -185,6 +186,6 @@ impl<P: Ord, D: Clone, R> ReadScheduler<P, D, R> {
 
         let mut reports: Vec<_> = self.retries.values().filter_map(|retry| retry.report.as_ref()).collect();
         reports.sort_by_key(|report| &report.table);
-        Some(reports.into_iter().take(MAX_REPORTED_TABLES).chain(&self.skipped).cloned().collect())
+        Some(reports.into_iter().chain(&self.skipped).cloned().collect())
     }
 }

@@ -12,7 +12,6 @@ use crate::{
     catalog::{Revision, TableIdentity, revision_lifetime},
     table::RowSource,
 };
-use levada_connector_mirror::source::scheduler::MAX_REPORTED_TABLES;
 use levada_connector_mirror::source::{Observation, Phase};
 use std::{collections::HashMap, time::Duration};
 
@@ -160,11 +159,6 @@ impl Mirror {
 }
 
 fn report_held(capture: &mut Capture) {
-    let held = capture
-        .planner
-        .copies
-        .held()
-        .take(MAX_REPORTED_TABLES)
-        .map(|(name, cause)| (name.to_owned(), cause.to_owned()));
+    let held = capture.planner.copies.held().map(|(name, cause)| (name.to_owned(), cause.to_owned()));
     capture.output.notices.push(Notice::Held(held.collect()));
 }

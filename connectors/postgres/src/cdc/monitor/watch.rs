@@ -182,7 +182,7 @@ async fn watch_server(settings: &Settings, shared: &Shared) -> Failure {
             (session, looked) = (None, None);
         }
         report_rejection(settings, shared);
-        settings.context.set_progress(shared.progress.progress());
+        shared.progress.publish(&*settings.context);
     }
 }
 

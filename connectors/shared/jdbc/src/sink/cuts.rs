@@ -1,11 +1,11 @@
 //! With `mirror.consistency=transaction`, connects a task's schedule with its runtime: records, seeks, pauses and reports.
 
 use levada_connector_api::{
-    Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, Result, SinkRecord, SinkTaskContext, Str,
-    TopicPartition,
+    Activity, Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, Result, SinkRecord, SinkTaskContext,
+    Str, TaskState, TopicPartition,
 };
 use levada_connector_mirror::consistency::{
-    Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Report, Schedule, Stored, Wait,
+    Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Schedule, Stored, Wait,
     config::{KEY, PREFIX_KEY, TABLE, TRANSACTION, has_transforms},
     control,
 };
@@ -149,8 +149,10 @@ impl Cuts {
         self.problems.set("cuts", Vec::from_iter(self.schedule.long_wait().map(|wait| self.diagnostic(&wait))));
         self.put_at = Instant::now();
         if let Some(applied) = self.unreported.take_if(|_| self.report_at <= self.put_at) {
-            let topics = self.schedule.tables().iter().map(|(topic, table)| (topic, table.reason.is_none()));
-            self.context.set_progress(Report::progress(&applied, topics));
+            let topics = self.schedule.tables().iter().map(|(topic, table)| (topic.clone(), table.reason.is_none()));
+            let applied = applied.with_topics(topics.collect());
+            self.context.set_progress(Applied::progress(&applied));
+            self.context.set_state(TaskState::new(Activity::Streaming).with_applied(applied));
             self.report_at = self.put_at + PROGRESS_INTERVAL;
         }
         Ok(())

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{Backend, run_check};
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Diagnostic, ErrorKind, Projection, Result, SinkRecord, SinkTask,
-    SinkTaskContext, TopicPartition,
+    Activity, Committed, Config, ConnectorError, Diagnostic, ErrorKind, Projection, Result, SinkRecord, SinkTask,
+    SinkTaskContext, TaskState, TopicPartition,
 };
 use levada_connector_mirror::{cutover::Retirement, target::follower::source_table};
 use levada_connector_support::problems::Problems;
@@ -70,6 +70,7 @@ impl<D: Mirroring> SinkTask for Retirable<D> {
         };
         self.task.stop();
         self.is_retired = true;
+        self.context.set_state(TaskState::new(Activity::Retired));
         self.task = Box::new(Retired {
             is_lost: stored.is_none(),
             retirement: stored.unwrap_or_default(),

@@ -11,8 +11,8 @@ use super::{
     slow_tables::SlowTables,
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Projection, Result, SinkRecord, SinkTask,
-    SinkTaskContext, TopicPartition,
+    Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Projection, Result, SinkRecord,
+    SinkTask, SinkTaskContext, TaskState, TopicPartition,
 };
 use levada_connector_mirror::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
 use levada_connector_mirror::target::follower::is_announcement;
@@ -38,6 +38,8 @@ pub(super) fn start<D: Mirroring>(
     config: &Config,
     context: Arc<dyn SinkTaskContext>,
 ) -> Result<Box<dyn SinkTask>> {
+    context.set_state(TaskState::new(Activity::Streaming));
+
     let reporter = Arc::clone(&context);
     let problems = Arc::new(Problems::new(move |all| reporter.set_diagnostics(all)));
     let mut session = Session::<D>::new(dialect, config, Arc::clone(&context), Arc::clone(&problems))?;

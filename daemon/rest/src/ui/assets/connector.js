@@ -105,7 +105,7 @@ function overview(place, context) {
       now.unsent_dead_letters > 0 && figure("Dead letter records not resent", h("a", { href: `${context.own}/letters` }, short(now.unsent_dead_letters))),
       phase && figure("Phase", phase.phase),
       phase?.lag_ms != null && figure("Replication lag", short(phase.lag_ms), "ms"));
-    snapshot.update(now.progress ? progress.tasks.map(task => task.progress) : []);
+    snapshot.update(now.progress ? progress.tasks : []);
     tableChanges.update(context.cdc);
     verification.update(context.info.type === "sink" && /jdbc|postgres|iceberg/i.test(context.info.config["connector.class"]));
     fill(charts, chart("Records per second", metrics.timestamps, metrics.records_per_second, rate),

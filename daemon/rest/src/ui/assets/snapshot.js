@@ -2,6 +2,8 @@
 import { ask, choice, count, field, fill, h, say, toast } from "./dom.js";
 import { path, post } from "./api.js";
 
+const SNAPSHOTS = ["snapshot", "incremental_snapshot", "paused_incremental_snapshot"];
+
 function duration(ms) {
   const seconds = Math.ceil(ms / 1000), minutes = Math.round(seconds / 60);
   return seconds < 90 ? `${seconds} s` : minutes < 90 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
@@ -35,18 +37,19 @@ export function startSnapshot(name) {
 
 const part = ({ done, total }, noun) => total === null ? `${count(done)} ${noun}` : `${count(done)} of ${noun === "rows" ? "about " : ""}${count(total)} ${noun}`;
 
-/** A card that is visible while a snapshot runs. `update` takes the `progress` of the connector's tasks. */
+/** A card that is visible while a snapshot runs. `update` takes the tasks of the connector's `/progress`. */
 export function snapshotCard(name, refresh) {
   const title = h("h2"), bar = h("progress", { max: "100", "aria-label": "Snapshot progress" }), about = h("p.soft.small");
   const button = (action, text) => h("button.operate", { type: "button", onclick: () =>
     post(path`/v1/connectors/${name}/snapshot/${action}`).then(refresh, error => toast(error.message, true)) }, text);
   const pause = button("pause", "Pause snapshot"), resume = button("resume", "Resume snapshot"), stop = button("stop", "Stop snapshot");
   const element = h("section.card.snapshot", { hidden: true, "aria-label": "Snapshot" }, h("header", {}, title, h("span.grow"), pause, resume, stop), h("div.pad.detail", {}, bar, about));
-  return { element, update(reports) {
-    const progress = reports.find(report => report?.phase.includes("snapshot"));
+  return { element, update(tasks) {
+    const { activity, progress } = tasks.find(task => SNAPSHOTS.includes(task.activity)) ?? {};
     element.hidden = !progress;
     if (!progress) return;
-    const isIncremental = progress.phase.startsWith("incremental"), isPaused = progress.phase.endsWith("paused");
+    const isIncremental = activity !== "snapshot";
+    const isPaused = activity === "paused_incremental_snapshot";
     pause.hidden = !isIncremental || isPaused;
     resume.hidden = !isPaused;
     stop.hidden = !isIncremental;

@@ -1,0 +1,128 @@
+//! The facts about a connector from which the worker decides. Pure.
+//!
+//! The health shows the same facts to users, but shortens its lists and omits what users have dismissed. So no decision
+//! reads the health (invariant 11).
+
+use crate::store::{ConnectorStatus, State};
+use levada_connector_api::{Activity, TableCondition, TableFault};
+
+/// Whether a connector moves records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunState {
+    /// Its instance or a task is being started or replaced.
+    Starting,
+    /// It moves records, although some tasks or tables may not.
+    Working,
+    /// Paused on request.
+    Paused,
+    /// Stopped on request.
+    Stopped,
+    /// Running, but making no progress on pending work.
+    Stalled,
+    /// All tasks have failed, or the connector has failed and has no tasks.
+    Failed,
+}
+
+impl RunState {
+    /// `status` is `None` for a connector that has never started.
+    pub(crate) fn of(status: Option<&ConnectorStatus>, is_stalled: bool, is_changing: bool) -> Self {
+        let Some(status) = status else {
+            return if is_stalled { Self::Stalled } else { Self::Starting };
+        };
+
+        let connector = status.connector.state;
+        let mut tasks = status.tasks.iter().map(|(_, task)| task.state);
+        let has_failed = if status.tasks.is_empty() {
+            connector == State::Failed
+        } else {
+            tasks.clone().all(|state| state == State::Failed)
+        };
+        let is_unsettled = |state| matches!(state, State::Unassigned | State::Restarting);
+
+        if has_failed {
+            Self::Failed
+        } else if connector == State::Paused {
+            Self::Paused
+        } else if connector == State::Stopped {
+            Self::Stopped
+        } else if is_stalled {
+            Self::Stalled
+        } else if is_changing || is_unsettled(connector) || tasks.any(is_unsettled) {
+            Self::Starting
+        } else {
+            Self::Working
+        }
+    }
+
+    /// The name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Starting => "STARTING",
+            Self::Working => "RUNNING",
+            Self::Paused => "PAUSED",
+            Self::Stopped => "STOPPED",
+            Self::Stalled => "STALLED",
+            Self::Failed => "FAILED",
+        }
+    }
+}
+
+/// Whether a connector runs with its stored configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Configuration {
+    /// Its instance and all its tasks have started, or failed to start, with the configuration of this revision.
+    Applied(String),
+    /// Some worker has yet to apply the last change, resumption or restart.
+    Changing,
+    /// The tasks may have an earlier configuration: the connector is paused, its instance has failed, or a task runs on an
+    /// older worker.
+    Unknown,
+}
+
+/// What is known about a connector and its tasks on all workers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectorFacts {
+    /// Whether it moves records.
+    pub run: RunState,
+    /// What each running task is doing.
+    pub activities: Vec<Activity>,
+    /// The faults of its tables. A gap is among them until it is closed or dismissed; no other dismissal has an effect.
+    pub faults: Vec<TableFault>,
+    /// False if some faults may be missing, because a plugin or an older worker has shortened its reports.
+    pub is_complete: bool,
+    /// Whether it runs with its stored configuration.
+    pub configuration: Configuration,
+    /// Whether its instance or any task has failed.
+    pub has_failure: bool,
+    /// Whether anything keeps it from delivering all records now.
+    pub has_problem: bool,
+    /// Whether a server rejects its credentials, although open sessions may still work.
+    pub is_login_rejected: bool,
+}
+
+impl ConnectorFacts {
+    /// Whether it moves records.
+    pub fn is_working(&self) -> bool {
+        self.run == RunState::Working
+    }
+
+    /// Whether any task takes a snapshot of any kind.
+    pub fn is_taking_snapshot(&self) -> bool {
+        self.activities.iter().any(|activity| activity.is_snapshot())
+    }
+
+    /// Whether a request reaches no task with an earlier configuration.
+    pub fn has_current_config(&self) -> bool {
+        matches!(self.configuration, Configuration::Applied(_))
+    }
+
+    /// Whether a cutover has retired the sink.
+    pub fn is_retired(&self) -> bool {
+        self.activities.contains(&Activity::Retired)
+    }
+
+    /// The faults with this condition.
+    pub fn with_condition(&self, condition: TableCondition) -> impl Iterator<Item = &TableFault> {
+        self.faults.iter().filter(move |fault| fault.condition == condition)
+    }
+}
