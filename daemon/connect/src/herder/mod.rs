@@ -5,6 +5,7 @@
 //! and never wait for the actor. Changes go through its queue.
 
 mod actor;
+mod adoption;
 mod ages;
 mod change_logs;
 mod command;
@@ -16,6 +17,7 @@ mod error;
 mod events;
 mod fencing;
 mod gaps;
+mod gathering;
 mod handle;
 mod health_monitor;
 mod inspection;
@@ -182,6 +184,7 @@ impl Herder {
             workload: watch::Sender::new(self.workload),
             config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
+            settled: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
             verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),

@@ -19,4 +19,4 @@ pub use records::{is_announcement, is_ignored, run_length, source_table};
 pub use reload_end::{Count, Outcome, ReloadEnd};
 pub use rules::{Adoption, Follower, Side, Step, TargetCopy, is_replay};
 pub use standing::{Standing, Warning};
-pub use stop::{Stop, awaits_reload};
+pub use stop::Stop;

@@ -102,8 +102,3 @@ impl Stop {
         remedies.into_iter().fold(report, Diagnostic::with_remedy)
     }
 }
-
-/// Whether a sink's report is one that a reload can end, although rows that are sent in place may not.
-pub fn awaits_reload(report: &Diagnostic) -> bool {
-    [DiagnosticKind::TABLE_STOPPED, Warning::KIND].contains(&report.kind)
-}

@@ -5,10 +5,10 @@ use crate::{
     source::Source,
     target::Target,
 };
-use levada_connector_api::TopicPartition;
+use levada_connector_api::{DiagnosticKind, TopicPartition};
 use levada_connector_mirror::{
     reconciler::*,
-    target::{Confirmation, DeleteLimit, DiscardedReload, follower::awaits_reload},
+    target::{Confirmation, DeleteLimit, DiscardedReload, follower::Warning},
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -137,7 +137,8 @@ impl Worker {
     /// `levada resync` without a limit on deletes.
     pub(crate) fn resync(&mut self, pipeline: &mut Pipeline, table: usize) {
         let confirmation = Confirmation([(pipeline.name(table), DeleteLimit::UNLIMITED)].into());
-        let wants_reload = pipeline.targets[table].diagnostic().as_ref().is_some_and(awaits_reload);
+        let report = pipeline.targets[table].diagnostic();
+        let wants_reload = report.is_some_and(|report| [DiagnosticKind::TABLE_STOPPED, Warning::KIND].contains(&report.kind));
         pipeline.source.send_again(table, Some(&confirmation), wants_reload);
         self.jobs.retain(|job| job.table != table);
         self.jobs.push(Job::new(pipeline, table, true, Some(true), DeleteLimit::UNLIMITED));
