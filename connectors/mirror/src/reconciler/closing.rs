@@ -11,7 +11,7 @@ use super::{
     survey::Survey,
 };
 use crate::resync_remedy;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Remedy};
 use std::collections::BTreeSet;
 
 /// The changes that a user accepts.
@@ -100,7 +100,7 @@ impl Pipeline {
             let text = format!(
                 "the offsets of source {source} were reset, so rows that it has deleted may remain in the target"
             );
-            let repair = Remedy::levada("after its snapshot, run", "verify", &[&sink], &["--repair"]);
+            let repair = Remedy::fix("after its snapshot, run", Fix::repair(&sink, None));
             gaps.push((sink, Diagnostic::note(text).with_remedy(repair)));
         }
 

@@ -2,7 +2,7 @@
 
 use super::{change_log::ManualReason, pipeline::Halt, schedule::Batch};
 use crate::resync_remedy;
-use levada_connector_api::Remedy;
+use levada_connector_api::{Fix, Remedy, ResyncTables};
 
 /// The resynchronizations of one worker at a time (invariant 9).
 pub(super) const MAX_RUNS: usize = 4;
@@ -48,14 +48,14 @@ pub enum InvalidRequest {
 }
 
 fn instead_of_emptying(source: &str, table: &str, sink: &str) -> String {
-    let repair = Remedy::levada("If only that copy is wrong, run", "verify", &[sink], &["--repair"]);
+    let repair = Remedy::fix("If only that copy is wrong, run", Fix::repair(sink, None));
     let instruction = "To correct all sinks, if that copy may be empty until the rows arrive, run";
     let reload = resync_remedy(instruction, Some(source), table, Some(u64::MAX));
     format!("{repair}. {reload}")
 }
 
 fn instead_of_reset(source: &str) -> Remedy {
-    Remedy::levada("If the source's rows are right, resume it and run", "resync", &[source], &[])
+    Remedy::fix("If the source's rows are right, resume it and run", Fix::resync(source, ResyncTables::Reported))
 }
 
 /// Why a resynchronization cannot begin now, or has ended early.

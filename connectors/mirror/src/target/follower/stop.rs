@@ -4,7 +4,7 @@
 //! search of a complete reload, which supersedes everything before its beginning.
 
 use super::{
-    TableError, TableErrorKind, Warning,
+    TableError, TableErrorKind,
     records::{interrupts_reload, source_table},
 };
 use crate::{format::Reload, resync_remedy};

@@ -138,7 +138,8 @@ impl Worker {
     pub(crate) fn resync(&mut self, pipeline: &mut Pipeline, table: usize) {
         let confirmation = Confirmation([(pipeline.name(table), DeleteLimit::UNLIMITED)].into());
         let report = pipeline.targets[table].diagnostic();
-        let wants_reload = report.is_some_and(|report| [DiagnosticKind::TABLE_STOPPED, Warning::KIND].contains(&report.kind));
+        let wants_reload =
+            report.is_some_and(|report| [DiagnosticKind::TABLE_STOPPED, Warning::KIND].contains(&report.kind));
         pipeline.source.send_again(table, Some(&confirmation), wants_reload);
         self.jobs.retain(|job| job.table != table);
         self.jobs.push(Job::new(pipeline, table, true, Some(true), DeleteLimit::UNLIMITED));
