@@ -92,16 +92,17 @@ fn simulate(mut world: World, seconds: u32, odds: u64) -> Vec<Command> {
     world.has_faults = false;
     end_restrictions(&mut world);
 
-    // No pause of the reconciler is longer than two of these ticks.
+    // An idle pipeline skips ahead by the longest pause of the reconciler.
     let mut idle_ticks = 0;
     for tick in 0.. {
         let before = world.executed.len();
-        world.tick(SECOND * 3600);
+        world.tick(if idle_ticks > 0 { SECOND * 3600 } else { SECOND });
         check_reports(&mut world);
 
         let is_refilling = world.repairs.iter().any(|repairs| !repairs.refills.is_empty());
-        idle_ticks = if world.executed.len() == before && !is_refilling { idle_ticks + 1 } else { 0 };
-        if idle_ticks > 8 {
+        let is_busy = world.executed.len() > before || is_refilling || world.worker.reconciler.has_run(SOURCE);
+        idle_ticks = if is_busy { 0 } else { idle_ticks + 1 };
+        if idle_ticks > 2 {
             break;
         }
         assert!(tick < 200, "{}: the work never ends: {:?}", world.label, world.executed.last());
