@@ -20,6 +20,7 @@ mod fencing;
 mod gaps;
 mod gathering;
 mod handle;
+mod health_inputs;
 mod health_monitor;
 mod inspection;
 mod launcher;

@@ -6,18 +6,18 @@ use super::{
     error::HerderError,
     events::EventLog,
     gaps::{Gaps, refillable_topic},
+    health_inputs::HealthInputs,
     model::ConnectorDescription,
     outage::Outage,
     plan::TaskSet,
     positions::SinkPositions,
     resync_model::{Resync, ResyncRun},
     runs::Runs,
-    verdicts,
     workload::Workload,
 };
 use crate::{
-    health::{self, Cause, CauseKind, Health, HealthState},
-    kinds::UNFOLLOWED_MIRROR,
+    health::{Cause, CauseKind, Health},
+    kinds::SIGNAL_LOST,
     pipeline::Profile,
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
@@ -28,7 +28,7 @@ use crate::{
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::{Config, Diagnostic, RowHandling, Severity};
+use levada_connector_api::{Config, Diagnostic, RowHandling};
 use levada_connector_mirror::{
     name_source,
     reconciler::{ChangeLog, ChangedTable, CopyFreshness, Review, TableRecord},
@@ -260,39 +260,40 @@ impl View {
     ) -> (Vec<(usize, TaskHealth)>, Health) {
         let own = || running.iter().filter(|(id, _)| *id.connector == *name);
         let tasks: Vec<_> = own().map(|(id, task)| (id.task, task.health())).collect();
-        let remote = self.remote_tasks(name, status, &tasks).into_iter().map(|note| note.problems).collect();
-        let mut health = health::derive(status, &tasks, remote, self.operation(name));
-        let configured = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
-        if status.is_some_and(|status| status.tasks.len() < configured) {
-            health.report_missing_task();
-        }
-        let is_keyed = self.profile(name).is_some_and(|sink| sink.keeps_by_key(None));
-        self.statuses.read(|all| Gaps::of(all, name)).report(name, is_keyed, &mut health);
-        health.findings.retain(|finding| !own().any(|(_, task)| task.has_signal(finding)));
+        let mut pending_signals = self.statuses.read(|all| all.gaps(name));
+        pending_signals.retain(|report| report.kind == SIGNAL_LOST && own().any(|(_, task)| task.has_signal(report)));
+        // Each lock is released before the next one is taken.
+        let configured_tasks = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
+        let disk_finding = self.disk_findings.read().get(name).cloned();
+        let checks = self.pipeline_findings.read().get(name).cloned().unwrap_or_default();
+
+        let inputs = HealthInputs {
+            name,
+            status,
+            configured_tasks,
+            tasks: &tasks,
+            remote: self.remote_tasks(name, status, &tasks).into_iter().map(|note| note.problems).collect(),
+            operation: self.operation(name),
+            outage: self.outage.cause(),
+            is_keyed: self.profile(name).is_some_and(|sink| sink.keeps_by_key(None)),
+            is_change_log: self.is_change_log(name),
+            gaps: self.statuses.read(|all| Gaps::of(all, name)),
+            pending_signals: pending_signals.iter().map(Diagnostic::id).collect(),
+            positions: self.positions(name),
+            verification: self.last_verification(name),
+            disk_finding,
+            changed_tables: self.table_reports(name).into_iter().chain(self.outdated_copies(name)).collect(),
+            lagging_copies: self.lagging_copies(name),
+            unfollowed_mirror: self.unfollowed_mirror(name),
+            checks,
+            dismissals: self.dismissals(name),
+        };
+        let mut health = inputs.into_health();
+
+        // These change only remedies, whose commands depend on other connectors.
         self.offer_resync(name, &mut health);
         self.name_sources(&mut health);
-        if let Some(positions) = self.positions(name) {
-            health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));
-            health.findings.extend(positions.standstills.values().filter_map(|standstill| standstill.warning.clone()));
-            positions.report_transaction(&mut health);
-        }
-        if let Some(last) = self.last_verification(name) {
-            verdicts::report(name, &last, self.is_change_log(name), &mut health);
-        }
-        health.findings.extend(self.disk_findings.read().get(name).cloned());
-        self.report_tables(name, &mut health);
-        health.findings.extend(self.unfollowed_mirror(name).map(|source| {
-            format!(
-                "source {source} has preset=mirror, and does not report the migrations that a sink with the preset follows, such \
-                 as a renamed column or a swapped table. This sink's tables would become out of date; set preset=mirror on it too"
-            )
-        }).map(|message| Diagnostic::note(message).with_kind(UNFOLLOWED_MIRROR)));
-        health.add_checks(self.pipeline_findings.read().get(name).into_iter().flatten());
-        health.dismiss(&self.dismissals(name));
         self.confirm_truncations(name, &mut health);
-        if let Some(cause) = self.outage.cause() {
-            health.report_outage(cause);
-        }
         (tasks, health)
     }
 
@@ -353,7 +354,8 @@ impl View {
         }
 
         let reports = self.log_reports(sink);
-        for gap in health.causes.iter_mut().map(|cause| &mut cause.diagnostic) {
+        let is_own = |cause: &&mut Cause| matches!(cause.kind, CauseKind::Reported | CauseKind::LostRecords);
+        for gap in health.causes.iter_mut().filter(is_own).map(|cause| &mut cause.diagnostic) {
             let Some(topic) = refillable_topic(gap).cloned() else { continue };
             if reports.iter().any(|report| report.kind == ChangeLog::TABLE_INCOMPLETE && report.topic == gap.topic) {
                 gap.remedies.clear();
@@ -412,24 +414,22 @@ impl View {
         reports.into_iter().map(|report| CauseKind::TableChanged.of(report)).collect()
     }
 
-    /// Adds a source's changed tables, or a sink's outdated and overdue copies, to its health.
-    fn report_tables(&self, name: &str, health: &mut Health) {
-        let (notes, mut reports) = (&self.statuses.notes, self.table_reports(name));
-        for (source, by_sink) in notes.outdated.all().iter().filter(|(source, _)| self.contains(source)) {
-            let copies = by_sink.get(name).into_iter().flatten();
+    /// The reports on a sink's copies of changed tables.
+    fn outdated_copies(&self, sink: &str) -> Vec<Cause> {
+        let mut reports = Vec::new();
+        for (source, by_sink) in self.statuses.notes.outdated.all().iter().filter(|(source, _)| self.contains(source)) {
+            let copies = by_sink.get(sink).into_iter().flatten();
             reports.extend(copies.map(|copy| CauseKind::TableChanged.of(copy.diagnostic(source))));
         }
-        if !matches!(health.state, HealthState::Paused | HealthState::Stopped) {
-            reports.extend(self.log_reports(name).into_iter().map(|report| CauseKind::TableChanged.of(report)));
-            let overdue = notes.overdue.all().into_values().filter_map(|mut by_sink| by_sink.remove(name));
-            reports.extend(overdue.flatten().map(|report| CauseKind::NotCurrent.of(report)));
-        }
-        for report in reports {
-            match report.diagnostic.severity {
-                Severity::Note => health.findings.push(report.diagnostic),
-                _ => health.degrade(report),
-            }
-        }
+        reports
+    }
+
+    /// The reports on a sink's incomplete change logs and overdue copies.
+    fn lagging_copies(&self, sink: &str) -> Vec<Cause> {
+        let incomplete = self.log_reports(sink).into_iter().map(|report| CauseKind::TableChanged.of(report));
+        let overdue = self.statuses.notes.overdue.all().into_values().filter_map(|mut by_sink| by_sink.remove(sink));
+
+        incomplete.chain(overdue.flatten().map(|report| CauseKind::NotCurrent.of(report))).collect()
     }
 
     /// Completes the commands in a sink's reports with the source that writes their topic.
