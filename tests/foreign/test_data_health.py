@@ -5,7 +5,9 @@ from typing import Any
 
 import confluent_kafka
 import duckdb
+import pytest
 
+import admin
 import connect
 import levada
 import postgres
@@ -265,3 +267,55 @@ def test_a_lock_that_delays_generated_values_is_a_cause(daemons: Any, pg: postgr
     holder.join()
     pipe.expect("t", "n", [(2 * key,) for key in range(1, 5001)])
     expect_health(pipe.worker, "shop", "HEALTHY")
+
+
+def dismiss_all(daemon: levada.Daemon, name: str, found: list[Any]) -> None:
+    assert cli(daemon, "connectors", "dismiss", name, *(one["id"] for one in found)).returncode == 0
+
+
+def test_a_dismissed_gap_hides_no_later_one(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    def lose_slot(key: int) -> list[Any]:
+        pipe.stop()
+        eventually(lambda: pg.sql("SELECT count(*) FROM pg_replication_slots WHERE active").strip(), "0", pipe.worker)
+        pg.sql("SELECT pg_drop_replication_slot('levada_changes_shop')")
+        pg.sql(f"UPDATE copy.t SET id = {key}")
+        pipe.resume()
+        pipe.expect("t", "id", [(key,)])
+        return levada.wait_for(lambda: problems(pipe.worker, "shop", "table_changed"), 60, pipe.daemon.log_tail)
+
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+    pipe = Pipeline(daemons(), pg, **{"snapshot.mode": "when_needed"})
+    pipe.expect("t", "id", [(1,)])
+
+    first = lose_slot(2)
+    dismiss_all(pipe.daemon, "shop", first)
+    assert problems(pipe.worker, "shop", "table_changed") == []
+    assert lose_slot(3)[0]["id"] != first[0]["id"]
+
+
+@pytest.mark.long
+def test_a_dismissed_deletion_of_a_topic_hides_no_later_one(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    def reports(text: str) -> list[Any]:
+        return [one for one in problems(pipe.worker, "lake", "incomplete_files") if text in one["diagnostic"]["message"]]
+
+    def has_removed_report() -> bool:
+        records = admin.read_all(pipe.daemon.bootstrap, "connect-status")
+        return any(record.key().startswith(b"status-gap-") and record.value() is None for record in records)
+
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+    pipe = Pipeline(daemons(), pg, MANUAL_FILES)
+    pipe.expect("t", "id", [(1,)])
+
+    assert cli(pipe.daemon, "topics", "delete", "shop.copy.t").returncode == 0
+    dismiss_all(pipe.daemon, "lake", levada.wait_for(lambda: reports("was deleted"), 90, pipe.daemon.log_tail))
+
+    pipe.daemon.restart()
+    pg.sql("INSERT INTO copy.t VALUES (2)")
+    dismiss_all(pipe.daemon, "lake", levada.wait_for(lambda: reports("was recreated"), 90, pipe.daemon.log_tail))
+    assert reports("") == []
+
+    # The worker removes the first report once it has seen the new topic.
+    eventually(has_removed_report, True, pipe.worker)
+    eventually(lambda: pipe.worker.get("/connectors/lake/offsets").body["offsets"] != [], True, pipe.worker)
+    assert cli(pipe.daemon, "topics", "delete", "shop.copy.t").returncode == 0
+    levada.wait_for(lambda: reports("was deleted"), 90, pipe.daemon.log_tail)

@@ -91,6 +91,9 @@ pub(crate) struct Change {
     /// How the worker may correct a change log by itself. `None` if a user decides, as for earlier releases' changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub log_repair: Option<LogRepair>,
+    /// Whether its revision is part of its report's id. Earlier releases left it out, and their dismissals must stay valid.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_own_id: bool,
     /// Whether every row still has its key, and every column name its type.
     #[serde(skip)]
     pub keeps_rows: bool,
@@ -112,6 +115,7 @@ impl Change {
             only_adds_values: false,
             is_constant: false,
             log_repair: None,
+            has_own_id: true,
             keeps_rows: false,
             needs_rows_in: None,
         }

@@ -230,10 +230,11 @@ pub(crate) fn task_problems(number: usize, health: &TaskHealth) -> TaskProblems 
         current.map(move |problem| CauseKind::Reported.of(problem.clone().with_task(number)))
     };
     let skipped = health.failed_records.as_ref().filter(|failed| !failed.is_majority).map(|failed| {
-        let FailedRecords { total, stage, error, .. } = failed;
+        let FailedRecords { total, since_ms, stage, error, .. } = failed;
         let failed = counted(total, "record failed and was", "records failed and were");
         let note = Diagnostic::note(format!("{failed} skipped, the last one in {stage}: {error}"));
-        CauseKind::SkippedRecords.of(note.with_kind(SKIPPED_RECORDS).with_task(number))
+        let note = note.with_kind(SKIPPED_RECORDS).with_occurrence(format!("{total} since {since_ms}"));
+        CauseKind::SkippedRecords.of(note.with_task(number))
     });
     let causes = reported(Severity::Degraded).chain(losses(number, health));
     TaskProblems {
@@ -378,6 +379,7 @@ mod tests {
         let failed = |is_majority| TaskHealth {
             failed_records: Some(FailedRecords {
                 total: 9,
+                since_ms: 1,
                 is_majority,
                 stage: Stage::ValueConverter,
                 error: "no JSON".into(),
@@ -389,6 +391,13 @@ mod tests {
         assert!(health.causes[0].message().contains("no JSON; set value.converter"), "{:?}", health.causes);
         let health = derived(failed(false));
         assert_eq!((health.state, health.findings.len()), (HealthState::Healthy, 1));
+
+        // Another skipped record, and as many after a restart, are not the ones that a user has dismissed.
+        for (total, since_ms) in [(10, 1), (9, 2)] {
+            let mut later = failed(false);
+            later.failed_records = later.failed_records.map(|failed| FailedRecords { total, since_ms, ..failed });
+            assert_ne!(derived(later).findings[0].id(), health.findings[0].id());
+        }
     }
 
     #[test]

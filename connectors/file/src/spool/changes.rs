@@ -67,7 +67,7 @@ pub(super) fn compare(file: &InputFile, sent: Sent) -> io::Result<Comparison> {
         return Ok(Comparison { checksum, from: sent.place, finding: None });
     }
 
-    let finding = if begins_alike { grown(file).observed(file.modified.to_string()) } else { replaced(file) };
+    let finding = if begins_alike { grown(file).observed(file.version()) } else { replaced(file) };
     Ok(Comparison { checksum, from: 0, finding: Some(finding) })
 }
 
@@ -76,7 +76,7 @@ fn replaced(file: &InputFile) -> Diagnostic {
         "{} has changed since it was imported, and is imported again. The target keeps the earlier rows too",
         file.path.display()
     );
-    Diagnostic::note(text).with_kind(FILE_CHANGED)
+    Diagnostic::note(text).with_kind(FILE_CHANGED).with_occurrence(file.version())
 }
 
 /// The finding for a file that was still being written, and is read again.
@@ -86,7 +86,7 @@ pub(super) fn grown(file: &InputFile) -> Diagnostic {
          in by rename, or raise `file.minimum.age.ms`",
         file.path.display()
     );
-    Diagnostic::note(text).with_kind(FILE_CHANGED).with_key("file.minimum.age.ms")
+    Diagnostic::note(text).with_kind(FILE_CHANGED).with_key("file.minimum.age.ms").with_occurrence(file.version())
 }
 
 /// The latest files in `finished.path`. A writer that had paused continues there.
@@ -113,7 +113,7 @@ impl MovedFiles {
             file.length
         );
         let report = Diagnostic::degraded(text).with_kind(FILE_PARTLY_SENT).with_key("file.minimum.age.ms");
-        let occurrence = format!("{}@{}", file.name, file.modified);
+        let occurrence = file.version();
         Some((file, report.observed(occurrence)))
     }
 }

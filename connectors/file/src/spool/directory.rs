@@ -116,6 +116,11 @@ impl InputFile {
         self.relative.to_string_lossy()
     }
 
+    /// Distinguishes a report on it from one on an earlier file with its name.
+    pub(super) fn version(&self) -> String {
+        format!("{}@{}", self.relative_name(), self.modified)
+    }
+
     /// When its content, owner or permissions last changed; `None` if it is gone.
     pub(super) fn change_time(&self) -> Option<SystemTime> {
         fs::metadata(&self.path).ok().as_ref().map(change_time)

@@ -75,7 +75,7 @@ fn relate(input: &Path, file: &InputFile, offset: &SourceOffset) -> Option<Earli
     }
 
     let text = format!("{} has the same content as {name}, so the target gets those rows twice", file.path.display());
-    Some(Earlier::Repeated(Box::new(Diagnostic::note(text).with_kind(FILE_REPEATED))))
+    Some(Earlier::Repeated(Box::new(Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(file.version()))))
 }
 
 /// Compressors keep the time of modification, but some drop its fraction.

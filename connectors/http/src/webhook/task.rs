@@ -110,7 +110,8 @@ impl SourceTask for WebhookTask {
         let Some((responder, _held)) = request else { return false };
 
         let message = format!("a request got status 422, because its payload could not be stored: {reason}");
-        running.rejection = Some(Diagnostic::note(message).with_kind(PAYLOAD_REJECTED));
+        let occurrence = jiff::Timestamp::now().to_string();
+        running.rejection = Some(Diagnostic::note(message).with_kind(PAYLOAD_REJECTED).with_occurrence(occurrence));
         running.report();
 
         // This fails harmlessly if the client has disconnected.

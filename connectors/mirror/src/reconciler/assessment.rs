@@ -116,7 +116,14 @@ impl TableFacts {
             }
         }
         result.report.needs_resync = self.sinks.iter().any(|sink| sink.obstacle == Some(Obstacle::DiscardedReload));
+        result.report.causes_revision = self.revision_in_id(&result.report.causes);
+        result.report.notices_revision = self.revision_in_id(&result.report.notices);
         result
+    }
+
+    /// The revision that distinguishes the changes with these texts from earlier ones that read the same.
+    fn revision_in_id(&self, texts: &[String]) -> Option<Revision> {
+        last_revision(self.record.changes.iter().filter(|change| change.has_own_id && texts.contains(&change.text)))
     }
 
     /// Whether a sink that has written the whole topic has all rows of the table.

@@ -1,6 +1,6 @@
 //! The report of a changed table, and how it appears in the health of its source and its sinks (invariant 11).
 
-use crate::resync_remedy;
+use crate::{change::Revision, resync_remedy};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,6 +34,21 @@ pub struct ChangedTable {
     /// Whether a dismissal would leave a sink DEGRADED, so that none is offered.
     #[serde(skip)]
     pub needs_resync: bool,
+    /// The revision of the last cause, unless an earlier release has recorded all of them.
+    #[serde(skip)]
+    pub causes_revision: Option<Revision>,
+    /// The same for the notices.
+    #[serde(skip)]
+    pub notices_revision: Option<Revision>,
+}
+
+/// A later loss has the same text and another revision, so that no dismissal hides it (invariant 17).
+fn occurrence(texts: &[String], revision: Option<Revision>) -> String {
+    let text = texts.join("; ");
+    match revision {
+        Some(revision) => format!("{revision}: {text}"),
+        None => text,
+    }
 }
 
 impl ChangedTable {
@@ -65,7 +80,8 @@ impl ChangedTable {
     fn notice(&self, source: &str) -> Option<Diagnostic> {
         let (table, text) = (&self.table, (!self.notices.is_empty()).then(|| self.notices.join("; "))?);
         let notice = Diagnostic::note(format!("table {table}: {text}")).with_kind(TABLE_NOTICE).with_table(table);
-        Some(notice.with_occurrence(text).with_remedy(self.dismissal("To dismiss this, run", source)))
+        let notice = notice.with_occurrence(occurrence(&self.notices, self.notices_revision));
+        Some(notice.with_remedy(self.dismissal("To dismiss this, run", source)))
     }
 
     fn problem(&self, source: &str) -> Option<Diagnostic> {
@@ -80,7 +96,7 @@ impl ChangedTable {
         let about = |kind, state: &str| {
             let text = format!("table {table} {state}: {facts}");
             let report = if is_cause { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
-            report.with_kind(kind).with_table(table).with_occurrence(causes.join("; "))
+            report.with_kind(kind).with_table(table).with_occurrence(occurrence(causes, self.causes_revision))
         };
         let resync = |instruction: &str| resync_remedy(instruction, Some(source), table, self.max_deletes);
         Some(if *needs_confirmation {

@@ -133,11 +133,13 @@ impl Discovery {
                 *priority != Priority::Regular || young.get(&found.selected.lane).is_none_or(|first| sort_key < first)
             });
             let mut missed = 0_u64;
+            let mut missed_in = 0;
             for (_, lane) in self.lanes.values_mut() {
                 self.more |= lane.end_listing();
                 missed = missed.saturating_add(lane.missed);
+                missed_in ^= lane.missed_in;
             }
-            bucket.health.set_missed(settings.task, missed);
+            bucket.health.set_missed(settings.task, missed, missed_in);
         }
         Ok(self.next.is_none())
     }

@@ -47,14 +47,16 @@ impl Health {
         self.set(1, message.map(Diagnostic::note));
     }
 
-    /// Reports how many late objects the task's lanes have skipped in all.
-    pub(super) fn set_missed(&self, task: u64, missed: u64) {
+    /// Reports how many late objects the task's lanes have skipped in all. `missed_in` identifies the listings, and is 0
+    /// in the offsets of an earlier release, whose dismissal must stay valid.
+    pub(super) fn set_missed(&self, task: u64, missed: u64, missed_in: u64) {
         let gap = Diagnostic::degraded(format!(
             "{missed} objects were not read, because they appeared with a modification time before that of objects \
              that were read long ago, as after slow multipart uploads or with a wider selection; copy them onto \
              themselves, or reset the connector's offsets to read all objects again"
         ));
-        let gap = gap.with_kind(DiagnosticKind::GAP).with_occurrence(format!("{task}/{missed}"));
+        let listings = if missed_in == 0 { String::new() } else { format!("/{missed_in:x}") };
+        let gap = gap.with_kind(DiagnosticKind::GAP).with_occurrence(format!("{task}/{missed}{listings}"));
         self.set(2, (missed > 0).then_some(gap));
     }
 

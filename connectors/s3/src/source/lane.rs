@@ -62,6 +62,11 @@ fn etag_hash(object: &Listed) -> u64 {
     hash(&object.etag) >> 32
 }
 
+/// Distinguishes a report on an object from one on an earlier object with its key.
+pub(super) fn version(object: &Listed) -> String {
+    format!("{}@{}", object.key, object.modified)
+}
+
 /// Identifies what an object sends to a topic. Some stores list no ETags, or zeros in their place.
 pub(super) fn content_hash(object: &Listed, topic: &str) -> Option<u64> {
     let digest = object.etag.split('-').next()?;
@@ -97,6 +102,8 @@ pub(super) struct Lane {
     surplus: Option<u64>,
     /// The number of late objects that could not be identified.
     pub missed: u64,
+    /// The hashes of the listing that last had such objects. Unlike their number, it differs after a reset of the offsets.
+    pub missed_in: u64,
     /// In a restore, a lower bound of the end offset of the finished objects.
     restored_end_offset: i64,
     /// In a restore, the first object whose records may belong between those of earlier ones.
@@ -167,7 +174,10 @@ impl Lane {
             self.surplus = Some(self.listed.hashes ^ expected.hashes);
             return true;
         }
-        self.missed = self.missed.saturating_add(late);
+        if late > 0 {
+            self.missed = self.missed.saturating_add(late);
+            self.missed_in = self.listed.hashes;
+        }
         // This also forgets deleted objects.
         self.expected = Some(self.listed);
         false
@@ -236,6 +246,7 @@ impl Lane {
         }
         if self.missed > 0 {
             offset.insert("missed".to_owned(), json!(self.missed));
+            offset.insert("missedIn".to_owned(), json!(self.missed_in));
         }
         if self.restored_end_offset > 0 {
             offset.insert("endOffset".to_owned(), json!(self.restored_end_offset));
@@ -268,6 +279,7 @@ impl Lane {
             expected: offset.get("checksum").and_then(checksum).filter(|_| newest.is_some()),
             newest: newest.unwrap_or_default(),
             missed: number("missed").unwrap_or(0),
+            missed_in: number("missedIn").unwrap_or(0),
             restored_end_offset: offset.get("endOffset").and_then(Json::as_i64).unwrap_or(0),
             reordered: offset.get("reordered").and_then(Json::as_str).map(str::to_owned),
             current: current(),

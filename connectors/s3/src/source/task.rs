@@ -5,7 +5,7 @@ use super::{
     discovery::{Candidate, Discovery, SETTLE_MS},
     health::Health,
     importing::Importing,
-    lane::{Current, content_hash},
+    lane::{Current, content_hash, version},
     reading::Reading,
 };
 use crate::{
@@ -182,6 +182,7 @@ impl Running {
         let start = candidate.start(lane.current.clone());
         let key = &candidate.object.key;
         let health = &self.bucket.health;
+        let changed = |text| Diagnostic::note(text).with_kind(FILE_CHANGED).with_occurrence(version(&candidate.object));
 
         if let Some(Current { sort_key: (_, earlier), records: sent @ 1.., .. }) =
             lane.current.take_if(|current| *current != start)
@@ -190,7 +191,7 @@ impl Running {
                 "{earlier} was replaced or removed after its first {sent} records were sent. They stay in the topic, \
                  and a new version is read from its start"
             );
-            health.report(&earlier, Diagnostic::note(text).with_kind(FILE_CHANGED));
+            health.report(&earlier, changed(text));
         }
         if start.records > 0 {
             return Ok(start);
@@ -200,7 +201,7 @@ impl Running {
         let is_ordered_by_time = candidate.selected.order == candidate.object.modified;
         if is_ordered_by_time && !health.end_rejection(key) && lane.remembers(key) {
             let text = format!("{key} was overwritten, and is imported again. The target keeps any earlier rows too");
-            health.report(key, Diagnostic::note(text).with_kind(FILE_CHANGED));
+            health.report(key, changed(text));
         } else if lane.has_passed(&start.sort_key) {
             self.context.warn(&format!("{key} is late or was overwritten, so its records follow newer ones"));
         }
@@ -295,11 +296,11 @@ impl Running {
 
         let object = &candidate.object;
         let report = if sent > 0 {
-            Diagnostic::note(error.to_string()).with_kind(FILE_PARTLY_SENT)
+            Diagnostic::note(error.to_string()).with_kind(FILE_PARTLY_SENT).with_occurrence(version(object))
         } else if self.settings.detects() {
             // The preset has chosen to skip it, not the user, and no restart reads it again.
             let report = Diagnostic::degraded(format!("{error}; upload it again once the cause is fixed"));
-            report.with_kind(FILE_REJECTED).observed(format!("{}@{}", object.key, object.modified))
+            report.with_kind(FILE_REJECTED).observed(version(object))
         } else {
             Diagnostic::note(error.to_string())
         };
@@ -330,7 +331,9 @@ impl Running {
             && earlier != key
         {
             let text = format!("{key} has the same content as {earlier}, so the target gets those rows twice");
-            self.bucket.health.report(key, Diagnostic::note(text).with_kind(FILE_REPEATED));
+            self.bucket
+                .health
+                .report(key, Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(version(object)));
         }
         Ok(Some(content))
     }

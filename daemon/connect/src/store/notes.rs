@@ -2,7 +2,10 @@
 //! connector, outdated and overdue copies, the problems of tasks, and requests to tasks on other workers.
 //! Earlier releases skip their keys.
 
-use crate::{cause::TaskProblems, home::Home};
+use crate::{
+    cause::{CauseKind, TaskProblems},
+    home::Home,
+};
 use levada_bus::WriteRecord;
 use levada_connector_api::Diagnostic;
 use levada_connector_mirror::reconciler::{OutdatedCopy, Refill};
@@ -87,11 +90,12 @@ pub(crate) struct TaskNote {
 }
 
 impl TaskNote {
-    /// Whether only messages and remedies differ.
+    /// Whether only messages, remedies and the count of skipped records differ.
     pub(crate) fn has_same_subjects(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|note| {
             note.problems.stalls.iter().chain(&note.problems.others).map(|cause| {
                 let Diagnostic { severity, kind, table, topic, occurrence, .. } = &cause.diagnostic;
+                let occurrence = occurrence.as_ref().filter(|_| cause.kind != CauseKind::SkippedRecords);
                 (cause.kind, severity, kind, table, topic, occurrence)
             })
         });

@@ -314,6 +314,12 @@ impl StatusState {
         of_connector.collect()
     }
 
+    /// The report that is stored under a key.
+    pub(crate) fn gap(&self, key: &StatusKey) -> Option<&Diagnostic> {
+        let StatusValue::Gap(gap) = self.entries.get(key)? else { return None };
+        Some(gap)
+    }
+
     /// The gaps that a sink has reported.
     pub(crate) fn gaps(&self, name: &str) -> Vec<Diagnostic> {
         let first = StatusKey::Gap { connector: name.to_owned(), subject: String::new() };

@@ -2,6 +2,7 @@
 //! not healthy (invariant 11).
 
 use super::Stage;
+use levada_env::{Clock, RealClock};
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
 
@@ -16,6 +17,8 @@ const MIN_FAILURES: u32 = 3;
 pub struct FailedRecords {
     /// How many since the task's start.
     pub total: u64,
+    /// When the first of them failed, in milliseconds since the epoch.
+    pub since_ms: i64,
     /// Whether most of the latest records failed.
     pub is_majority: bool,
     /// Where the last one failed.
@@ -37,6 +40,7 @@ struct State {
     /// Failures in the batch that is being handled.
     of_batch: u64,
     total: u64,
+    since_ms: i64,
     last: Option<(Stage, String)>,
 }
 
@@ -44,6 +48,10 @@ impl RecentRecords {
     /// Notes that a record failed and is skipped.
     pub(super) fn failed(&self, stage: Stage, error: &str) {
         let mut state = self.0.lock();
+        if state.total == 0 {
+            state.since_ms = RealClock.wall_ms();
+        }
+
         state.of_batch += 1;
         state.total += 1;
         state.last = Some((stage, secrets::masked(error).into_owned()));
@@ -70,7 +78,7 @@ impl RecentRecords {
         let (stage, error) = state.last.clone()?;
         let count = state.failed.count_ones();
         let is_majority = count >= MIN_FAILURES && u64::from(count) * 2 > state.seen;
-        Some(FailedRecords { total: state.total, is_majority, stage, error })
+        Some(FailedRecords { total: state.total, since_ms: state.since_ms, is_majority, stage, error })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The repairs of change logs, from a source's scans to a sink's commit.
 
 use crate::{
-    Column, ColumnRules, Histories,
+    Column, ColumnRules, Continuity, Histories,
     LogRepair::{self, Overwrite, Reload},
     Scan, Table,
     reconciler::*,
@@ -175,4 +175,28 @@ fn a_log_that_is_found_equal_after_a_change_is_no_longer_out_of_date() {
     assert!(facts.assess().report.is_empty());
     assert!(facts.assess().log_reports.is_empty());
     assert_eq!(facts.assess().settlement, Some(Review::settled(revision)));
+}
+
+#[test]
+fn each_gap_has_its_own_id_and_one_of_an_earlier_release_keeps_its_id() {
+    let table = Table { id: 1, columns: vec![column(1)], key: [1].into(), ..Table::default() };
+    let scan = Scan { tables: [("t".to_owned(), ("t".to_owned(), table))].into(), ..Scan::default() };
+    let mut histories = Histories::default().of_change_log(true);
+    histories.observe(&scan, &BTreeSet::new(), |_| true, 10);
+
+    let gap = Scan { continuity: Continuity::Gap, ..scan };
+    let [mut first, second] = [20, 30].map(|now_ms| {
+        histories.observe(&gap, &BTreeSet::new(), |_| true, now_ms);
+        histories.take_unstored().remove(0).1
+    });
+    let report = |offset: &serde_json::Map<String, serde_json::Value>| {
+        let partition = serde_json::json!({ "server": "p", "levada_table": "t" });
+        let record = TableRecord::parse(partition.as_object().unwrap(), offset).unwrap();
+        ChangedTable::diagnostics("shop", &[TableFacts { record, ..TableFacts::default() }.assess().report]).remove(0)
+    };
+    assert_eq!(report(&first).message, report(&second).message);
+    assert_ne!(report(&first).id(), report(&second).id());
+
+    first["levada_changes"][0].as_object_mut().unwrap().remove("has_own_id");
+    assert_eq!(report(&first).occurrence.as_deref(), Some("some of its changes are missing from the stream"));
 }

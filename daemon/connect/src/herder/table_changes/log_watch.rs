@@ -10,8 +10,10 @@ use crate::{
         change_logs::ReaderListing,
         gaps::{Gaps, INCOMPLETE_FILES, lost_history},
         handle::HerderHandle,
+        view::View,
     },
     sink_task::SinkTaskOptions,
+    store::StatusKey,
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, Diagnostic};
@@ -164,8 +166,14 @@ impl SourceState {
             let Some(positions) = view.positions(sink) else { continue };
             let by_topic: BTreeMap<_, _> =
                 positions.partitions.iter().map(|one| (&*one.partition.topic, one)).collect();
+            let dismissals = view.dismissals(sink);
             for record in &captured {
-                let absence = match by_topic.get(record.topic.as_str()) {
+                let position = by_topic.get(record.topic.as_str());
+                if position.is_some() && !dismissals.is_empty() {
+                    forget_deletion(view, sink, record, &dismissals);
+                }
+
+                let absence = match position {
                     _ if gaps.values().any(|topic| *topic == record.topic) => continue,
                     None if consumers.logs(record).contains(sink) => Absence::TopicDeleted,
                     Some(one) if one.committed.is_none() && one.start > 0 && one.start >= one.end => {
@@ -208,23 +216,45 @@ fn close_obsolete_gaps(herder: &HerderHandle, source: &str, sink: &str, consumer
     refills::close_gaps(view, sink, &gaps.into_keys().collect::<Vec<_>>());
 }
 
-async fn report(herder: &HerderHandle, sink: &str, record: &TableRecord, absence: Absence) {
-    let view = &*herder.view;
-    let TableRecord { table, topic, .. } = record;
+fn gap_of(view: &View, TableRecord { table, topic, .. }: &TableRecord, absence: Absence) -> Diagnostic {
     let (cause, occurrence) = match absence {
-        Absence::TopicDeleted => ("was deleted", "deleted".to_owned()),
+        Absence::TopicDeleted => ("was deleted", format!("deleted at {}", view.events.clock.wall_ms())),
         Absence::Expired(offset) => ("had no records left when the sink began", offset.to_string()),
     };
-    let gap = Diagnostic::degraded(format!("it may lack rows of {table}, because topic {topic} {cause}"))
+    Diagnostic::degraded(format!("it may lack rows of {table}, because topic {topic} {cause}"))
         .with_kind(INCOMPLETE_FILES)
         .with_table(table)
         .with_topic(topic)
-        .observed(occurrence);
-    if view.dismissals(sink).contains(&gap.id()) {
+        .observed(occurrence)
+}
+
+/// The key of the stored report that a table's topic was deleted, if a user has dismissed it.
+fn dismissed_deletion(view: &View, sink: &str, record: &TableRecord, dismissals: &[String]) -> Option<StatusKey> {
+    let key = StatusKey::of_gap(sink, &gap_of(view, record, Absence::TopicDeleted));
+    let id = view.statuses.read(|all| all.gap(&key).map(Diagnostic::id))?;
+    dismissals.contains(&id).then_some(key)
+}
+
+/// Removes the dismissed report of a topic that exists again, so that its next deletion is reported (invariant 17).
+fn forget_deletion(view: &View, sink: &str, record: &TableRecord, dismissals: &[String]) {
+    if let Some(key) = dismissed_deletion(view, sink, record, dismissals) {
+        view.statuses.remove(key);
+    }
+}
+
+async fn report(herder: &HerderHandle, sink: &str, record: &TableRecord, absence: Absence) {
+    let (view, topic) = (&*herder.view, &record.topic);
+    let gap = gap_of(view, record, absence);
+    let dismissals = view.dismissals(sink);
+    if dismissals.contains(&gap.id()) {
         return;
     }
 
     if absence == Absence::TopicDeleted {
+        if dismissed_deletion(view, sink, record, &dismissals).is_some() {
+            return;
+        }
+
         // ACLs may hide an existing topic from the sink.
         if !matches!(time::timeout(LISTING_TIMEOUT, herder.bus.describe_topic(topic, &[])).await, Ok(Ok(None))) {
             return;
