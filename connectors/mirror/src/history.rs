@@ -92,6 +92,9 @@ pub(crate) struct History {
     /// Whether a change log has events of this name with another key or other types.
     #[serde(rename = "levada_redefined", skip_serializing_if = "is_default")]
     pub is_redefined: bool,
+    /// Whether those events are known to differ only in their types. Earlier releases do not store it.
+    #[serde(rename = "levada_only_retyped", skip_serializing_if = "is_default")]
+    pub is_only_retyped: bool,
     /// See [`Histories::note_recoveries`].
     #[serde(skip_serializing_if = "is_default")]
     pub recoveries: u16,
@@ -404,7 +407,11 @@ impl Histories {
 
         let can_overwrite = redefined.is_none() && !table.key.is_empty();
         // The columns of a dropped table with this name are forgotten.
-        history.is_redefined |= redefined.is_some() || history.is_gone;
+        if redefined.is_some() || history.is_gone {
+            let keeps_key = redefined.is_some_and(|before| before.key_names() == table.key_names());
+            history.is_only_retyped = keeps_key && (history.is_only_retyped || !history.is_redefined);
+            history.is_redefined = true;
+        }
 
         if !self.has_diverged {
             for change in changes {

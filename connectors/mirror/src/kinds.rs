@@ -30,8 +30,8 @@ levada_connector_api::declare_kinds! {
     /// the command that shows more.
     pub(crate) NOT_CURRENT = "not_current", None, WithCondition;
 
-    /// The earlier files of a table may have other columns, other types or another key, so the usual query may not give
-    /// its current rows. Use the DuckDB query in the report.
+    /// The earlier files of a table may have another key, so the usual query may not give its current rows. Use the
+    /// DuckDB query in the report, and then dismiss it. Other columns or types alone are only an event.
     pub(crate) QUERY_CHANGED = "query_changed", None, WithCondition;
 
     /// A reload would have removed more rows from a copy than [its limit](table-changes.md#the-limit-on-deletes)
@@ -62,6 +62,7 @@ levada_connector_api::declare_kinds! {
 
     /// Something about a captured table limits its copies: it was dropped, its events omit a column, or its key is
     /// deferrable, for example. The copies keep what they have. To accept it, run `levada resync` with `--dismiss`.
+    /// A change log is meant to keep what was dropped, so a drop is only an event unless a sink keeps the table by key.
     pub(crate) TABLE_NOTICE = "table_notice", None, WithCondition;
 
     /// A table was written to in the source after the cutover, and the target lacks these changes. Stop that writer.

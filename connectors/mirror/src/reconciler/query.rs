@@ -79,8 +79,7 @@ pub struct LogQuery {
     key: Vec<String>,
     /// The columns that only earlier files have.
     former: Vec<String>,
-    /// Whether earlier files may have another key or other types.
-    is_redefined: bool,
+    may_have_other_key: bool,
 }
 
 impl LogQuery {
@@ -95,21 +94,22 @@ impl LogQuery {
         Some(Self {
             key: table.key_names().into_iter().map(str::to_owned).collect(),
             former: history.former.iter().filter(|name| !is_current(name)).cloned().collect(),
-            is_redefined: history.is_redefined,
+            may_have_other_key: history.is_redefined && !history.is_only_retyped,
         })
     }
 
-    /// Whether the first query may fail or return wrong rows. Otherwise it only returns the former columns too.
+    /// Whether the first query may return wrong rows, because it groups them by another key. Otherwise it returns former
+    /// columns too, or fails on types that DuckDB cannot unite.
     pub(super) fn is_required(&self) -> bool {
-        self.is_redefined
+        self.may_have_other_key
     }
 
-    /// The event of a sink whose earlier files have columns that `table` has lost.
-    pub(super) fn news(&self, table: &str) -> Option<String> {
-        let columns = (!self.former.is_empty()).then(|| self.former.join(", "))?;
-        Some(format!(
-            "only earlier files of {table} have the columns {columns}; the web UI has the query that omits them"
-        ))
+    /// The event of a sink, if this query is not required.
+    pub(super) fn news(table: &str) -> String {
+        format!(
+            "the earlier files of {table} have other columns or types; the sink's page in the web UI has the query that \
+             applies now"
+        )
     }
 
     /// The finding of a sink that writes `table` to the directory `topic`.

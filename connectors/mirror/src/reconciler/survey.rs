@@ -6,6 +6,7 @@ use super::{
     command::{Command, Publication},
     consumers::Consumers,
     pipeline::Sink,
+    query::LogQuery,
     record::TableRecord,
     report::{ChangedTable, OutdatedCopy},
     review::Review,
@@ -93,7 +94,7 @@ impl Survey {
                 self.log_reports.push((log.name().to_owned(), finding));
             }
         } else if is_recent {
-            self.news.extend(query.news(&record.table).map(|text| (log.name().to_owned(), text)));
+            self.news.insert((log.name().to_owned(), LogQuery::news(&record.table)));
         }
     }
 
