@@ -38,11 +38,6 @@ impl<T> Runs<T> {
         self.0.get(connector)?.iter().find(|entry| id.is_none_or(|id| entry.id == id)).map(|entry| &entry.run)
     }
 
-    /// The latest run of each connector.
-    pub(crate) fn latest(&self) -> impl Iterator<Item = (&str, &T)> {
-        self.0.iter().filter_map(|(connector, runs)| Some((connector.as_str(), &*runs.front()?.run)))
-    }
-
     /// Keeps the connectors for whose name and latest run `keeps` holds.
     pub(crate) fn retain(&mut self, keeps: impl Fn(&str, &T) -> bool) {
         self.0.retain(|connector, runs| runs.front().is_some_and(|latest| keeps(connector, &latest.run)));

@@ -1,18 +1,19 @@
 //! Adapts the remedies in a connector's health where `levada resync` would empty a copy, which needs a confirmation
 //! (invariant 15).
 
-use crate::{health::Health, herder::view::View};
+use super::view::View;
+use crate::health::Health;
 use levada_connector_api::{ConnectorKind, Fix, Remedy, ResyncTables};
 use levada_connector_mirror::{emptying_remedy, reconciler::ChangedTable};
 
 impl View {
     /// Whether a resynchronization begins with a truncation that the sink applies.
-    pub(super) fn resync_truncates(&self, source: &str, sink: &str) -> bool {
+    fn resync_truncates(&self, source: &str, sink: &str) -> bool {
         self.row_handling(source).truncates_before_snapshot && self.row_handling(sink).applies_truncations
     }
 
     /// Replaces each `levada resync` that would be rejected with the command that confirms the truncation.
-    pub(in crate::herder) fn confirm_truncations(&self, connector: &str, health: &mut Health) {
+    pub(super) fn confirm_truncations(&self, connector: &str, health: &mut Health) {
         let is_sink = self.profile(connector).is_some_and(|own| own.kind == ConnectorKind::Sink);
 
         for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
@@ -36,7 +37,7 @@ impl View {
     }
 
     /// The replacement for a remedy, if it is a `levada resync` that would empty a copy.
-    pub(in crate::herder) fn confirming_truncation(&self, remedy: &Remedy) -> Option<Remedy> {
+    pub(super) fn confirming_truncation(&self, remedy: &Remedy) -> Option<Remedy> {
         let Some(Fix::Resync { source: Some(source), tables, .. }) = &remedy.fix else { return None };
         Some(emptying_remedy(&remedy.instruction, source, tables, &self.emptied_sink(source, tables)?))
     }

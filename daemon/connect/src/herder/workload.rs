@@ -99,7 +99,7 @@ impl Workload {
     }
 
     /// Whether this worker performs the cleanup for the whole group.
-    pub(super) fn is_first(&self) -> bool {
+    pub(crate) fn is_first(&self) -> bool {
         let is_first =
             |own: &Assignment| own.plan.workers.first().is_some_and(|first| first.member_id == own.member_id);
         self.is_alone() || self.assignment().is_some_and(is_first)

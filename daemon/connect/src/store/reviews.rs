@@ -42,7 +42,13 @@ impl Reviews {
         }
     }
 
-    /// What `connector` has recorded about the tables of `source`.
+    /// What `connector` has recorded about a table of `source`.
+    pub(crate) fn get(&self, connector: &str, source: &str, table: &str) -> Review {
+        let names = (source.to_owned(), table.to_owned());
+        self.0.read().get(connector).and_then(|known| known.get(&names)).cloned().unwrap_or_default()
+    }
+
+    /// What `connector` has recorded about all tables of `source`.
     pub(crate) fn of(&self, connector: &str, source: &str) -> BTreeMap<String, Review> {
         let all = self.0.read();
         let own = all.get(connector).into_iter().flatten().filter(|((of, _), _)| of == source);
