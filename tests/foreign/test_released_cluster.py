@@ -1,5 +1,6 @@
 """The data directories of a released three-node cluster open whole, and its connectors resume without loss or duplicates."""
 import json
+import re
 import subprocess
 
 import pyarrow.parquet
@@ -107,11 +108,27 @@ def parquet_ids(directory):
     return sorted(number for table in tables for number in table["id"].to_pylist())
 
 
+def accept_unpacked_directories():
+    """Since abbb2864, a task stays with its directory, and an unpacked copy counts as another one. This follows the printed remedy."""
+    for name in ("csv", "lake"):
+        remedy = re.search(r"target\.accept=([\w-]+)", json.dumps(get(f"/connectors/{name}/status")))
+        config = get(f"/connectors/{name}/config")
+
+        if remedy and config.get("target.accept") != remedy[1]:
+            url = f"http://{HOSTS[0]}:{REST_PORT}/connectors/{name}/config"
+            requests.put(url, json={**config, "target.accept": remedy[1]}, timeout=60)
+
+
 def test_a_released_cluster_opens_whole_and_its_connectors_resume(expected, tmp_path):
     assert stored_state() == expected
 
     files = tmp_path / "files"
     (files / "more.csv").write_text("id,name\n" + "".join(f"{number},name {number}\n" for number in range(50, 60)))
     (files / "more.csv").rename(files / "in/more.csv")
-    levada.wait_for(lambda: len(parquet_ids(files / "lake")) >= 60, 120, "the new rows reach Parquet")
+
+    def has_new_rows():
+        accept_unpacked_directories()
+        return len(parquet_ids(files / "lake")) >= 60
+
+    levada.wait_for(has_new_rows, 120, "the new rows reach Parquet")
     assert parquet_ids(files / "lake") == list(range(60))

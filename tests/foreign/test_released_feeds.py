@@ -1,0 +1,80 @@
+"""A release's import, synchronized API and Python plugin continue their files, with each record once and with the same column types."""
+import fcntl
+import http.server
+import json
+import pathlib
+import shutil
+import threading
+
+import duckdb
+import pytest
+
+import levada
+from test_released_cluster import KAFKA_PORT, REST_PORT, is_serving
+from test_released_mirrors import running
+
+ARCHIVES = sorted((levada.ROOT / "tests/released").glob("*/feeds.tar.xz"))
+# The archived configurations hold this directory and these addresses.
+HOME = pathlib.Path("/var/tmp/levada-released-feeds")
+HOST = "127.77.0.11"
+API_PORT = 18080
+
+
+class Tickets(http.server.BaseHTTPRequestHandler):
+    """Returns the two tickets that the release has read, and a new one."""
+
+    def do_GET(self):
+        tickets = [{"id": number, "updated_at": f"2026-01-0{number}T00:00:00Z"} for number in (1, 2, 3)]
+
+        self.send_response(200)
+        self.send_header("Content-Type", "application/json")
+        self.end_headers()
+        self.wfile.write(json.dumps(tickets).encode())
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture(params=ARCHIVES, ids=lambda path: path.parent.name, autouse=True)
+def archive(request, external):
+    if external:
+        pytest.skip("is about Levada's own releases")
+
+    with HOME.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        shutil.rmtree(HOME, ignore_errors=True)
+        levada.extract(request.param, HOME)
+
+        with http.server.ThreadingHTTPServer((HOST, API_PORT), Tickets) as api:
+            threading.Thread(target=api.serve_forever, daemon=True).start()
+            yield
+            api.shutdown()
+
+        shutil.rmtree(HOME)
+
+
+def column(topic, expression):
+    query = f"SELECT {expression} FROM read_parquet('{HOME}/lake/{topic}/*.parquet', union_by_name = true) ORDER BY 1"
+    return [value for (value,) in duckdb.sql(query).fetchall()]
+
+
+def numbers():
+    return {"orders": column("orders", "id"), "tickets": column("tickets", "id"), "lines": column("lines", "text::int")}
+
+
+@pytest.mark.timeout(300)
+def test_its_feeds_continue_with_each_record_once():
+    # Without the types that the release has stored, this file's code would be a number.
+    (HOME / "in/second.csv").write_text("id,code,day\n3,120,2026-01-07\n")
+    (HOME / "lines.txt").write_text("1\n2\n3\n")
+
+    addresses = ["--kafka-listen", f"{HOST}:{KAFKA_PORT}", "--rest-listen", f"{HOST}:{REST_PORT}"]
+    # The archived records must not expire.
+    with running(levada.BINARY, "serve", "--data-dir", HOME / "data", *addresses, "--set", "log.retention.ms=-1", cwd=HOME):
+        levada.wait_for(lambda: is_serving(HOST), 90, "the node responds")
+        # Each source would repeat its old records before it sends the new one.
+        levada.wait_for(lambda: all(3 in found for found in numbers().values()), 120, lambda: f"the new records arrive: {numbers()}")
+
+    assert numbers() == {"orders": [1, 2, 3], "tickets": [1, 2, 3], "lines": [1, 2, 3]}
+    assert column("orders", "code") == ["007", "010", "120"]
+    assert column("orders", "DISTINCT typeof(day)") == ["DATE"]
