@@ -24,18 +24,19 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use std::path::PathBuf;
 
-/// A Kafka-compatible broker, a Kafka Connect worker with connectors, and a schema registry in one process
+/// Pipes database changes into topics, and topics into files, object storage or other databases. One process is a Kafka Connect worker,
+/// a Kafka-compatible broker and a schema registry.
 #[derive(Debug, Parser)]
 #[command(name = "levada", version, arg_required_else_help = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:
   levada serve
+  levada connectors apply source.json sink.json --wait
+  levada why
   levada serve --data-dir /var/lib/levada --kafka-listen 0.0.0.0:9092 --rest-listen 0.0.0.0:8083
   levada serve --data-dir ./d2 --kafka-listen 127.0.0.1:9093 --rest-listen 127.0.0.1:8084 --join 127.0.0.1:9092
   levada serve --set group.initial.rebalance.delay.ms=0 --set worker.offset.flush.interval.ms=10000
   levada config --output json | less
   levada mirror postgres://app@db/shop --to sqlite:shop.db --wait
-  levada connectors apply orders.json --wait
-  levada why orders
 
 Exit codes: 0 success, 1 failure, 2 invalid arguments or configuration, 3 environment (node unreachable, address in use, directory not writable), 4 drift found by `connectors diff`.")]
 pub(super) struct Cli {

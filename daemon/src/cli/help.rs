@@ -6,11 +6,11 @@ use std::{ffi::OsString, fmt::Write, process::ExitCode};
 
 /// A command that no group names is listed under the last one.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Mirror databases", &["mirror", "mirrors", "verify", "resync", "freshness", "cutover"]),
-    ("Run connectors", &["connectors", "tasks", "offsets", "plugins", "dlq"]),
+    ("Run pipelines", &["serve", "connectors", "tasks", "offsets", "plugins", "dlq"]),
+    ("Diagnose and repair", &["why", "top", "logs", "health", "doctor", "verify", "resync", "freshness"]),
+    ("Mirror databases", &["mirror", "mirrors", "cutover"]),
     ("Work with topics", &["topics", "groups", "schemas", "produce", "consume"]),
-    ("Diagnose problems", &["why", "top", "logs", "health", "doctor", "support-bundle"]),
-    ("Run a cluster", &["serve", "config", "cluster", "backup", "restore", "users", "acls"]),
+    ("Manage nodes", &["config", "cluster", "backup", "restore", "users", "acls", "support-bundle"]),
     ("Other commands", &[]),
 ];
 /// The width without the variable `COLUMNS`, and the least one.
