@@ -311,6 +311,18 @@ tests:
         values: 0+4x29 120+10x60
       - series: 'kafka_server_brokertopicmetrics_totalproducerequests_total{job="levada", instance="a"}'
         values: 0+100x90
+      - series: 'up{job="levada", instance="a"}'
+        values: 1x90
+      - series: 'kafka_server_brokertopicmetrics_failedproducerequests_total{job="levada", instance="healthy"}'
+        values: 0+40x90
+      - series: 'kafka_network_requestmetrics_errors_total{job="levada", instance="healthy", request="Produce", error="CONCURRENT_TRANSACTIONS"}'
+        values: 0+20x90
+      - series: 'kafka_network_requestmetrics_errors_total{job="levada", instance="healthy", request="Produce", error="UNKNOWN_TOPIC_ID"}'
+        values: 0+20x90
+      - series: 'kafka_server_brokertopicmetrics_totalproducerequests_total{job="levada", instance="healthy"}'
+        values: 0+100x90
+      - series: 'up{job="levada", instance="healthy"}'
+        values: 1x90
     alert_rule_test:
       - {eval_time: 29m, alertname: LevadaProduceErrors, exp_alerts: []}
       - eval_time: 46m

@@ -140,9 +140,19 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full, or will be within 6 hours."
           runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#disk-full-or-failed
+      # A healthy cluster has producers retry while a transaction ends, a topic is created or a leader moves.
       - alert: LevadaProduceErrors
         expr: |
-          sum by (job, namespace, instance) (rate(kafka_server_brokertopicmetrics_failedproducerequests_total{job="levada", topic=""}[5m]))
+          (
+            sum by (job, namespace, instance) (rate(kafka_server_brokertopicmetrics_failedproducerequests_total{job="levada", topic=""}[5m]))
+            - sum by (job, namespace, instance) (
+              rate(kafka_network_requestmetrics_errors_total{
+                job="levada", request="Produce",
+                error=~"CONCURRENT_TRANSACTIONS|UNKNOWN_TOPIC_ID|UNKNOWN_TOPIC_OR_PARTITION|NOT_LEADER_OR_FOLLOWER"
+              }[5m])
+              or 0 * up{job="levada"}
+            )
+          )
           / sum by (job, namespace, instance) (rate(kafka_server_brokertopicmetrics_totalproducerequests_total{job="levada", topic=""}[5m])) > 0.05
         for: 10m
         labels: {severity: warning}
