@@ -1,9 +1,9 @@
 //! Sources, which read external systems into topics.
 
 use crate::{
-    BackupStatus, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, ExactlyOnceSupport,
-    OffsetChange, PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
-    packed::PackedBatch,
+    BackupStatus, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset,
+    SourcePartition, SourceRecord, TaskState, packed::PackedBatch,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -184,6 +184,10 @@ pub trait SourceTaskContext: Send + Sync {
     /// record.
     fn set_progress(&self, _progress: Progress) {}
 
+    /// Publishes the task's state, replacing the previous one. The worker decides from it, and only shows the progress.
+    /// For a task in a library or in a process, the worker derives the state from its progress and diagnostics instead.
+    fn set_state(&self, _state: TaskState) {}
+
     /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
     /// until the next call replaces them; an empty list clears them.
     fn set_problems(&self, _problems: Vec<Problem>) {}
@@ -191,6 +195,12 @@ pub trait SourceTaskContext: Send + Sync {
     /// Like [`Self::set_problems`], with kinds, subjects and remedies. Both calls replace the same list.
     fn set_diagnostics(&self, diagnostics: Vec<Diagnostic>) {
         self.set_problems(diagnostics.into_iter().map(Problem::from).collect());
+    }
+
+    /// Ends the stored report with this kind and [series](Diagnostic::series), also one from before the task's start.
+    /// Returns whether there was one. The call does not cross the plugin interface, so a plugin gets `false`.
+    fn withdraw_diagnostic(&self, _kind: &DiagnosticKind, _series: &str) -> bool {
+        false
     }
 
     /// Enables signals, which the task then reads with [`SourceTaskContext::take_signals`]. They come from the worker's

@@ -2,22 +2,27 @@
 //!
 //! This crate does not depend on the broker. All access to the log goes through [`levada_bus`].
 
+pub mod catalogue;
 mod cause;
 pub mod config_provider;
+pub mod facts;
 pub mod group;
 pub mod health;
 pub mod herder;
 pub mod history;
 mod home;
+mod kinds;
 pub mod metrics;
 pub mod pipeline;
 pub mod plugin;
 pub mod preset;
 pub mod preview;
+pub mod repair;
 pub mod schemas;
 pub mod sink_task;
 pub mod source_task;
 pub mod stages;
+pub mod state_adapter;
 pub mod store;
 mod submitted_records;
 pub mod task;

@@ -5,8 +5,8 @@
 //! and never wait for the actor. Changes go through its queue.
 
 mod actor;
+mod adoption;
 mod ages;
-mod baseline;
 mod change_logs;
 mod command;
 mod config_log;
@@ -17,7 +17,9 @@ mod error;
 mod events;
 mod fencing;
 mod gaps;
+mod gathering;
 mod handle;
+mod health_inputs;
 mod health_monitor;
 mod inspection;
 mod launcher;
@@ -34,20 +36,21 @@ mod progress;
 mod raised;
 mod rebalance;
 mod reload;
+mod repair_host;
 mod reports;
 mod restarts;
 mod restored;
-mod resync_model;
 mod retention;
+mod reviews;
 mod rotation;
 mod runs;
 mod shared_health;
 mod sink_files;
 mod slot;
-mod table_changes;
 #[cfg(test)]
 mod tests;
 mod trimming;
+mod truncations;
 mod verdicts;
 mod verifications;
 mod verify_host;
@@ -73,11 +76,12 @@ pub(crate) use plan::{FORMAT_LEVEL, Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use precondition::Precondition;
 pub use reload::Reloaded;
+pub(crate) use repair_host::RepairHost;
 pub(crate) use reports::TaskReports;
 pub use restored::{Divergence, RestoreCheck};
-pub use resync_model::{Resync, ResyncRequest, ResyncSink, ResyncTable};
+pub(crate) use reviews::outcome;
+pub(crate) use runs::Runs;
 pub use sink_files::{SinkFiles, TableFiles};
-pub use table_changes::{ResyncError, TopicReaders};
 pub use trimming::{DiskUsage, GroupProgress, TrimmedLog};
 pub use verifications::VerifyError;
 pub use view::View;
@@ -181,13 +185,13 @@ impl Herder {
             workload: watch::Sender::new(self.workload),
             config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
+            settled: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
             verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),
             changed_tables: RwLock::default(),
             ages: ages::Ages::default(),
             change_logs: change_logs::ChangeLogs::default(),
-            resyncs: parking_lot::Mutex::default(),
             profiles: RwLock::default(),
             pipeline_findings: RwLock::default(),
             disk_findings: RwLock::default(),
