@@ -5,11 +5,12 @@ from typing import Any
 import connect
 import levada
 import postgres
-from change_files import current_rows, eventually
+from change_files import current_rows
 from test_changes import create, pg  # noqa: F401
 from test_changes_edges import Pipeline, cli
 from test_changes_repairs import wait_until_complete
-from test_data_health import dismiss_all, health, problems
+from test_data_health import dismiss_all, problems
+from waiting import kinds, wait_for_health
 
 TABLES = """
     CREATE SCHEMA copy;
@@ -45,8 +46,9 @@ RELEASES = [
 ]
 
 
-def kinds(worker: connect.Connect, name: str) -> list[str]:
-    return sorted(one["diagnostic"]["kind"]["name"] for one in health(worker, name)["problems"])
+def expect_findings(worker: connect.Connect, **expected: list[str]) -> None:
+    for name, wanted in expected.items():
+        wait_for_health(worker, name, where=lambda health, wanted=wanted: kinds(health) == wanted)
 
 
 def test_ordinary_migrations_leave_no_finding(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
@@ -63,20 +65,16 @@ def test_ordinary_migrations_leave_no_finding(daemons: Any, pg: postgres.Server)
     assert current_rows(pipe.directory("document"), "size, title") == [(5, "a")]
     assert current_rows(pipe.directory("permission"), "permission_id") == [(3,)]
     assert current_rows(pipe.directory("upload"), "id") == [(1,)]
-    eventually(lambda: [one["text"] for name in ("shop", "lake") for one in health(pipe.worker, name)["problems"]], [], pipe.worker)
+    expect_findings(pipe.worker, shop=[], lake=[])
 
 
 def test_reports_on_data_outlast_a_restart_and_information_is_an_event(
     daemons: Any, pg: postgres.Server, tmp_path: Path,  # noqa: F811
 ) -> None:
     def deliver(name: str, content: str) -> None:
-        count = rows()
         (tmp_path / name).write_text(content)
         (tmp_path / name).rename(tmp_path / "in" / name)
-        levada.wait_for(lambda: rows() != count, 90, daemon.log_tail)
-
-    def rows() -> str:
-        return pg.sql("SELECT max(ctid) FROM sales", check=False).strip()
+        levada.wait_for(lambda: pg.sql(f"SELECT 1 FROM sales WHERE __file = '{name}'", check=False), 90, daemon.log_tail)
 
     (tmp_path / "in").mkdir()
     daemon = daemons()
@@ -93,20 +91,19 @@ def test_reports_on_data_outlast_a_restart_and_information_is_an_event(
     deliver("b.csv", "id,paid\n1,true\n")
     deliver("c.csv", "id,paid,note\n2,2026-01-05,late\n")
 
-    expected = (["file_repeated"], ["second_column"])
-    eventually(lambda: (kinds(worker, "importer"), kinds(worker, "table")), expected, worker)
+    expect_findings(worker, importer=["file_repeated"], table=["second_column"])
     assert "c.csv: its header differs" in worker.get("/v1/connectors/importer/events").text
 
     daemon.restart()
-    eventually(lambda: (kinds(worker, "importer"), kinds(worker, "table")), expected, worker)
+    expect_findings(worker, importer=["file_repeated"], table=["second_column"])
 
-    # The user merges the columns while no task runs, and the next task finds that out.
+    # The user drops the second column while no task runs, and the next task finds that out.
     assert cli(daemon, "connectors", "stop", "table", "--wait").returncode == 0
     pg.sql("ALTER TABLE sales DROP paid__date")
     assert cli(daemon, "connectors", "resume", "table").returncode == 0
     dismiss_all(daemon, "importer", problems(worker, "importer", "file_repeated"))
     deliver("d.csv", "id,paid\n3,false\n")
-    eventually(lambda: (kinds(worker, "importer"), kinds(worker, "table")), ([], []), worker)
+    expect_findings(worker, importer=[], table=[])
 
     deliver("e.csv", "id,paid\n3,false\n")
-    eventually(lambda: kinds(worker, "importer"), ["file_repeated"], worker)
+    expect_findings(worker, importer=["file_repeated"])
