@@ -5,6 +5,7 @@
 pub use super::cause::{Cause, CauseKind};
 use super::{
     cause::TaskProblems,
+    facts::RunState,
     store::{ConnectorStatus, State},
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
@@ -160,11 +161,12 @@ pub(crate) fn derive(
     remote: Vec<TaskProblems>,
     operation: Option<(&'static str, Duration)>,
 ) -> Health {
+    let run = run_state(status, tasks, &remote, operation);
     let slow = operation.filter(|(_, age)| *age > SLOW_CALL);
     let slow = slow.map(|(what, age)| format!("connector: its {what} has been running for {} s", age.as_secs()));
     let slow = slow.map(|message| CauseKind::Hung.with(message));
     let Some(status) = status else {
-        let state = if slow.is_some() { HealthState::Stalled } else { HealthState::Starting };
+        let state = if run == RunState::Stalled { HealthState::Stalled } else { HealthState::Starting };
         return Health { state, causes: slow.into_iter().collect(), findings: Vec::new() };
     };
     let mut causes = Vec::new();
@@ -187,37 +189,43 @@ pub(crate) fn derive(
         causes.extend(problems.stalls);
         others.extend(problems.others);
     }
-    let stalls = causes.len();
     for other in others {
         match other.diagnostic.severity {
             Severity::Note => findings.push(other.diagnostic),
             _ => causes.push(other),
         }
     }
-    let all_failed = !status.tasks.is_empty() && failed.len() == status.tasks.len();
-    let unsettled = |state| matches!(state, State::Unassigned | State::Restarting);
+
+    let state = match run {
+        RunState::Failed => HealthState::Failed,
+        _ if failures => HealthState::Degraded,
+        RunState::Paused => HealthState::Paused,
+        RunState::Stopped => HealthState::Stopped,
+        RunState::Stalled => HealthState::Stalled,
+        _ if !causes.is_empty() => HealthState::Degraded,
+        RunState::Starting => HealthState::Starting,
+        RunState::Working => HealthState::Healthy,
+    };
+    Health { state, causes, findings }
+}
+
+/// Whether a connector moves records, from the same inputs as [`derive`].
+pub(crate) fn run_state(
+    status: Option<&ConnectorStatus>,
+    tasks: &[(usize, TaskHealth)],
+    remote: &[TaskProblems],
+    operation: Option<(&'static str, Duration)>,
+) -> RunState {
+    let has_stalled_task = tasks.iter().any(|(number, health)| !task_problems(*number, health).stalls.is_empty())
+        || remote.iter().any(|problems| !problems.stalls.is_empty());
+    let is_stalled = operation.is_some_and(|(_, age)| age > SLOW_CALL) || (status.is_some() && has_stalled_task);
+
     // The statuses may still be those of the tasks that are being replaced. Tasks that are being started have no
     // RUNNING status yet, so that operation need not have ended.
     let is_changing = operation.is_some_and(|(what, _)| what != STARTING_TASKS)
         || tasks.iter().any(|(_, health)| !health.ended && health.call.is_some_and(|(call, _)| call == "start"));
-    let state = if all_failed || (connector == State::Failed && status.tasks.is_empty()) {
-        HealthState::Failed
-    } else if failures {
-        HealthState::Degraded
-    } else if connector == State::Paused {
-        HealthState::Paused
-    } else if connector == State::Stopped {
-        HealthState::Stopped
-    } else if stalls > 0 {
-        HealthState::Stalled
-    } else if !causes.is_empty() {
-        HealthState::Degraded
-    } else if is_changing || unsettled(connector) || status.tasks.iter().any(|(_, task)| unsettled(task.state)) {
-        HealthState::Starting
-    } else {
-        HealthState::Healthy
-    };
-    Health { state, causes, findings }
+
+    RunState::of(status, is_stalled, is_changing)
 }
 
 /// The problems of the task with this number.
@@ -228,10 +236,11 @@ pub(crate) fn task_problems(number: usize, health: &TaskHealth) -> TaskProblems 
         current.map(move |problem| CauseKind::Reported.of(problem.clone().with_task(number)))
     };
     let skipped = health.failed_records.as_ref().filter(|failed| !failed.is_majority).map(|failed| {
-        let FailedRecords { total, stage, error, .. } = failed;
+        let FailedRecords { total, since_ms, stage, error, .. } = failed;
         let failed = counted(total, "record failed and was", "records failed and were");
         let note = Diagnostic::note(format!("{failed} skipped, the last one in {stage}: {error}"));
-        CauseKind::SkippedRecords.of(note.with_kind(SKIPPED_RECORDS).with_task(number))
+        let note = note.with_kind(SKIPPED_RECORDS).with_occurrence(format!("{total} since {since_ms}"));
+        CauseKind::SkippedRecords.of(note.with_task(number))
     });
     let causes = reported(Severity::Degraded).chain(losses(number, health));
     TaskProblems {
@@ -377,6 +386,7 @@ mod tests {
         let failed = |is_majority| TaskHealth {
             failed_records: Some(FailedRecords {
                 total: 9,
+                since_ms: 1,
                 is_majority,
                 stage: Stage::ValueConverter,
                 error: "no JSON".into(),
@@ -388,6 +398,13 @@ mod tests {
         assert!(health.causes[0].message().contains("no JSON; set value.converter"), "{:?}", health.causes);
         let health = derived(failed(false));
         assert_eq!((health.state, health.findings.len()), (HealthState::Healthy, 1));
+
+        // Another skipped record, and as many after a restart, are not the ones that a user has dismissed.
+        for (total, since_ms) in [(10, 1), (9, 2)] {
+            let mut later = failed(false);
+            later.failed_records = later.failed_records.map(|failed| FailedRecords { total, since_ms, ..failed });
+            assert_ne!(derived(later).findings[0].id(), health.findings[0].id());
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ levada_connector_api::declare_kinds! {
     /// dismissed or verified.
     pub(crate) INCOMPLETE_CHANGES = "incomplete_changes", WrongData, WithCondition;
 
-    /// A gap in a change log was repaired by writing the table's current rows again. The changes within the gap are
+    /// After a gap, a change log has the table's current rows again, or was found equal. The changes in the gap are
     /// still missing from its history, and nothing can restore them. Dismiss the finding once the readers of that
     /// history know.
     pub(crate) LOST_HISTORY = "lost_history", MissingData, AtDismissal;

@@ -7,7 +7,6 @@ use crate::{
 };
 use levada_bus::GroupPosition;
 use levada_connector_api::{Diagnostic, TopicPartition};
-use levada_connector_mirror::reconciler::SinkPosition;
 use levada_env::{Instant, time::Duration};
 use levada_telemetry::plural::counted;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,13 +48,7 @@ impl SinkPositions {
 
     /// Adds the oldest open transaction that blocks the sink to its health (invariant 11).
     pub(super) fn report_transaction(&self, health: &mut Health) {
-        let opened = self
-            .partitions
-            .iter()
-            .filter_map(|position| Some((position, self.open_transactions.get(&position.partition)?.1)));
-        let oldest = opened.min_by_key(|(_, since)| *since);
-        let Some(((position, since), read_at)) = oldest.zip(self.read_at) else { return };
-        let age = read_at - since;
+        let Some((position, age)) = self.oldest_transaction() else { return };
         if age < SLOW_TRANSACTION || matches!(health.state, HealthState::Paused | HealthState::Stopped) {
             return;
         }
@@ -77,6 +70,22 @@ impl SinkPositions {
         }
     }
 
+    /// Whether an open transaction has blocked the sink for so long that it counts as stalled.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.oldest_transaction().is_some_and(|(_, age)| age >= STUCK_TRANSACTION)
+    }
+
+    /// The partition with the oldest open transaction, and the age of that transaction.
+    fn oldest_transaction(&self) -> Option<(&GroupPosition, Duration)> {
+        let opened = self
+            .partitions
+            .iter()
+            .filter_map(|position| Some((position, self.open_transactions.get(&position.partition)?.1)));
+        let (position, since) = opened.min_by_key(|(_, since)| *since)?;
+
+        Some((position, self.read_at? - since))
+    }
+
     /// The number of records in a partition that the group has not committed.
     pub fn lag_of(&self, position: &GroupPosition) -> u64 {
         let next = position.committed.unwrap_or(if self.from_start { position.start } else { position.end });
@@ -90,17 +99,6 @@ impl SinkPositions {
         }
         let topics: BTreeSet<&str> = self.partitions.iter().map(|position| &*position.partition.topic).collect();
         topics.into_iter().map(str::to_owned).collect()
-    }
-
-    /// The positions in the reconciler's form.
-    pub(super) fn committed(&self) -> Vec<SinkPosition> {
-        let position = |position: &GroupPosition| SinkPosition {
-            partition: position.partition.clone(),
-            committed: position.committed.unwrap_or(0),
-            // The markers of a committed transaction may not be written yet.
-            end_offset: position.high_watermark,
-        };
-        self.partitions.iter().map(position).collect()
     }
 
     /// The total lag of all partitions.

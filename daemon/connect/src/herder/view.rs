@@ -6,33 +6,31 @@ use super::{
     error::HerderError,
     events::EventLog,
     gaps::{Gaps, refillable_topic},
+    health_inputs::HealthInputs,
     model::ConnectorDescription,
     outage::Outage,
     plan::TaskSet,
     positions::SinkPositions,
-    resync_model::{Resync, ResyncRun},
     runs::Runs,
-    verdicts,
     workload::Workload,
 };
 use crate::{
-    cause::TaskProblems,
-    health::{self, Cause, CauseKind, Health, HealthState},
-    kinds::UNFOLLOWED_MIRROR,
+    health::{Cause, CauseKind, Health},
+    kinds::SIGNAL_LOST,
     pipeline::Profile,
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
     sink_task::SinkTaskOptions,
     store::{
-        ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, State, Status, StatusKey, StatusStore, TargetState,
+        ConfigMark, ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState,
     },
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::{Config, Diagnostic, RowHandling, Severity};
+use levada_connector_api::{Config, Diagnostic, RowHandling};
 use levada_connector_mirror::{
     name_source,
-    reconciler::{ChangeLog, ChangedTable, CopyFreshness, Review, TableRecord},
+    reconciler::{ChangeLog, ChangedTable, CopyFreshness},
     resync_remedy,
 };
 use levada_env::{Instant, time::Duration};
@@ -47,7 +45,7 @@ pub struct View {
     pub(super) registry: RwLock<Arc<Registry>>,
     /// Held during a reload of the plugins.
     pub(super) reloading: tokio::sync::Mutex<()>,
-    pub(super) events: EventLog,
+    pub(super) events: Arc<EventLog>,
     pub(super) tasks: RwLock<BTreeMap<TaskId, Arc<dyn RunningTask>>>,
     pub(super) ready: watch::Sender<bool>,
     pub(super) workload: watch::Sender<Workload>,
@@ -55,6 +53,8 @@ pub struct View {
     pub(super) config_changed: watch::Sender<()>,
     /// The operation in progress for each connector, and its start time.
     pub(super) operations: RwLock<BTreeMap<String, (&'static str, Instant)>>,
+    /// The last change of each connector that this worker has applied, unless an operation has begun since.
+    pub(super) settled: RwLock<BTreeMap<String, ConfigMark>>,
     /// The consumer group positions of sinks at the last poll.
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
     /// The recent verifications of each sink on this worker.
@@ -67,8 +67,6 @@ pub struct View {
     pub(super) ages: Ages,
     /// The repairs of their change logs.
     pub(super) change_logs: ChangeLogs,
-    /// The recent resynchronizations of each source on this worker.
-    pub(super) resyncs: parking_lot::Mutex<Runs<ResyncRun>>,
     /// What each connector declares.
     pub(super) profiles: RwLock<BTreeMap<String, crate::pipeline::End>>,
     /// What the last comparison of the profiles has found for each connector.
@@ -259,60 +257,46 @@ impl View {
     ) -> (Vec<(usize, TaskHealth)>, Health) {
         let own = || running.iter().filter(|(id, _)| *id.connector == *name);
         let tasks: Vec<_> = own().map(|(id, task)| (id.task, task.health())).collect();
-        let mut health =
-            health::derive(status, &tasks, self.remote_problems(name, status, &tasks), self.operation(name));
-        let configured = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
-        if status.is_some_and(|status| status.tasks.len() < configured) {
-            health.report_missing_task();
-        }
-        let is_keyed = self.profile(name).is_some_and(|sink| sink.keeps_by_key(None));
-        self.statuses.read(|all| Gaps::of(all, name)).report(name, is_keyed, &mut health);
-        health.findings.retain(|finding| !own().any(|(_, task)| task.has_signal(finding)));
+        let mut pending_signals = self.statuses.read(|all| all.gaps(name));
+        pending_signals.retain(|report| report.kind == SIGNAL_LOST && own().any(|(_, task)| task.has_signal(report)));
+        // Each lock is released before the next one is taken.
+        let configured_tasks = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
+        let disk_finding = self.disk_findings.read().get(name).cloned();
+        let checks = self.pipeline_findings.read().get(name).cloned().unwrap_or_default();
+
+        let inputs = HealthInputs {
+            name,
+            status,
+            configured_tasks,
+            tasks: &tasks,
+            remote: self.remote_tasks(name, status, &tasks).into_iter().map(|note| note.problems).collect(),
+            operation: self.operation(name),
+            outage: self.outage.cause(),
+            is_keyed: self.profile(name).is_some_and(|sink| sink.keeps_by_key(None)),
+            is_change_log: self.is_change_log(name),
+            gaps: self.statuses.read(|all| Gaps::of(all, name)),
+            pending_signals: pending_signals.iter().map(Diagnostic::id).collect(),
+            positions: self.positions(name),
+            verification: self.last_verification(name),
+            disk_finding,
+            changed_tables: self.table_reports(name).into_iter().chain(self.outdated_copies(name)).collect(),
+            lagging_copies: self.lagging_copies(name),
+            unfollowed_mirror: self.unfollowed_mirror(name),
+            checks,
+            dismissals: self.dismissals(name),
+        };
+        let mut health = inputs.into_health();
+
+        // These change only remedies, whose commands depend on other connectors.
         self.offer_resync(name, &mut health);
         self.name_sources(&mut health);
-        if let Some(positions) = self.positions(name) {
-            health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));
-            health.findings.extend(positions.standstills.values().filter_map(|standstill| standstill.warning.clone()));
-            positions.report_transaction(&mut health);
-        }
-        if let Some(last) = self.last_verification(name) {
-            verdicts::report(name, &last, self.is_change_log(name), &mut health);
-        }
-        health.findings.extend(self.disk_findings.read().get(name).cloned());
-        self.report_tables(name, &mut health);
-        health.findings.extend(self.unfollowed_mirror(name).map(|source| {
-            format!(
-                "source {source} has preset=mirror, and does not report the migrations that a sink with the preset follows, such \
-                 as a renamed column or a swapped table. This sink's tables would become out of date; set preset=mirror on it too"
-            )
-        }).map(|message| Diagnostic::note(message).with_kind(UNFOLLOWED_MIRROR)));
-        health.add_checks(self.pipeline_findings.read().get(name).into_iter().flatten());
-        health.dismiss(&self.dismissals(name));
         self.confirm_truncations(name, &mut health);
-        if let Some(cause) = self.outage.cause() {
-            health.report_outage(cause);
-        }
         (tasks, health)
     }
 
-    /// A connector's health now.
-    pub(super) fn current_health(&self, name: &str) -> Health {
+    /// A connector's health as users see it now. It is for messages and dismissals; decisions read [`View::facts`].
+    pub(super) fn shown_health(&self, name: &str) -> Health {
         self.health(name, self.status(name).as_ref(), &self.running_tasks()).1
-    }
-
-    /// What other workers have shared about a connector's running tasks.
-    fn remote_problems(
-        &self,
-        name: &str,
-        status: Option<&ConnectorStatus>,
-        local: &[(usize, TaskHealth)],
-    ) -> Vec<TaskProblems> {
-        let shared = |task: usize, status: &Status| {
-            let note = self.statuses.notes.tasks.get(&TaskId { connector: name.into(), task }.to_string())?;
-            let is_current = status.state == State::Running && status.worker_id == note.worker_id;
-            (is_current && local.iter().all(|(number, _)| *number != task)).then_some(note.problems)
-        };
-        status.iter().flat_map(|status| &status.tasks).filter_map(|(task, status)| shared(*task, status)).collect()
     }
 
     /// How current the copies and change logs of a source are. Only its owner knows that.
@@ -340,19 +324,14 @@ impl View {
     }
 
     /// Whether a connector is a source that can tell how current its topics are.
-    pub(super) fn has_evidence(&self, name: &str) -> bool {
+    pub(crate) fn has_evidence(&self, name: &str) -> bool {
         let has_preset = self.is_mirror(name) || self.row_handling(name).truncates_before_snapshot;
         has_preset && self.describe(name).is_some_and(|connector| connector.kind == "source")
     }
 
     /// Whether a connector is a sink with `preset=changes`.
-    pub(super) fn is_change_log(&self, name: &str) -> bool {
+    pub(crate) fn is_change_log(&self, name: &str) -> bool {
         self.profile(name).is_some_and(|sink| sink.is_change_log(None))
-    }
-
-    /// The id and the topic of each gap that a resynchronization would close in a change log.
-    pub(super) fn refillable_gaps(&self, sink: &str) -> BTreeMap<String, String> {
-        self.statuses.read(|all| Gaps::of(all, sink)).refillable(&self.dismissals(sink))
     }
 
     /// Gives the gaps of a change log the command that repairs them, or none if the worker does that.
@@ -362,7 +341,8 @@ impl View {
         }
 
         let reports = self.log_reports(sink);
-        for gap in health.causes.iter_mut().map(|cause| &mut cause.diagnostic) {
+        let is_own = |cause: &&mut Cause| matches!(cause.kind, CauseKind::Reported | CauseKind::LostRecords);
+        for gap in health.causes.iter_mut().filter(is_own).map(|cause| &mut cause.diagnostic) {
             let Some(topic) = refillable_topic(gap).cloned() else { continue };
             if reports.iter().any(|report| report.kind == ChangeLog::TABLE_INCOMPLETE && report.topic == gap.topic) {
                 gap.remedies.clear();
@@ -379,7 +359,7 @@ impl View {
     }
 
     /// The age beyond which a sink's copies are overdue.
-    pub(super) fn max_age_ms(&self, sink: &str) -> u64 {
+    pub(crate) fn max_age_ms(&self, sink: &str) -> u64 {
         let given = self.setting(sink, CopyFreshness::LIMIT_KEY).and_then(|text| text.trim().parse().ok());
         // Files may stay open for hours on purpose.
         given.unwrap_or(if self.is_mirror(sink) { CopyFreshness::DEFAULT_LIMIT_MS } else { 0 })
@@ -421,24 +401,22 @@ impl View {
         reports.into_iter().map(|report| CauseKind::TableChanged.of(report)).collect()
     }
 
-    /// Adds a source's changed tables, or a sink's outdated and overdue copies, to its health.
-    fn report_tables(&self, name: &str, health: &mut Health) {
-        let (notes, mut reports) = (&self.statuses.notes, self.table_reports(name));
-        for (source, by_sink) in notes.outdated.all().iter().filter(|(source, _)| self.contains(source)) {
-            let copies = by_sink.get(name).into_iter().flatten();
+    /// The reports on a sink's copies of changed tables.
+    fn outdated_copies(&self, sink: &str) -> Vec<Cause> {
+        let mut reports = Vec::new();
+        for (source, by_sink) in self.statuses.notes.outdated.all().iter().filter(|(source, _)| self.contains(source)) {
+            let copies = by_sink.get(sink).into_iter().flatten();
             reports.extend(copies.map(|copy| CauseKind::TableChanged.of(copy.diagnostic(source))));
         }
-        if !matches!(health.state, HealthState::Paused | HealthState::Stopped) {
-            reports.extend(self.log_reports(name).into_iter().map(|report| CauseKind::TableChanged.of(report)));
-            let overdue = notes.overdue.all().into_values().filter_map(|mut by_sink| by_sink.remove(name));
-            reports.extend(overdue.flatten().map(|report| CauseKind::NotCurrent.of(report)));
-        }
-        for report in reports {
-            match report.diagnostic.severity {
-                Severity::Note => health.findings.push(report.diagnostic),
-                _ => health.degrade(report),
-            }
-        }
+        reports
+    }
+
+    /// The reports on a sink's incomplete change logs and overdue copies.
+    fn lagging_copies(&self, sink: &str) -> Vec<Cause> {
+        let incomplete = self.log_reports(sink).into_iter().map(|report| CauseKind::TableChanged.of(report));
+        let overdue = self.statuses.notes.overdue.all().into_values().filter_map(|mut by_sink| by_sink.remove(sink));
+
+        incomplete.chain(overdue.flatten().map(|report| CauseKind::NotCurrent.of(report))).collect()
     }
 
     /// Completes the commands in a sink's reports with the source that writes their topic.
@@ -458,16 +436,6 @@ impl View {
     /// The tables that a source reports as changed without row events. Only its owner knows them.
     pub fn changed_tables(&self, source: &str) -> Vec<ChangedTable> {
         self.changed_tables.read().get(source).cloned().unwrap_or_default()
-    }
-
-    /// What a source has recorded about one of its tables.
-    pub(super) fn own_review(&self, source: &str, record: &TableRecord) -> Review {
-        self.statuses.reviews.get(source, source, &record.review_name(self.is_mirror(source)))
-    }
-
-    /// A source's resynchronization on this worker: the one with this id, or the latest.
-    pub fn resync_of(&self, source: &str, id: Option<&str>) -> Option<Resync> {
-        self.resyncs.lock().get(source, id).map(|run| run.report.lock().clone())
     }
 
     /// What the verifications of a sink have found, on any worker.

@@ -9,16 +9,21 @@ use super::{
     call_watch::{CallGuard, CallWatch},
     failing_calls::FailingCalls,
     problems::Problems,
+    published::{KnownState, Published},
     signals::{SignalError, Signals as TaskSignals},
     thread::{self, Next},
 };
-use crate::catalogue;
+use crate::{
+    catalogue,
+    state_adapter::{self, Implied},
+};
 use levada_bus::OwnerToken;
 use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, Progress, Severity, TaskSignal, TopicPartition,
+    ConnectorError, Diagnostic, DiagnosticKind, Ends, Progress, Severity, TaskSignal, TaskState, TopicPartition,
 };
 use levada_converters::Converter;
 use levada_env::{Instant, blocking::block_on};
+use levada_telemetry::secrets;
 use parking_lot::{Condvar, Mutex};
 use std::{
     sync::{
@@ -63,6 +68,9 @@ pub(crate) struct SharedTaskState {
     partitions: Mutex<Vec<TopicPartition>>,
     failing: FailingCalls,
     reported_progress: Mutex<Option<(i64, Progress)>>,
+    published: Published,
+    /// Whether this run has reported a status.
+    has_status: AtomicBool,
     problems: Problems,
     /// The tables that the runner has stopped.
     stopped_tables: Problems,
@@ -88,6 +96,10 @@ pub(crate) struct SharedTaskState {
     thread_done: AtomicBool,
 }
 
+fn is_event(problem: &Diagnostic) -> bool {
+    catalogue::ends(problem) == Ends::AsEvent
+}
+
 impl SharedTaskState {
     fn new(id: TaskId, runtime: TaskRuntime, target: TargetState, kind: ThreadKind) -> Self {
         Self {
@@ -108,6 +120,8 @@ impl SharedTaskState {
             partitions: Mutex::default(),
             failing: FailingCalls::default(),
             reported_progress: Mutex::new(None),
+            published: Published::default(),
+            has_status: AtomicBool::new(false),
             problems: Problems::default(),
             stopped_tables: Problems::default(),
             converters: OnceLock::new(),
@@ -329,8 +343,18 @@ impl SharedTaskState {
         *reported = Some((now, progress));
     }
 
-    /// Stores the problems that the task reports (invariant 11).
+    /// Stores the state that the task publishes.
+    pub(crate) fn set_state(&self, state: TaskState) {
+        self.published.set_state(state);
+    }
+
+    pub(super) fn state(&self) -> KnownState {
+        self.published.get(self.reported_progress.lock().as_ref().map(|(_, progress)| progress))
+    }
+
+    /// Stores the problems that the task reports (invariant 11). The list must not have been shortened.
     pub(crate) fn set_problems(&self, problems: Vec<Diagnostic>) {
+        self.published.set_reported(Implied::by(problems.iter().filter(|problem| !self.is_remembered(problem))));
         self.replace_problems(&self.problems, problems);
     }
 
@@ -345,15 +369,27 @@ impl SharedTaskState {
     }
 
     fn replace_problems(&self, known: &Problems, problems: Vec<Diagnostic>) {
-        let before = known.list();
-        known.replace(problems);
-        for gap in known.list().iter().filter(|problem| self.is_remembered(problem) && !before.contains(problem)) {
-            self.runtime.listener.gap_found(&self.id, gap);
+        let (handed_over, current) =
+            problems.into_iter().partition(|problem| self.is_remembered(problem) || is_event(problem));
+
+        for report in known.hand_over(handed_over) {
+            if is_event(&report) {
+                self.runtime.listener.event(&self.id, &report);
+            } else {
+                self.runtime.listener.gap_found(&self.id, &report);
+            }
         }
+        known.replace(current);
+    }
+
+    /// Ends a stored report, and returns whether there was one.
+    pub(crate) fn withdraw_problem(&self, kind: &DiagnosticKind, series: &str) -> bool {
+        self.runtime.listener.series_ended(&self.id, kind, &secrets::masked(series))
     }
 
     /// Stores the reports of the tables that the runner has stopped.
     pub(crate) fn set_stopped_tables(&self, reports: Vec<Diagnostic>) {
+        self.published.set_stopped(reports.iter().filter_map(state_adapter::fault).collect());
         self.stopped_tables.replace(reports);
     }
 
@@ -365,8 +401,8 @@ impl SharedTaskState {
     }
 
     fn current_problems(&self) -> Vec<Diagnostic> {
-        let reported = self.problems.list().into_iter().chain(self.converter_findings());
-        reported.filter(|problem| !self.is_remembered(problem)).chain(self.stopped_tables.list()).collect()
+        let of_converters = self.converter_findings().filter(|problem| !self.is_remembered(problem));
+        self.problems.list().into_iter().chain(of_converters).chain(self.stopped_tables.list()).collect()
     }
 
     /// Whether the task reports a problem that the health shows as a cause.
@@ -397,6 +433,7 @@ impl SharedTaskState {
         let end = self.end.lock();
         if end.is_none() {
             self.runtime.listener.task_status(&self.id, status);
+            self.has_status.store(true, Ordering::Release);
         }
     }
 
@@ -487,6 +524,7 @@ impl SharedTaskState {
             guarantee: *self.guarantee.lock(),
             unread: self.has_lag.then(|| self.unread.load(Ordering::Relaxed)),
             partitions: self.partitions.lock().clone(),
+            is_starting: !self.has_status.load(Ordering::Acquire) && !self.is_ended(),
             ended: self.is_ended(),
             abandoned: *self.end.lock() == Some(End::Abandoned),
             failing: self.failing.list(),

@@ -1,7 +1,7 @@
 //! The repairs of change logs, from a source's scans to a sink's commit.
 
 use crate::{
-    Column, ColumnRules, Histories,
+    Column, ColumnRules, Continuity, Histories,
     LogRepair::{self, Overwrite, Reload},
     Scan, Table,
     reconciler::*,
@@ -50,9 +50,9 @@ fn migrated(migration: impl Fn(&mut Table), is_empty: bool) -> TableFacts {
 }
 
 fn repair(facts: &TableFacts) -> Option<LogRepair> {
-    let mut reconciler = Reconciler::default();
-    reconciler.observe("shop", facts.assess().steps);
-    reconciler.next("shop", |_| true, Duration::ZERO)?.log_repair()
+    let mut schedule = Schedule::default();
+    schedule.observe("shop", facts.assess().steps);
+    schedule.next("shop", |_| true, Duration::ZERO)?.log_repair()
 }
 
 #[test]
@@ -76,6 +76,16 @@ fn only_a_migration_that_keeps_keys_and_types_needs_no_truncation() {
         assert_eq!(repair(&facts), expected, "{index}");
         assert_eq!(facts.record.query.is_some(), has_query, "{index}");
     }
+}
+
+#[test]
+fn only_another_key_requires_another_query() {
+    let is_required = |migration: Edit<Table>| migrated(migration, false).record.query.unwrap().is_required();
+
+    assert!(!is_required(|table| table.columns.truncate(1)));
+    assert!(!is_required(|table| table.columns[1].name.push('x')));
+    assert!(is_required(|table| table.key.extend([2])));
+    assert!(!is_required(convert));
 }
 
 #[test]
@@ -118,16 +128,16 @@ fn a_log_is_reported_whoever_has_to_repair_it() {
 #[test]
 fn a_table_that_changes_after_each_repair_is_read_ever_less_often() {
     let steps = migrated(add_default, false).assess().steps;
-    let mut reconciler = Reconciler::default();
+    let mut schedule = Schedule::default();
     let mut reads = Vec::new();
 
     for second in (0..100).chain(1000..1005) {
         let now = Duration::from_secs(second);
-        reconciler.source_idle("shop", now);
-        reconciler.observe("shop", steps.clone());
-        if let Some(batch) = reconciler.next("shop", |_| true, now) {
-            reconciler.requested_rows(&batch);
-            reconciler.observe("shop", Vec::new());
+        schedule.source_idle("shop", now);
+        schedule.observe("shop", steps.clone());
+        if let Some(batch) = schedule.next("shop", |_| true, now) {
+            schedule.requested_rows(&batch);
+            schedule.observe("shop", Vec::new());
             reads.push(second);
         }
     }
@@ -175,4 +185,28 @@ fn a_log_that_is_found_equal_after_a_change_is_no_longer_out_of_date() {
     assert!(facts.assess().report.is_empty());
     assert!(facts.assess().log_reports.is_empty());
     assert_eq!(facts.assess().settlement, Some(Review::settled(revision)));
+}
+
+#[test]
+fn each_gap_has_its_own_id_and_one_of_an_earlier_release_keeps_its_id() {
+    let table = Table { id: 1, columns: vec![column(1)], key: [1].into(), ..Table::default() };
+    let scan = Scan { tables: [("t".to_owned(), ("t".to_owned(), table))].into(), ..Scan::default() };
+    let mut histories = Histories::default().of_change_log(true);
+    histories.observe(&scan, &BTreeSet::new(), |_| true, 10);
+
+    let gap = Scan { continuity: Continuity::Gap, ..scan };
+    let [mut first, second] = [20, 30].map(|now_ms| {
+        histories.observe(&gap, &BTreeSet::new(), |_| true, now_ms);
+        histories.take_unstored().remove(0).1
+    });
+    let report = |offset: &serde_json::Map<String, serde_json::Value>| {
+        let partition = serde_json::json!({ "server": "p", "levada_table": "t" });
+        let record = TableRecord::parse(partition.as_object().unwrap(), offset).unwrap();
+        ChangedTable::diagnostics("shop", &[TableFacts { record, ..TableFacts::default() }.assess().report]).remove(0)
+    };
+    assert_eq!(report(&first).message, report(&second).message);
+    assert_ne!(report(&first).id(), report(&second).id());
+
+    first["levada_changes"][0].as_object_mut().unwrap().remove("has_own_id");
+    assert_eq!(report(&first).occurrence.as_deref(), Some("some of its changes are missing from the stream"));
 }

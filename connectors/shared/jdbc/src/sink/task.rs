@@ -12,8 +12,8 @@ use super::{
 };
 use crate::kinds::TABLE_REBUILDING;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Diagnostic, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
-    TopicPartition,
+    Activity, Committed, Config, ConnectorError, Diagnostic, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
+    TaskState, TopicPartition,
 };
 use levada_connector_mirror::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
 use levada_connector_mirror::target::follower::is_announcement;
@@ -38,8 +38,14 @@ pub(super) fn start<D: Mirroring>(
     config: &Config,
     context: Arc<dyn SinkTaskContext>,
 ) -> Result<Box<dyn SinkTask>> {
+    context.set_state(TaskState::new(Activity::Streaming));
+
     let reporter = Arc::clone(&context);
-    let problems = Arc::new(Problems::new(move |all| reporter.set_diagnostics(all)));
+    let store = Arc::clone(&context);
+    let problems = Problems::new(move |all| reporter.set_diagnostics(all))
+        .with_withdrawal(move |kind, series| _ = store.withdraw_diagnostic(kind, series));
+    let problems = Arc::new(problems);
+
     let mut session = Session::<D>::new(dialect, config, Arc::clone(&context), Arc::clone(&problems))?;
     if let Some(tables) = &mut session.tables {
         tables.indexer = Some(Indexer::new::<D>(dialect, config, context.connector(), Arc::clone(&problems)));
