@@ -7,6 +7,7 @@ import itertools
 import json
 import pathlib
 import random
+import re
 import shutil
 import threading
 import time
@@ -492,6 +493,23 @@ def test_a_hadoop_catalog_on_s3_survives_lost_responses_and_uploads_in_parts(sin
         assert len(parts) >= 2 and len(lost) >= 2
         sink.check(large)
         sink.delete()
+
+
+def test_a_hadoop_catalog_sends_no_dot_segment(sinks, tmp_path):
+    rejected = []
+
+    def like_minio(request):
+        if {".", ".."} & set(re.split("[/=&?]", urllib.parse.unquote(request.path))):
+            rejected.append(request.path)
+            return Response(400, b"<Error><Code>XMinioInvalidResourceName</Code></Error>")
+        return request.forward()
+
+    with iceberg_servers.moto(tmp_path) as store, proxy(store, like_minio) as endpoint:
+        sink = sinks(Warehouse(f"s3://{BUCKET}/dots", s3=store), partitions=1)
+        sink.start({"iceberg.catalog.s3.endpoint": endpoint}).write(rows([1]))
+        sink.check(rows([1]))
+        sink.delete()
+    assert not rejected
 
 
 def test_a_store_without_conditional_writes_is_rejected_for_a_hadoop_catalog(sinks, on_s3):

@@ -56,10 +56,11 @@ impl Client {
         max_keys: i32,
     ) -> Result<Listing> {
         let operation = if prefix.is_empty() { "listing the bucket".to_owned() } else { format!("listing {prefix}") };
+        let sent_prefix = without_dot_segment(prefix);
         let response =
             self.send(observer, &Request::new(&operation, None, Expect::Document("ListBucketResult")), |attach| {
                 let list = self.sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
-                let list = list.set_prefix((!prefix.is_empty()).then(|| prefix.to_owned()));
+                let list = list.set_prefix((!sent_prefix.is_empty()).then(|| sent_prefix.to_owned()));
                 let list = list.set_delimiter(delimiter.map(str::to_owned));
                 let list = match page {
                     NextPage::After(key) if key.is_empty() => list,
@@ -68,12 +69,27 @@ impl Client {
                 };
                 list.customize().interceptor(attach).send()
             })?;
-        listing(&operation, page, response.output)
+
+        let mut listing = listing(&operation, page, response.output)?;
+        if sent_prefix != prefix {
+            listing.objects.retain(|object| object.key.starts_with(prefix));
+            listing.directories.retain(|directory| directory.starts_with(prefix));
+        }
+        Ok(listing)
     }
 
     /// Checks that the bucket exists and may be listed.
     pub fn check(&self, observer: &dyn Observer) -> Result<()> {
         self.list(observer, "", &NextPage::After(String::new()), 1).map(drop)
+    }
+}
+
+/// The prefix to send in place of one that ends within a name such as `.a`. MinIO takes a last `.` or `..` for a dot
+/// segment and rejects it, so the caller lists the whole directory and filters the result.
+pub(crate) fn without_dot_segment(prefix: &str) -> &str {
+    match prefix.rsplit('/').next() {
+        Some("." | "..") => prefix.trim_end_matches('.'),
+        _ => prefix,
     }
 }
 
@@ -110,6 +126,14 @@ pub(crate) fn epoch_millis(time: Option<DateTime>) -> Option<i64> {
 mod tests {
     use super::*;
     use aws_sdk_s3::types::Object;
+
+    #[test]
+    fn a_prefix_never_ends_with_a_dot_segment() {
+        assert_eq!([".", "..", "a/.", "a./.."].map(without_dot_segment), ["", "", "a/", "a./"]);
+
+        let unchanged = ["", "a/", "a.", "a/.b", "a/..."];
+        assert_eq!(unchanged.map(without_dot_segment), unchanged);
+    }
 
     #[test]
     fn a_truncated_page_without_a_token_is_not_the_end() {

@@ -4,7 +4,7 @@ use crate::{
     Client, Error, Observer, Result, WriteOptions,
     client::Request,
     exchange::Expect,
-    listing::epoch_millis,
+    listing::{epoch_millis, without_dot_segment},
     objects::{with_customer_key, with_object_options},
 };
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, MultipartUpload};
@@ -114,14 +114,16 @@ impl Client {
         let operation = format!("listing the uploads of {prefix}");
         let request = Request::new(&operation, None, Expect::Document("ListMultipartUploadsResult"));
         let response = self.send(observer, &request, |attach| {
-            self.sdk.list_multipart_uploads().bucket(&self.bucket).prefix(prefix).customize().interceptor(attach).send()
+            let list = self.sdk.list_multipart_uploads().bucket(&self.bucket).prefix(without_dot_segment(prefix));
+            list.customize().interceptor(attach).send()
         })?;
         // Some stores omit the time. Such an upload may still be in use by another writer, so it never counts as old.
         let open = |upload: MultipartUpload| {
             let begun = epoch_millis(upload.initiated).unwrap_or(i64::MAX);
             Some(OpenUpload { key: upload.key?, id: upload.upload_id?, begun })
         };
-        Ok(response.output.uploads.into_iter().flatten().filter_map(open).collect())
+        let uploads = response.output.uploads.into_iter().flatten().filter_map(open);
+        Ok(uploads.filter(|upload| upload.key.starts_with(prefix)).collect())
     }
 }
 

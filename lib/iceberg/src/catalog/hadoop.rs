@@ -160,7 +160,8 @@ fn is_same_place(one: &str, other: &str) -> bool {
 
 impl Catalog for HadoopCatalog {
     fn check(&self) -> Result<(), CatalogError> {
-        Ok(self.storage.list(&self.warehouse, ".").map(drop)?)
+        // Nothing has such a name, so the listing is short.
+        Ok(self.storage.list(&self.warehouse, ".levada-check").map(drop)?)
     }
 
     fn load_table(&self, table: &TableIdent) -> Result<LoadedTable, CatalogError> {
