@@ -13,7 +13,6 @@ levada_connector_api::declare_kinds! {
     pub(crate) INVALID_TEXT = "invalid_text", WrongData, AtDismissal;
 
     /// A file was emptied or replaced while the task was not reading, so some of its lines may be missing. Use
-    /// `FileSource` with a pattern that matches the rotated files too. To end the report, restart the task after it has
-    /// read new lines.
-    pub(crate) MISSED_LINES = "missed_lines", MissingData, WithCondition;
+    /// `FileSource` with a pattern that matches the rotated files too.
+    pub(crate) MISSED_LINES = "missed_lines", MissingData, AtDismissal;
 }

@@ -22,7 +22,7 @@ levada_connector_api::declare_kinds! {
 
     /// The webhook has responded with status 422, because a payload could not be stored. Its sender knows of the
     /// failure and still has the payload. Fix the cause that the report names, and have it sent again.
-    pub(crate) PAYLOAD_REJECTED = "payload_rejected", MissingData, WithCondition;
+    pub(crate) PAYLOAD_REJECTED = "payload_rejected", MissingData, AtDismissal;
 
     /// A source has rounded a number that fits neither a 64-bit integer nor a 64-bit float. To keep all digits, set
     /// `value.format=text` and use the `StringConverter`.

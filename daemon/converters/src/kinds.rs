@@ -10,7 +10,7 @@ levada_connector_api::declare_kinds! {
     pub(crate) RENUMBERED_FIELD = "renumbered_field", WrongData, WithCondition;
 
     /// A `float` or `double` of a registered schema has rounded a number. Register a wider type, or an integer type.
-    pub(crate) ROUNDED_NUMBER = "rounded_number", WrongData, WithCondition;
+    pub(crate) ROUNDED_NUMBER = "rounded_number", WrongData, AtVerification;
 
     /// A sink has read a Protobuf `uint64` of 2^63 or more as a negative number. Add 2^64 to those values in the
     /// target, or produce the field as a string. A dismissal also covers the later values of that field.

@@ -330,7 +330,7 @@ impl Running {
         }
 
         for finding in current.import.rewind(&mut self.columns)?.into_iter().chain(current.resend.take()) {
-            self.report(&current.file, finding);
+            self.report(&current.file, finding.with_occurrence(current.file.version()));
         }
         self.checkpoints.extend(self.columns.take_checkpoint());
         Ok(Stage::More)

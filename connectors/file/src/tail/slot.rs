@@ -15,11 +15,25 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 /// The maximum number of files that are queued for one path. Further files were replaced before they could be read.
 const MAX_FILES_PER_PATH: usize = 16;
+
+/// Lines that may be missing.
+#[derive(Debug)]
+pub(super) struct Gap {
+    pub cause: String,
+    /// The time since the epoch, which distinguishes it from a dismissed gap with the same cause.
+    pub noticed_at: Duration,
+}
+
+impl Gap {
+    pub(super) fn new(cause: String) -> Self {
+        Self { cause, noticed_at: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() }
+    }
+}
 
 /// An event to report. It is not repeated until it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,8 +85,8 @@ pub(super) struct Slot {
     pub reported: Option<Notice>,
     /// Why the file can't be read at the moment.
     pub unreadable: Option<String>,
-    /// Why lines may be missing.
-    pub gap: Option<String>,
+    /// The latest loss of lines.
+    pub gap: Option<Gap>,
     /// Whether a file was renamed from this path to another tracked path. This path's next offset no longer refers to
     /// that file, so it must not be committed before the other path's offset.
     pub moved: bool,
@@ -203,7 +217,7 @@ impl Slot {
 
         let queued: Vec<_> = self.tracked_files.iter().map(|file| file.id).collect();
         if let Some(missed) = siblings.missed_after(copy.id, &queued) {
-            self.gap = Some(not_read(missed));
+            self.gap = Some(Gap::new(not_read(missed)));
         }
 
         // The copy was complete before the file was truncated, so there is no need to wait for late lines.

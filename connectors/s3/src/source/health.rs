@@ -87,7 +87,10 @@ impl Health {
         if was_rejected {
             self.context.set_diagnostics(problems.list());
         }
-        was_rejected
+
+        // The worker may have the report of an earlier run.
+        let was_stored = self.context.withdraw_diagnostic(&FILE_REJECTED, key);
+        was_rejected || was_stored
     }
 
     fn set(&self, slot: usize, problem: Option<Diagnostic>) {

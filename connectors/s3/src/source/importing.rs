@@ -3,7 +3,7 @@
 use super::{
     bucket::{Bucket, unreadable},
     discovery::Candidate,
-    lane::Current,
+    lane::{Current, version},
     local_copy::LocalCopy,
 };
 use crate::config::SourceSettings;
@@ -67,7 +67,7 @@ impl Importing {
                 return Ok(false);
             }
             for finding in import.rewind(columns).map_err(invalid)? {
-                bucket.health.report(&object.key, finding);
+                bucket.health.report(&object.key, finding.with_occurrence(version(object)));
             }
         }
 

@@ -300,7 +300,7 @@ impl Running {
         } else if self.settings.detects() {
             // The preset has chosen to skip it, not the user, and no restart reads it again.
             let report = Diagnostic::degraded(format!("{error}; upload it again once the cause is fixed"));
-            report.with_kind(FILE_REJECTED).observed(version(object))
+            report.with_kind(FILE_REJECTED).with_series(&object.key).observed(version(object))
         } else {
             Diagnostic::note(error.to_string())
         };

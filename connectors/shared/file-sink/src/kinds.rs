@@ -6,8 +6,9 @@ levada_connector_api::declare_kinds! {
 
     /// A sink may have written some records to two files, because an earlier file does not state its end. Readers
     /// should deduplicate them. An HTTP source reports the same kind without an impact when a list has more records
-    /// than it remembers, so that unchanged ones are sent again. Raise the limit that its report names.
-    pub REPEATED_RECORDS = "repeated_records", WrongData, WithCondition;
+    /// than it remembers, so that unchanged ones are sent again. That report ends when you raise the limit that it
+    /// names.
+    pub REPEATED_RECORDS = "repeated_records", WrongData, AtDismissal;
 
     /// With `{{key}}` in `file.name.template`, records of several topics can get the same object name, and then replace
     /// each other. Put `{{topic}}` into the template.
@@ -22,7 +23,7 @@ levada_connector_api::declare_kinds! {
     /// The sink's directory [was found without its earlier files](../guides/file-targets.md#an-empty-disk), and the
     /// sink continues there. If a volume is not mounted, stop the sink and move the new files to that volume. If the
     /// earlier files are lost, reset the sink's offsets.
-    pub(crate) TARGET_REPLACED = "target_replaced", MissingData, WithCondition;
+    pub(crate) TARGET_REPLACED = "target_replaced", MissingData, AtDismissal;
 
     /// The sink may not list its target, or read or write `.levada-target` in it, so it may write records twice after a
     /// restore or under a new name. In a bucket, grant `s3:ListBucket`, `s3:GetObject` and `s3:PutObject`.

@@ -10,45 +10,45 @@ levada_connector_api::declare_kinds! {
 
     /// Blank or repeated cells of a header were given generated names. If the header is further down, set
     /// `csv.skip.lines` or `excel.skip.rows`.
-    pub(crate) COLUMNS_NAMED = "columns_named", None, WithCondition;
+    pub(crate) COLUMNS_NAMED = "columns_named", None, AsEvent;
 
     /// Rows without a value were skipped, so the table has fewer rows than the file. If such rows matter, export a
     /// column that is never empty.
-    pub(crate) EMPTY_ROWS = "empty_rows", None, WithCondition;
+    pub(crate) EMPTY_ROWS = "empty_rows", None, AsEvent;
 
     /// A file has changed after its records were sent, and is sent again. The target keeps the earlier rows too. If the
-    /// file was still being written, a row may be cut, and the report is a cause until it is dismissed. Move files in
-    /// by rename, or raise `file.minimum.age.ms`.
-    pub FILE_CHANGED = "file_changed", WrongData, WithCondition;
+    /// file was still being written, a row may be cut, and the report is a cause. Move files in by rename, or raise
+    /// `file.minimum.age.ms`.
+    pub FILE_CHANGED = "file_changed", WrongData, AtDismissal;
 
     /// Only the first records of a file were sent, because it was still being written or its remainder cannot be read.
-    /// In a directory, the last row may be cut, and the report is a cause until it is dismissed. Deliver the missing
-    /// rows, and move files in by rename.
-    pub FILE_PARTLY_SENT = "file_partly_sent", MissingData, WithCondition;
+    /// In a directory, the last row may be cut, and the report is a cause. Deliver the missing rows, and move files in
+    /// by rename.
+    pub FILE_PARTLY_SENT = "file_partly_sent", MissingData, AtDismissal;
 
     /// A file cannot be read, and was not imported. In a directory, the report ends when you correct or remove the
-    /// file. In a bucket, upload the corrected object and dismiss the report.
+    /// file. In a bucket, it is stored until you upload the object again or dismiss it.
     pub FILE_REJECTED = "file_rejected", MissingData, WithCondition;
 
     /// A file has the same content as an earlier one, so the target gets those rows twice. Delete the duplicates there,
     /// unless they are a new delivery.
-    pub FILE_REPEATED = "file_repeated", WrongData, WithCondition;
+    pub FILE_REPEATED = "file_repeated", WrongData, AtDismissal;
 
     /// A file's header adds or lacks columns of the previous file. A renamed column becomes a new column in the target.
     /// Check that the change is intended.
-    pub(crate) HEADER_CHANGED = "header_changed", None, WithCondition;
+    pub(crate) HEADER_CHANGED = "header_changed", None, AsEvent;
 
     /// The line that was taken as the header looks like data, so the table may lack its first row. If it is data, set
     /// `csv.first.row.as.header` or `excel.first.row.as.header` to `false`.
-    pub(crate) HEADER_LIKE_DATA = "header_like_data", MissingData, WithCondition;
+    pub(crate) HEADER_LIKE_DATA = "header_like_data", MissingData, AtDismissal;
 
     /// A file lacks columns that `column.types` names, or fields of `value.schema`, which are then sent as null.
     /// Correct the file or the key.
-    pub(crate) MISSING_COLUMN = "missing_column", MissingData, WithCondition;
+    pub(crate) MISSING_COLUMN = "missing_column", MissingData, AtDismissal;
 
     /// A backslash in a CSV file was removed as an escape character. Set `csv.rfc.4180.parser.enabled=true` to keep it,
     /// or `csv.escape.char=92` if that is intended.
-    pub(crate) REMOVED_ESCAPE = "removed_escape", WrongData, WithCondition;
+    pub(crate) REMOVED_ESCAPE = "removed_escape", WrongData, AtDismissal;
 
     /// Only the first sheet of a workbook was read. To read the others, set `excel.sheet.name`, with one connector for
     /// each sheet.
@@ -56,9 +56,9 @@ levada_connector_api::declare_kinds! {
 
     /// A line looks like totals. It was sent as a row, so sums over the table count it too. Raise `skip.last.rows` to
     /// skip such a line at the end of each file.
-    pub(crate) TOTALS_ROW = "totals_row", WrongData, WithCondition;
+    pub(crate) TOTALS_ROW = "totals_row", WrongData, AtDismissal;
 
     /// A line looks like units or a second header. It was sent as a row, so its columns are text. Raise
     /// `skip.first.rows` to skip such a line.
-    pub(crate) UNITS_ROW = "units_row", WrongData, WithCondition;
+    pub(crate) UNITS_ROW = "units_row", WrongData, AtDismissal;
 }

@@ -5,8 +5,8 @@ levada_connector_api::declare_kinds! {
     includes = [];
 
     /// An adopted table keeps columns that its source no longer has, because the sink drops none from such a table.
-    /// Drop them unless you need them, and restart the task.
-    pub(crate) COLUMNS_KEPT = "columns_kept", None, WithCondition;
+    /// Drop them unless you need them.
+    pub(crate) COLUMNS_KEPT = "columns_kept", None, AsEvent;
 
     /// With `mirror.consistency=transaction`, some tables or columns are [not in
     /// step](../guides/consistency.md#exceptions) with the others, so a query can see them at another moment of the
@@ -20,8 +20,8 @@ levada_connector_api::declare_kinds! {
 
     /// Some fields of [plain JSON](../guides/plain-json.md) have a NUL character, which PostgreSQL cannot store. They
     /// are kept as JSON text in the column `__escaped`, so a query of their own columns misses them. Read that column
-    /// too.
-    pub(crate) ESCAPED_COLUMN = "escaped_column", MissingData, WithCondition;
+    /// too. The report also ends with the first record after you drop it.
+    pub(crate) ESCAPED_COLUMN = "escaped_column", MissingData, AtDismissal;
 
     /// A column cannot hold the SRID of its geometries, which is lost. Change the column as the report says, restart
     /// the task and run `levada resync`. To accept the loss instead, set `rounding.allowed=true`.
@@ -37,8 +37,9 @@ levada_connector_api::declare_kinds! {
     pub(crate) SHARED_TABLE = "shared_table", WrongData, WithCondition;
 
     /// With `schemaless.schema.infer`, a text column receives numbers, booleans or objects, and stores them as text.
-    /// Make it a JSON column, or use `preset=json`.
-    pub(crate) STORED_AS_TEXT = "stored_as_text", WrongData, WithCondition;
+    /// Make it a JSON column, or use `preset=json`. The report also ends with the first record after the column's type
+    /// has changed.
+    pub(crate) STORED_AS_TEXT = "stored_as_text", WrongData, AtDismissal;
 
     /// A large mirrored table is being altered, refilled or emptied on a connection of its own. Its records wait, while
     /// the other tables continue. No command is needed.

@@ -21,6 +21,9 @@ const WORKER_DEFAULTS: [(&str, &str); 3] = [
 /// The names that one finding lists.
 const MAX_NAMES: usize = 12;
 
+/// The kinds of the [`column_findings`].
+pub const COLUMN_KINDS: [DiagnosticKind; 2] = [SECOND_COLUMN, EXTRA_COLUMN];
+
 /// Whether a configuration has `preset=json`.
 pub fn is_selected(config: &Config) -> bool {
     config.get(Preset::KEY).is_some_and(|preset| preset.trim().eq_ignore_ascii_case(PRESET))
@@ -31,7 +34,8 @@ pub fn defaults(own: &[(&str, &str)]) -> Config {
     WORKER_DEFAULTS.iter().chain(own).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Reports the columns in which a reader would not look for values. `subject` is `table NAME` or `topic NAME`.
+/// Reports the columns in which a reader would not look for values. `subject` is `table NAME` or `topic NAME`, and
+/// becomes the findings' series.
 pub fn column_findings(subject: &str, columns: &Columns, max_columns: usize) -> Vec<Diagnostic> {
     let mut findings = Vec::new();
 
@@ -39,7 +43,8 @@ pub fn column_findings(subject: &str, columns: &Columns, max_columns: usize) -> 
     if !second.is_empty() {
         let names = listed(&second);
         let text = format!("{subject} has values of conflicting types, which are kept in second columns: {names}");
-        findings.push(Diagnostic::note(text).with_kind(SECOND_COLUMN).with_occurrence(format!("{subject}: {names}")));
+        let finding = Diagnostic::note(text).with_kind(SECOND_COLUMN).with_series(subject);
+        findings.push(finding.with_occurrence(format!("{subject}: {names}")));
     }
 
     let extra = columns.paths(|column| column.name == EXTRA);
@@ -49,7 +54,7 @@ pub fn column_findings(subject: &str, columns: &Columns, max_columns: usize) -> 
              names cannot be those of columns",
             listed(&extra)
         );
-        findings.push(Diagnostic::note(text).with_kind(EXTRA_COLUMN).with_occurrence(subject));
+        findings.push(Diagnostic::note(text).with_kind(EXTRA_COLUMN).with_series(subject).with_occurrence(subject));
     }
     findings
 }
@@ -62,7 +67,8 @@ pub fn omitted_finding(given: &Given) -> Option<Diagnostic> {
 
     let names = listed(&given.omitted().iter().cloned().collect::<Vec<_>>());
     let text = format!("schemaless.schema.file does not declare these properties, so they are not written: {names}");
-    Some(Diagnostic::note(text).with_kind(OMITTED_PROPERTY).with_key("schemaless.schema.file").with_occurrence(names))
+    let finding = Diagnostic::note(text).with_kind(OMITTED_PROPERTY).with_key("schemaless.schema.file");
+    Some(finding.with_series("schema file").with_occurrence(names))
 }
 
 /// A record with another value. The original value may be large, and is not copied.

@@ -1,13 +1,15 @@
-//! The known gaps of a sink: the records that were gone before it read them, and the gaps that it has reported itself.
+//! What a connector is known to have lost or altered: the records that were gone before a sink read them, and the reports
+//! whose kind the catalogue declares as stored.
 //!
 //! They are in the status topic, so they survive restarts, rebalances and changes of the offsets. They stay until a verification
-//! finds their tables equal, a change log has written their rows again, or a user dismisses them (invariant 17). Pure.
+//! finds their tables equal, a change log has written their rows again, their task withdraws them, or a user dismisses them
+//! (invariant 17). Pure.
 
 use crate::{
     catalogue,
     health::{CauseKind, Health, HealthState},
     kinds::LOST_HISTORY,
-    store::{StatusKey, StatusState},
+    store::{StatusKey, StatusState, StoredReport},
 };
 use levada_bus::{GroupPosition, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Fix, Remedy, Severity, TopicPartition};
@@ -32,17 +34,22 @@ pub(super) fn lost_history(topic: &str, occurrence: String) -> Diagnostic {
     Diagnostic::note(text).with_kind(LOST_HISTORY).with_topic(topic).with_occurrence(occurrence)
 }
 
-/// The gaps of one sink.
+/// The gaps of one connector.
 #[derive(Default)]
 pub(super) struct Gaps {
     /// Sorted by partition and offset.
     lost: Vec<LostRecords>,
     reported: Vec<Diagnostic>,
+    /// By the id of a report, how many earlier ones it has displaced.
+    omitted: BTreeMap<String, u64>,
 }
 
 impl Gaps {
     pub(super) fn of(statuses: &StatusState, sink: &str) -> Self {
-        Self { lost: statuses.lost(sink), reported: statuses.gaps(sink) }
+        let count =
+            |(_, report): (_, &StoredReport)| (report.omitted > 0).then(|| (report.diagnostic.id(), report.omitted));
+        let omitted = statuses.reports(sink).into_iter().filter_map(count).collect();
+        Self { lost: statuses.lost(sink), reported: statuses.gaps(sink), omitted }
     }
 
     /// For each partition, the last records that were skipped and the report of all.
@@ -62,7 +69,10 @@ impl Gaps {
 
     /// The topic of each gap that no user has dismissed. An empty name stands for all topics.
     pub(super) fn topics(&self, dismissals: &[String]) -> Vec<String> {
-        let all = self.skipped().map(|(_, gap)| gap).chain(self.reported.iter().cloned());
+        // No decision depends on a mere note.
+        let reported =
+            self.reported.iter().filter(|gap| gap.severity != Severity::Note || gap.kind == DiagnosticKind::GAP);
+        let all = self.skipped().map(|(_, gap)| gap).chain(reported.cloned());
         all.filter(|gap| !dismissals.contains(&gap.id())).map(|gap| gap.topic.unwrap_or_default()).collect()
     }
 
@@ -106,8 +116,13 @@ impl Gaps {
             CauseKind::LostRecords.of(gap)
         });
         for mut cause in lost.chain(self.reported.iter().cloned().map(|gap| CauseKind::Reported.of(gap))) {
-            let dismissal =
-                Remedy::levada("To end this report, run", "connectors dismiss", &[sink, &cause.diagnostic.id()], &[]);
+            let id = cause.diagnostic.id();
+            if let Some(count) = self.omitted.get(&id) {
+                let instruction = format!("For the earlier reports that are no longer listed ({count}), run");
+                cause.diagnostic.remedies.push(Remedy::levada(instruction, "logs", &[sink], &[]));
+            }
+
+            let dismissal = Remedy::levada("To end this report, run", "connectors dismiss", &[sink, &id], &[]);
             cause.diagnostic.remedies.push(dismissal);
             if cause.diagnostic.severity == Severity::Note {
                 health.findings.push(cause.diagnostic);
@@ -209,7 +224,7 @@ mod tests {
         let lost =
             |topic: &str| LostRecords { partition: TopicPartition { topic: topic.into(), partition: 0 }, from: 1, to };
         let reported = vec![Diagnostic::degraded("nulls").with_table("copy_a").with_occurrence(to.to_string())];
-        Gaps { lost: ["a", "b", "routed"].map(lost).into(), reported }
+        Gaps { lost: ["a", "b", "routed"].map(lost).into(), reported, ..Gaps::default() }
     }
 
     #[test]
@@ -243,6 +258,18 @@ mod tests {
         let dismissals: Vec<_> = gaps(5).skipped().skip(1).map(|(_, gap)| gap.id()).collect();
         assert_eq!(gaps(5).end_offsets(&dismissals), [("a".to_owned(), 5)].into());
         assert_eq!(gaps(6).end_offsets(&dismissals).len(), 3);
+    }
+
+    #[test]
+    fn a_stored_note_names_the_omitted_ones_and_is_no_gap() {
+        let note = Diagnostic::note("twice").with_occurrence("a.csv");
+        let gaps = Gaps { reported: vec![note.clone()], omitted: [(note.id(), 7)].into(), ..Gaps::default() };
+        assert!(gaps.topics(&[]).is_empty());
+
+        let mut health = Health { state: HealthState::Healthy, causes: Vec::new(), findings: Vec::new() };
+        gaps.report("s", false, &mut health);
+        assert_eq!(health.findings[0].id(), note.id());
+        assert!(health.findings[0].to_string().contains("no longer listed (7)"));
     }
 
     #[test]

@@ -67,7 +67,6 @@ pub use config_log::ConnectorFilter;
 pub use cutover::Cutover;
 pub use draft::Draft;
 pub use error::HerderError;
-pub(crate) use events::EventLog;
 pub use handle::HerderHandle;
 pub(crate) use local_paths::PathScan;
 pub use model::{ConnectorDescription, Offsets, RestartRequest};
@@ -109,7 +108,6 @@ pub struct Herder {
     bus: Arc<dyn Bus>,
     registry: Arc<Registry>,
     converters: Arc<dyn Converters>,
-    clock: Arc<dyn Clock>,
     statuses: Arc<StatusStore>,
     reports: Arc<TaskReports>,
     offsets: Arc<OffsetStore>,
@@ -129,13 +127,12 @@ impl Herder {
         let topic = |spec: &super::store::TopicSpec| InternalTopic::new(Arc::clone(&bus), spec.clone());
         let statuses = StatusStore::new(topic(&options.status_topic), options.worker_id.clone());
         let offsets = Arc::new(OffsetStore::new(topic(&options.offset_topic)));
-        let reports = TaskReports::new(Arc::clone(&statuses), Arc::clone(&clock), options.topic_tracking);
+        let reports = TaskReports::new(Arc::clone(&statuses), clock, options.topic_tracking);
         Self {
             options,
             bus,
             registry,
             converters,
-            clock,
             statuses,
             reports,
             offsets,
@@ -179,7 +176,7 @@ impl Herder {
             statuses: Arc::clone(&self.statuses),
             registry: RwLock::new(self.registry),
             reloading: tokio::sync::Mutex::default(),
-            events: EventLog::new(self.clock),
+            events: Arc::clone(&self.reports.events),
             tasks: RwLock::default(),
             ready: watch::Sender::new(false),
             workload: watch::Sender::new(self.workload),

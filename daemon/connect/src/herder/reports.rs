@@ -3,13 +3,13 @@
 //! Task threads call this and must not block. Only the latest report of each task is queued, so the backlog is bounded
 //! by the number of tasks (invariant 9).
 
-use super::gaps::Gaps;
+use super::{events::EventLog, gaps::Gaps};
 use crate::{
     store::{State, StatusKey, StatusStore},
     task::{TaskId, TaskStatus, TaskStatusListener},
 };
 use levada_bus::{BoxFuture, LostRecords};
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_mirror::reconciler::Review;
 use levada_env::Clock;
 use levada_telemetry::secrets;
@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 /// The status listener of all task runners.
 pub struct TaskReports {
     statuses: Arc<StatusStore>,
-    clock: Arc<dyn Clock>,
+    pub(super) events: Arc<EventLog>,
     topic_tracking: bool,
     versions: Mutex<BTreeMap<TaskId, String>>,
     waiting: Mutex<BTreeMap<TaskId, TaskStatus>>,
@@ -40,7 +40,7 @@ impl TaskReports {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
         Arc::new(Self {
             statuses,
-            clock,
+            events: Arc::new(EventLog::new(clock)),
             topic_tracking,
             versions,
             waiting,
@@ -122,6 +122,19 @@ impl TaskStatusListener for TaskReports {
         self.statuses.remove(StatusKey::of_gap(&task.connector, gap));
     }
 
+    fn series_ended(&self, task: &TaskId, kind: &DiagnosticKind, series: &str) -> bool {
+        let key = StatusKey::of_series(&task.connector, kind, series);
+        let is_stored = self.statuses.read(|all| all.get(&key).is_some());
+        if is_stored {
+            self.statuses.remove(key);
+        }
+        is_stored
+    }
+
+    fn event(&self, task: &TaskId, report: &Diagnostic) {
+        self.events.add(&task.connector, "notice", Some(task.task), report.to_string());
+    }
+
     fn signal_topic_seen<'a>(
         &'a self,
         task: &'a TaskId,
@@ -140,7 +153,7 @@ impl TaskStatusListener for TaskReports {
 
     fn topic_active(&self, task: &TaskId, topic: &str) {
         if self.topic_tracking {
-            self.statuses.put_topic(&task.connector, task.task, topic, self.clock.wall_ms());
+            self.statuses.put_topic(&task.connector, task.task, topic, self.events.clock.wall_ms());
         }
     }
 }

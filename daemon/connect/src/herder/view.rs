@@ -45,7 +45,7 @@ pub struct View {
     pub(super) registry: RwLock<Arc<Registry>>,
     /// Held during a reload of the plugins.
     pub(super) reloading: tokio::sync::Mutex<()>,
-    pub(super) events: EventLog,
+    pub(super) events: Arc<EventLog>,
     pub(super) tasks: RwLock<BTreeMap<TaskId, Arc<dyn RunningTask>>>,
     pub(super) ready: watch::Sender<bool>,
     pub(super) workload: watch::Sender<Workload>,

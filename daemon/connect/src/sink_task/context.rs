@@ -11,8 +11,8 @@ use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure
 use bytes::Bytes;
 use levada_bus::{BusError, ConsumedRecord, ConsumerOptions, PartitionRecords};
 use levada_connector_api::{
-    ConnectorError, Diagnostic, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
-    SinkTaskContext, TaskState, TopicPartition, verify::REPAIR_HEADER,
+    ConnectorError, Diagnostic, DiagnosticKind, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader,
+    Result, SinkRecord, SinkTaskContext, TaskState, TopicPartition, verify::REPAIR_HEADER,
 };
 use levada_converters::{Converter, HeaderConverter};
 use levada_env::time;
@@ -300,6 +300,10 @@ impl SinkTaskContext for Context {
 
     fn set_state(&self, state: TaskState) {
         self.shared.set_state(state);
+    }
+
+    fn withdraw_diagnostic(&self, kind: &DiagnosticKind, series: &str) -> bool {
+        self.shared.withdraw_problem(kind, series)
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {

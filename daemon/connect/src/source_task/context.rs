@@ -3,8 +3,8 @@
 use super::{Backups, OffsetStore, record_limit::RecordLimit, signals};
 use crate::task::SharedTaskState;
 use levada_connector_api::{
-    BackupStatus, Config, ConnectorError, Diagnostic, Problem, Progress, Result, SignalCheck, SignalTopic,
-    SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TaskState,
+    BackupStatus, Config, ConnectorError, Diagnostic, DiagnosticKind, Problem, Progress, Result, SignalCheck,
+    SignalTopic, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TaskState,
 };
 use parking_lot::Mutex;
 use std::{
@@ -122,6 +122,10 @@ impl SourceTaskContext for Context {
 
     fn set_state(&self, state: TaskState) {
         self.shared.set_state(state);
+    }
+
+    fn withdraw_diagnostic(&self, kind: &DiagnosticKind, series: &str) -> bool {
+        self.shared.withdraw_problem(kind, series)
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {

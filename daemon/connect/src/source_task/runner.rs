@@ -446,6 +446,7 @@ impl Runner {
         ends.try_for_each(|end| self.end_as_defined(end))?;
         self.shared.metrics.handled(records);
         self.sender.count_topics(&self.shared);
+        self.shared.remember_converter_problems();
         if let Some(reports) = self.sender.retention.take_changed_reports(&self.shared, now) {
             self.context.report(|all| all.of_worker = reports);
         }

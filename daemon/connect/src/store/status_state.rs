@@ -1,6 +1,6 @@
 //! The state of the status topic, and the formats of its records.
 
-use super::record::to_bytes;
+use super::{record::to_bytes, stored_report::StoredReport};
 use bytes::Bytes;
 use levada_bus::LostRecords;
 use levada_connector_api::{Diagnostic, DiagnosticKind, TopicPartition};
@@ -99,7 +99,7 @@ pub enum StatusKey {
         /// The offset of the first lost record.
         from: i64,
     },
-    /// `status-gap-SUBJECT:connector-NAME`: a sink has reported a gap. Kafka Connect and earlier releases ignore this key.
+    /// `status-gap-SUBJECT:connector-NAME`: a gap, or another report that outlasts its task. Kafka Connect ignores this key.
     Gap {
         /// The connector's name.
         connector: String,
@@ -114,9 +114,18 @@ impl StatusKey {
         Self::Lost { connector: connector.to_owned(), topic, partition, from: lost.from }
     }
 
-    /// A later occurrence replaces an earlier one with the same subject and message.
+    /// A later occurrence replaces an earlier one with the same series, or else with the same subject and message.
     pub(crate) fn of_gap(connector: &str, gap: &Diagnostic) -> Self {
+        if let Some(series) = &gap.series {
+            return Self::of_series(connector, &gap.kind, series);
+        }
+
         let subject = gap.clone().with_kind(DiagnosticKind::OTHER).with_occurrence("").id();
+        Self::Gap { connector: connector.to_owned(), subject }
+    }
+
+    pub(crate) fn of_series(connector: &str, kind: &DiagnosticKind, series: &str) -> Self {
+        let subject = Diagnostic::note("").with_kind(kind.clone()).with_occurrence(series).id();
         Self::Gap { connector: connector.to_owned(), subject }
     }
 
@@ -184,7 +193,7 @@ pub enum StatusValue {
         discovered: i64,
     },
     /// The last report of a gap.
-    Gap(Box<Diagnostic>),
+    Gap(Box<StoredReport>),
     /// The end of a range of lost records.
     Lost {
         /// The offset after the last lost record.
@@ -314,11 +323,16 @@ impl StatusState {
         of_connector.collect()
     }
 
-    /// The gaps that a sink has reported.
+    /// A connector's stored reports.
     pub(crate) fn gaps(&self, name: &str) -> Vec<Diagnostic> {
+        self.reports(name).into_iter().map(|(_, report)| report.diagnostic.clone()).collect()
+    }
+
+    /// The same with their keys and counts.
+    pub(crate) fn reports(&self, name: &str) -> Vec<(&StatusKey, &StoredReport)> {
         let first = StatusKey::Gap { connector: name.to_owned(), subject: String::new() };
         let of_connector = self.entries.range(first..).map_while(|(key, value)| match value {
-            StatusValue::Gap(gap) if key.connector() == name => Some(Diagnostic::clone(gap)),
+            StatusValue::Gap(gap) if key.connector() == name => Some((key, &**gap)),
             _ => None,
         });
         of_connector.collect()

@@ -11,6 +11,7 @@ use super::{
     notes::{Notes, PerConnector},
     reviews::Reviews,
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
+    stored_report::{Admission, admit},
     topic::InternalTopic,
     write_lease::WriteMode,
 };
@@ -238,13 +239,24 @@ impl StatusStore {
         self.update(key, |known| known.is_none().then_some(StatusValue::Topic { task, discovered: now }));
     }
 
-    /// Notes a gap that a sink has reported, unless it has very many (invariant 9).
+    /// Stores a report until something ends it. If the connector has very many, another one gives way (invariant 9).
     pub(crate) fn put_gap(&self, connector: &str, gap: &Diagnostic) {
-        const MAX_GAPS: usize = 2000;
-        let has_room = self.read(|all| all.gaps(connector).len()) < MAX_GAPS;
-        self.update(StatusKey::of_gap(connector, gap), |known| {
-            (has_room || known.is_some()).then(|| StatusValue::Gap(Box::new(gap.clone())))
-        });
+        let key = StatusKey::of_gap(connector, gap);
+        let dismissals = self.notes.dismissals.get(connector).unwrap_or_default();
+
+        let mut all = self.state.write();
+        match admit(&all.reports(connector), &dismissals, &key, gap) {
+            Admission::Unchanged => {}
+            Admission::Full => tracing::warn!(connector, "it has too many open reports to store this one: {gap}"),
+            Admission::Store { report, displaced } => {
+                if let Some(displaced) = displaced {
+                    all.remove(&displaced);
+                    self.mark(displaced);
+                }
+                all.put(key.clone(), StatusValue::Gap(report));
+                self.mark(key);
+            }
+        }
     }
 
     /// Notes that a sink has skipped records that were gone. Once a partition has many ranges, the preceding one is extended

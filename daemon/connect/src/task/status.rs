@@ -1,7 +1,7 @@
 //! Identity and states of a task.
 
 use levada_bus::{BoxFuture, LostRecords};
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_mirror::reconciler::Review;
 use std::{fmt, sync::Arc};
 
@@ -67,6 +67,14 @@ pub trait TaskStatusListener: Send + Sync {
 
     /// A task has withdrawn such a report.
     fn gap_closed(&self, _task: &TaskId, _gap: &Diagnostic) {}
+
+    /// A task has withdrawn the stored report of a series. Returns whether there was one.
+    fn series_ended(&self, _task: &TaskId, _kind: &DiagnosticKind, _series: &str) -> bool {
+        false
+    }
+
+    /// A task has reported something that needs no action.
+    fn event(&self, _task: &TaskId, _report: &Diagnostic) {}
 
     /// The task reads signals from the topic with this id. `if_replaced` is reported if it has read another one before.
     fn signal_topic_seen<'a>(

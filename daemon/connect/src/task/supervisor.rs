@@ -19,10 +19,11 @@ use crate::{
 };
 use levada_bus::OwnerToken;
 use levada_connector_api::{
-    ConnectorError, Diagnostic, DiagnosticKind, Progress, Severity, TaskSignal, TaskState, TopicPartition,
+    ConnectorError, Diagnostic, DiagnosticKind, Ends, Progress, Severity, TaskSignal, TaskState, TopicPartition,
 };
 use levada_converters::Converter;
 use levada_env::{Instant, blocking::block_on};
+use levada_telemetry::secrets;
 use parking_lot::{Condvar, Mutex};
 use std::{
     sync::{
@@ -93,6 +94,10 @@ pub(crate) struct SharedTaskState {
     end: Mutex<Option<End>>,
     ended: Notify,
     thread_done: AtomicBool,
+}
+
+fn is_event(problem: &Diagnostic) -> bool {
+    catalogue::ends(problem) == Ends::AsEvent
 }
 
 impl SharedTaskState {
@@ -364,11 +369,22 @@ impl SharedTaskState {
     }
 
     fn replace_problems(&self, known: &Problems, problems: Vec<Diagnostic>) {
-        let before = known.list();
-        known.replace(problems);
-        for gap in known.list().iter().filter(|problem| self.is_remembered(problem) && !before.contains(problem)) {
-            self.runtime.listener.gap_found(&self.id, gap);
+        let (handed_over, current) =
+            problems.into_iter().partition(|problem| self.is_remembered(problem) || is_event(problem));
+
+        for report in known.hand_over(handed_over) {
+            if is_event(&report) {
+                self.runtime.listener.event(&self.id, &report);
+            } else {
+                self.runtime.listener.gap_found(&self.id, &report);
+            }
         }
+        known.replace(current);
+    }
+
+    /// Ends a stored report, and returns whether there was one.
+    pub(crate) fn withdraw_problem(&self, kind: &DiagnosticKind, series: &str) -> bool {
+        self.runtime.listener.series_ended(&self.id, kind, &secrets::masked(series))
     }
 
     /// Stores the reports of the tables that the runner has stopped.
@@ -385,8 +401,8 @@ impl SharedTaskState {
     }
 
     fn current_problems(&self) -> Vec<Diagnostic> {
-        let reported = self.problems.list().into_iter().chain(self.converter_findings());
-        reported.filter(|problem| !self.is_remembered(problem)).chain(self.stopped_tables.list()).collect()
+        let of_converters = self.converter_findings().filter(|problem| !self.is_remembered(problem));
+        self.problems.list().into_iter().chain(of_converters).chain(self.stopped_tables.list()).collect()
     }
 
     /// Whether the task reports a problem that the health shows as a cause.

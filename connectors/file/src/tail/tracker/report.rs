@@ -31,12 +31,12 @@ impl Tracker {
             problems.extend(slot.unreadable.clone().map(Diagnostic::degraded));
             if let Some(gap) = &slot.gap {
                 let text = format!(
-                    "lines of {} may be missing: it was emptied or replaced while the task was not reading, and {gap}. Use \
-                     connector.class FileSource with a pattern that matches the rotated files too. To end this warning, \
-                     restart the task after it has read new lines",
-                    slot.name
+                    "lines of {} may be missing: it was emptied or replaced while the task was not reading, and {}. Use \
+                     connector.class FileSource with a pattern that matches the rotated files too",
+                    slot.name, gap.cause
                 );
-                problems.push(Diagnostic::degraded(text).with_kind(MISSED_LINES));
+                let occurrence = format!("{}@{}", slot.name, gap.noticed_at.as_millis());
+                problems.push(Diagnostic::degraded(text).with_kind(MISSED_LINES).observed(occurrence));
             }
             let Some(tracked) = slot.tracked_files.front() else { continue };
             let name = &slot.name;

@@ -7,7 +7,7 @@ use crate::tail::{
     discovery::{Discovery, Facts, Found, PathKind},
     identity::{FileId, Progress, partition_of},
     names::earlier_names,
-    slot::{Outcome, Slot, name_of},
+    slot::{Gap, Outcome, Slot, name_of},
     tracked_file::{ReadError, TrackedFile},
 };
 use levada_connector_api::{Result, SourcePartition};
@@ -151,7 +151,7 @@ impl Tracker {
                     let Some(slot) = self.slots.get_mut(path) else { continue };
                     let mut outcome = Outcome { notices: decision.notices, ..Outcome::default() };
                     placed.push(path);
-                    slot.gap = decision.gap.or(slot.gap.take());
+                    slot.gap = decision.gap.map(Gap::new).or(slot.gap.take());
                     for tracked in decision.tracked_files {
                         known.insert(tracked.id);
                         let progress = tracked.progress();

@@ -89,7 +89,7 @@ impl SinkTask for FilesTask {
         let (settings, target) = (self.begin)(&config, Arc::clone(&stop))?;
         let settings = Arc::new(settings);
         let shared = Arc::new(WriterContext::new(target, Arc::clone(&settings), Arc::clone(&context), stop));
-        shared.set_findings("names", Vec::from_iter(super::keys::shared_names(&settings, &config)));
+        shared.problems.set("names", Vec::from_iter(super::keys::shared_names(&settings, &config)));
 
         self.running = Some(Running {
             ledger: Ledger::new(context.connector(), &settings, &config),

@@ -83,7 +83,7 @@ impl Typing {
     /// Reports what the schema file has left out.
     pub(super) fn report(&self, shared: &WriterContext) {
         if let Some(finding) = self.given.as_ref().and_then(omitted_finding) {
-            shared.set_findings("schema file", vec![finding]);
+            shared.problems.raise(finding);
         }
     }
 }

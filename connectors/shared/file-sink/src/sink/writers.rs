@@ -17,7 +17,10 @@ use super::{
 };
 use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext, TopicPartition};
-use levada_connector_support::plain_json::{column_findings, with_value};
+use levada_connector_support::{
+    plain_json::{column_findings, with_value},
+    problems::Problems,
+};
 use levada_formats::{
     Datum, FileEncoder, Format, FormatError,
     typing::{Columns, RowBuilder},
@@ -33,9 +36,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The maximum number of topics with findings about their columns (invariant 9).
-const MAX_FINDINGS: usize = 16;
-
 /// The state that the writer threads share.
 pub(super) struct WriterContext {
     pub target: Box<dyn Target>,
@@ -45,6 +45,8 @@ pub(super) struct WriterContext {
     pub pool: Pool,
     /// Set when the task stops.
     pub stop: Arc<AtomicBool>,
+    /// The findings about columns and names are raised here, and are never withdrawn, because the earlier files remain.
+    pub problems: Problems,
     column_log: ColumnLog,
     /// The number of unfinished jobs.
     jobs: AtomicUsize,
@@ -53,13 +55,11 @@ pub(super) struct WriterContext {
     health: Mutex<Health>,
 }
 
-/// What the task reports.
+/// What the task reports about its files.
 #[derive(Default)]
 struct Health {
     /// By thread.
     transient_errors: BTreeMap<usize, String>,
-    /// The findings about columns and names, by subject.
-    findings: BTreeMap<String, Vec<Diagnostic>>,
     /// What is known about the files of each partition that the task owns.
     partitions: BTreeMap<TopicPartition, Vec<Diagnostic>>,
 }
@@ -67,8 +67,7 @@ struct Health {
 impl Health {
     fn diagnostics(&self) -> Vec<Diagnostic> {
         let stalls = self.transient_errors.values().map(Diagnostic::stalled);
-        let mut all: Vec<_> =
-            stalls.chain(self.partitions.values().chain(self.findings.values()).flatten().cloned()).collect();
+        let mut all: Vec<_> = stalls.chain(self.partitions.values().flatten().cloned()).collect();
 
         let mut seen = HashSet::new();
         all.retain(|report| seen.insert(report.to_string()));
@@ -120,7 +119,9 @@ impl WriterContext {
         context: Arc<dyn SinkTaskContext>,
         stop: Arc<AtomicBool>,
     ) -> Self {
+        let reporter = Arc::clone(&context);
         Self {
+            problems: Problems::new(move |all| reporter.set_diagnostics(all)),
             column_log: ColumnLog::new(&settings.layout),
             target,
             settings,
@@ -164,7 +165,7 @@ impl WriterContext {
             None => health.transient_errors.remove(&thread).is_some(),
         };
         if changed {
-            self.context.set_diagnostics(health.diagnostics());
+            self.problems.set("files", health.diagnostics());
         }
     }
 
@@ -174,7 +175,7 @@ impl WriterContext {
         let mut before = std::mem::take(&mut health.partitions);
         health.partitions =
             owned.iter().map(|place| (place.clone(), before.remove(place).unwrap_or_default())).collect();
-        self.context.set_diagnostics(health.diagnostics());
+        self.problems.set("files", health.diagnostics());
     }
 
     /// Changes the reports on a partition, unless it has moved.
@@ -185,7 +186,7 @@ impl WriterContext {
         let before = reports.clone();
         change(reports);
         if *reports != before {
-            self.context.set_diagnostics(health.diagnostics());
+            self.problems.set("files", health.diagnostics());
         }
     }
 
@@ -203,16 +204,8 @@ impl WriterContext {
     fn report_columns(&self, topic: &str, columns: &Columns) {
         let subject = format!("topic {topic}");
         let max_columns = self.settings.inference_rules().map_or(0, |rules| rules.max_columns);
-        self.set_findings(&subject, column_findings(&subject, columns, max_columns));
-    }
-
-    /// Replaces the findings about a subject. An empty list changes nothing, because the earlier files remain.
-    pub(super) fn set_findings(&self, subject: &str, findings: Vec<Diagnostic>) {
-        let mut health = self.health();
-        let is_news = health.findings.get(subject).map_or(health.findings.len() < MAX_FINDINGS, |old| *old != findings);
-        if is_news && !findings.is_empty() {
-            health.findings.insert(subject.to_owned(), findings);
-            self.context.set_diagnostics(health.diagnostics());
+        for finding in column_findings(&subject, columns, max_columns) {
+            self.problems.raise(finding);
         }
     }
 

@@ -8,10 +8,11 @@ use super::{
     event::{self, Change},
     ledger::{Ledger, OffsetStore},
     plan::{Catalog, Plan, Planner},
-    srid::LostSrids,
+    srid,
     typing::{self, Typed, Typings},
 };
 use levada_connector_api::{ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use levada_connector_support::problems::Problems;
 use std::{collections::HashSet, ops::Range, sync::Arc};
 
 /// How a driver writes rows.
@@ -106,19 +107,17 @@ impl Progress {
 pub(super) struct Writer<D: Catalog> {
     pub ledger: Option<Ledger>,
     pub plans: Planner<D>,
-    pub lost_srids: LostSrids,
     pub typings: Option<Typings>,
     context: Arc<dyn SinkTaskContext>,
     progress: Progress,
 }
 
 impl<D: WritePath> Writer<D> {
-    pub(super) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
+    pub(super) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>, problems: Arc<Problems>) -> Result<Self> {
         let ledger = Ledger::new(settings, context.connector())?;
         Ok(Self {
             ledger,
-            plans: Planner::new(),
-            lost_srids: LostSrids::default(),
+            plans: Planner::new(problems),
             typings: Typings::new(&settings.typing)?,
             context,
             progress: Progress::default(),
@@ -248,7 +247,7 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
                 && known.offset <= record.offset
         };
         let is_stored = !self.unstored.is_some_and(precedes) && self.writer.has_stored(record);
-        let Writer { plans, lost_srids, progress, .. } = &mut *self.writer;
+        let Writer { plans, progress, .. } = &mut *self.writer;
         if is_stored || progress.reported.contains(&index) {
             return Ok(None);
         }
@@ -266,7 +265,7 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
                     None => Box::pin(plans.plan(database, connection, record)).await?,
                 };
                 if let (Some(plan), Change::Row(row)) = (&plan, &change) {
-                    lost_srids.check(database.settings(), plan, record, row);
+                    srid::check(database.settings(), plan, record, row, &plans.problems);
                 }
                 plan.map(|plan| Job::Row(change, plan))
             }

@@ -17,17 +17,15 @@ use super::{
     time_counts::{self, TimeCounts},
 };
 use levada_connector_api::{Diagnostic, Schema, SinkRecord, Struct, Value};
+use levada_connector_support::problems::Problems;
 use levada_formats::typing::ColumnType;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     sync::{Arc, atomic::AtomicBool},
 };
 
 /// The maximum number of cached tables and destinations (invariant 9).
 const MAX_TABLES: usize = 4096;
-
-/// The maximum number of tables whose altered values are reported.
-const MAX_REPORTED_TABLES: usize = 20;
 
 /// The schema parameter of an inferred field whose column [`Catalog::widen`] alters to the field's type, if it can.
 pub const WIDENS: &str = "__levada.widens";
@@ -261,21 +259,20 @@ pub(super) struct Planner<D: Catalog> {
     tables: HashMap<TableName, Arc<D::Table>>,
     /// Under `preset=mirror`, the route of the current records. Their table is ready, so the planner runs no DDL.
     pub route: Option<Arc<Route>>,
-    pub time_counts: TimeCounts,
-    pub shared_tables: SharedTables,
-    /// The reports of [`Catalog::altered_values`], by table.
-    pub altered_values: BTreeMap<String, Diagnostic>,
+    pub problems: Arc<Problems>,
+    time_counts: TimeCounts,
+    shared_tables: SharedTables,
 }
 
 impl<D: Catalog> Planner<D> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(problems: Arc<Problems>) -> Self {
         Self {
             plans: PlanCache::new(),
             tables: HashMap::new(),
             route: None,
+            problems,
             time_counts: TimeCounts::default(),
             shared_tables: SharedTables::default(),
-            altered_values: BTreeMap::new(),
         }
     }
 
@@ -393,16 +390,14 @@ impl<D: Catalog> Planner<D> {
             table = self.reload(database, connection, name).await?.ok_or_else(vanished)?;
         }
 
-        self.time_counts.note(settings, &*table, &fields);
-        if self.altered_values.len() < MAX_REPORTED_TABLES
-            && let Some(report) = database.altered_values(&table, &fields)
-        {
-            self.altered_values.insert(name.to_string(), report);
+        self.time_counts.note(settings, &*table, &fields, &self.problems);
+        if let Some(report) = database.altered_values(&table, &fields) {
+            self.problems.raise(report);
         }
 
         let plan = Plan::new(database, Some(connection), table, fields, record)?;
         if settings.naming.by_record() && plan.mode != InsertMode::Insert && !plan.is_keyless {
-            self.shared_tables.note(name, &record.topic, settings.keys.table);
+            self.shared_tables.note(name, &record.topic, settings.keys.table, &self.problems);
         }
         Ok(Some(plan))
     }

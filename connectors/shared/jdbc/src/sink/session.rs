@@ -100,7 +100,7 @@ impl<D: Mirroring> Session<D> {
             has_connected: false,
             dialer: database.dialer(Arc::clone(&problems)).map_err(convert)?,
             runtime: runtime()?,
-            writer: Writer::new(settings, Arc::clone(&context))?,
+            writer: Writer::new(settings, Arc::clone(&context), Arc::clone(&problems))?,
             tables: settings.mirror.map(|_| Tables::new(settings, Arc::clone(&context))).transpose()?,
             watchdog: Watchdog::new(settings.mirror.map(|mirror| mirror.table_timeout).unwrap_or_default()),
             retries: Retries::default(),
@@ -193,8 +193,7 @@ impl<D: Mirroring> Session<D> {
     /// Takes back a partition, with the reports about its rows.
     pub(super) fn take_back(&mut self, from: &mut Self, partition: &TopicPartition, is_stale: bool) {
         from.hand_over(self, partition, is_stale);
-        self.writer.lost_srids.take_from(&mut from.writer.lost_srids);
-        self.problems.set("srid", self.writer.lost_srids.problems());
+        self.problems.take_raised(&from.problems);
     }
 
     /// Whether a cut would have to read the state or the description of a topic's table.
@@ -307,11 +306,6 @@ impl<D: Mirroring> Session<D> {
         }
         self.retries = Retries::default();
         self.problems.set("batch", Vec::new());
-        self.problems.set("srid", self.writer.lost_srids.problems());
-        self.problems.set("typing", self.writer.typings.iter().flat_map(|typings| typings.findings()).collect());
-        self.problems.set("time counts", self.writer.plans.time_counts.problems());
-        self.problems.set("altered values", self.writer.plans.altered_values.values().cloned().collect());
-        self.problems.set("shared tables", self.writer.plans.shared_tables.problems());
     }
 
     /// Returns `None` if the work is retried at once. `may_be_own` says whether a table can have caused the error.

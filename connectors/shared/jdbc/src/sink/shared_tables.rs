@@ -3,7 +3,8 @@
 use super::naming::TableName;
 use crate::kinds::SHARED_TABLE;
 use levada_connector_api::Diagnostic;
-use std::collections::{BTreeMap, HashMap};
+use levada_connector_support::problems::Problems;
+use std::collections::HashMap;
 
 /// The maximum number of remembered tables (invariant 9).
 const MAX_TABLES: usize = 4096;
@@ -12,12 +13,11 @@ const MAX_TABLES: usize = 4096;
 #[derive(Default)]
 pub(super) struct SharedTables {
     topics: HashMap<TableName, String>,
-    problems: BTreeMap<String, Diagnostic>,
 }
 
 impl SharedTables {
     /// Notes that rows of `topic` replace those with the same key in `table`. `key` is the configuration key that names tables.
-    pub(super) fn note(&mut self, table: &TableName, topic: &str, key: &str) {
+    pub(super) fn note(&mut self, table: &TableName, topic: &str, key: &str, problems: &Problems) {
         if self.topics.len() < MAX_TABLES {
             self.topics.entry(table.clone()).or_insert_with(|| topic.to_owned());
         }
@@ -27,12 +27,7 @@ impl SharedTables {
                 "table {table} receives the topics {first} and {topic}, whose rows overwrite each other if their keys are equal; \
                  add ${{source.schema}} or ${{source.db}} to {key}, unless their keys are distinct"
             );
-            let found = Diagnostic::note(text).with_kind(SHARED_TABLE).with_key(key).with_table(table.to_string());
-            self.problems.entry(table.to_string()).or_insert(found);
+            problems.raise(Diagnostic::note(text).with_kind(SHARED_TABLE).with_key(key).with_table(table.to_string()));
         }
-    }
-
-    pub(super) fn problems(&self) -> Vec<Diagnostic> {
-        self.problems.values().cloned().collect()
     }
 }

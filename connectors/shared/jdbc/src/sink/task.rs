@@ -41,7 +41,11 @@ pub(super) fn start<D: Mirroring>(
     context.set_state(TaskState::new(Activity::Streaming));
 
     let reporter = Arc::clone(&context);
-    let problems = Arc::new(Problems::new(move |all| reporter.set_diagnostics(all)));
+    let store = Arc::clone(&context);
+    let problems = Problems::new(move |all| reporter.set_diagnostics(all))
+        .with_withdrawal(move |kind, series| _ = store.withdraw_diagnostic(kind, series));
+    let problems = Arc::new(problems);
+
     let mut session = Session::<D>::new(dialect, config, Arc::clone(&context), Arc::clone(&problems))?;
     if let Some(tables) = &mut session.tables {
         tables.indexer = Some(Indexer::new::<D>(dialect, config, context.connector(), Arc::clone(&problems)));

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::kinds::TIME_AS_COUNT;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Schema, logical};
+use levada_connector_support::problems::Problems;
 use levada_formats::avro::time_unit;
 use std::collections::BTreeMap;
 
@@ -42,12 +43,17 @@ pub(super) fn needs_temporal_column(settings: &Settings, schema: &Schema) -> boo
 #[derive(Default)]
 pub(super) struct TimeCounts {
     units: BTreeMap<(String, String), Vec<&'static str>>,
-    problems: BTreeMap<(String, String), Diagnostic>,
 }
 
 impl TimeCounts {
     /// Notes the fields of a new plan.
-    pub(super) fn note(&mut self, settings: &Settings, table: &impl TableDescription, fields: &[FieldSelection]) {
+    pub(super) fn note(
+        &mut self,
+        settings: &Settings,
+        table: &impl TableDescription,
+        fields: &[FieldSelection],
+        problems: &Problems,
+    ) {
         let names = table.names();
         for field in fields.iter().filter(|field| !needs_temporal_column(settings, &field.schema)) {
             if let Some(unit) = unit(&field.schema)
@@ -55,24 +61,27 @@ impl TimeCounts {
             {
                 let key = (names.table.to_string(), names.names[column].to_owned());
                 if table.is_numeric(column) && !table.ignores(column, field.key) {
-                    self.add(key, unit, settings.rounding);
-                } else {
-                    self.units.remove(&key);
-                    self.problems.remove(&key);
+                    self.add(&key, unit, settings.rounding, problems);
+                } else if self.units.remove(&key).is_some() {
+                    problems.withdraw(&TIME_AS_COUNT, &series(&key));
                 }
             }
         }
     }
 
-    fn add(&mut self, key: (String, String), unit: &'static str, is_allowed: bool) {
-        if self.units.get(&key).map_or(self.units.len() >= MAX_COLUMNS, |units| units.contains(&unit)) {
+    fn add(&mut self, key: &(String, String), unit: &'static str, is_allowed: bool, problems: &Problems) {
+        if self.units.get(key).map_or(self.units.len() >= MAX_COLUMNS, |units| units.contains(&unit)) {
             return;
         }
-        let (units, (table, column)) = (self.units.entry(key.clone()).or_default(), &key);
+
+        let units = self.units.entry(key.clone()).or_default();
         units.push(unit);
+
+        let (table, column) = key;
         let list = units.join(" and ");
         let text = format!("the numeric column {column} of table {table} receives dates or times as counts of {list}");
         let report = if units.len() > 1 {
+            problems.withdraw(&TIME_AS_COUNT, &series(key));
             Diagnostic::degraded(format!("{text}; give it a date or time type, and write its rows again"))
                 .with_kind(DiagnosticKind::GAP)
         } else if is_allowed {
@@ -80,13 +89,14 @@ impl TimeCounts {
         } else {
             Diagnostic::note(format!("{text}; give it a date or time type, unless its readers expect that unit"))
                 .with_kind(TIME_AS_COUNT)
+                .with_series(series(key))
         };
-        // After a dismissal, another unit is a new finding.
-        let report = report.with_table(table.clone()).with_occurrence(format!("{column}: {list}"));
-        self.problems.insert(key, report);
-    }
 
-    pub(super) fn problems(&self) -> Vec<Diagnostic> {
-        self.problems.values().cloned().collect()
+        // After a dismissal, another unit is a new finding.
+        problems.raise(report.with_table(table.clone()).with_occurrence(format!("{column}: {list}")));
     }
+}
+
+fn series((table, column): &(String, String)) -> String {
+    format!("{table}.{column}")
 }

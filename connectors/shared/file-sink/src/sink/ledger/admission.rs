@@ -116,7 +116,7 @@ impl Admission {
             end.published.complete_below = end.last.start;
         }
         if end.is_uncertain {
-            found.push(reports::repeated(&self.place.topic));
+            found.push(reports::repeated(&self.place.topic, end.last));
         }
         Ok(Outcome::Admitted(Box::new(stamp), end.published))
     }

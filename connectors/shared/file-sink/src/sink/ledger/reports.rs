@@ -1,6 +1,6 @@
 //! What a sink reports about its target.
 
-use super::decision::Mismatch;
+use super::{decision::Mismatch, survey::LastFile};
 use crate::{
     kinds::{REPEATED_RECORDS, TARGET_MISMATCH, TARGET_REPLACED, UNCHECKED_TARGET},
     sink::stamp::{Incomplete, TargetRecord},
@@ -57,7 +57,8 @@ pub(super) fn unchecked() -> Diagnostic {
     Diagnostic::note(message).with_kind(UNCHECKED_TARGET)
 }
 
-pub(super) fn repeated(topic: &str) -> Diagnostic {
+pub(super) fn repeated(topic: &str, last: LastFile) -> Diagnostic {
     let message = format!("some records of topic {topic} may be in two files, because a file does not state its end");
-    Diagnostic::note(message).with_kind(REPEATED_RECORDS).with_topic(topic)
+    let occurrence = format!("{}+{}", last.base, last.start);
+    Diagnostic::note(message).with_kind(REPEATED_RECORDS).with_topic(topic).with_occurrence(occurrence)
 }

@@ -93,7 +93,7 @@ impl Ledger {
             && let Some(report) = replaced_root::check(stamp, catalog)
         {
             shared.context.warn(&report.message);
-            shared.set_findings("replaced root", vec![report]);
+            shared.problems.raise(report);
         }
 
         let stage = match &stamp {

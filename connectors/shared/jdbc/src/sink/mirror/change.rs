@@ -426,7 +426,7 @@ impl<D: Mirroring> Change<'_, D> {
         if !plan.spared.is_empty() {
             let text = format!(
                 "table {current} keeps columns that its source no longer has ({}), because the sink drops none from an \
-                 adopted table; drop them unless you need them, and restart the task to clear this note",
+                 adopted table; drop them unless you need them",
                 plan.spared.join(", ")
             );
             self.notice = Some(Diagnostic::note(text).with_kind(COLUMNS_KEPT));

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Backend,
-    kinds::STORED_AS_TEXT,
+    kinds::{ESCAPED_COLUMN, STORED_AS_TEXT},
     sink::{
         PkMode, Settings,
         columns::find_name,
@@ -19,7 +19,10 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, Schema, Value};
-use levada_connector_support::plain_json::column_findings;
+use levada_connector_support::{
+    plain_json::{COLUMN_KINDS, column_findings},
+    problems::Problems,
+};
 use levada_formats::typing::{
     Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, field_of_second_column,
 };
@@ -303,25 +306,39 @@ impl Layout {
         Schema::structure(fields).named(INFERRED_ROW)
     }
 
-    pub(super) fn findings(&self, settings: &Settings, table: &str) -> Vec<Diagnostic> {
-        if let Routing::ByType(builder) = &self.routing {
-            let max_columns = flat_rules(settings.url.backend).max_columns;
-            let mut findings = column_findings(&format!("table {table}"), builder.columns(), max_columns);
-            if !builder.columns().of_field(ESCAPED).is_empty() {
-                findings.push(escaped_finding(table));
-            }
-            return findings;
+    /// Raises the findings about a table's columns, and ends those whose columns a user has dropped or changed.
+    pub(super) fn report(&self, settings: &Settings, table: &str, problems: &Problems) {
+        let Routing::ByType(builder) = &self.routing else { return self.report_text_columns(table, problems) };
+
+        let subject = format!("table {table}");
+        let mut findings = column_findings(&subject, builder.columns(), flat_rules(settings.url.backend).max_columns);
+        if !builder.columns().of_field(ESCAPED).is_empty() {
+            findings.push(escaped_finding(table).with_series(&subject));
         }
 
-        let finding = |index: &usize| {
-            let column = &self.slots[*index].name;
-            let text = format!(
-                "the text column {column} of table {table} receives values that are not strings, and stores them as \
-                 text; make it a JSON column, or use preset=json"
-            );
-            Diagnostic::note(text).with_kind(STORED_AS_TEXT).with_occurrence(format!("{table}.{column}"))
-        };
-        self.stored_as_text.iter().map(finding).collect()
+        for kind in COLUMN_KINDS.into_iter().chain([ESCAPED_COLUMN]) {
+            match findings.iter().find(|finding| finding.kind == kind) {
+                Some(finding) => problems.raise(finding.clone()),
+                None => problems.withdraw(&kind, &subject),
+            }
+        }
+    }
+
+    fn report_text_columns(&self, table: &str, problems: &Problems) {
+        for (index, Slot { name: column, field_type, .. }) in self.slots.iter().enumerate() {
+            let series = format!("{table}.{column}");
+
+            if self.stored_as_text.contains(&index) {
+                let text = format!(
+                    "the text column {column} of table {table} receives values that are not strings, and stores them \
+                     as text; make it a JSON column, or use preset=json"
+                );
+                let finding = Diagnostic::note(text).with_kind(STORED_AS_TEXT).with_series(&series);
+                problems.raise(finding.with_occurrence(series));
+            } else if !matches!(field_type, FieldType::Scalar(Kind::Text) | FieldType::List(Kind::Text)) {
+                problems.withdraw(&STORED_AS_TEXT, &series);
+            }
+        }
     }
 
     /// The row of one of the input's documents, with its schema.

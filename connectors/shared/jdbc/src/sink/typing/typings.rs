@@ -18,7 +18,7 @@ use crate::{
         retry::ErrorClass,
     },
 };
-use levada_connector_api::{ConnectorError, Diagnostic, Schema, SinkRecord, Value};
+use levada_connector_api::{ConnectorError, Schema, SinkRecord, Value};
 use levada_connector_support::{
     TypingRule,
     change_events::is_about_capture,
@@ -27,7 +27,7 @@ use levada_connector_support::{
 use levada_formats::typing::{Given, Kind, Rules, is_flat_row};
 use std::{
     borrow::Cow,
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
 };
 
@@ -39,8 +39,6 @@ const MAX_FIELDS: usize = 1600;
 const MAX_ROUNDS: usize = 8;
 /// After these rounds, the database has evidently declined to widen a column.
 const WIDENING_ROUNDS: usize = 2;
-/// The maximum number of tables with findings, and of findings for each (invariant 9).
-const MAX_FINDINGS: usize = 16;
 
 /// Records with their schemas.
 #[derive(Default)]
@@ -65,7 +63,6 @@ pub(in crate::sink) struct Typings {
     pub seen: SeenFields,
     /// The tables whose columns cannot be altered, for example because a view uses them.
     unalterable: HashSet<TableName>,
-    findings: BTreeMap<String, Vec<Diagnostic>>,
 }
 
 impl Typings {
@@ -79,12 +76,7 @@ impl Typings {
             keys: Keys::default(),
             seen: SeenFields::default(),
             unalterable: HashSet::new(),
-            findings: BTreeMap::new(),
         }))
-    }
-
-    pub(in crate::sink) fn findings(&self) -> Vec<Diagnostic> {
-        self.findings.values().flatten().cloned().chain(self.given.as_ref().and_then(omitted_finding)).collect()
     }
 
     /// Types records as for new tables, without a database.
@@ -105,13 +97,17 @@ impl Typings {
         records: &[SinkRecord],
     ) -> DriverResult<Typed, D> {
         let (mut typed, groups) = self.begin(database.settings(), records);
+        if let Some(finding) = self.given.as_ref().and_then(omitted_finding) {
+            plans.problems.raise(finding);
+        }
+
         for group in groups {
             // A new table gets its key columns from this record.
             let own = group.documents.iter().map(|(index, _)| &typed.records[*index]);
             let Some(example) = own.min_by_key(|record| record.key.is_null()) else { continue };
 
             let layout = self.settle(database, connection, plans, &group, example).await?;
-            self.note(database.settings(), &group.table, &layout);
+            layout.report(database.settings(), &group.table.to_string(), &plans.problems);
             typed.fill(&group, layout);
         }
 
@@ -166,24 +162,6 @@ impl Typings {
             Layout::by_type(&input)
         } else {
             Layout::by_name(&input, self.seen.of(group.original_topic))
-        }
-    }
-
-    fn note(&mut self, settings: &Settings, table: &TableName, layout: &Layout) {
-        let table = table.to_string();
-        // The preset's findings describe the table. The others describe only this batch, so earlier ones remain.
-        let mut all = self.findings.remove(&table).unwrap_or_default();
-        if settings.typing == TypingRule::Preset {
-            all.clear();
-        }
-
-        for finding in layout.findings(settings, &table) {
-            if all.len() < MAX_FINDINGS && !all.contains(&finding) {
-                all.push(finding);
-            }
-        }
-        if !all.is_empty() && self.findings.len() < MAX_FINDINGS {
-            self.findings.insert(table, all);
         }
     }
 
