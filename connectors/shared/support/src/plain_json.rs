@@ -1,7 +1,7 @@
 //! What the sinks of plain JSON share: the defaults of `preset=json`, and the findings about inferred columns.
 
 use crate::kinds::{EXTRA_COLUMN, OMITTED_PROPERTY, SECOND_COLUMN};
-use levada_connector_api::{Config, Diagnostic, Preset, SinkRecord};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Preset, SinkRecord};
 use levada_formats::{
     Datum,
     typing::{Columns, EXTRA, Given},
