@@ -281,15 +281,15 @@ def test_a_dismissed_gap_hides_no_later_one(daemons: Any, pg: postgres.Server) -
         pg.sql(f"UPDATE copy.t SET id = {key}")
         pipe.resume()
         pipe.expect("t", "id", [(key,)])
-        return levada.wait_for(lambda: problems(pipe.worker, "shop", "table_changed"), 60, pipe.daemon.log_tail)
+        return levada.wait_for(lambda: problems(pipe.worker, "lake", "lost_history"), 60, pipe.daemon.log_tail)
 
     pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
     pipe = Pipeline(daemons(), pg, **{"snapshot.mode": "when_needed"})
     pipe.expect("t", "id", [(1,)])
 
     first = lose_slot(2)
-    dismiss_all(pipe.daemon, "shop", first)
-    assert problems(pipe.worker, "shop", "table_changed") == []
+    dismiss_all(pipe.daemon, "lake", first)
+    assert problems(pipe.worker, "lake", "lost_history") == []
     assert lose_slot(3)[0]["id"] != first[0]["id"]
 
 

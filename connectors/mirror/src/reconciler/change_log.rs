@@ -104,6 +104,17 @@ impl TableFacts {
         self.losses().max()
     }
 
+    /// Whether one of the source's `dismissals` covers the loss. Earlier releases reported it there, and not in the sinks.
+    pub(super) fn is_loss_dismissed(&self, dismissals: &[String]) -> bool {
+        if self.unsent().any(|change| change.has_own_id) {
+            return false;
+        }
+
+        let causes: Vec<_> = self.unsent().map(|change| change.text.as_str()).collect();
+        let report = Diagnostic::note("").with_kind(kinds::TABLE_CHANGED).with_table(&self.record.table);
+        dismissals.contains(&report.with_occurrence(causes.join("; ")).id())
+    }
+
     /// Whether a log may differ from the table even after it has committed the topic.
     pub(super) fn is_incomplete(&self, log: &ChangeLog) -> bool {
         log.is_refilling || self.needs_rows(log)

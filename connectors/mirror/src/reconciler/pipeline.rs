@@ -95,6 +95,8 @@ pub struct Source {
     pub has_current_config: bool,
     /// Whether that is about to happen. It is not if the connector has failed to start with that configuration.
     pub is_reconfiguring: bool,
+    /// The ids of its dismissed reports.
+    pub dismissals: Vec<String>,
 }
 
 /// A sink, as one source sees it.

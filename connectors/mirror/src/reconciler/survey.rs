@@ -70,8 +70,10 @@ impl Survey {
         self.tables.extend((!report.is_empty()).then_some(report));
         self.steps.extend(steps);
         self.log_reports.extend(log_reports);
-        self.lost_history.extend(lost_history.into_iter().map(|(sink, at)| (sink, record.topic.clone(), at)));
         self.news.extend(news.into_iter().map(|text| (pipeline.name().to_owned(), text)));
+        if !facts.is_loss_dismissed(&pipeline.source.dismissals) {
+            self.lost_history.extend(lost_history.into_iter().map(|(sink, at)| (sink, record.topic.clone(), at)));
+        }
 
         for log in consumers.logs(record) {
             self.add_query(log, record, record.revision > facts.own.settled);

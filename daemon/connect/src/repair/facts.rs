@@ -63,6 +63,7 @@ fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
         is_taking_snapshot: facts.is_taking_snapshot(),
         has_current_config: facts.has_current_config(),
         is_reconfiguring: facts.configuration == Configuration::Changing,
+        dismissals: host.view().dismissals(name),
         connector: connector(host, name, name, profile, facts),
     }
 }

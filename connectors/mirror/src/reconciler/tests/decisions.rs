@@ -63,6 +63,28 @@ fn logs_that_are_found_equal_after_a_gap_keep_only_the_finding_of_their_lost_his
 }
 
 #[test]
+fn a_gap_that_was_dismissed_under_an_earlier_release_leaves_no_lost_history_but_the_next_one_does() {
+    let losses = |pipeline: &Pipeline| {
+        step(pipeline).iter().filter(|command| matches!(command, Command::AddLostHistory { .. })).count()
+    };
+    let mut pipeline = changed(Preset::Changes, Certainty::Likely, GAP);
+    pipeline.records[0].changes[0].has_own_id = false;
+
+    let report = ChangedTable::diagnostics(SOURCE, &published(&step(&pipeline)).tables).remove(0);
+    let dismissal = report.with_kind(ChangedTable::TABLE_CHANGED).id();
+    for sink in &mut pipeline.sinks {
+        sink.connector.reviews.insert("a".to_owned(), Review::settled(10));
+    }
+    assert_eq!(losses(&pipeline), 2);
+
+    pipeline.source.dismissals.push(dismissal);
+    assert_eq!(losses(&pipeline), 0);
+
+    pipeline.records[0].changes[0].has_own_id = true;
+    assert_eq!(losses(&pipeline), 2);
+}
+
+#[test]
 fn a_drop_is_one_event_for_change_logs_and_a_finding_for_copies() {
     let events = |commands: &[Command]| commands.iter().filter(|one| matches!(one, Command::Announce { .. })).count();
 
