@@ -2,6 +2,8 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 import connect
 import levada
 import postgres
@@ -10,6 +12,7 @@ from test_changes import create, pg  # noqa: F401
 from test_changes_edges import Pipeline, cli
 from test_changes_repairs import wait_until_complete
 from test_data_health import dismiss_all, problems
+from test_s3 import bucket, store  # noqa: F401
 from waiting import kinds, wait_for_health
 
 TABLES = """
@@ -107,3 +110,29 @@ def test_reports_on_data_outlast_a_restart_and_information_is_an_event(
 
     deliver("e.csv", "id,paid\n3,false\n")
     expect_findings(worker, importer=["file_repeated"])
+
+
+@pytest.mark.long
+def test_another_worker_keeps_the_reports_and_ends_that_of_a_corrected_object(
+    daemons: Any, workers: Any, store: Any, bucket: str,  # noqa: F811
+) -> None:
+    broker = daemons(["group.initial.rebalance.delay.ms=0"])
+    group = ["worker.group.id=own", *(f"{topic}.storage.topic={topic}" for topic in ("config", "offset", "status"))]
+    first = workers(broker.bootstrap, group=group).start()
+
+    for key, body in {"a.csv": "id\n1\n", "b.csv": "id\n1\n", "c.csv": 'id\n"2\n'}.items():
+        store.put_object(Bucket=bucket, Key=key, Body=body)
+    create(first, importer={
+        "connector.class": "S3Source", "preset": "import", "topic": "sales", "s3.bucket.name": bucket, "topics.dir": "",
+        "store.url": store.meta.endpoint_url, "aws.access.key.id": "key", "aws.secret.access.key": "secret",
+        "s3.poll.interval.ms": "200",
+    })
+    expected = ["file_rejected", "file_repeated"]
+    wait_for_health(first.rest, "importer", "DEGRADED", where=lambda health: kinds(health) == expected)
+
+    first.stop()
+    second = workers(broker.bootstrap, group=group).start()
+    wait_for_health(second.rest, "importer", "DEGRADED", where=lambda health: kinds(health) == expected)
+
+    store.put_object(Bucket=bucket, Key="c.csv", Body="id\n2\n")
+    expect_findings(second.rest, importer=["file_repeated"])
