@@ -1,6 +1,9 @@
 //! Checks a sink's configuration against its server, for validation and `levada doctor`.
 
-use super::config::{Dialect, Settings, without_effect};
+use super::{
+    config::{Dialect, NullBehavior, Settings, without_effect},
+    delete,
+};
 use crate::client::{Probed, check_credentials, finding, probe, settings_finding};
 use levada_connector_api::{Config, config::KeyError};
 use levada_http::{Call, shown};
@@ -33,6 +36,14 @@ fn found(dialect: Dialect, config: &Config, transient: bool) -> Vec<KeyError> {
         Err(_) => return Vec::new(),
     };
     if !transient {
+        // Only validation rejects this, so that a stored sink still starts, and runs up to its first tombstone.
+        if settings.on_null == NullBehavior::Delete
+            && !settings.delete_without_key
+            && let Err(unnamed) = delete::check_url(&settings.url)
+        {
+            return vec![finding(key, unnamed.to_string())];
+        }
+
         return check_credentials(&settings.client)
             .err()
             .map(|error| settings_finding(key, &error))

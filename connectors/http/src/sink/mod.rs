@@ -8,6 +8,7 @@ mod change_event;
 mod check;
 mod config;
 mod connector;
+mod delete;
 mod failure;
 mod ids;
 mod plan;

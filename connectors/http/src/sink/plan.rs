@@ -8,6 +8,7 @@
 use super::{
     change_event,
     config::{NullBehavior, Settings},
+    delete::{self, Unnamed},
     reporter::Reports,
     template::Template,
 };
@@ -65,6 +66,8 @@ pub(super) struct Plan {
     pub lanes: Vec<VecDeque<Request>>,
     /// Records that can't be sent at all.
     pub bad: Vec<(usize, ConnectorError)>,
+    /// The first tombstone whose DELETE would name no record. The plan ends before it.
+    pub stop: Option<(usize, Unnamed)>,
     /// What the reporter has yet to write.
     pub reports: Reports,
     batch_id: BatchId,
@@ -102,6 +105,7 @@ impl Plan {
         let has_truncation =
             settings.sends_changes && records.iter().any(|record| change_event::is_truncation(&record.value));
 
+        let mut stop = None;
         for (index, record) in records.iter().enumerate() {
             if settings.sends_changes && change_event::is_metadata(&record.value) {
                 continue;
@@ -123,6 +127,14 @@ impl Plan {
                     continue;
                 }
             };
+            if delete
+                && !settings.delete_without_key
+                && let Err(unnamed) = delete::check_record(&settings.url, record)
+            {
+                stop = Some((index, unnamed));
+                break;
+            }
+
             let (url, group) = match target(settings, fixed.as_ref(), record) {
                 Ok(target) => target,
                 Err(error) => {
@@ -137,7 +149,7 @@ impl Plan {
         let lanes = lanes.into_iter().map(|lane| lane.requests.into()).collect();
         let mut reports = Reports::default();
         settings.reporter.add(&mut reports, records, &[], &bad);
-        Ok(Self { lanes, bad, reports, batch_id: batch_id(records) })
+        Ok(Self { lanes, bad, stop, reports, batch_id: batch_id(records) })
     }
 
     /// Whether this is the plan of these records.

@@ -154,7 +154,12 @@ impl Running {
             let Some((at, cause)) = waits else {
                 // A stopping task leaves requests unsent. Their records must not count as put.
                 let sent = plan.lanes.iter().all(VecDeque::is_empty);
-                return if sent { Ok(()) } else { Err(ConnectorError::cancelled()) };
+                if !sent {
+                    return Err(ConnectorError::cancelled());
+                }
+
+                // No error handling applies here: a skipped delete would leave its record on the server unnoticed.
+                return plan.stop.map_or(Ok(()), |(index, unnamed)| Err(unnamed.at(&records[index])));
             };
             self.context.set_retry_backoff(at.saturating_duration_since(Instant::now()));
             return Err(ConnectorError::retriable(cause));

@@ -69,6 +69,17 @@ impl Template {
         }
     }
 
+    /// The URL for a record without a value. `None` if it needs a field of the value.
+    pub(super) fn for_tombstone(&self, topic: &str, key: &str) -> Option<String> {
+        let text = |part: &Part| match part {
+            Part::Text(fixed) => Some(fixed.clone()),
+            Part::Topic => Some(utf8_percent_encode(topic, ENCODED).to_string()),
+            Part::Key => Some(utf8_percent_encode(key, ENCODED).to_string()),
+            Part::Field(_) => None,
+        };
+        self.0.iter().map(text).collect()
+    }
+
     /// Whether the part at `index` is a whole segment of a URL's path. `before` is the URL up to that part.
     fn is_path_segment(&self, index: usize, before: &str) -> bool {
         let ends = self

@@ -65,6 +65,10 @@ pub(super) struct ConfluentConfig {
         group = "Requests"
     )]
     pub on_null: String,
+    /// Whether a DELETE may be sent although its URL lacks the record's key. Many servers then delete the whole
+    /// collection. Specific to Levada.
+    #[config(key = "delete.without.key", default = "false", importance = "low", group = "Levada")]
+    pub delete_without_key: bool,
     /// How to handle records that the server rejects: `fail` hands them to the connector's error handling, which fails
     /// the task or, with `errors.tolerance=all`, writes them to the dead letter queue; `log` and `ignore` skip them.
     #[config(

@@ -123,6 +123,8 @@ pub(crate) struct Settings {
     pub replacements: Vec<Replacement>,
     /// What to do with records that have no value.
     pub on_null: NullBehavior,
+    /// Whether a DELETE may name no record.
+    pub delete_without_key: bool,
     /// What to do with rejected records.
     pub on_error: ErrorBehavior,
     /// Batches.
@@ -211,6 +213,7 @@ impl Settings {
                 "fail" => NullBehavior::Fail,
                 _ => NullBehavior::Ignore,
             },
+            delete_without_key: keys.delete_without_key,
             on_error: match keys.on_error.to_ascii_lowercase().as_str() {
                 "log" => ErrorBehavior::Log,
                 "ignore" => ErrorBehavior::Ignore,
@@ -305,6 +308,7 @@ impl Settings {
             numeric_decimals: keys.decimals == "NUMERIC",
             replacements: Vec::new(),
             on_null: NullBehavior::Fail,
+            delete_without_key: false,
             on_error: ErrorBehavior::Fail,
             batch,
             retries: Retries {

@@ -125,6 +125,42 @@ fn tombstones_are_skipped_or_sent_as_deletes() {
 }
 
 #[test]
+fn validation_rejects_a_delete_that_names_no_record() {
+    let errors = |url: &str, more: &[(&str, &str)]| {
+        let checked = connector(CONFLUENT).info().config_def.check(&config(CONFLUENT, url, more));
+        checked.err().map(|errors| format!("{errors:?}")).unwrap_or_default()
+    };
+    let delete = ("behavior.on.null.values", "DELETE");
+
+    assert!(errors("http://127.0.0.1/${topic}", &[delete]).contains("delete.without.key"));
+    assert!(errors("http://127.0.0.1/items", &[("request.method", "DELETE")]).contains("request.method"));
+    assert_eq!(errors("http://127.0.0.1/items/${key}", &[delete]), "");
+    assert_eq!(errors("http://127.0.0.1/items", &[delete, ("delete.without.key", "true")]), "");
+}
+
+#[test]
+fn a_task_stops_at_a_delete_that_names_no_record() {
+    let keyed = |offset, key: &str, value| SinkRecord { key: Value::string(key), ..record("t", 0, offset, value) };
+    let lenient = [("behavior.on.null.values", "delete"), ("behavior.on.error", "ignore"), ("batch.max.size", "9")];
+
+    for (path, key) in [("/items", "k"), ("/items/${key}", ".."), ("/items?id=${key}", "")] {
+        let server = Server::start(|_, _| Reply::new(200, ""));
+        let url = format!("{}{path}", server.url);
+        let records =
+            [keyed(0, "a", Value::string("before")), keyed(1, key, Value::Null), keyed(2, "a", Value::string("after"))];
+
+        let error = put(&mut run(CONFLUENT, &url, &lenient).unwrap(), &records).unwrap_err();
+        assert!(error.to_string().contains("record 1 of t-0"), "{error}");
+        assert_eq!(server.bodies(), ["before"], "{path}");
+    }
+
+    let server = Server::start(|_, _| Reply::new(200, ""));
+    let allowed = [lenient[0], ("delete.without.key", "true")];
+    put(&mut run_to(CONFLUENT, &server, &allowed), &[keyed(0, "k", Value::Null)]).unwrap();
+    assert_eq!(server.received()[0].method, "DELETE");
+}
+
+#[test]
 fn with_requests_in_flight_each_key_stays_in_order() {
     // Some responses are slow, and some requests fail once.
     let server = Server::start(|received, before| match before % 7 {

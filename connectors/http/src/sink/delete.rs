@@ -1,0 +1,107 @@
+//! Decides whether a DELETE names its record. Pure.
+//!
+//! A DELETE has no body, its headers are the same for all records, and a tombstone has no fields. So only `${key}` in
+//! the URL can name the record. Many servers empty a whole collection for a DELETE of its URL.
+
+use super::template::Template;
+use levada_connector_api::{ConnectorError, SinkRecord};
+use reqwest::Url;
+
+/// Why a DELETE would name no record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Unnamed {
+    #[error(
+        "http.api.url has no ${{key}} in its path or query, so a DELETE would name no record, and could remove the \
+         whole collection; add ${{key}}, set behavior.on.null.values=ignore, or set delete.without.key=true if the server \
+         expects this request"
+    )]
+    NoPlaceholder,
+    #[error(
+        "http.api.url refers to a field of the value, which a tombstone lacks, so a DELETE would name no record; use \
+         only ${{key}} and ${{topic}}, or set behavior.on.null.values=ignore"
+    )]
+    Field,
+    #[error(
+        "its key is null, blank or a dot segment, so a DELETE would name no record; drop such records with a Filter \
+         transform, or set delete.without.key=true if the server expects this request"
+    )]
+    Key,
+}
+
+impl Unnamed {
+    /// The error that stops a task. Its kind rules out automatic restarts, which would resend the preceding records.
+    pub(super) fn at(self, record: &SinkRecord) -> ConnectorError {
+        let place = format!("record {} of {}-{}", record.offset, record.original_topic(), record.partition);
+        ConnectorError::config(format!("the sink stops at the tombstone in {place}: {self}"))
+    }
+}
+
+/// The URL as the server gets it: without dot segments and without a fragment.
+fn sent(text: &str) -> Option<Url> {
+    let mut url = Url::parse(text).ok()?;
+    url.set_fragment(None);
+    Some(url)
+}
+
+fn segments(text: &str) -> Option<usize> {
+    Some(sent(text)?.path_segments()?.filter(|segment| !segment.is_empty()).count())
+}
+
+/// Checks that different keys give different requests.
+pub(super) fn check_url(url: &Template) -> Result<(), Unnamed> {
+    let example = |key| url.for_tombstone("topic", key).map(|text| sent(&text)).ok_or(Unnamed::Field);
+    if example("a")? == example("b")? { Err(Unnamed::NoPlaceholder) } else { Ok(()) }
+}
+
+/// Checks the DELETE for one tombstone.
+pub(super) fn check_record(url: &Template, record: &SinkRecord) -> Result<(), Unnamed> {
+    check_url(url)?;
+
+    let key = record.key.to_text(record.key_schema.as_deref());
+    if record.key.is_null() || key.trim().is_empty() {
+        return Err(Unnamed::Key);
+    }
+
+    let depth = |key: &str| url.for_tombstone(&record.topic, key).and_then(|text| segments(&text));
+    if depth(&key) == depth("a") { Ok(()) } else { Err(Unnamed::Key) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::{Value, testkit::record};
+
+    #[test]
+    fn only_a_key_that_reaches_the_server_names_a_record() {
+        for (url, expected) in [
+            ("http://h/items/${key}", Ok(())),
+            ("http://h/${topic}?id=${ key }", Ok(())),
+            ("http://h/items", Err(Unnamed::NoPlaceholder)),
+            ("http://h/${topic}", Err(Unnamed::NoPlaceholder)),
+            ("http://h/items#${key}", Err(Unnamed::NoPlaceholder)),
+            ("http://h/items/${key}/..", Err(Unnamed::NoPlaceholder)),
+            ("http://h/items/${id}", Err(Unnamed::Field)),
+            ("http://h/${tenant}/${key}", Err(Unnamed::Field)),
+        ] {
+            assert_eq!(check_url(&Template::parse(url).unwrap()), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_key_that_vanishes_from_the_url_names_no_record() {
+        for (url, key, expected) in [
+            ("http://h/items/${key}", Value::string("a/.."), Ok(())),
+            ("http://h/items/${key}", Value::Int64(0), Ok(())),
+            ("http://h/items?id=${key}", Value::string("."), Ok(())),
+            ("http://h/items/${key}", Value::Null, Err(Unnamed::Key)),
+            ("http://h/items/${key}", Value::string("."), Err(Unnamed::Key)),
+            ("http://h/items/${key}/all", Value::string(".."), Err(Unnamed::Key)),
+            ("http://h/items/.${key}", Value::string("."), Err(Unnamed::Key)),
+            ("http://h/items?id=${key}", Value::string(""), Err(Unnamed::Key)),
+            ("http://h/items/${key}.json", Value::string(" "), Err(Unnamed::Key)),
+        ] {
+            let tombstone = SinkRecord { key, ..record("t", 0, 0, Value::Null) };
+            assert_eq!(check_record(&Template::parse(url).unwrap(), &tombstone), expected, "{url} {:?}", tombstone.key);
+        }
+    }
+}
