@@ -12,7 +12,10 @@ use crate::{
 };
 use levada_connector_api::{self as connect, ConnectorError, SchemaType, Value};
 use levada_connector_file_sink::native::DecimalField;
-use levada_formats::{Clock, NativeType};
+use levada_formats::{
+    Clock, NativeType,
+    typing::{WIDE_SCALE, is_dictionary},
+};
 use levada_iceberg::{Field, PartitionSpec, Schema, Type};
 
 /// Deeper values are rejected (invariant 9).
@@ -28,7 +31,13 @@ pub(crate) fn create(
     keys: &Keys,
     table: &TableSettings,
 ) -> Result<(Schema, PartitionSpec), Failure> {
-    let mut builder = Builder { keys, last_id: 0, keeps_required: !keys.force_optional, identifiers: &[] };
+    let mut builder = Builder {
+        keys,
+        last_id: 0,
+        keeps_required: !keys.force_optional,
+        identifiers: &[],
+        has_free_scales: has_free_scales(event.row, keys),
+    };
     let mut fields = Vec::new();
     builder.extend_struct(&mut fields, event.row, 0)?;
     if fields.is_empty() {
@@ -75,7 +84,7 @@ pub(crate) fn partition_spec(schema: &Schema, keys: &Keys, table: &TableSettings
 
 /// A new optional column for values of `schema`. Its ids follow `last_id`, and its own is the highest.
 pub(crate) fn column(name: &str, schema: &connect::Schema, last_id: i32, keys: &Keys) -> Result<Field, Rejection> {
-    let mut builder = Builder { keys, last_id, keeps_required: false, identifiers: &[] };
+    let mut builder = Builder { keys, last_id, keeps_required: false, identifiers: &[], has_free_scales: false };
     let field = builder.new_field(name, Datum::of_type(schema), 1)?;
     field.ok_or_else(|| Rejection::new(format!("field `{name}` is a struct without fields; exclude its column")))
 }
@@ -84,7 +93,8 @@ pub(crate) fn column(name: &str, schema: &connect::Schema, last_id: i32, keys: &
 pub(crate) fn evolve(schema: &Schema, last_id: i32, row: Datum<'_>, keys: &Keys) -> Result<Option<Schema>, Rejection> {
     let identifiers = &schema.identifier_field_ids;
     let mut fields = schema.fields.clone();
-    Builder { keys, last_id, keeps_required: false, identifiers }.extend_struct(&mut fields, row, 0)?;
+    Builder { keys, last_id, keeps_required: false, identifiers, has_free_scales: has_free_scales(row, keys) }
+        .extend_struct(&mut fields, row, 0)?;
     if fields == schema.fields {
         return Ok(None);
     }
@@ -115,6 +125,11 @@ fn find_path<'a>(fields: &'a [Field], path: &str, ignore_case: bool) -> Option<&
     }
 }
 
+/// Whether the decimals of later rows may have other scales than those of this one.
+fn has_free_scales(row: Datum<'_>, keys: &Keys) -> bool {
+    !keys.has_preset() && row.schema.is_some_and(is_dictionary)
+}
+
 struct Builder<'a> {
     keys: &'a Keys,
     last_id: i32,
@@ -122,6 +137,8 @@ struct Builder<'a> {
     keeps_required: bool,
     /// The identifier fields, which stay required.
     identifiers: &'a [i32],
+    /// Whether new decimal columns get spare places, because Iceberg cannot change a scale.
+    has_free_scales: bool,
 }
 
 impl Builder<'_> {
@@ -230,7 +247,7 @@ impl Builder<'_> {
 
     fn new_type(&mut self, datum: Datum<'_>, depth: u32) -> Result<Option<Type>, Rejection> {
         if let Some(kind) = datum.schema.and_then(|schema| self.logical_type(schema)) {
-            return Ok(Some(kind));
+            return Ok(Some(self.with_spare_places(kind, datum)));
         }
         let kind = match (datum.schema, datum.value) {
             (Some(schema), _) => schema.kind,
@@ -282,6 +299,15 @@ impl Builder<'_> {
             }
         }
         Ok(inner.map(Box::new))
+    }
+
+    fn with_spare_places(&self, kind: Type, datum: Datum<'_>) -> Type {
+        let wide = Type::Decimal { precision: DIGITS, scale: WIDE_SCALE.into() };
+        let is_narrow = matches!(kind, Type::Decimal { scale, .. } if scale < u32::from(WIDE_SCALE));
+        let fits = || {
+            scalar::convert(datum.value, datum.schema, Logical::of(datum.schema), &wide, self.keys.epoch_unit).is_ok()
+        };
+        if self.has_free_scales && is_narrow && (datum.value.is_null() || fits()) { wide } else { kind }
     }
 
     fn logical_type(&self, schema: &connect::Schema) -> Option<Type> {

@@ -5,6 +5,7 @@ use levada_connector_api::{
     ErrorKind, Schema, SchemaType, SinkRecord, Value, logical,
     testkit::{GroupOffsets, record},
 };
+use levada_formats::typing::{Kind, decimal_value};
 use levada_iceberg::{Commit, Field, Type, catalog::Catalog};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -19,6 +20,21 @@ fn typed(fields: Vec<(&str, Schema, Value)>) -> SinkRecord {
 
 fn rows(rows: impl IntoIterator<Item = Json>) -> Vec<SinkRecord> {
     rows.into_iter().map(|row| plain(json!(null), row)).collect()
+}
+
+#[test]
+fn the_decimals_of_dictionaries_may_gain_places() {
+    let price = |unscaled, scale| {
+        let schema = Arc::new(Schema::structure([("price", Arc::new(Kind::Decimal(scale).schema()))]).optional());
+        let value = Value::structure(Arc::clone(&schema), vec![decimal_value(unscaled)]);
+        SinkRecord { value_schema: Some(schema), ..record(TOPIC, 0, 0, value) }
+    };
+
+    let warehouse = Warehouse::new();
+    write(&mut warehouse.start(&[], &GroupOffsets::new()), vec![price(15, 1), price(225, 2)]);
+
+    let table = warehouse.table(TABLE).unwrap();
+    assert_eq!(table.metadata().schema().unwrap().fields[0].kind, Type::Decimal { precision: 38, scale: 18 });
 }
 
 #[test]

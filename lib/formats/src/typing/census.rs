@@ -95,7 +95,7 @@ impl Fields {
 }
 
 impl Tally {
-    fn add(&mut self, Classified { value, mut class }: Classified<'_>, rules: Rules, left: &mut usize, depth: u32) {
+    fn add(&mut self, Classified { value, mut class, .. }: Classified<'_>, rules: Rules, left: &mut usize, depth: u32) {
         match value {
             Value::Array(_) | Value::Map(_) if rules.is_flat || depth > MAX_DEPTH => class = Class::Other,
             Value::Array(items) => {

@@ -6,11 +6,13 @@ use serde::{Deserialize, Serialize};
 
 /// The schema name of [`Kind::Instant`]. Neither Connect nor Debezium has an instant in microseconds.
 pub const INSTANT: &str = "levada.sink.MicroInstant";
-const LOCAL_TIMESTAMP: &str = "io.debezium.time.MicroTimestamp";
-const TIME: &str = "io.debezium.time.MicroTime";
+pub(super) const LOCAL_TIMESTAMP: &str = "io.debezium.time.MicroTimestamp";
+pub(super) const TIME: &str = "io.debezium.time.MicroTime";
 
 /// The digits of a [`Kind::Decimal`].
 pub(super) const DECIMAL_DIGITS: u8 = 38;
+/// The scale of a new column for a dictionary's decimals. It leaves room for every 64-bit integer.
+pub const WIDE_SCALE: u8 = 18;
 
 /// The type of a column that has no parts. Its serialized form is stored in targets and offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Puts the values of a record into their columns.
 
-use super::{Classified, ColumnType, Columns, Kind, Rules};
+use super::{Classified, ColumnType, Columns, Kind, Rules, with_kept_fields};
 use crate::{Datum, FormatError, Result, embedded_json::text_of, limits::ValueCount};
 use levada_connector_api::{Schema, Value};
 use std::sync::Arc;
@@ -33,9 +33,10 @@ impl RowBuilder {
         })
     }
 
-    /// A record as a struct.
+    /// A record as a struct, with its [kept fields](super::kept_fields).
     pub fn row(&self, record: &Value) -> Result<Datum> {
-        Ok((Some(Arc::clone(&self.schema)), Value::structure(Arc::clone(&self.schema), self.values(record)?)))
+        let (schema, row) = with_kept_fields(&self.schema, self.values(record)?, record);
+        Ok((Some(schema), row))
     }
 
     fn fill(&self, columns: &Columns, schema: &Schema, object: &Value, count: &ValueCount) -> Option<Vec<Value>> {

@@ -1,6 +1,6 @@
 //! What a target allows an inference to do, and how a record is divided into fields.
 
-use super::{Classified, Kind};
+use super::{Classified, declared::for_each_inferred};
 use crate::{FormatError, Result, exact_number::verbatim_text};
 use levada_connector_api::Value;
 
@@ -14,7 +14,7 @@ pub struct Rules {
     pub is_flat: bool,
     /// Whether an existing column of integers may get a type with fractions.
     pub widens: bool,
-    /// Whether the target has [`Kind::Numeric`].
+    /// Whether the target has [`super::Kind::Numeric`].
     pub has_numeric: bool,
     /// The maximum number of columns in a row or struct, apart from [`super::EXTRA`].
     pub max_columns: usize,
@@ -53,11 +53,7 @@ impl Rules {
                     }
                 }
             }
-            Value::Struct(row) if verbatim_text(row).is_none() => {
-                for (field, value) in row.schema.fields.iter().zip(&row.values) {
-                    visit(&field.name, Classified::new(value, Kind::of(&field.schema), false));
-                }
-            }
+            Value::Struct(row) if verbatim_text(row).is_none() => for_each_inferred(row, visit),
             other => visit(WHOLE_VALUE, Classified::new(other, None, self.is_flat)),
         }
     }

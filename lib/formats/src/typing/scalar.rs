@@ -1,7 +1,7 @@
 //! Classifies one value, and converts it to each kind that holds it without loss.
 
 use super::{
-    Kind,
+    Kind, WIDE_SCALE,
     kind::DECIMAL_DIGITS,
     time::{iso_text, iso_time},
 };
@@ -16,6 +16,8 @@ use std::borrow::Cow;
 const MAX_SAFE_INTEGER: u64 = 1 << 53;
 /// The digits of the largest `int64`.
 const INTEGER_DIGITS: u8 = 19;
+/// The scales of new columns for [`Class::FreeDecimal`], in order of preference. Python's quotients have 28 digits.
+const FREE_SCALES: [u8; 3] = [WIDE_SCALE, 28, 0];
 
 /// A set of values that the same kinds hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +35,11 @@ pub(super) enum Class {
     ShortDecimal(u8),
     /// Any other declared decimal.
     Decimal(u8),
+    /// A decimal without a scale of its field, which needs this many digits before and after the point.
+    FreeDecimal {
+        whole: u8,
+        places: u8,
+    },
     Text,
     /// A string with a date or a timestamp.
     TimeText(Kind),
@@ -56,6 +63,9 @@ impl Class {
             Self::Integer | Self::LargeInteger => Kind::Integer,
             Self::WholeDouble | Self::Double => Kind::Double,
             Self::ShortDecimal(scale) | Self::Decimal(scale) => Kind::Decimal(scale),
+            Self::FreeDecimal { .. } => {
+                FREE_SCALES.into_iter().map(Kind::Decimal).find(|kind| self.fits(*kind)).unwrap_or(Kind::Json)
+            }
             Self::Text => Kind::Text,
             Self::TimeText(kind) | Self::Time(kind) => kind,
             Self::LongNumber | Self::List | Self::Object | Self::Other => Kind::Json,
@@ -74,6 +84,11 @@ impl Class {
             (Kind::Decimal(scale), Self::ShortDecimal(own)) => {
                 scale.checked_sub(own).is_some_and(|zeros| zeros <= DECIMAL_DIGITS - DOUBLE_DIGITS)
             }
+            (Kind::Decimal(scale), Self::FreeDecimal { whole, places }) => {
+                places <= scale && whole <= DECIMAL_DIGITS.saturating_sub(scale)
+            }
+            (Kind::Double, Self::FreeDecimal { whole, places }) => whole.saturating_add(places) <= DOUBLE_DIGITS,
+            (Kind::Integer, Self::FreeDecimal { whole, places }) => places == 0 && whole < INTEGER_DIGITS,
             _ => self.kind() == kind,
         }
     }
@@ -84,6 +99,8 @@ impl Class {
 pub struct Classified<'a> {
     pub(super) value: &'a Value,
     pub(super) class: Class,
+    /// The scale of the bytes of [a free decimal](Self::free_decimal).
+    scale: i32,
 }
 
 impl<'a> Classified<'a> {
@@ -122,7 +139,17 @@ impl<'a> Classified<'a> {
             },
             (Value::Bytes(_), _) => Class::Other,
         };
-        Some(Self { value, class })
+        Some(Self { value, class, scale: 0 })
+    }
+
+    /// Classifies a decimal by its own digits, because its `scale` says nothing about other records.
+    pub(super) fn free_decimal(value: &'a Value, scale: i32) -> Option<Self> {
+        let Value::Bytes(bytes) = value else { return Self::plain(value) };
+        let class = without_trailing_zeros(bytes, scale).map(|(number, places)| {
+            let digits = number.unsigned_abs().checked_ilog10().map_or(0, |log| log as u8 + 1);
+            Class::FreeDecimal { whole: digits.saturating_sub(places), places }
+        });
+        Some(Self { value, class: class.filter(|class| class.is_number()).unwrap_or(Class::LongNumber), scale })
     }
 
     /// The kind of a database's column for this value alone.
@@ -149,6 +176,10 @@ impl<'a> Classified<'a> {
             (Kind::Decimal(scale), Class::ShortDecimal(own), Value::Bytes(bytes)) => {
                 decimal_value(unscaled(bytes)? * 10_i128.pow((scale - own).into()))
             }
+            (Kind::Decimal(scale), Class::FreeDecimal { .. }, Value::Bytes(bytes)) => {
+                let (number, places) = without_trailing_zeros(bytes, self.scale)?;
+                decimal_value(number * 10_i128.pow((scale - places).into()))
+            }
             (Kind::Decimal(scale), Class::Integer | Class::LargeInteger, _) => {
                 decimal_value(i128::from(self.integer()?) * 10_i128.pow(scale.into()))
             }
@@ -165,6 +196,9 @@ impl<'a> Classified<'a> {
             (Class::ShortDecimal(scale) | Class::Decimal(scale), Value::Bytes(bytes)) => {
                 verbatim(java_text::decimal(bytes, scale.into())?.into())
             }
+            (Class::FreeDecimal { .. } | Class::LongNumber, Value::Bytes(bytes)) => {
+                verbatim(java_text::decimal(bytes, self.scale)?.into())
+            }
             (Class::Other, Value::String(json)) => verbatim(json.clone()),
             _ => return Some(Cow::Borrowed(self.value)),
         }))
@@ -177,6 +211,7 @@ impl<'a> Classified<'a> {
             Value::Int32(number) => Some(number.into()),
             Value::Int64(number) => Some(number),
             Value::Float64(whole) => Some(whole as i64),
+            Value::Bytes(ref bytes) => without_trailing_zeros(bytes, self.scale)?.0.try_into().ok(),
             _ => None,
         }
     }
@@ -189,4 +224,16 @@ impl<'a> Classified<'a> {
             _ => Some(self.integer()? as f64),
         }
     }
+}
+
+/// The unscaled value of a decimal at the lowest scale that holds it, and that scale.
+fn without_trailing_zeros(bytes: &[u8], scale: i32) -> Option<(i128, u8)> {
+    let text = java_text::integer(bytes)?;
+    if text == "0" {
+        return Some((0, 0));
+    }
+
+    let scale = usize::try_from(scale).ok()?;
+    let zeros = scale.min(text.len() - text.trim_end_matches('0').len());
+    Some((text[..text.len() - zeros].parse().ok()?, (scale - zeros).try_into().ok()?))
 }

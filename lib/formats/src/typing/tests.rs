@@ -106,3 +106,73 @@ fn declared_values_keep_their_meaning_in_other_columns() {
         assert_eq!(values.unwrap(), [expected]);
     }
 }
+
+fn dictionary(schema: Schema, value: Value) -> Value {
+    Value::structure(Arc::new(Schema::structure([("v", Arc::new(schema))]).optional()), vec![value])
+}
+
+fn price(unscaled: i128, scale: u8) -> Value {
+    dictionary(Kind::Decimal(scale).schema(), decimal_value(unscaled))
+}
+
+#[test]
+fn the_values_of_dictionaries_decide_their_columns() {
+    let mut columns = Columns::default();
+    let mut place = |record: Value| {
+        typed(&mut columns, Rules::FLAT, std::slice::from_ref(&record));
+        let values = RowBuilder::new(columns.clone(), Rules::FLAT).values(&record).unwrap();
+        columns.paths(|_| true).into_iter().zip(values).find(|(_, value)| !value.is_null())
+    };
+    let decimal = |column: &str, unscaled| Some((column.to_owned(), decimal_value(unscaled)));
+
+    assert_eq!(place(dictionary(Kind::Text.schema(), Value::Null)), None);
+    assert_eq!(place(price(15, 1)), decimal("v", 15 * 10_i128.pow(17)));
+    assert_eq!(place(price(-1999, 2)), decimal("v", -1999 * 10_i128.pow(16)));
+    assert_eq!(place(price(0, 50)), decimal("v", 0));
+    assert_eq!(place(price(10_i128.pow(30), 30)), decimal("v", 10_i128.pow(18)));
+    assert_eq!(place(price(1, 19)), decimal("v__decimal28", 10_i128.pow(9)));
+    assert_eq!(place(price(10_i128.pow(20), 0)), decimal("v__decimal0", 10_i128.pow(20)));
+    assert_eq!(place(price(1, 40)), Some(("v__json".to_owned(), Value::string("1E-40"))));
+}
+
+#[test]
+fn a_dictionarys_decimal_joins_other_numbers_only_if_it_stays_exact() {
+    let mut integers = Columns::default();
+    rows(&mut integers, Rules::FLAT, &[r#"{"v":1}"#]);
+    assert_eq!(typed(&mut integers, Rules::FLAT, &[price(700, 2)]), [r#"{"v":7}"#]);
+
+    let mut doubles = Columns::default();
+    rows(&mut doubles, Rules::FLAT, &[r#"{"v":0.5}"#]);
+    assert_eq!(typed(&mut doubles, Rules::FLAT, &[price(1999, 2)]), [r#"{"v":19.99}"#]);
+    typed(&mut doubles, Rules::FLAT, &[price(10_i128.pow(17) + 1, 17)]);
+    assert_eq!(doubles.paths(|_| true), ["v", "v__decimal18"]);
+}
+
+#[test]
+fn a_list_keeps_its_type_and_its_decimals_get_one_scale() {
+    let list =
+        |kind: Kind, item| dictionary(Schema::array(Arc::new(kind.schema())).optional(), Value::Array(vec![item]));
+    let wide = list(Kind::Decimal(WIDE_SCALE), decimal_value(15 * 10_i128.pow(17)));
+    assert_eq!(with_wide_nested_decimals(&list(Kind::Decimal(1), decimal_value(15))), wide);
+    assert_eq!(
+        with_wide_nested_decimals(&list(Kind::Decimal(20), decimal_value(1))),
+        list(Kind::Text, Value::string("1E-20"))
+    );
+
+    let mut columns = Columns::default();
+    assert_eq!(typed(&mut columns, Rules::FLAT, &[list(Kind::Integer, Value::Int64(7))]), [r#"{"v":[7]}"#]);
+    assert!(columns.all().is_empty());
+}
+
+#[test]
+fn declared_and_imported_rows_are_not_dictionaries() {
+    let row = |field: Schema| Schema::structure([("v", Arc::new(field))]);
+    let zoned = || Kind::Text.schema().named("io.debezium.time.ZonedTimestamp");
+
+    assert!(is_dictionary(&row(Kind::Decimal(2).schema()).optional()));
+    assert!(is_dictionary(&row(zoned())));
+    assert!(!is_dictionary(&row(zoned()).named("Order").optional()));
+    assert!(!is_dictionary(&row(Schema { optional: false, ..zoned() })));
+    assert!(!is_dictionary(&row(Kind::Decimal(2).schema())));
+    assert!(!is_dictionary(&row(Kind::LocalTimestamp.schema())));
+}

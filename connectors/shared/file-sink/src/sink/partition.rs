@@ -14,7 +14,7 @@ use super::{
 };
 use crate::native::TextFallback;
 use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition, Value, inventory::CompletedFile};
-use levada_formats::{Datum, Result};
+use levada_formats::{Datum, Result, typing::kept_fields};
 use std::{
     borrow::Cow,
     collections::{HashMap, VecDeque},
@@ -65,6 +65,8 @@ pub(super) struct OpenFile {
     pub topic: Arc<str>,
     schema: Option<Arc<Schema>>,
     key_schema: Option<Arc<Schema>>,
+    /// The fields that follow its inferred columns. They are the same in all its records.
+    kept: Vec<levada_connector_api::Field>,
 }
 
 /// Files that were closed together.
@@ -374,6 +376,7 @@ impl Partition {
                 topic: Arc::clone(&record.topic),
                 schema: record.value_schema.clone(),
                 key_schema: record.key_schema.clone(),
+                kept: Vec::new(),
             });
             open.files.len() - 1
         });
@@ -389,6 +392,9 @@ impl Partition {
             && record.value_schema.is_none()
             && !record.value.is_null()
         {
+            if !file.is_inferred {
+                file.kept = kept_fields(&record.value).into_iter().map(|(field, _)| field.clone()).collect();
+            }
             file.is_inferred = true;
             inference.add(&file.topic, &record.value);
         }
@@ -561,6 +567,11 @@ fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
     }
     if file.tombstones || !settings.closes_by_schema {
         return Fit::Same;
+    }
+
+    let is_inferred = file.is_inferred && record.value_schema.is_none() && !record.value.is_null();
+    if is_inferred && !kept_fields(&record.value).into_iter().map(|(field, _)| field).eq(&file.kept) {
+        return Fit::Other;
     }
     settings.compatibility.fit(file.schema.as_ref(), record)
 }

@@ -5,7 +5,7 @@ use levada_connector_api::{Result, Schema, SinkRecord, Value};
 use levada_connector_support::plain_json::{omitted_finding, with_value};
 use levada_formats::{
     FormatError,
-    typing::{Given, Rules, is_flat_row},
+    typing::{Given, Kind, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
 };
 use std::{borrow::Cow, sync::Arc};
 
@@ -31,14 +31,14 @@ impl Typing {
         Ok(Self { given: settings.typing.given()?, rules: settings.inference_rules(), declared: Vec::new() })
     }
 
-    /// Under `preset=json`, compares the schemas of imported rows with their topics' columns. It may be retried.
+    /// Under `preset=json`, compares the declared schemas of rows with their topics' columns. It may be retried.
     pub(super) fn prepare(&mut self, records: &[SinkRecord], shared: &WriterContext) -> Result<()> {
         let Some(rules) = self.rules.filter(|rules| rules.is_flat) else { return Ok(()) };
         self.declared.drain(..self.declared.len().saturating_sub(1));
 
         for record in records {
             let Some(schema) = &record.value_schema else { continue };
-            if self.find(&record.topic, schema).is_some() {
+            if is_dictionary(schema) || self.find(&record.topic, schema).is_some() {
                 continue;
             }
 
@@ -47,7 +47,7 @@ impl Typing {
                     shared.shared_columns(&record.topic, &|columns| columns.declare(schema, rules))?.matches(schema)
                 }
                 Value::Null => continue,
-                Value::Struct(_) => true,
+                Value::Struct(_) => has_known_scales(&record.topic, schema, rules, shared)?,
                 _ => false,
             };
             self.declared.push(Declared { topic: Arc::clone(&record.topic), schema: Arc::clone(schema), is_kept });
@@ -63,6 +63,9 @@ impl Typing {
     pub(super) fn apply<'r>(&mut self, record: &'r SinkRecord) -> levada_formats::Result<Cow<'r, SinkRecord>> {
         match (&record.value_schema, &mut self.given, self.rules) {
             _ if record.value.is_null() => {}
+            (Some(schema), _, Some(rules)) if rules.is_flat && is_dictionary(schema) => {
+                return Ok(Cow::Owned(with_value(record, (None, with_wide_nested_decimals(&record.value)))));
+            }
             (Some(schema), ..) => {
                 if self.find(&record.topic, schema).is_some_and(|known| !known.is_kept) {
                     return Ok(Cow::Owned(with_value(record, (None, record.value.clone()))));
@@ -86,6 +89,20 @@ impl Typing {
             shared.set_findings("schema file", vec![finding]);
         }
     }
+}
+
+/// Whether the decimals of a row have the scales of their columns. DuckDB would round them if files had different ones.
+fn has_known_scales(topic: &Arc<str>, row: &Schema, rules: Rules, shared: &WriterContext) -> Result<bool> {
+    let is_decimal = |schema: &Schema| matches!(Kind::of(schema), Some(Kind::Decimal(_)));
+    let fields = row.fields.iter().filter(|field| is_decimal(&field.schema)).cloned().collect();
+    let mut decimals = Schema { fields, ..Schema::new(row.kind) };
+    if decimals.fields.is_empty() {
+        return Ok(true);
+    }
+
+    let columns = shared.shared_columns(topic, &|columns| columns.declare(&decimals, rules))?;
+    decimals.fields.retain(|field| !columns.of_field(&field.name).is_empty());
+    Ok(columns.matches(&decimals))
 }
 
 fn is_deeper(value: &Value, levels: u32) -> bool {

@@ -1,7 +1,7 @@
 //! Keeps the fields with a NUL character, which PostgreSQL stores neither in `text` nor in `jsonb`. Pure.
 
 use levada_connector_api::{Diagnostic, DiagnosticKind, Field, Impact, Schema, Value};
-use levada_formats::typing::{Classified, Kind};
+use levada_formats::typing::{Classified, Kind, is_dictionary};
 use std::sync::Arc;
 
 /// The text column with a JSON object of such fields.
@@ -41,7 +41,8 @@ pub(super) fn escaped(document: &Value) -> Option<Value> {
 
             fields.push(Field { name: ESCAPED.to_owned(), schema: Arc::new(Kind::Text.schema()) });
             values.push(json_text(&Value::Map(moved))?);
-            Some(Value::structure(Arc::new(Schema { fields, ..Schema::new(row.schema.kind) }), values))
+            let schema = Schema { fields, optional: is_dictionary(&row.schema), ..Schema::new(row.schema.kind) };
+            Some(Value::structure(Arc::new(schema), values))
         }
         whole => Some(Value::Map(vec![(own_name, json_text(whole)?)])),
     }

@@ -20,7 +20,8 @@ use crate::{
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Schema, Value};
 use levada_connector_support::plain_json::column_findings;
 use levada_formats::typing::{
-    Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, field_of_second_column,
+    Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, field_of_second_column, kept_fields,
+    with_kept_fields,
 };
 use std::{
     collections::{BTreeSet, HashMap},
@@ -53,6 +54,8 @@ enum Routing {
 pub(super) struct Layout {
     slots: Vec<Slot>,
     routing: Routing,
+    /// The fields with declared types that a new table needs beside the slots. The planner adds later ones.
+    kept: Vec<(String, Arc<Schema>)>,
     /// The text columns that get other values than strings.
     stored_as_text: BTreeSet<usize>,
     /// The columns of dates and times.
@@ -188,7 +191,13 @@ impl Layout {
         let rules = Rules { widens: input.may_widen, ..flat_rules(input.settings.url.backend) };
         let existing = input.existing_columns();
         let mut columns = input.grown(existing.clone(), rules);
-        if columns.all().is_empty() {
+        let first = input.documents.first().filter(|_| input.table.is_none());
+        let kept = first.into_iter().flat_map(|document| kept_fields(document));
+        let kept: Vec<_> = kept
+            .filter(|(field, _)| columns.of_field(&field.name).is_empty())
+            .map(|(field, _)| (field.name.clone(), Arc::clone(&field.schema)))
+            .collect();
+        if columns.all().is_empty() && kept.is_empty() {
             // An empty object is a row too, and a table needs a column.
             columns.push(Column { name: EXTRA.to_owned(), second_of: None, holds: ColumnType::Scalar(Kind::Json) });
         }
@@ -212,7 +221,7 @@ impl Layout {
         let slots = columns.all().iter().enumerate().map(slot).collect();
 
         let routing = Routing::ByType(RowBuilder::new(columns, rules));
-        Self { slots, routing, stored_as_text: BTreeSet::new(), temporal: input.temporal_columns(), last: None }
+        Self { slots, routing, kept, stored_as_text: BTreeSet::new(), temporal: input.temporal_columns(), last: None }
     }
 
     /// The layout of `schemaless.schema.infer`. `seen` has the columns that the topic fills, and gets the new ones.
@@ -280,6 +289,7 @@ impl Layout {
         Self {
             slots,
             routing: Routing::ByName(by_name),
+            kept: Vec::new(),
             stored_as_text,
             temporal: input.temporal_columns(),
             last: None,
@@ -300,7 +310,8 @@ impl Layout {
             }
             (&slot.name, Arc::new(schema))
         });
-        Schema::structure(fields).named(INFERRED_ROW)
+        let kept = self.kept.iter().map(|(name, schema)| (name, Arc::clone(schema)));
+        Schema::structure(fields.chain(kept)).named(INFERRED_ROW)
     }
 
     pub(super) fn findings(&self, settings: &Settings, table: &str) -> Vec<Diagnostic> {
@@ -353,7 +364,7 @@ impl Layout {
             let schema = Schema::structure(fields).named(INFERRED_ROW);
             (types, Arc::new(schema))
         });
-        Ok((Arc::clone(schema), Value::structure(Arc::clone(schema), values)))
+        Ok(with_kept_fields(schema, values, document))
     }
 
     /// The value for each slot that the document names.

@@ -21,10 +21,10 @@ use crate::{
 use levada_connector_api::{ConnectorError, Diagnostic, Schema, SinkRecord, Value};
 use levada_connector_support::{
     TypingRule,
-    change_events::is_about_capture,
+    change_events::{is_about_capture, is_envelope},
     plain_json::{omitted_finding, with_value},
 };
-use levada_formats::typing::{Given, Kind, Rules, is_flat_row};
+use levada_formats::typing::{Given, Kind, Rules, is_dictionary, is_flat_row};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap, HashSet},
@@ -227,8 +227,9 @@ impl Typings {
         }
 
         let is_preset = settings.typing == TypingRule::Preset;
-        let is_imported = |schema: &Schema| is_preset && is_flat_row(schema) && !is_about_capture(schema);
-        if record.value.is_null() || !record.value_schema.as_deref().is_none_or(is_imported) {
+        let is_row = |schema: &Schema| is_flat_row(schema) || (is_dictionary(schema) && !is_envelope(schema));
+        let is_inferred = |schema: &Schema| is_preset && is_row(schema) && !is_about_capture(schema);
+        if record.value.is_null() || !record.value_schema.as_deref().is_none_or(is_inferred) {
             copy.value_schema.clone_from(&record.value_schema);
             copy.value.clone_from(&record.value);
             return Ok(None);
@@ -348,7 +349,8 @@ fn selected<'r>(settings: &Settings, topic: &str, document: &'r Value) -> Cow<'r
         Value::Struct(row) => {
             let kept = row.schema.fields.iter().zip(&row.values).filter(|(field, _)| takes(&field.name));
             let (fields, values) = kept.map(|(field, value)| (field.clone(), value.clone())).unzip();
-            Cow::Owned(Value::structure(Arc::new(Schema { fields, ..Schema::new(row.schema.kind) }), values))
+            let schema = Schema { fields, optional: is_dictionary(&row.schema), ..Schema::new(row.schema.kind) };
+            Cow::Owned(Value::structure(Arc::new(schema), values))
         }
         _ => Cow::Borrowed(document),
     }
