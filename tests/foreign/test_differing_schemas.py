@@ -17,7 +17,15 @@ import mariadb
 from change_files import eventually
 from plain_json import parquet_rows, postgres_rows, rebuilt
 from test_cli import Cli
-from test_plain_json import FILES, PRESET, Pipeline, column_types, pg, server, table_sink  # noqa: F401
+from test_plain_json import (  # noqa: F401
+    FILES,
+    PRESET,
+    Pipeline,
+    column_types,
+    pg,
+    server,
+    table_sink,
+)
 
 JDBC = PRESET | {"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector"}
 AT = datetime(2024, 2, 29, 1, 2, 3, 456789, UTC)

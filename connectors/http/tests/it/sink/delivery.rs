@@ -143,7 +143,7 @@ fn a_task_stops_at_a_delete_that_names_no_record() {
     let keyed = |offset, key: &str, value| SinkRecord { key: Value::string(key), ..record("t", 0, offset, value) };
     let lenient = [("behavior.on.null.values", "delete"), ("behavior.on.error", "ignore"), ("batch.max.size", "9")];
 
-    for (path, key) in [("/items", "k"), ("/items/${key}", ".."), ("/items?id=${key}", "")] {
+    for (path, key) in [("/items/${key}.json", " "), ("/items/${key}", ".."), ("/items?id=${key}", "")] {
         let server = Server::start(|_, _| Reply::new(200, ""));
         let url = format!("{}{path}", server.url);
         let records =
