@@ -545,6 +545,29 @@ paths:
         "403": {$ref: "#/components/responses/Denied"}
         default: {$ref: "#/components/responses/OtherError"}
 
+  /v1/drafts/secrets:
+    post:
+      operationId: listDraftSecrets
+      summary: The keys of a configuration whose values must not be shown, also if its plugins are missing
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [secret_keys]
+                properties:
+                  secret_keys: {type: array, items: {type: string}}
+                additionalProperties: false
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+
   /v1/drafts/tables:
     post:
       operationId: listDraftTables
@@ -1041,6 +1064,27 @@ paths:
                     description: the values that `preset` gives to the keys that `config` lacks
                     type: object
                     additionalProperties: {type: string}
+                additionalProperties: false
+        "404": {$ref: "#/components/responses/NotFound"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+
+  /v1/connectors/{connector}/leftovers:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    get:
+      operationId: getConnectorLeftovers
+      summary: What a deletion would leave on the connector's servers, with the statements that remove it safely
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [leftovers]
+                properties:
+                  leftovers: {$ref: "#/components/schemas/Problems"}
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
         "401": {$ref: "#/components/responses/Unauthorized"}

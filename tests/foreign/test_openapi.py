@@ -109,6 +109,8 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("POST", "/v1/preview", {"config": config, "limit": 0}).status == 400
     assert worker.call("POST", "/v1/drafts/describe", config).status == 200
     assert worker.call("POST", "/v1/drafts/describe", {}).status == 400
+    assert worker.call("POST", "/v1/drafts/secrets", {"connector.class": "none", "a": "b"}).body == {"secret_keys": ["a"]}
+    assert worker.call("POST", "/v1/drafts/secrets", {"a": []}).status == 400
     assert worker.call("POST", "/v1/drafts/tables", config).status == 400
     assert worker.create(name, config).status == 201
     assert worker.create(name, config).status == 409
@@ -128,6 +130,7 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert first["config"] == last["config"] == worker.get(f"{base}/config").body and first["version"] < last["version"]
     for body, status in (({"version": first["version"]}, 200), ({"version": -1}, 404), ({}, 400)):
         assert worker.call("POST", f"/v1{base}/rollback", body).status == status
+    assert worker.get(f"/v1{base}/leftovers").body == {"leftovers": []}
     assert worker.get(f"/v1{base}/definition").body["state"] == "RUNNING"
     assert worker.call("POST", f"/v1{base}/compare", {"topic": topic, "file": "other"}).body == {"equal": ["topic"]}
     assert worker.call("POST", f"/v1{base}/compare", {"topic": []}).status == 400
@@ -186,7 +189,7 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("DELETE", f"{base}/offsets").status == 200
     assert worker.put(f"{base}/topics/reset").status == 202
     assert worker.delete(name).status == 204
-    for get in ("health", "findings", "progress", "events", "history", "definition"):
+    for get in ("health", "findings", "progress", "events", "history", "definition", "leftovers"):
         assert worker.get(f"/v1{base}/{get}").status == 404
     for path_of, good in (("/snapshot", tables), ("/snapshot/pause", {})):
         assert worker.call("POST", f"/v1{base}{path_of}", good).status == 404

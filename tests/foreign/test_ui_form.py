@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 
 import connect
 import postgres
+from test_cli import Cli
 from test_ui import View, browser, view  # noqa: F401
 from test_ui_pipelines import (
     PASSWORD,
@@ -68,6 +69,26 @@ def test_a_new_pair_gets_its_presets_and_a_password_is_tried_only_on_request(bro
             expect(page.get_by_label("preset", exact=True)).to_have_value(preset)
         expect(page.get_by_label("format.class", exact=True)).to_contain_text("default (ParquetFormat)")
         assert set(shown_json(page)) == {"connector.class", "preset", "topics.regex"}
+        page.context.close()
+
+
+def test_a_deletion_offers_to_drop_only_a_slot_that_no_other_source_uses(browser, daemons, tmp_path):
+    with postgres.temporary_server() as server:
+        server.sql("CREATE TABLE items (id int PRIMARY KEY)")
+        view = View(browser, daemons().rest_url)
+        worker = connect.Connect(view.url)
+        config = {"connector.class": "PostgresSource", "database.hostname": "127.0.0.1", "database.port": str(server.port),
+                  "database.user": "postgres", "database.dbname": "postgres", "topic.prefix": "shop"}
+        for name, keys in (("shop", {"preset": "changes"}), ("heir", {"slot.name": "levada_changes_shop"})):
+            assert worker.create(name, {**config, **keys}, initial_state="STOPPED").status == 201
+
+        said = Cli(tmp_path / "home", view.url).run("connectors", "delete", "heir", "--yes").stderr
+        assert "connector shop may use it too" in said
+        assert "pg_drop_replication_slot" not in said
+
+        page = view.open("connector/shop")
+        page.get_by_role("button", name="Delete").click()
+        expect(page.get_by_role("dialog")).to_contain_text("SELECT pg_drop_replication_slot('levada_changes_shop');")
         page.context.close()
 
 

@@ -5,48 +5,21 @@ use crate::{
     config::{SourceConfig, preset_defaults, rejected_when_changed},
     doctor,
     offset::Position,
+    server_objects::{PUBLICATION, SLOT},
+    source_class::{ALIASES, CLASS},
     table_schema::StoredSchema,
     task::PostgresSourceTask,
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
-    ExactlyOnceSupport, OffsetChange, PreviewLimits, Remedy, Result, SourceConnector, SourceRecord, SourceTask,
-    config::Rule, verify::SourceCheck,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
+    verify::SourceCheck,
 };
 
 /// Debezium's PostgreSQL connector.
 #[derive(Debug, Default)]
 pub struct PostgresSource {
     config: Config,
-}
-
-/// Describes what remains on the server when this connector is deleted, and how to remove it. Returns `None` for other
-/// connector classes, and for a CDC source that keeps no replication slot.
-pub fn deletion_notice(config: &Config) -> Option<String> {
-    let info = PostgresSource::default().info();
-    let class = config.get("connector.class")?.trim();
-    let short = class.strip_suffix("Connector").unwrap_or(class);
-    let is_source = class == info.class || short == "Postgres" || info.aliases.iter().any(|alias| alias == class);
-    retained_slot(config).filter(|_| is_source)
-}
-
-/// Reads single keys, because the others may hold unresolved placeholders.
-fn retained_slot(config: &Config) -> Option<String> {
-    let preset = preset_defaults(config);
-    let value = |key: &str, default: &'static str| {
-        config.get(key).or_else(|| preset.get(key)).map_or(default, |value| value.trim())
-    };
-    if value("slot.drop.on.stop", "").eq_ignore_ascii_case("true")
-        || value("snapshot.mode", "").eq_ignore_ascii_case("initial_only")
-    {
-        return None;
-    }
-    let slot = value("slot.name", "debezium");
-    Some(format!(
-        "replication slot {slot} stays on {} and keeps retaining WAL, which can fill the server's disk. {}",
-        value("database.hostname", "the server"),
-        Remedy::sql("Unless a connector will read it again, run there", doctor::dropping_slot(slot))
-    ))
 }
 
 impl SourceConnector for PostgresSource {
@@ -57,13 +30,8 @@ impl SourceConnector for PostgresSource {
         config_def.rules.push(Rule::diagnosing(doctor::check));
         config_def.advice.push(Rule::diagnosing(doctor::advice));
         ConnectorInfo {
-            class: "io.debezium.connector.postgresql.PostgresConnector".to_owned(),
-            aliases: vec![
-                "PostgresSource".to_owned(),
-                "postgres-source".to_owned(),
-                "PostgreSqlSource".to_owned(),
-                "levada.PostgresSource".to_owned(),
-            ],
+            class: CLASS.to_owned(),
+            aliases: ALIASES.map(str::to_owned).into(),
             kind: ConnectorKind::Source,
             version: crate::VERSION.to_owned(),
             config_def,
@@ -93,8 +61,9 @@ impl SourceConnector for PostgresSource {
             declared.change_log_needs.push((RESELECT.to_owned(), "true".to_owned()));
         }
 
-        let slot = config.get("slot.name").map_or("debezium", |name| name.trim());
-        declared.server_objects.push(doctor::slot_object(slot));
+        let database = config.get("database.dbname").map_or("", |name| name.trim());
+        declared.server_objects.push(doctor::slot_object(&SLOT.name_in(config)));
+        declared.server_objects.push(doctor::publication_object(&PUBLICATION.name_in(config), database));
         declared
     }
 
@@ -152,20 +121,6 @@ impl SourceConnector for PostgresSource {
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn deleting_a_source_names_the_slot_that_stays() {
-        let notice = |pairs: &[(&str, &str)]| {
-            deletion_notice(&pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
-        };
-        let source = ("connector.class", "PostgresSource");
-        assert!(notice(&[source, ("slot.name", "shop")]).unwrap().contains("SELECT pg_drop_replication_slot('shop');"));
-        assert!(notice(&[("connector.class", "PostgresConnector")]).unwrap().contains("slot debezium"));
-        assert!(notice(&[source, ("preset", "changes"), ("name", "shop")]).unwrap().contains("'levada_changes_shop'"));
-        assert_eq!(notice(&[source, ("slot.drop.on.stop", "true")]), None);
-        assert_eq!(notice(&[source, ("snapshot.mode", "initial_only")]), None);
-        assert_eq!(notice(&[("connector.class", "PostgresSink")]), None);
-    }
 
     #[test]
     fn altered_offsets_are_checked() {

@@ -28,7 +28,9 @@ mod provider;
 mod query;
 mod quoting;
 mod registration;
+mod server_objects;
 mod sink;
+mod source_class;
 mod stall_probe;
 mod survey;
 mod table;
@@ -43,7 +45,7 @@ use levada_connector_debezium::{filter, mask, naming, pattern, signal};
 use levada_connector_jdbc::NewSink;
 use levada_connector_support::problems;
 
-pub use connector::{PostgresSource, deletion_notice};
+pub use connector::PostgresSource;
 pub use driver::PostgresDriver;
 #[doc(hidden)]
 pub use fuzz::fuzz_pgoutput;

@@ -1,4 +1,4 @@
-//! The slot and the publication of a mirror: whose they are, what an edit leaves behind, and their removal.
+//! The slot and the publication of a mirror: whose they are, what an edit or a deletion leaves behind, and their removal.
 
 use crate::{
     catalog::{Slot, TableId},
@@ -7,6 +7,8 @@ use crate::{
     error::Result,
     net::{Dialer, SourceServer, Sql, identifier},
     offset::Position,
+    server_objects::{self, SLOT, may_share_database, setting},
+    source_class::is_source,
     survey::run,
 };
 use futures_util::future::join_all;
@@ -50,9 +52,16 @@ fn dropping_publication(name: &str) -> String {
     format!("DROP PUBLICATION IF EXISTS {};", identifier(name))
 }
 
-fn remaining_publication(name: &str, reason: &str) -> Diagnostic {
-    Diagnostic::note(format!("publication {name} stays{reason}"))
-        .with_remedy(Remedy::sql("If nothing else reads it, run as its owner", dropping_publication(name)))
+fn remaining_publication(name: &str, reason: &str, config: &Config, others: &[Config]) -> Diagnostic {
+    let about = Diagnostic::note(format!("publication {name} stays{reason}"));
+    let removal = Remedy::sql("If nothing else reads it, run as its owner", dropping_publication(name));
+    server_objects::PUBLICATION.advise(about, removal, name, config, others)
+}
+
+/// Adds the statement that drops the slot of `config`, if that is safe.
+fn with_slot_removal(about: Diagnostic, instruction: &str, config: &Config, others: &[Config]) -> Diagnostic {
+    let slot = SLOT.name_in(config);
+    SLOT.advise(about, Remedy::sql(instruction, dropping_slot(&slot)), &slot, config, others)
 }
 
 pub(crate) struct MirrorSlot;
@@ -62,10 +71,10 @@ impl SourceSlot for MirrorSlot {
         "postgres_slot_retained_bytes"
     }
 
-    fn conflict(&self, mirror: &str) -> Diagnostic {
-        let slot = mirror_slot_name(mirror);
+    fn conflict(&self, config: &Config, others: &[Config]) -> Diagnostic {
+        let slot = SLOT.name_in(config);
         let text = format!("replication slot {slot} exists, so another mirror may be using it; choose another name");
-        Diagnostic::stalled(text).with_remedy(Remedy::sql("If nothing will read it again, run", dropping_slot(&slot)))
+        with_slot_removal(Diagnostic::stalled(text), "If nothing will read it again, run", config, others)
     }
 
     fn sharing_conflict(&self, config: &Config, others: &[Config]) -> Option<Diagnostic> {
@@ -88,13 +97,20 @@ impl SourceSlot for MirrorSlot {
         })
     }
 
-    fn after_edit(&self, before: &Config, after: &Config, left_out: &[SourceTable]) -> Vec<Diagnostic> {
-        let (name, mut notes) = (value(before, PUBLICATION), Vec::new());
+    fn after_edit(
+        &self,
+        before: &Config,
+        after: &Config,
+        left_out: &[SourceTable],
+        others: &[Config],
+    ) -> Vec<Diagnostic> {
+        let name = &server_objects::PUBLICATION.name_in(before);
+        let mut notes = Vec::new();
         let quoted = |SourceTable { schema, name, .. }: &SourceTable| {
             format!("ONLY {}", TableId { schema: schema.clone(), name: name.clone() }.quoted())
         };
-        if name != value(after, PUBLICATION) {
-            notes.push(remaining_publication(name, ", and can make writes to its tables fail"));
+        if *name != server_objects::PUBLICATION.name_in(after) {
+            notes.push(remaining_publication(name, ", and can make writes to its tables fail", before, others));
         } else if !left_out.is_empty() && prunes(after) {
             notes.push(Diagnostic::note(format!(
                 "the source removes the tables that are left out from publication {name}"
@@ -106,20 +122,39 @@ impl SourceSlot for MirrorSlot {
             );
             let tables: Vec<_> = left_out.iter().map(quoted).collect();
             let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(name), tables.join(", "));
-            notes.push(
-                Diagnostic::note(text)
-                    .with_remedy(Remedy::sql("If nothing else reads them, afterwards run as its owner", fix)),
-            );
+            let removal = Remedy::sql("If nothing else reads them, afterwards run as its owner", fix);
+            notes.push(server_objects::PUBLICATION.advise(Diagnostic::note(text), removal, name, after, others));
         }
         if !agree(before, after, &HOSTS) {
-            let slot = value(before, "slot.name");
+            let slot = SLOT.name_in(before);
             let text = format!("on a server that is no longer listed, replication slot {slot} stays and retains WAL");
-            notes.push(
-                Diagnostic::note(text)
-                    .with_remedy(Remedy::sql("If there is such a server, run there", dropping_slot(slot))),
-            );
+            notes.push(with_slot_removal(
+                Diagnostic::note(text),
+                "If there is such a server, run there",
+                before,
+                others,
+            ));
         }
         notes
+    }
+
+    fn after_deletion(&self, config: &Config, others: &[Config]) -> Option<Diagnostic> {
+        let is = |key: &str, wanted: &str| setting(config, key).is_some_and(|value| value.eq_ignore_ascii_case(wanted));
+        if !is_source(config) || is("slot.drop.on.stop", "true") || is("snapshot.mode", "initial_only") {
+            return None;
+        }
+
+        let text = format!(
+            "replication slot {} stays on {} and keeps retaining WAL, which can fill the server's disk",
+            SLOT.name_in(config),
+            value(config, "database.hostname")
+        );
+        Some(with_slot_removal(
+            Diagnostic::note(text),
+            "Unless something will read it again, run there",
+            config,
+            others,
+        ))
     }
 
     fn release(&self, mirror: &str, raw: &Config, others: &[Config]) -> api::Result<Vec<String>> {
@@ -127,31 +162,46 @@ impl SourceSlot for MirrorSlot {
         let used = config.streaming.publication_name.as_str();
         let owned = raw.get(OWNED).map(|name| name.trim()).or((used == default).then_some(used));
         let owned = owned.filter(|name| !name.is_empty());
-        // One server can have many addresses, and a database's name can be a placeholder.
-        let may_be_here = |other: &Config| agree(raw, other, &[DATABASE]) || value(other, DATABASE).contains("${");
-        let is_shared = others.iter().any(|other| may_be_here(other) && Some(value(other, PUBLICATION)) == owned);
+        let is_shared = |name: &str| server_objects::PUBLICATION.user(name, raw, others).is_some();
+
+        // A mere possibility does not keep the slot, because it would fill the server's disk.
+        let slot = config.streaming.slot_name.as_str();
+        let heir = others
+            .iter()
+            .find(|other| is_source(other) && may_share_database(raw, other) && SLOT.name_in(other) == slot);
         run(Box::pin(async {
             let (server, sql) = SourceServer::open_to_validate(&config).await?;
-            drop_slot(&sql, &Slot::new(&config.streaming)).await?;
-            let peers = server.peers(&config)?;
-            let mut leftovers = join_all(peers.iter().map(|peer| release_peer(&config, &server, peer))).await;
+            let mut leftovers = Vec::new();
+            if let Some(heir) = heir {
+                let text = format!(
+                    "replication slot {slot} stays and retains WAL, because connector {} may use it too",
+                    value(heir, "name")
+                );
+                leftovers.push(Some(Diagnostic::note(text)));
+            } else {
+                drop_slot(&sql, &Slot::new(&config.streaming)).await?;
+                let peers = server.peers(&config)?;
+                leftovers = join_all(peers.iter().map(|peer| release_peer(&config, &server, peer))).await;
+            }
+
             leftovers.push(match owned {
-                Some(name) if is_shared => Some(remaining_publication(name, ", because other connectors may use it")),
-                Some(name) => drop_publication(&sql, name).await?,
+                Some(name) if is_shared(name) => Some(remaining_publication(name, "", raw, others)),
+                Some(name) => drop_publication(&sql, name, raw).await?,
                 None => None,
             });
-            leftovers.push(
-                (owned != Some(used)).then(|| remaining_publication(used, ", because it is not the mirror's own")),
-            );
+            if owned != Some(used) {
+                leftovers.push(Some(remaining_publication(used, ", because it is not the mirror's own", raw, others)));
+            }
             Ok(leftovers.iter().flatten().map(ToString::to_string).collect())
         }))
     }
 
     fn manual_release(&self, mirror: &str) -> String {
-        let slot = mirror_slot_name(mirror);
+        // The default name may have been changed, and may be another source's.
         format!(
-            "If it is PostgreSQL and they still exist there, run: {} DROP PUBLICATION {slot};",
-            dropping_slot(&slot)
+            "If it is PostgreSQL, its slot and publication may remain there, by default as {}. To list the slots, run: \
+             SELECT slot_name, database, active FROM pg_replication_slots;",
+            mirror_slot_name(mirror)
         )
     }
 }
@@ -178,11 +228,73 @@ async fn release_peer(config: &SourceConfig, server: &SourceServer, peer: &Diale
     Some(Diagnostic::note(text).with_remedy(Remedy::sql("If it exists there, run", dropping_slot(slot.name()))))
 }
 
-async fn drop_publication(sql: &Sql, name: &str) -> Result<Option<Diagnostic>> {
+async fn drop_publication(sql: &Sql, name: &str, config: &Config) -> Result<Option<Diagnostic>> {
     match sql.execute("it can't be dropped", &dropping_publication(name)).await {
         Err(error) if matches!(error.code(), Some(INSUFFICIENT_PRIVILEGE | READ_ONLY)) => {
-            Ok(Some(remaining_publication(name, &format!(", because {error}"))))
+            Ok(Some(remaining_publication(name, &format!(", because {error}"), config, &[])))
         }
         dropped => dropped.map(|()| None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(keys: &str) -> Config {
+        let text = format!("connector.class=PostgresSource name=shop database.hostname=db database.dbname=shop {keys}");
+        let pairs = text.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    fn statements(notes: impl IntoIterator<Item = Diagnostic>) -> Vec<String> {
+        notes.into_iter().flat_map(|note| note.remedies).map(|remedy| remedy.action.to_string()).collect()
+    }
+
+    #[test]
+    fn a_deletion_names_the_sources_own_slot() {
+        for (keys, slot) in [
+            ("connector.class=io.debezium.connector.postgresql.PostgresConnector plugin.placement=java", "debezium"),
+            ("preset=changes", "levada_changes_shop"),
+            ("preset=changes slot.name=mine", "mine"),
+            ("slot.name=a'b", "a''b"),
+        ] {
+            let expected = format!("SELECT pg_drop_replication_slot('{slot}');");
+            assert_eq!(statements(MirrorSlot.after_deletion(&source(keys), &[])), [expected]);
+        }
+
+        for keys in ["slot.drop.on.stop=true", "snapshot.mode=initial_only", "connector.class=com.acme.PostgresTap"] {
+            assert!(MirrorSlot.after_deletion(&source(keys), &[]).is_none(), "{keys}");
+        }
+    }
+
+    #[test]
+    fn no_statement_drops_a_slot_that_is_unknown_or_shared() {
+        for (keys, other, has_statement) in [
+            ("slot.name=${env:SLOT}", "slot.name=b", false),
+            ("preset=${env:PRESET}", "slot.name=b", false),
+            ("", "database.dbname=other", false),
+            ("slot.name=levada_changes_b", "preset=changes", false),
+            ("slot.name=a", "slot.name=${env:SLOT}", false),
+            ("slot.name=a", "slot.name=${env:SLOT} database.dbname=other", true),
+            ("slot.name=a", "slot.name=b", true),
+            ("", "connector.class=MySqlSource", true),
+        ] {
+            let config = source(keys);
+            let others = [source(&format!("name=b {other}"))];
+
+            let notes = [MirrorSlot.after_deletion(&config, &others).unwrap(), MirrorSlot.conflict(&config, &others)];
+            assert_eq!(statements(notes).len(), if has_statement { 2 } else { 0 }, "{keys} beside {other}");
+        }
+    }
+
+    #[test]
+    fn an_edit_leaves_a_shared_publication_alone() {
+        let before = source("publication.name=old");
+        let after = source("publication.name=new");
+        let beside = |other: &str| statements(MirrorSlot.after_edit(&before, &after, &[], &[source(other)]));
+
+        assert_eq!(beside("publication.name=old"), [""; 0]);
+        assert_eq!(beside("publication.name=old database.dbname=other"), [r#"DROP PUBLICATION IF EXISTS "old";"#]);
     }
 }

@@ -15,6 +15,7 @@ pub mod plugin;
 pub mod preset;
 pub mod preview;
 pub mod schemas;
+pub mod secret_keys;
 pub mod sink_task;
 pub mod source_task;
 pub mod stages;

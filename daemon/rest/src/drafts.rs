@@ -4,14 +4,13 @@ use crate::{
     RestState, auth, dto,
     error::RestError,
     extract::JsonBody,
-    v1::{DraftDescription, DraftTable},
+    v1::{DraftDescription, DraftSecrets, DraftTable},
 };
 use axum::{Json, extract::State};
 use levada_connect::{
     herder::Draft,
     validate::{RawConfig, without_nulls},
 };
-use levada_connector_api::config::HIDDEN;
 use serde_json::Value;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -30,16 +29,24 @@ pub(crate) async fn describe(
     let config = config_of(&rest, body)?;
     let draft = Draft::of(&rest.herder, &config).await?;
 
-    let shown = auth::without_secrets(&rest, without_nulls(&config));
-    let secret_keys = shown.into_iter().filter(|(_, value)| value == HIDDEN).map(|(key, _)| key).collect();
+    // The defaults do not name the plugins that they belong to.
+    let mut defaults = without_nulls(&config);
+    defaults.extend(draft.defaults);
+    let mut defaults = auth::without_secrets(&rest, defaults);
+    defaults.retain(|key, _| config.get(key).is_none_or(Option::is_none));
 
     Ok(Json(DraftDescription {
-        defaults: auth::without_secrets(&rest, draft.defaults),
+        defaults,
         fitting_preset: draft.fitting_preset,
         labelled_keys: draft.labelled_keys,
-        secret_keys,
+        secret_keys: auth::secret_keys(&rest, &config),
         findings: auth::redact_findings(&rest, &config, draft.findings).findings,
     }))
+}
+
+/// `POST /v1/drafts/secrets`. It reads no stored configuration, and runs no plugin.
+pub(crate) async fn secrets(State(rest): State<RestState>, JsonBody(body): JsonBody) -> Result<Json<DraftSecrets>> {
+    Ok(Json(DraftSecrets { secret_keys: auth::secret_keys(&rest, &dto::parse_config(body)?) }))
 }
 
 /// `POST /v1/drafts/tables`.

@@ -17,10 +17,11 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 pub(crate) async fn list(State(rest): State<RestState>, params: Params) -> Result<Json<Value>> {
     let name = params.get(0);
     let configs = rest.herder.view().task_configs(name).ok_or_else(|| not_found(name))?;
+    let connector = rest.herder.view().describe(name).ok_or_else(|| not_found(name))?.config;
     let tasks: Vec<Value> = configs
         .iter()
         .enumerate()
-        .map(|(number, config)| dto::task(name, number, &auth::shown(&rest, config.clone())))
+        .map(|(number, config)| dto::task(name, number, &auth::shown_task(&rest, &connector, config.clone())))
         .collect();
     Ok(Json(json!(tasks)))
 }

@@ -8,17 +8,15 @@ use super::{
     args::{ClusterArgs, ClusterCommand},
     cluster_recover, config,
     endpoint::Endpoint,
+    local_node::{keeping_owner, log_dir},
     output::{Output, print, say},
     remote::{Rest, Target, block_on},
 };
-use crate::config::{Settings, keys};
+use crate::config::keys;
 use levada_broker::cluster::{ClusterStatus, JoinSecret, Links, NodeRequest, NodeResponse};
 use levada_client::SaslCredentials;
 use levada_env::{Env, time::Duration};
-use std::{
-    fmt::Write as _,
-    path::{Path, PathBuf},
-};
+use std::{fmt::Write as _, path::Path};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,7 +31,9 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
                 ));
             }
             let settings = config::settings(&arguments.inputs)?;
-            return cluster_recover::run(&settings, log_dir(&settings), recover.yes, arguments.access.output);
+            return keeping_owner(&settings, || {
+                cluster_recover::run(&settings, log_dir(&settings), recover.yes, arguments.access.output)
+            });
         }
         None => (NodeRequest::Status, String::new()),
         Some(ClusterCommand::Drain(drain)) => {
@@ -75,10 +75,6 @@ fn print_secret(arguments: &ClusterArgs) -> Result<(), CliError> {
         ))),
         Err(cause) => Err(CliError::environment(format!("the join secret in {path} cannot be read: {cause}"))),
     }
-}
-
-fn log_dir(settings: &Settings) -> PathBuf {
-    Path::new(settings.get(keys::node::DATA_DIR)).join("log")
 }
 
 /// The node to query. A target without addresses means the node of the configuration.

@@ -18,6 +18,7 @@ mod freshness;
 mod groups;
 mod health;
 mod help;
+mod local_node;
 mod logs;
 mod mirror;
 mod node_args;

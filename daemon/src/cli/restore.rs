@@ -6,13 +6,14 @@ use super::{
     backup::checkpoints,
     cluster_recover::{LISTED, consequences, finish},
     config,
+    local_node::keeping_owner,
     output::{
         Cell, Output, Table, clean, confirm, painted,
         units::{bytes, duration, timestamp},
     },
     remote::block_on,
 };
-use crate::config::keys;
+use crate::config::{Settings, keys};
 use crate::node::{NodeError, Origin, restore_target, tiered_storage, worker_state};
 use levada_broker::{
     checkpoint::{Checkpoint, CheckpointError, Repository, StoredCluster, Summary, stored_clusters},
@@ -51,8 +52,13 @@ fn unusable(error: NodeError) -> CliError {
 pub(super) fn run(arguments: &RestoreArgs) -> Result<(), CliError> {
     let mut inputs = Inputs { tiered_storage: Some(arguments.store.clone()), ..arguments.inputs.clone() };
     inputs.set.extend(arguments.key_file.iter().map(|file| format!("node.checkpoint.key.file={file}")));
-    let (env, settings) = (Env::real(), config::settings(&inputs)?);
-    let storage = tiered_storage(&settings).map_err(unusable)?.filter(|storage| storage.checkpoints.is_some());
+    let settings = config::settings(&inputs)?;
+    keeping_owner(&settings, || restore(arguments, &settings))
+}
+
+fn restore(arguments: &RestoreArgs, settings: &Settings) -> Result<(), CliError> {
+    let env = Env::real();
+    let storage = tiered_storage(settings).map_err(unusable)?.filter(|storage| storage.checkpoints.is_some());
     let storage =
         storage.ok_or_else(|| CliError::config("checkpoints are encrypted: name their key with --key-file"))?;
     let output = block_on(Box::pin(async {
@@ -75,10 +81,10 @@ pub(super) fn run(arguments: &RestoreArgs) -> Result<(), CliError> {
             }
         }
 
-        let (log_dir, node_id) = restore_target(&settings).map_err(unusable)?;
+        let (log_dir, node_id) = restore_target(settings).map_err(unusable)?;
         let options = RestoreOptions { checkpoint: arguments.checkpoint, node_id, takeover: arguments.takeover };
         let (mut recovery, report) = Recovery::restore(env, log_dir, repository, options).await.map_err(failed)?;
-        let prepared = worker_state(&recovery, &settings, Origin::Checkpoint).await.map_err(failed).map(|worker| {
+        let prepared = worker_state(&recovery, settings, Origin::Checkpoint).await.map_err(failed).map(|worker| {
             let text = if arguments.takeover { consequences(&worker) } else { REHEARSAL.to_owned() };
             recovery.include(worker);
             text

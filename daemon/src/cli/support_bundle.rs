@@ -10,7 +10,7 @@ use super::{
 };
 use clap::Args;
 use jiff::Timestamp;
-use levada_connect::validate::RawConfig;
+use levada_connect::{secret_keys::is_suspect, validate::RawConfig};
 use levada_connector_api::{
     Config, ConfigDef,
     config::{Importance, Key, Type},
@@ -44,9 +44,6 @@ const CONNECTOR_PARTS: [&str; 4] = ["health", "progress", "events", "logs"];
 /// Debezium's `column.mask.hash` keys end with their salt. Anyone who knows the salt can test guesses against a masked
 /// column.
 const BEFORE_SALT: &str = ".with.salt.";
-/// Parts of the names of keys that often hold credentials.
-const SUSPECT_KEY_PARTS: [&str; 7] =
-    ["api.key", "apikey", "account.key", "access.key", "credentials.json", "passphrase", "connection.string"];
 
 /// `levada support-bundle`.
 #[derive(Args, Clone, Debug)]
@@ -164,10 +161,8 @@ impl Bundle {
 async fn masked_config(rest: &Rest, name: &str) -> Result<Json, CliError> {
     let Some(deployed) = deployed::fetch(rest, name).await? else { return Ok(Json::Null) };
     let mut known = Secrets::of(rest, &[&deployed.config]).await?;
-    // A bundle leaves the machine, so it also hides keys that no plugin declares but that look like credentials.
-    let is_suspect =
-        |key: &&String| SUSPECT_KEY_PARTS.iter().any(|part| key.to_ascii_lowercase().replace('_', ".").contains(part));
-    known.declared.extend(deployed.config.keys().filter(is_suspect).cloned());
+    // A bundle leaves the machine, so it also hides the declared keys that look like credentials, such as an access key's id.
+    known.declared.extend(deployed.config.keys().filter(|key| is_suspect(key)).cloned());
     let keys = known.declared.iter().map(|key| Key::new(key, Type::Password, Importance::Low, "")).collect();
     let config = deployed.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     secrets::add_config(&ConfigDef { keys, ..ConfigDef::default() }, &config);

@@ -3,10 +3,11 @@
 
 use super::{
     CliError,
-    args::{NodeAccess, UsersAdd, UsersArgs, UsersCommand, UsersList, UsersRemove},
+    args::{NodeAccess, UsersAdd, UsersArgs, UsersCommand, UsersRemove},
     config,
     endpoint::Endpoint,
-    output::clean,
+    local_node,
+    output::{self, clean},
 };
 use crate::input_file;
 use crate::{
@@ -16,6 +17,7 @@ use crate::{
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use levada_broker::{Broker, cluster::JoinSecret, security::NODE_USER};
 use levada_client::{SaslCredentials, SaslMechanism, TcpOptions, TcpTransport, Transport, call, scram::ScramMechanism};
+use levada_connector_support::ownership::{FileEdit, Owner};
 use levada_env::{Env, Rng, SystemRng, time::Duration};
 use levada_kafka_wire::{
     kinds::TypedRequest,
@@ -24,12 +26,12 @@ use levada_kafka_wire::{
         alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion},
     },
 };
-use levada_rest::auth::{Secret, is_name, line_of, with_line};
+use levada_rest::auth::{Secret, check_users_file, is_name, line_of, with_line};
 use std::{
     fmt::Write as _,
     io::{self, Read, Write},
     num::NonZeroU32,
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
 };
 
@@ -42,13 +44,18 @@ pub(super) fn run(arguments: &UsersArgs) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime =
         runtime.map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
-    runtime.block_on(async {
-        match &arguments.command {
-            UsersCommand::Add(add) => self::add(add).await,
-            UsersCommand::Remove(remove) => self::remove(remove).await,
-            UsersCommand::List(list) => self::list(list).await,
-            UsersCommand::Permissions(access) => super::acls::permissions(access).await,
-        }
+
+    let node = match &arguments.command {
+        UsersCommand::Add(add) => &add.node,
+        UsersCommand::Remove(remove) => &remove.node,
+        UsersCommand::List(list) => &list.node,
+        UsersCommand::Permissions(access) => return runtime.block_on(super::acls::permissions(access)),
+    };
+    let settings = config::settings(&node.inputs)?;
+    local_node::keeping_owner(&settings, || match &arguments.command {
+        UsersCommand::Add(add) => runtime.block_on(self::add(add, &settings)),
+        UsersCommand::Remove(remove) => runtime.block_on(self::remove(remove, &settings)),
+        _ => runtime.block_on(list(node, &settings)),
     })
 }
 
@@ -77,13 +84,12 @@ fn password(add: &UsersAdd) -> Result<(String, bool), CliError> {
     Ok((password, false))
 }
 
-async fn add(add: &UsersAdd) -> Result<(), CliError> {
+async fn add(add: &UsersAdd, settings: &Settings) -> Result<(), CliError> {
     let (password, is_new) = password(add)?;
-    let settings = config::settings(&add.node.inputs)?;
     let name = &add.name;
     if let Some(role) = add.rest {
         let secret = if add.token { Secret::of_token(&password) } else { Secret::of_password(&password, &SystemRng) };
-        change_rest_user(&settings, name, Some(&line_of(name, role, &secret)))?;
+        change_rest_user(settings, name, Some(&line_of(name, role, &secret)))?;
     } else {
         let mut salt = vec![0; 18];
         SystemRng.fill(&mut salt);
@@ -95,25 +101,28 @@ async fn add(add: &UsersAdd) -> Result<(), CliError> {
             salted_password: mechanism.salted_password(&password, &salt, ITERATIONS).into(),
         };
         let upsertions = ScramMechanism::ALL.into_iter().map(upsertion).collect();
-        alter(&add.node, &settings, AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions }).await?;
+        alter(&add.node, settings, AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions }).await?;
     }
     if is_new { say(&format!("{password}\n")) } else { Ok(()) }
 }
 
-async fn remove(remove: &UsersRemove) -> Result<(), CliError> {
-    let settings = config::settings(&remove.node.inputs)?;
+async fn remove(remove: &UsersRemove, settings: &Settings) -> Result<(), CliError> {
     if remove.rest {
-        return change_rest_user(&settings, &remove.name, None);
+        return change_rest_user(settings, &remove.name, None);
     }
-    let access = Access::open(&remove.node, &settings).await?;
+    let Some(access) = Access::open_existing(&remove.node, settings).await? else {
+        return Err(CliError::config(format!("there is no user {}: {}", remove.name, no_data_dir(settings))));
+    };
     let outcome = access.remove(&remove.name).await;
     access.close().await;
     outcome
 }
 
-async fn list(list: &UsersList) -> Result<(), CliError> {
-    let settings = config::settings(&list.node.inputs)?;
-    let access = Access::open(&list.node, &settings).await?;
+async fn list(node: &NodeAccess, settings: &Settings) -> Result<(), CliError> {
+    let Some(access) = Access::open_existing(node, settings).await? else {
+        output::say(&no_data_dir(settings));
+        return Ok(());
+    };
     let users = access.users().await;
     access.close().await;
     let mut text = String::new();
@@ -133,7 +142,7 @@ fn say(text: &str) -> Result<(), CliError> {
 }
 
 fn change_rest_user(settings: &Settings, name: &str, line: Option<&str>) -> Result<(), CliError> {
-    let Some(path) = settings.get(keys::worker::REST_USERS_FILE).map(PathBuf::from) else {
+    let Some(path) = settings.get(keys::worker::REST_USERS_FILE).map(Path::new) else {
         return Err(CliError::config(
             "worker.rest.users.file is not set: set it to the file of REST users, here and for `levada serve`",
         ));
@@ -143,20 +152,54 @@ fn change_rest_user(settings: &Settings, name: &str, line: Option<&str>) -> Resu
             "a user's name must not be empty, begin with #, contain a colon or control character, or begin or end with a space",
         ));
     }
-    // Make the path absolute, because a bare file name has no parent directory to sync.
-    let path = std::path::absolute(&path).unwrap_or(path);
-    let disk = Env::real().disk;
-    let text = match disk.read_file(&path, LARGEST_FILE) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => String::new(),
-        Err(cause) => return Err(CliError::unreadable(&path, &cause)),
+
+    let edit = FileEdit::begin(path).map_err(|cause| CliError::unwritable(path, &cause))?;
+    let path = edit.path();
+    let old = match Env::real().disk.read_file(path, LARGEST_FILE) {
+        Ok(bytes) => Some(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
+        Err(cause) => return Err(CliError::unreadable(path, &cause)),
     };
-    let (text, was_there) = with_line(&text, name, line);
+
+    let (text, was_there) = with_line(old.as_deref().unwrap_or_default(), name, line);
     if line.is_none() && !was_there {
         return Err(CliError::config(format!("{} has no user {name}", path.display())));
     }
-    disk.write_private_file(&path, text.as_bytes())
-        .map_err(|cause| CliError::environment(format!("{} could not be written: {cause}", path.display())))
+    check_users_file(path, &text).map_err(|error| CliError::config(format!("{error}; nothing was changed")))?;
+
+    let new_owner = local_node::owner(settings).or_else(|| Owner::behind_root(&[path.parent()?]));
+    edit.commit(text.as_bytes(), new_owner).map_err(|cause| CliError::unwritable(path, &cause))?;
+    if old.is_none() {
+        let path = path.display();
+        output::say(&format!("created {path}; a node uses it once it starts with worker.rest.users.file={path}"));
+    }
+    Ok(())
+}
+
+/// The absolute path of the data directory, since a relative one hides that the working directory is the wrong one.
+fn shown_data_dir(settings: &Settings) -> String {
+    let path = settings.get(keys::node::DATA_DIR);
+    std::path::absolute(path).map_or_else(|_| path.to_owned(), |path| path.display().to_string())
+}
+
+fn no_data_dir(settings: &Settings) -> String {
+    format!("{} has no node's data; name the data directory with --data-dir", shown_data_dir(settings))
+}
+
+/// Fails if a node runs that the user may mean instead of the unused data directory.
+async fn check_no_other_node(settings: &Settings) -> Result<(), CliError> {
+    let Some(address) = local_node::running_node(settings).await else { return Ok(()) };
+    Err(CliError::config(format!(
+        "a server is running at {address}, and does not use the data directory {}. To reach that node, give its --config or \
+         --data-dir, or its Kafka address with --server. To prepare another node, give --data-dir without --kafka-listen",
+        shown_data_dir(settings)
+    )))
+}
+
+/// Whether the command would have to create the data directory.
+fn needs_new_data_dir(node: &NodeAccess, settings: &Settings) -> bool {
+    let is_absent = matches!(local_node::log_dir(settings).try_exists(), Ok(false));
+    is_absent && node.server.is_none() && settings.get(keys::node::JOIN).is_none()
 }
 
 async fn alter(
@@ -178,15 +221,36 @@ struct Access {
 }
 
 impl Access {
+    /// As [`Self::open`], but returns `None` instead of creating a data directory.
+    async fn open_existing(node: &NodeAccess, settings: &Settings) -> Result<Option<Self>, CliError> {
+        if needs_new_data_dir(node, settings) {
+            check_no_other_node(settings).await?;
+            return Ok(None);
+        }
+        Self::open(node, settings).await.map(Some)
+    }
+
     /// Opens the data directory if no node uses it, and otherwise connects to the node.
     async fn open(node: &NodeAccess, settings: &Settings) -> Result<Self, CliError> {
+        let is_new = needs_new_data_dir(node, settings);
+        if is_new {
+            check_no_other_node(settings).await?;
+        }
+
         if node.server.is_none()
             && let Some(broker) = offline_broker(&Env::real(), settings)
                 .await
                 .map_err(|error| CliError::environment(error.to_string()))?
         {
+            if is_new {
+                output::say(&format!("created the data directory {}", shown_data_dir(settings)));
+            } else if let Err(error) = check_no_other_node(settings).await {
+                broker.shutdown().await;
+                return Err(error);
+            }
             return Ok(Self { transport: broker.transport("levada-users"), broker: Some(broker) });
         }
+
         let Endpoint { address, tls } = Endpoint::find(settings, node.server.as_deref(), node.ca_file.as_deref())?;
         let login = match &node.user {
             // Anyone who can read the data directory may change its users.
@@ -255,7 +319,6 @@ impl Access {
 
 /// The credentials of the node whose data directory this is.
 fn own_credentials(settings: &Settings) -> Option<SaslCredentials> {
-    let log_dir = Path::new(settings.get(keys::node::DATA_DIR)).join("log");
-    let secret = JoinSecret::read(&Env::real(), &log_dir).ok()??;
+    let secret = JoinSecret::read(&Env::real(), &local_node::log_dir(settings)).ok()??;
     Some(SaslCredentials::scram_sha_256(NODE_USER, secret))
 }

@@ -130,6 +130,7 @@ pub(crate) async fn offline_broker(env: &Env, settings: &Settings) -> Result<Opt
     if place.is_some() || settings.get(keys::node::JOIN).is_some() {
         return Ok(None);
     }
+    super::data_dir::check_restore(&log_dir)?;
     super::data_dir::create(&log_dir).map_err(|cause| {
         super::environment(&format!("the data directory {} cannot be created", log_dir.display()), &cause)
     })?;

@@ -61,17 +61,25 @@ pub trait SourceDatabase: Endpoint {
 pub trait SourceSlot: Sync {
     /// The gauge in the task's progress that has the bytes of that log.
     fn gauge(&self) -> &'static str;
-    /// The error for a new mirror whose slot exists.
-    fn conflict(&self, mirror: &str) -> Diagnostic;
+    /// The error for a new mirror whose slot exists. No advice of this trait destroys what one of the `others` uses.
+    fn conflict(&self, config: &Config, others: &[Config]) -> Diagnostic;
     /// The error if it cannot share its objects with one of the `others`. The configurations are stored ones.
     fn sharing_conflict(&self, config: &Config, others: &[Config]) -> Option<Diagnostic>;
     /// Whether one of the source's offsets is a position in another database.
     fn is_foreign(&self, offset: &SourceOffset, database: &DatabaseIdentity) -> bool;
     /// What happens to the objects when the stored configuration changes, and the tables `left_out` are no longer selected.
-    fn after_edit(&self, before: &Config, after: &Config, left_out: &[SourceTable]) -> Vec<Diagnostic>;
+    fn after_edit(
+        &self,
+        before: &Config,
+        after: &Config,
+        left_out: &[SourceTable],
+        others: &[Config],
+    ) -> Vec<Diagnostic>;
+    /// What stays on the server when a connector is deleted, whether or not it is a mirror's. `None` for other classes.
+    fn after_deletion(&self, config: &Config, others: &[Config]) -> Option<Diagnostic>;
     /// Drops the slot of a stopped source, and what else it has created and none of the `others` uses. Returns what it had to leave.
     fn release(&self, mirror: &str, config: &Config, others: &[Config]) -> Result<Vec<String>>;
-    /// A sentence that says how a user drops them.
+    /// A sentence that says how a user finds them, once the source's configuration is gone.
     fn manual_release(&self, mirror: &str) -> String;
 }
 

@@ -25,7 +25,9 @@ pub(crate) use masks::ineffective_masks;
 pub(crate) use money::{MONEY_SCALE, misread_money, money_factor, wrong_money_scale};
 pub(crate) use permissions::try_permissions;
 pub(crate) use provider_schemas::{PROVIDER_SCHEMA, is_unrequested};
-pub(crate) use rules::{dropping_slot, evaluate, partition_caveat, shared_topic, slot_object, too_many};
+pub(crate) use rules::{
+    dropping_slot, evaluate, partition_caveat, publication_object, shared_topic, slot_object, too_many,
+};
 pub(crate) use standby::synchronous_standby;
 pub(crate) use standby_source::standby_source;
 

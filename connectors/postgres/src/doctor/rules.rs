@@ -135,6 +135,11 @@ pub(crate) fn slot_object(slot: &str) -> String {
     format!("replication slot {slot}")
 }
 
+/// How a connector declares its publication to the worker.
+pub(crate) fn publication_object(publication: &str, database: &str) -> String {
+    format!("publication {publication} of database {database}")
+}
+
 /// The statement that drops a replication slot.
 pub(crate) fn dropping_slot(slot: &str) -> String {
     format!("SELECT pg_drop_replication_slot({});", literal(slot))
@@ -385,8 +390,13 @@ fn uncaptured_tables(config: &SourceConfig, facts: &Facts, captured: &[&TableId]
     let text = format!(
         "publication {publication} has {count} tables that are not captured: their changes are sent and dropped"
     );
-    let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(publication), sql_list(&others));
-    findings.add("publication.name", Advice, text).tables(&others).sql("Where no other connector reads them, run", fix);
+
+    // Without ONLY, the statement would also remove their inheritance children, which may be captured.
+    let only: Vec<_> = others.iter().map(|id| format!("ONLY {}", id.quoted())).collect();
+    let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(publication), only.join(", "));
+    let finding = findings.add("publication.name", Advice, text).kind(DiagnosticKind::IDLE_OBJECT).tables(&others);
+    finding.diagnostic.occurrence = Some(publication_object(publication, &config.connection.dbname));
+    finding.sql("Where no other connector reads them, run", fix);
 }
 
 /// Operations and rows that the publication leaves out of the stream (invariant 17).

@@ -256,7 +256,7 @@ fn extends_a_shared_publication_and_reports_a_missing_signal_table() {
     run.stop();
     let found = advice(&server, &narrow);
     let about = found.iter().find(|(key, _)| key == "publication.name").map(|(_, text)| text.as_str());
-    assert!(about.is_some_and(|text| text.contains("DROP TABLE \"public\".\"b\";")), "{found:?}");
+    assert!(about.is_some_and(|text| text.contains("DROP TABLE ONLY \"public\".\"b\";")), "{found:?}");
 }
 
 #[levada_server_test::needs_server]

@@ -4,6 +4,7 @@ pub mod change_events;
 pub mod disk_space;
 pub mod export;
 pub mod local_files;
+pub mod ownership;
 pub mod plain_json;
 pub mod preview;
 pub mod problems;

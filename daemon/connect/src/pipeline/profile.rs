@@ -119,12 +119,15 @@ impl Profile {
         let _masks = Masks::of_config(&plugin.info.config_def, &resolved).scoped();
         let config = options.policy.admit(plugin, stored, resolved)?.config;
         let mut declaration = declare(plugin, &config)?;
-        // A jar or an older library treats rows like the built-in connector of its class.
+        // A jar or an older library treats rows like the built-in connector of its class, and needs the same objects.
         if plugin.origin != Origin::Static
-            && declaration.rows == RowHandling::default()
             && let Some(namesake) = plugin.built_in_namesake()
         {
-            declaration.rows = declare(namesake, &config)?.rows;
+            let built_in = declare(namesake, &config)?;
+            if declaration.rows == RowHandling::default() {
+                declaration.rows = built_in.rows;
+            }
+            declaration.server_objects.extend(built_in.server_objects);
         }
 
         let mut profile =

@@ -22,6 +22,21 @@ fn end(kind: ConnectorKind, declaration: Declaration, keys: &str) -> End {
     End::new(Arc::new(Profile::new(kind, declaration, &WorkerOptions::default(), &config, &config)), Vec::new())
 }
 
+#[test]
+fn only_another_connector_withdraws_the_advice_to_drop_an_object() {
+    let user = |name: &str| {
+        let mut declared = Declaration::default();
+        declared.server_objects.push("publication p".to_owned());
+        end(ConnectorKind::Source, declared, &format!("name={name}"))
+    };
+    let idle = Diagnostic::note("idle").with_kind(DiagnosticKind::IDLE_OBJECT).with_occurrence("publication p");
+    let reporter =
+        End::new(user("a").profile, vec![idle.with_remedy(levada_connector_api::Remedy::sql("Run", "DROP"))]);
+
+    assert_eq!(check(std::slice::from_ref(&reporter))[0][0].remedies.len(), 1);
+    assert!(check(&[reporter, user("b")])[0][0].remedies.is_empty());
+}
+
 fn source(keys: &str) -> End {
     let mut declared = Declaration::default();
     (declared.writes_keys, declared.writes_delete_events) = (true, true);

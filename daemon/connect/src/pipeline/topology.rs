@@ -141,7 +141,7 @@ pub fn check(ends: &[End]) -> Vec<Vec<Diagnostic>> {
         let mut found = end.profile.findings.clone();
         found.extend(end.warnings.iter().filter(|warning| warning.kind != DiagnosticKind::NULLABLE_DEFAULT).cloned());
         for idle in found.iter_mut().filter(|warning| warning.kind == DiagnosticKind::IDLE_OBJECT) {
-            protect_if_needed(idle, ends);
+            protect_if_needed(idle, &end.profile.name, ends);
         }
 
         if end.profile.kind == ConnectorKind::Source {
@@ -163,11 +163,12 @@ pub fn check(ends: &[End]) -> Vec<Vec<Diagnostic>> {
     ends.iter().map(of).collect()
 }
 
-/// Withdraws the advice to drop an object that a connector needs. The servers are not compared, because one server
-/// can have many addresses.
-fn protect_if_needed(idle: &mut Diagnostic, ends: &[End]) {
+/// Withdraws the advice to drop an object that another connector needs. The servers are not compared, because one
+/// server can have many addresses.
+fn protect_if_needed(idle: &mut Diagnostic, reporter: &str, ends: &[End]) {
     let Some(object) = &idle.occurrence else { return };
-    let Some(owner) = ends.iter().find(|end| end.profile.declaration.server_objects.contains(object)) else { return };
+    let mut others = ends.iter().filter(|end| end.profile.name != reporter);
+    let Some(owner) = others.find(|end| end.profile.declaration.server_objects.contains(object)) else { return };
 
     idle.message = format!("{}; connector {} uses one with this name", idle.message, owner.profile.name);
     idle.remedies.clear();

@@ -147,21 +147,51 @@ impl RawStage for ProcessStage {
     }
 }
 
-/// The keys that the plugins' transforms, predicates and converters of a connector declare as passwords, under their full names.
-pub fn password_keys(registry: &Registry, connector: &Config) -> Vec<Key> {
-    let connector = &selected(registry, connector);
-    let mut keys = Vec::new();
-    for (kind, class_key, prefix) in stage_keys(connector) {
-        let class = connector.get(&class_key).and_then(|name| component(registry, kind, name.trim()));
-        let passwords = class.iter().flat_map(|class| &class.config_def.keys).filter(|key| key.is_secret());
-        keys.extend(passwords.map(|key| Key { name: format!("{prefix}{}", key.name), ..key.clone() }));
-    }
-    keys
+/// A transform, predicate or converter whose class a configuration names.
+pub(crate) struct NamedStage<'a> {
+    pub(crate) kind: StageKind,
+    pub(crate) class: &'a str,
+    /// The prefix of its keys.
+    pub(crate) prefix: String,
 }
 
-/// A connector's definition with its [`password_keys`], for masking.
+impl NamedStage<'_> {
+    /// Its keys, if a library or jar has its class.
+    pub(crate) fn definition<'r>(&self, registry: &'r Registry, connector: &Config) -> Option<&'r ConfigDef> {
+        let name = select(registry, self.kind, self.class, &mut connector.clone(), &self.prefix);
+        component(registry, self.kind, &name).map(|component| &component.config_def)
+    }
+}
+
+/// The stages of a connector. One whose alias was taken off its list is included, because its secrets remain.
+pub(crate) fn named_stages(connector: &Config) -> Vec<NamedStage<'_>> {
+    let mut keys = stage_keys(connector);
+    for (kind, list) in [(StageKind::Transformation, "transforms."), (StageKind::Predicate, "predicates.")] {
+        for key in connector.keys() {
+            let alias = key.strip_prefix(list).and_then(|rest| rest.strip_suffix(".type"));
+            // With a dot, it is a key such as `transforms.a.target.type`.
+            if let Some(alias) = alias.filter(|alias| !alias.contains('.'))
+                && keys.iter().all(|(_, class_key, _)| class_key != key)
+            {
+                keys.push((kind, key.clone(), format!("{list}{alias}.")));
+            }
+        }
+    }
+
+    let named = |(kind, class_key, prefix): (StageKind, String, String)| {
+        let class = connector.get(&class_key)?.trim();
+        (!class.is_empty()).then_some(NamedStage { kind, class, prefix })
+    };
+    keys.into_iter().filter_map(named).collect()
+}
+
+/// A connector's definition with the keys that its stages declare as passwords, for masking them in messages.
 pub(crate) fn with_password_keys(definition: &ConfigDef, registry: &Registry, connector: &Config) -> ConfigDef {
     let mut definition = definition.clone();
-    definition.keys.splice(0..0, password_keys(registry, connector));
+    for stage in named_stages(connector) {
+        let keys = stage.definition(registry, connector).into_iter().flat_map(|own| &own.keys);
+        let prefixed = |key: &Key| Key { name: format!("{}{}", stage.prefix, key.name), ..key.clone() };
+        definition.keys.splice(0..0, keys.filter(|key| key.is_secret()).map(prefixed));
+    }
     definition
 }

@@ -11,7 +11,8 @@ mod lookup;
 mod selection;
 
 pub(crate) use batch::{Fate, Halt, RecordFailure, StagedBatch};
-pub use lookup::password_keys;
-pub(crate) use lookup::{PluginStages, converter_kind, selected_converter, with_password_keys};
+pub(crate) use lookup::{
+    NamedStage, PluginStages, converter_kind, named_stages, selected_converter, with_password_keys,
+};
 pub use selection::is_built_in;
 pub(crate) use selection::{selected, selection_errors};

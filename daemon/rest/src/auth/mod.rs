@@ -9,10 +9,12 @@ mod role;
 mod users;
 
 pub use redaction::holds_password;
-pub(crate) use redaction::{checked, redact_findings, redact_urls, reveal, shown, without_secrets};
+pub(crate) use redaction::{
+    checked, redact_findings, redact_urls, reveal, secret_keys, shown, shown_task, without_secrets,
+};
 pub(crate) use role::Access;
 pub use role::Role;
-pub use users::{RestUsers, Secret, UsersFile, UsersFileError, is_name, line_of, with_line};
+pub use users::{RestUsers, Secret, UsersFile, UsersFileError, check_users_file, is_name, line_of, with_line};
 
 use super::{RestState, error::RestError};
 use axum::{

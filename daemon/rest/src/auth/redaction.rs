@@ -1,30 +1,23 @@
-//! Redacts the values of PASSWORD keys once authentication is on (invariant 12). Config provider placeholders are not
-//! secrets, and stay visible. If a client sends a redacted value back, the stored value is kept, so that a
-//! configuration that was read can be written again. A URL, a list of HTTP headers or a request body that contains a
-//! credential is redacted too.
+//! Redacts the values that [`SecretKeys`] hides, once authentication is on (invariant 12). If a client sends a redacted
+//! value back, the stored value is kept, so that a configuration that was read can be written again.
 
 use crate::{RestState, error::RestError};
 use levada_connect::{
     herder::ConnectorDescription,
+    plugin::ComponentKind,
+    secret_keys::SecretKeys,
     stages,
-    validate::{FindingList, RawConfig, plugin_definitions},
+    validate::{FindingList, RawConfig, without_nulls},
 };
 use levada_connector_api::{Config, config::HIDDEN};
 use levada_telemetry::{credentials, secrets};
 use serde_json::Value;
-use std::collections::BTreeSet;
 
-/// The keys that the connector and its plugins declare as passwords.
-fn declared_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
-    let registry = rest.herder.view().registry();
-    // A connector may select a jar whose class is also built in.
-    let by_name = config.get("connector.class").and_then(|class| registry.find(class));
-    let plugins = by_name.into_iter().chain(registry.lookup(config));
-    let of_plugin: Vec<Value> = plugins.flat_map(|plugin| plugin_definitions(plugin)).collect();
-    let passwords = of_plugin.iter().filter(|key| key["type"] == "PASSWORD").filter_map(|key| key["name"].as_str());
-    let mut keys: BTreeSet<String> = passwords.map(str::to_owned).collect();
-    keys.extend(stages::password_keys(&registry, config).into_iter().map(|key| key.name));
-    keys
+/// The keys of `config` whose values are secret.
+pub(crate) fn secret_keys(rest: &RestState, config: &RawConfig) -> Vec<String> {
+    let config = without_nulls(config);
+    let secrets = SecretKeys::of(&rest.herder.view().registry(), &config);
+    config.into_iter().filter(|(key, value)| secrets.hides(key, value)).map(|(key, _)| key).collect()
 }
 
 /// Whether the value of an ordinary key has a password inside: `http://user:password@host`, `jdbc:postgresql://host/db?password=x`, or
@@ -39,14 +32,13 @@ pub(crate) fn shown(rest: &RestState, config: Config) -> Config {
 }
 
 /// The configuration with its secrets hidden, whether or not authentication is on.
-pub(crate) fn without_secrets(rest: &RestState, mut config: Config) -> Config {
-    let declared = declared_keys(rest, &config);
-    for (key, value) in &mut config {
-        if credentials::is_hidden(key, value, declared.contains(key)) {
-            HIDDEN.clone_into(value);
-        }
-    }
-    config
+pub(crate) fn without_secrets(rest: &RestState, config: Config) -> Config {
+    SecretKeys::of(&rest.herder.view().registry(), &config).masked(config)
+}
+
+/// The configuration of a task of `connector`, as it may be shown.
+pub(crate) fn shown_task(rest: &RestState, connector: &Config, task: Config) -> Config {
+    if rest.users.is_some() { SecretKeys::masked_task(&rest.herder.view().registry(), connector, task) } else { task }
 }
 
 /// Hides credentials in the URLs of source offsets. Earlier releases stored an HTTP source's full URL, and that offset
@@ -77,10 +69,13 @@ pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Res
         return Ok(config);
     }
     let stored = rest.herder.view().describe(name).map(|info| info.config).unwrap_or_default();
+    // A patch names only what it changes.
+    let mut merged = stored.clone();
+    merged.extend(without_nulls(&config));
+
     for (key, value) in &mut config {
         let Some(value) = value else { continue };
-        // The replacement of a `MaskField` is never redacted, so there `[hidden]` is text that the user chose.
-        if key.starts_with("transforms.") && key.ends_with(".replacement") {
+        if is_replacement_text(&merged, key) {
             continue;
         }
         if let Some(known) = stored.get(key).filter(|_| value.trim() == HIDDEN) {
@@ -97,6 +92,14 @@ pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Res
     Ok(config)
 }
 
+/// Whether `key` is the replacement of a built-in transform such as `MaskField`. That is never redacted, so there
+/// `[hidden]` is text that the user chose.
+fn is_replacement_text(config: &Config, key: &str) -> bool {
+    let stage = key.strip_suffix(".replacement").filter(|stage| stage.starts_with("transforms."));
+    let class = stage.and_then(|stage| config.get(&format!("{stage}.type")));
+    class.is_some_and(|class| stages::is_built_in(ComponentKind::Transformation, class.trim()))
+}
+
 /// The values that a validation result must not echo. Each contains a password, which [`reveal`] may have restored from
 /// the stored configuration.
 fn values_to_hide<'a>(rest: &RestState, config: &'a RawConfig) -> Vec<&'a str> {
@@ -110,6 +113,16 @@ fn values_to_hide<'a>(rest: &RestState, config: &'a RawConfig) -> Vec<&'a str> {
 pub(crate) fn checked(rest: &RestState, config: &RawConfig, mut result: Value) -> Value {
     for secret in values_to_hide(rest, config) {
         hide(&mut result, secret);
+    }
+
+    if rest.users.is_some() {
+        let secret_keys = secret_keys(rest, config);
+        for item in result["configs"].as_array_mut().into_iter().flatten() {
+            let state = &mut item["value"];
+            if state["value"].is_string() && secret_keys.iter().any(|key| state["name"] == key.as_str()) {
+                state["value"] = HIDDEN.into();
+            }
+        }
     }
     result
 }

@@ -1,5 +1,5 @@
 //! The users file, with lines `NAME:ROLE:HASH` written by `levada users add NAME --rest ROLE`. A change takes effect
-//! within two seconds.
+//! within two seconds. A running node admits only the users that it can read in the current file.
 //!
 //! A password is stored as `pbkdf2-sha256$ITERATIONS$SALT$HASH` and a token as `sha256$HASH`. A token is long and
 //! random, so a single hash protects it.
@@ -9,7 +9,12 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_env::{Disk, Instant, Rng, time::Duration};
 use parking_lot::Mutex;
 use ring::{digest, pbkdf2};
-use std::{collections::BTreeMap, num::NonZeroU32, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    num::NonZeroU32,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(100_000).expect("not zero");
@@ -159,7 +164,8 @@ pub struct RestUsers {
 }
 
 struct State {
-    text: Vec<u8>,
+    /// `None` while the file cannot be read.
+    text: Option<Vec<u8>>,
     users: Arc<BTreeMap<String, User>>,
     checked_at: Instant,
     /// Hashes of the `Authorization` headers that have been verified.
@@ -199,7 +205,8 @@ impl RestUsers {
         if users.is_empty() {
             return Err(error(FileProblem::NoUsers));
         }
-        let state = State { text, users: Arc::new(users), checked_at: Instant::now(), verified: BTreeMap::new() };
+        let state =
+            State { text: Some(text), users: Arc::new(users), checked_at: Instant::now(), verified: BTreeMap::new() };
         Ok(Self { file, disk, checks: Arc::new(Semaphore::new(CHECKS)), state: Mutex::new(state) })
     }
 
@@ -251,25 +258,34 @@ impl RestUsers {
         }
         let (disk, from) = (Arc::clone(&self.disk), path.clone());
         let read = spawn_blocking(move || disk.read_file(&from, LARGEST_FILE)).await;
-        let Ok(Ok(text)) = read else {
-            tracing::warn!(file = %path.display(), "rest.users.file cannot be read; keeping the previous users");
-            return;
-        };
+        let read = read.unwrap_or_else(|cause| Err(std::io::Error::other(cause)));
+
         let mut state = self.state.lock();
-        if state.text == text {
+        if state.text.as_ref() == read.as_ref().ok() {
             return;
         }
-        match parse(&self.file, &text) {
-            Ok(users) => {
-                state.users = Arc::new(users);
-                state.verified.clear();
-            }
+
+        // The previous users are never kept, because the change may have removed one.
+        let users = match &read {
+            Ok(text) => parse(&self.file, text).unwrap_or_else(|cause| {
+                tracing::error!(file = %path.display(), %cause, "rest.users.file is invalid; only its valid lines apply");
+                user_lines(&String::from_utf8_lossy(text)).flatten().collect()
+            }),
             Err(cause) => {
-                tracing::error!(file = %path.display(), cause = cause.to_string(), "rest.users.file is invalid; keeping the previous users");
+                tracing::error!(file = %path.display(), %cause, "rest.users.file cannot be read; nobody is admitted until it can");
+                BTreeMap::new()
             }
-        }
-        state.text = text;
+        };
+        state.users = Arc::new(users);
+        state.verified.clear();
+        state.text = read.ok();
     }
+}
+
+/// Checks the text that is to be written to the users file at `path`. A node does not start with a malformed line.
+pub fn check_users_file(path: &Path, text: &str) -> Result<(), UsersFileError> {
+    let parsed = parse(&UsersFile::Own(path.to_owned()), text.as_bytes());
+    parsed.map(drop).map_err(|source| UsersFileError { path: path.to_owned(), source })
 }
 
 /// The user name and password in `Authorization: Basic`.
@@ -309,21 +325,21 @@ fn parse(file: &UsersFile, text: &[u8]) -> Result<BTreeMap<String, User>, FilePr
             .map(|(name, password)| (name, User { role: Role::Admin, secret: Secret::Plain(password) }))
             .collect());
     }
-    let mut users = BTreeMap::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
+    user_lines(text).collect()
+}
+
+/// The user of each line that is neither empty nor a comment.
+fn user_lines(text: &str) -> impl Iterator<Item = Result<(String, User), FileProblem>> {
+    let lines = (1..).zip(text.lines().map(str::trim));
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
         let mut parts = line.splitn(3, ':').map(str::trim);
         let (name, role, secret) =
             (parts.next(), parts.next().and_then(Role::parse), parts.next().and_then(Secret::parse));
         let (Some(name), Some(role), Some(secret)) = (name.filter(|name| !name.is_empty()), role, secret) else {
             return Err(FileProblem::MalformedLine(number));
         };
-        users.insert(name.to_owned(), User { role, secret });
-    }
-    Ok(users)
+        Ok((name.to_owned(), User { role, secret }))
+    })
 }
 
 #[cfg(test)]
@@ -356,6 +372,29 @@ mod tests {
         std::fs::write(&path, &robot).unwrap();
         users.state.lock().checked_at = Instant::now().checked_sub(RELOAD_INTERVAL).unwrap();
         assert_eq!(found(&basic("alice", "a:b")).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_file_that_cannot_be_used_keeps_no_previous_user() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("users");
+        let [carol, dan] = ["carol", "dan"].map(|name| line_of(name, Role::Admin, &Secret::of_token(name)));
+        std::fs::write(&path, format!("{carol}\n{dan}\n")).unwrap();
+        let users = RestUsers::open(UsersFile::Own(path.clone()), Arc::new(RealDisk::new())).unwrap();
+        let admitted = async || {
+            users.state.lock().checked_at = Instant::now().checked_sub(RELOAD_INTERVAL).unwrap();
+            [users.find("Bearer carol").await.is_some(), users.find("Bearer dan").await.is_some()]
+        };
+        assert_eq!(admitted().await, [true, true]);
+
+        std::fs::write(&path, format!("typo\n{carol}\n")).unwrap();
+        assert_eq!(admitted().await, [true, false]);
+
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(admitted().await, [false, false]);
+
+        std::fs::write(&path, &carol).unwrap();
+        assert_eq!(admitted().await, [true, false]);
     }
 
     #[test]

@@ -92,7 +92,7 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
     match &source {
         Err(cause) if is_usable(&of_source) => of_source = vec![error(SOURCE, cause.to_string())],
         Err(_) => {}
-        Ok(source) => of_source.extend(source_findings(definition, origin, source)),
+        Ok(source) => of_source.extend(source_findings(rest, definition, origin, source)),
     }
     of_source.extend(sharing_error(rest, name, &definition.source));
     if is_usable(&of_sink) {
@@ -221,9 +221,15 @@ async fn topic_errors(rest: &RestState, name: &MirrorName) -> Result<Vec<MirrorF
     Ok(Vec::from_iter((!readers.is_empty()).then(|| error(SOURCE, text))))
 }
 
-fn source_findings(definition: &Definition, origin: &dyn SourceDatabase, source: &SourceSurvey) -> Vec<MirrorFinding> {
+fn source_findings(
+    rest: &RestState,
+    definition: &Definition,
+    origin: &dyn SourceDatabase,
+    source: &SourceSurvey,
+) -> Vec<MirrorFinding> {
     let taken = origin.slot().filter(|_| source.slot_bytes.is_some());
-    let mut found = Vec::from_iter(taken.map(|slot| finding(SOURCE, slot.conflict(definition.name.as_str()))));
+    let conflict = taken.map(|slot| slot.conflict(&definition.source, &other_connectors(rest, &definition.name)));
+    let mut found = Vec::from_iter(conflict.map(|conflict| finding(SOURCE, conflict)));
     for table in source.tables.iter().filter(|table| table.hides_key).take(NAMED_TABLES) {
         found.push(warning(SOURCE, format!("{}: {}", qualified(table), hidden_key(origin.keyless_cost()))));
     }

@@ -120,7 +120,7 @@ impl Edit {
         let compares = MirrorFinding::errors(&plan.findings).is_none() && (changes_tables || self.is_moved());
         let left_out = if compares { self.compare_tables(rest, &mut plan).await? } else { Vec::new() };
         if let Some(slot) = rest.mirrors.databases.source(after).ok().and_then(|origin| origin.slot()) {
-            for note in slot.after_edit(before, after, &left_out) {
+            for note in slot.after_edit(before, after, &left_out, &checks::other_connectors(rest, &self.name)) {
                 plan.effects.push(MirrorEffect {
                     kind: MirrorEffectKind::Remove,
                     table: None,

@@ -48,6 +48,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/routes" => list, Read, Local;
     POST   "/v1/preview" => preview::preview, Admin, Local, ReadOnly;
     POST   "/v1/drafts/describe" => drafts::describe, Admin, Local, ReadOnly;
+    POST   "/v1/drafts/secrets" => drafts::secrets, Read, Local, ReadOnly;
     POST   "/v1/drafts/tables" => drafts::tables, Admin, Local, ReadOnly;
     GET    "/v1/plugins" => plugins::origins, Read, Local;
     POST   "/v1/plugins/reload" => plugins::reload, Admin, Local;
@@ -64,6 +65,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors/{connector}/history" => config_history::list, Read, CatchUp;
     POST   "/v1/connectors/{connector}/rollback" => config_history::roll_back, Admin, Owner;
     GET    "/v1/connectors/{connector}/definition" => definition::get, Read, CatchUp;
+    GET    "/v1/connectors/{connector}/leftovers" => connectors::leftovers, Read, CatchUp;
     // Needs the admin role, because a comparison could confirm a guessed password.
     POST   "/v1/connectors/{connector}/compare" => definition::compare, Admin, CatchUp, ReadOnly;
     // Needs the admin role, because a snapshot's filters are SQL.

@@ -36,6 +36,14 @@ impl From<&Diagnostic> for Problem {
     }
 }
 
+/// The response to `GET /v1/connectors/{connector}/leftovers`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ConnectorLeftovers {
+    /// What would stay on its servers if the connector were deleted.
+    pub leftovers: Vec<Problem>,
+}
+
 /// An element of `GET /v1/connectors`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

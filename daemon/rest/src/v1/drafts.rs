@@ -2,7 +2,7 @@
 
 use levada_connect::validate::Finding;
 use levada_connector_api::Config;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The response to `POST /v1/drafts/describe`.
 #[derive(Serialize)]
@@ -14,6 +14,14 @@ pub(crate) struct DraftDescription {
     /// The keys whose values are or contain a secret.
     pub(crate) secret_keys: Vec<String>,
     pub(crate) findings: Vec<Finding>,
+}
+
+/// The response to `POST /v1/drafts/secrets`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct DraftSecrets {
+    /// The keys whose values are or contain a secret.
+    pub secret_keys: Vec<String>,
 }
 
 /// An element of the response to `POST /v1/drafts/tables`.

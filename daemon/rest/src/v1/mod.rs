@@ -14,13 +14,14 @@ mod worker;
 
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
-    ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
-    Dismissal, FINDING_HEADER, LogLine, Problem, SnapshotProgress, VerificationSummary,
+    ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLeftovers, ConnectorLogs,
+    ConnectorSummary, Dismissal, FINDING_HEADER, LogLine, Problem, SnapshotProgress, VerificationSummary,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
 pub(crate) use dead_letters::ConnectorDeadLetters;
 pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
+pub use drafts::DraftSecrets;
 pub(crate) use drafts::{DraftDescription, DraftTable};
 pub use levada_connect::{
     health::CauseKind,

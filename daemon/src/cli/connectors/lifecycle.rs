@@ -1,8 +1,13 @@
 //! Pauses, resumes, stops, restarts and deletes connectors.
 
 use super::{Names, Wanted, wait};
-use crate::cli::{CliError, output::say, remote::Rest};
+use crate::cli::{
+    CliError,
+    output::say,
+    remote::{Rest, decode},
+};
 use levada_connect::store::TargetState;
+use levada_rest::v1::{ConnectorLeftovers, Problem};
 use reqwest::Method;
 
 /// What to do with a connector.
@@ -33,7 +38,7 @@ pub(super) async fn run(rest: &Rest, step: Step, names: &Names) -> Result<(), Cl
 
 pub(super) async fn perform(rest: &Rest, step: Step, name: &str) -> Result<(), CliError> {
     let path = |end: &'static str| ["connectors", name, end];
-    let notice = if step == Step::Delete { deletion_notice(rest, name).await } else { None };
+    let leftovers = if step == Step::Delete { leftovers(rest, name).await } else { Vec::new() };
     match step {
         Step::Pause => rest.put(&path("pause"), None).await?,
         Step::Resume => rest.put(&path("resume"), None).await?,
@@ -45,24 +50,16 @@ pub(super) async fn perform(rest: &Rest, step: Step, name: &str) -> Result<(), C
         Step::Delete => rest.call(Method::DELETE, &["connectors", name], &[], None).await?,
     };
     say(&format!("{name} {}", step.message()));
-    if let Some(notice) = notice {
-        say(&format!("{name}: {notice}"));
+    for leftover in leftovers {
+        say(&format!("{name}: {}", leftover.text));
     }
     Ok(())
 }
 
-/// Describes what the connector will leave behind in its external system. A failure to read its configuration does not
-/// stop the deletion.
-#[cfg(feature = "postgres")]
-async fn deletion_notice(rest: &Rest, name: &str) -> Option<String> {
-    let config = rest.get(&["connectors", name, "config"]).await.ok()?;
-    let pairs = config.as_object()?.iter().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
-    levada_connector_postgres::deletion_notice(&pairs.collect())
-}
-
-#[cfg(not(feature = "postgres"))]
-fn deletion_notice(_rest: &Rest, _name: &str) -> std::future::Ready<Option<String>> {
-    std::future::ready(None)
+/// What the connector will leave behind on its servers. A failure to learn that does not stop the deletion.
+async fn leftovers(rest: &Rest, name: &str) -> Vec<Problem> {
+    let response = rest.get(&["v1", "connectors", name, "leftovers"]).await.unwrap_or_default();
+    decode::<ConnectorLeftovers>(&response).unwrap_or_default().leftovers
 }
 
 impl Step {

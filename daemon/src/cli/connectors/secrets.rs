@@ -1,33 +1,42 @@
-//! Decides which values of a configuration the CLI must not print (invariant 12).
+//! Asks the node which values of a configuration the CLI must not print (invariant 12).
 
 use crate::cli::{
     CliError,
-    remote::{Rest, RestFailure},
+    remote::{Rest, RestFailure, decode},
 };
-use levada_connect::validate::RawConfig;
-use levada_connector_api::config::HIDDEN;
+use levada_connect::{
+    secret_keys::SecretKeys,
+    validate::{RawConfig, without_nulls},
+};
+use levada_connector_api::{
+    ConfigDef,
+    config::{HIDDEN, Importance, Key, Type},
+};
+use levada_rest::v1::DraftSecrets;
 use levada_telemetry::credentials::is_hidden;
-use std::collections::BTreeSet;
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The keys that plugins declare as passwords.
+/// The keys whose values are secret.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct Secrets {
     pub(in crate::cli) declared: BTreeSet<String>,
 }
 
 impl Secrets {
-    /// Asks the node for the password keys of the classes in `configs`. A class that the node lacks contributes no
-    /// keys.
+    /// The keys that are secret in any of `configs`.
     pub(in crate::cli) async fn of(rest: &Rest, configs: &[&RawConfig]) -> Result<Self, CliError> {
-        let classes = configs.iter().filter_map(|config| config.get("connector.class")?.as_deref());
         let mut declared = BTreeSet::new();
-        for class in classes.map(str::trim).collect::<BTreeSet<_>>() {
-            let keys = match rest.get(&["connector-plugins", class, "config"]).await {
-                Err(RestFailure::Rejected { status, .. }) if matches!(status.as_u16(), 400 | 404) => continue,
-                response => response?,
+        for config in configs {
+            let keys = match rest.call(Method::POST, &["v1", "drafts", "secrets"], &[], Some(&json!(config))).await {
+                // An older node returns 403 for an unknown route unless the user is an admin.
+                Err(RestFailure::Rejected { status, .. }) if matches!(status.as_u16(), 403..=405) => {
+                    keys_by_definitions(rest, config).await?
+                }
+                response => decode::<DraftSecrets>(&response?)?.secret_keys,
             };
-            let passwords = keys.as_array().into_iter().flatten().filter(|key| key["type"] == "PASSWORD");
-            declared.extend(passwords.filter_map(|key| key["name"].as_str()).map(str::to_owned));
+            declared.extend(keys);
         }
         Ok(Self { declared })
     }
@@ -41,4 +50,26 @@ impl Secrets {
     pub(in crate::cli) fn masked(&self, config: &RawConfig) -> RawConfig {
         config.iter().map(|(key, value)| (key.clone(), value.as_deref().map(|value| self.shown(key, value)))).collect()
     }
+}
+
+/// Applies the node's rule for an older node or a worker of Apache Kafka, which only describe their plugins' keys.
+async fn keys_by_definitions(rest: &Rest, config: &RawConfig) -> Result<Vec<String>, CliError> {
+    let config = without_nulls(config);
+    let mut definitions = BTreeMap::new();
+    for class in SecretKeys::classes(&config) {
+        let keys = match rest.get(&["connector-plugins", class, "config"]).await {
+            Err(RestFailure::Rejected { status, .. }) if matches!(status.as_u16(), 400 | 404) => continue,
+            response => response?,
+        };
+        let keys = keys.as_array().into_iter().flatten().filter_map(key_of).collect();
+        definitions.insert(class, ConfigDef { keys, ..ConfigDef::default() });
+    }
+
+    let secrets = SecretKeys::from_definitions(&config, |class| definitions.get(class).cloned());
+    Ok(config.iter().filter(|(key, value)| secrets.hides(key, value)).map(|(key, _)| key.clone()).collect())
+}
+
+fn key_of(definition: &Json) -> Option<Key> {
+    let kind = if definition["type"] == "PASSWORD" { Type::Password } else { Type::String };
+    Some(Key::new(definition["name"].as_str()?, kind, Importance::Low, ""))
 }

@@ -51,7 +51,7 @@ pub(super) async fn get(rest: &Rest, name: &str, format: Format) -> Result<(), C
     let defaults_text = defaults.map(|defaults| key_table("PRESET KEY", defaults, painted())).unwrap_or_default();
     // A node without REST users returns secrets. They are hidden from the terminal, and programs still get them with `-o json`.
     let raw: RawConfig = decode(&config)?;
-    let masked = json!(Secrets::of(rest, &[&raw]).await.unwrap_or_default().masked(&raw));
+    let masked = json!(Secrets::of(rest, &[&raw]).await?.masked(&raw));
     let text = describe(&found, &masked, &topics, painted()) + &defaults_text + &newest_events(&events, painted());
     let mut data = json!(found);
     data["config"] = config;

@@ -150,7 +150,7 @@ impl Access {
 
 impl Target {
     /// The REST API's address, without a slash at its end.
-    pub(super) fn rest_url(&self) -> String {
+    pub(in crate::cli) fn rest_url(&self) -> String {
         let url = self.url.as_deref().unwrap_or(DEFAULT_URL).trim().trim_end_matches('/');
         if url.contains("://") { url.to_owned() } else { format!("http://{url}") }
     }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod gitops;
+mod users;
 
 use crate::node::free_port;
 use serde_json::Value as Json;

@@ -28,11 +28,11 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const resync = h("button.admin", { type: "button", hidden: true, onclick: () => startResync(name).then(refresh) }, "Resynchronize table…");
   const destroy = async () => {
     const text = "Its offsets are kept: a new connector with this name resumes from them.";
-    const { config } = info, setting = key => (config[key] || "").trim().toLowerCase();
-    const keepsSlot = cdc && "database.dbname" in config && setting("slot.drop.on.stop") !== "true" && setting("snapshot.mode") !== "initial_only";
-    const slot = config["slot.name"] || "debezium";
-    const warning = keepsSlot && h("p", {}, `The replication slot ${slot} is kept and retains WAL, which can fill the server's disk. `,
-      "Unless a connector will read it again, run this in the database: ", h("code", {}, `SELECT pg_drop_replication_slot('${slot}');`));
+    // The server writes each statement, because only it knows presets and the other connectors.
+    const warning = await get(`/v1${at}/leftovers`).then(
+      ({ leftovers }) => leftovers.map(({ actions, diagnostic: { message, remedies } }) => h("p", {}, `The ${message}. `,
+        remedies.map((remedy, index) => [`${remedy.instruction}: `, h("code", {}, actions[index])]))),
+      error => h("p", {}, `What it leaves on its servers is not known: ${error.message}`));
     const done = await ask(`Delete ${name}?`, [h("p", {}, text), warning], "Delete", () => remove(at), { danger: true });
     if (done) { toast(`Deleted: ${name}`); location.hash = "#/connectors"; }
   };
