@@ -67,6 +67,16 @@ def test_a_cutover_sets_the_sequences_and_reports_a_later_write(prepared):
     assert target.sql("SELECT count(*), nextval('people_id_seq') FROM people") == "4|5"
 
 
+def test_only_the_column_options_of_users_are_compared(prepared):
+    mirror, source, target = prepared
+    # Only some releases write such an option, and no statement sets it.
+    setting = "UPDATE pg_attribute SET attoptions = '{}' WHERE attrelid = 'people'::regclass AND attname = '{}'"
+    source.sql(setting.format("{pg_attver=1,n_distinct=5}", "name"))
+    target.sql(setting.format("{pg_attver=2}", "mail"))
+
+    assert findings(mirror) == {("storage", "public.people.name (n_distinct)")}
+
+
 @LONG
 def test_nothing_makes_a_retired_sink_write(prepared):
     mirror, source, target = prepared

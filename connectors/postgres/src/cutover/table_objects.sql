@@ -191,8 +191,9 @@ FROM (
         SELECT 'compression', 'SET COMPRESSION ' || CASE compression WHEN 'l' THEN 'lz4' ELSE 'pglz' END, 'SET COMPRESSION DEFAULT'
         WHERE compression <> ''
         UNION ALL
+        -- An option with this prefix, such as `pg_attver`, is the server's own bookkeeping, which another server rejects.
         SELECT option_name, format('SET (%s = %L)', option_name, option_value), format('RESET (%s)', option_name)
-        FROM pg_options_to_table(attoptions)
+        FROM pg_options_to_table(attoptions) WHERE option_name !~ '^pg_'
     ) s WHERE relkind <> 'v'
     UNION ALL
     -- The definition of a key omits the options of its index, and that of any index its statistics.
