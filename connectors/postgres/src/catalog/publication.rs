@@ -201,20 +201,12 @@ impl Publication {
             (PublicationMode::NoTables, None) => {
                 sql.execute(&action, &format!("CREATE PUBLICATION {name}{with}")).await
             }
-            (PublicationMode::Filtered, _) if captured.is_empty() => Err(Error::Setup(
-                "no table is selected by the include and exclude lists, so there is nothing to publish; check \
-                 table.include.list"
-                    .to_owned(),
-            )),
             (PublicationMode::Filtered, None) => {
                 let roots = self.roots(sql, version, captured).await?;
                 let tables: Vec<_> = captured.iter().chain(&roots).map(TableId::quoted).collect();
-                sql.alter(
-                    &action,
-                    Lock::ShareUpdateExclusive,
-                    &format!("CREATE PUBLICATION {name} FOR TABLE {}{with}", tables.join(", ")),
-                )
-                .await
+                let clause = if tables.is_empty() { "" } else { " FOR TABLE " };
+                let create = format!("CREATE PUBLICATION {name}{clause}{}{with}", tables.join(", "));
+                sql.alter(&action, Lock::ShareUpdateExclusive, &create).await
             }
             // FOR ALL TABLES already includes the captured tables.
             (PublicationMode::Filtered, Some(state)) if !state.all_tables => {

@@ -97,6 +97,13 @@ impl SourceConfig {
         self.reloads_new_tables() || (self.enrolls_tables() && !self.preset.is_mirror())
     }
 
+    /// Whether a list names the tables or the schemas to capture.
+    pub(crate) fn has_include_list(&self) -> bool {
+        [&self.capture.table_include, &self.selection.schema_include]
+            .into_iter()
+            .any(|list| list.as_deref().is_some_and(|patterns| !patterns.is_empty()))
+    }
+
     /// Whether changes are streamed at all.
     pub(crate) fn streams(&self) -> bool {
         self.initial.streams(&self.snapshot)

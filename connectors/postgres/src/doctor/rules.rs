@@ -93,6 +93,11 @@ fn selection(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 
     findings.0.extend(provider_schemas::finding(facts, severity));
     findings.0.extend(found);
+
+    if facts.tables.is_empty() && !config.has_include_list() {
+        let text = format!("database {} has no table to capture yet", config.connection.dbname);
+        findings.add("database.dbname", Advice, text);
+    }
 }
 
 /// Checks that the tables can be read and published.
@@ -222,7 +227,8 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let missing: Vec<_> = all.iter().copied().filter(|id| !facts.published.contains(id) && !is_withheld(id)).collect();
     let some_tables = facts.publication.map(|PublicationState { all_tables, .. }| all_tables);
     match (streaming.publication_mode, some_tables) {
-        (PublicationMode::Filtered, _) if all.is_empty() => {
+        // Without such a list, the tables are yet to be created, and are published then.
+        (PublicationMode::Filtered, _) if all.is_empty() && config.has_include_list() => {
             let text = "no table is selected by the include and exclude lists, so there is nothing to publish";
             findings.add("table.include.list", Error, text.to_owned()).kind(NOT_CAPTURED);
         }

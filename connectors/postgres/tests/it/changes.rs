@@ -129,3 +129,27 @@ fn a_large_value_is_read_only_once_its_new_key_is_visible() {
     assert_eq!(json(&run.take(2).unwrap()[1].value)["after"], json!({"id": 3, "big": "x".repeat(9000)}));
     run.stop();
 }
+
+#[levada_server_test::needs_server]
+#[test]
+fn an_empty_database_is_captured_from_its_first_table() {
+    let server = Server::start();
+    server.create_app_role();
+
+    let filtered = [("publication.autocreate.mode", "filtered"), ("database.user", "app")];
+    assert_eq!(server.validate(&filtered), []);
+    let mut plain = server.source(&filtered, &Offsets::default());
+    plain.poll_until(|_| server.last_source_streams());
+    let mut run = server.preset_source("changes", &[], &Offsets::default());
+    run.poll_until(|_| server.last_source_streams());
+
+    server.app("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    assert_eq!(events(&mut run, 1), ["t r 1"]);
+    assert_eq!(run.context.diagnostics(), []);
+
+    server.wait_for("SELECT FROM pg_publication_tables WHERE pubname = 'dbz_publication'");
+    server.app("INSERT INTO t VALUES (2)");
+    assert_eq!(events(&mut plain, 1), ["t c 2"]);
+    plain.stop();
+    run.stop();
+}

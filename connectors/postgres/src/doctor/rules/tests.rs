@@ -163,7 +163,21 @@ fn a_publication_is_evaluated_by_its_mode() {
     assert_eq!(by("disabled", &there), one("publication.name", Missing));
     assert_eq!(by("filtered", &there), one("publication.name", Error));
     assert_eq!(by("filtered", &Facts { owns_publication: true, ..there.clone() }), []);
-    assert_eq!(by("filtered", &Facts { tables: Vec::new(), ..there }), one("table.include.list", Error));
+    assert_eq!(by("filtered", &Facts { tables: Vec::new(), ..there }), one("database.dbname", Advice));
+}
+
+#[test]
+fn an_empty_selection_is_an_error_only_with_an_include_list() {
+    let empty = Facts { tables: Vec::new(), ..sound() };
+    for (list, expected) in [
+        (("table.include.list", "public.odrers"), ("table.include.list", Error)),
+        (("schema.include.list", "pubilc"), ("table.include.list", Error)),
+        (("table.include.list", ""), ("database.dbname", Advice)),
+        (("table.exclude.list", "public.migrations"), ("database.dbname", Advice)),
+    ] {
+        let findings = evaluate(&config(&[("publication.autocreate.mode", "filtered"), list]), &empty);
+        assert_eq!(keys(&findings), [expected], "{list:?}");
+    }
 }
 
 #[test]
