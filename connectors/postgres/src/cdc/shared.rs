@@ -18,7 +18,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -51,6 +51,7 @@ pub(super) struct Shared {
     stored_changed: Notify,
     stored_loads: Mutex<Option<(u64, Loaded)>>,
     published: Mutex<Option<Published>>,
+    timeline: AtomicI64,
 }
 
 impl Shared {
@@ -66,6 +67,7 @@ impl Shared {
             stored_changed: Notify::new(),
             stored_loads: Mutex::default(),
             published: Mutex::default(),
+            timeline: AtomicI64::new(0),
         }
     }
 
@@ -117,6 +119,18 @@ impl Shared {
     /// Waits for [`Self::wake_stream`].
     pub(crate) async fn stored_changed(&self) {
         self.stored_changed.notified().await;
+    }
+
+    /// The latest timeline that the monitor has seen the server on, or 0.
+    pub(super) fn timeline(&self) -> i64 {
+        self.timeline.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the server has reached a timeline.
+    pub(super) fn set_timeline(&self, timeline: i64) {
+        if self.timeline.fetch_max(timeline, Ordering::Relaxed) < timeline {
+            self.wake_stream();
+        }
     }
 
     /// The publication's last known content; `None` until the reader has set it up.

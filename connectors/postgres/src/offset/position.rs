@@ -86,6 +86,8 @@ pub(crate) struct Position {
     pub database: Option<u32>,
     /// The server's timeline.
     pub timeline: Option<i64>,
+    /// When the server was started, in microseconds since 1970, if it was a standby when the stream began.
+    pub standby_started_micros: Option<i64>,
     /// The publication's OID.
     pub publication: Option<u32>,
     /// The open transaction.
@@ -146,6 +148,9 @@ impl Position {
         }
         if let Some(timeline) = self.timeline {
             set("levada_timeline", json!(timeline));
+        }
+        if let Some(started) = self.standby_started_micros {
+            set("levada_standby_started", json!(started));
         }
         if let Some(publication) = self.publication {
             set("levada_publication", json!(publication));
@@ -217,6 +222,7 @@ impl Position {
             system: text("levada_system"),
             database: number("levada_database")?.and_then(|oid| u32::try_from(oid).ok()),
             timeline: number("levada_timeline")?,
+            standby_started_micros: number("levada_standby_started")?,
             publication: number("levada_publication")?.and_then(|oid| u32::try_from(oid).ok()),
             transaction: transaction(offset),
         })
@@ -356,6 +362,7 @@ mod tests {
             system: Some("1".to_owned()),
             database: Some(5),
             timeline: Some(1),
+            standby_started_micros: Some(9),
             publication: Some(u32::MAX),
             transaction: Some(TransactionCount { xid: 7, total: 3, collections: vec![("a.b".to_owned(), 3)] }),
         };

@@ -91,8 +91,7 @@ fn a_promoted_standby_resumes_where_the_primary_ended() {
             == "1"
     });
     primary.sql("INSERT INTO t SELECT generate_series(10001, 10500)");
-    let end = primary.sql("SELECT pg_current_wal_flush_lsn()");
-    until("the standby has it all", || standby.sql(&format!("SELECT pg_last_wal_replay_lsn() >= '{end}'")) == "t");
+    catch_up(&primary, &standby);
     records.extend(run.poll().unwrap());
     run.commit().unwrap();
     primary.kill();
@@ -127,18 +126,86 @@ fn a_promoted_standby_resumes_where_the_primary_ended() {
     run.stop();
 }
 
-/// A standby does not report which transactions its snapshots miss, so the slot's changes cannot be compared with them.
-#[levada_server_test::needs_server]
-#[test]
-fn a_first_snapshot_of_a_standby_skips_no_change() {
-    let (primary, standby) = pair();
-    primary.least_role(&[]);
+/// Gives a standby the source's slot, which needs a record of the primary's running transactions.
+fn create_slot(primary: &Server, standby: &Server) {
     let mut making = standby.begin("SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     until("the standby has a slot of its own", || {
         primary.sql("SELECT pg_log_standby_snapshot()");
         standby.sql("SELECT count(*) FROM pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL") == "1"
     });
     making.wait().unwrap();
+}
+
+/// Waits until the standby has replayed everything so far.
+fn catch_up(primary: &Server, standby: &Server) {
+    let end = primary.sql("SELECT pg_current_wal_flush_lsn()");
+    standby.wait_for(&format!("SELECT WHERE pg_last_wal_replay_lsn() >= '{end}'"));
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_stream_that_outlasts_the_promotion_of_its_standby_resumes() {
+    let (mut primary, mut standby) = pair();
+    primary.least_role(&[]);
+    create_slot(&primary, &standby);
+    let keys = [("snapshot.mode", "no_data")];
+    let offsets = Offsets::default();
+    let partition = json!({ "server": "p" }).as_object().unwrap().clone();
+    let mut run = standby.source(&keys, &offsets);
+    run.poll_until(|_| standby.streams() == 1);
+
+    primary.stop();
+    standby.sql("SELECT pg_promote()");
+    standby.sql("INSERT INTO t VALUES (1)");
+    assert_eq!(ids(&run.take(1).unwrap()), [1]);
+    until("the offset has the new timeline", || {
+        run.poll().unwrap();
+        run.commit().unwrap();
+        offsets.get(&partition).unwrap()["levada_timeline"] == 2
+    });
+    run.stop();
+
+    standby.stop();
+    standby.launch();
+    standby.sql("INSERT INTO t VALUES (2)");
+    let mut run = standby.source(&keys, &offsets);
+    assert_eq!(ids(&run.take(1).unwrap()), [2]);
+    run.stop();
+}
+
+#[levada_server_test::needs_server]
+#[test]
+fn a_standby_that_was_promoted_without_the_last_changes_is_a_gap() {
+    let (primary, standby) = pair();
+    primary.least_role(&[]);
+    create_slot(&primary, &standby);
+    let keys = [("snapshot.mode", "no_data")];
+    let offsets = Offsets::default();
+    let mut run = primary.source(&keys, &offsets);
+    run.poll_until(|_| primary.streams() == 1);
+    catch_up(&primary, &standby);
+
+    standby.sql("SELECT pg_promote()");
+    primary.sql("INSERT INTO t VALUES (1)");
+    run.take(1).unwrap();
+    run.commit().unwrap();
+    run.stop();
+
+    // Its WAL then ends after the stored position.
+    standby.sql("INSERT INTO t VALUES (2); SELECT pg_switch_wal()");
+    let mut run = standby.source(&keys, &offsets);
+    let error = run.take_error();
+    assert!(error.message.contains("on timeline 2, before the stored position"), "{error}");
+    run.stop();
+}
+
+/// A standby does not report which transactions its snapshots miss, so the slot's changes cannot be compared with them.
+#[levada_server_test::needs_server]
+#[test]
+fn a_first_snapshot_of_a_standby_skips_no_change() {
+    let (primary, standby) = pair();
+    primary.least_role(&[]);
+    create_slot(&primary, &standby);
     primary.sql("INSERT INTO t VALUES (1)");
     until("the standby has the row", || standby.sql("SELECT count(*) FROM t") == "1");
     let mut run = standby.source(&[], &Offsets::default());

@@ -222,6 +222,13 @@ impl Capture {
             bytes: batch.bytes,
         })
     }
+
+    /// Takes a timeline that the server has reached, as a standby does at a promotion. Further offsets name it.
+    pub(crate) fn follow_timeline(&mut self, timeline: i64) {
+        if let Some(server) = self.ledger.advance_timeline(timeline) {
+            self.table_schemas.continue_on(server.clone());
+        }
+    }
 }
 
 /// Whether the keys that only PostgreSQL has allow loads.

@@ -83,7 +83,10 @@ pub(crate) fn evaluate(
         );
         return GapDecision::Gap { text, recreate_slot: true, foreign: false };
     }
-    if let Some(switched) = server.switched.filter(|switched| *switched < stored) {
+    // A standby's stream continues on a new timeline without notice, so the stored timeline may be outdated. What this
+    // very run of the server has sent is in its history.
+    let is_own = position.standby_started_micros == Some(server.started_micros);
+    if let Some(switched) = server.switched.filter(|switched| *switched < stored && !is_own) {
         let text = format!(
             "the server continued at {switched} on timeline {}, before the stored position {stored}: changes \
              between were sent that it does not have, and others in their place would be missed. Set \
@@ -256,6 +259,17 @@ mod tests {
         let foreign = decision(&other, Some(&SlotState::at(400)), None, strict);
         assert!(matches!(foreign, GapDecision::Gap { foreign: true, .. }));
         is_gap(foreign, &["another server"]);
+    }
+
+    #[test]
+    fn a_position_after_a_promotion_is_valid_only_on_the_server_that_sent_it() {
+        let promoted = ServerFacts { started_micros: 7, ..server(Some(450)) };
+        for (standby_started_micros, is_valid) in [(Some(7), true), (Some(6), false), (None, false)] {
+            let at = Position { timeline: Some(1), standby_started_micros, ..stored_at(500) };
+            let decision = evaluate("s", &at, Some(&SlotState::at(400)), &promoted, MismatchStrategy::NoValidation, 0);
+
+            assert_eq!(decision == GapDecision::Continue, is_valid, "{standby_started_micros:?}");
+        }
     }
 
     #[test]

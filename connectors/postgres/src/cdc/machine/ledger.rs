@@ -36,6 +36,10 @@ pub(crate) struct Ledger {
     pub stuck: BTreeSet<Purpose>,
     /// The OID of a mirror's database.
     pub database: Option<u32>,
+    /// See [`Position::standby_started_micros`].
+    pub standby_started_micros: Option<i64>,
+    /// Whether the server is on another timeline than the stream's last offset says.
+    pub has_new_timeline: bool,
     /// Whether an earlier reader did not finish its full read. The next full read resets it.
     pub was_interrupted: bool,
     /// The latest resynchronization.
@@ -63,6 +67,8 @@ impl Ledger {
             awaited_scan: 0,
             stuck: BTreeSet::new(),
             database: None,
+            standby_started_micros: None,
+            has_new_timeline: false,
             resync: stored.resync,
             snapshot: stored.snapshot,
             stored_count: stored.transaction,
@@ -86,6 +92,7 @@ impl Ledger {
             resync: self.resync.clone(),
             system: self.server.as_ref().map(|server| server.system.clone()),
             timeline: self.server.as_ref().map(|server| server.timeline),
+            standby_started_micros: self.standby_started_micros,
             database: self.database,
             publication: self.publication,
             published,
@@ -97,6 +104,14 @@ impl Ledger {
             loaded.is_loading = loaded.loads.keys().any(|oid| !self.stuck.contains(&Purpose::Load((*oid).into())));
         }
         position
+    }
+
+    /// Takes a timeline that the server has reached. Returns the server if that is a later one.
+    pub(super) fn advance_timeline(&mut self, timeline: i64) -> Option<&Origin> {
+        let server = self.server.as_mut().filter(|server| server.timeline < timeline)?;
+        server.timeline = timeline;
+        self.has_new_timeline = true;
+        Some(server)
     }
 
     /// Notes that an incremental snapshot has skipped a table.

@@ -282,6 +282,7 @@ impl Start {
         let stored = self.restart.position.take().unwrap_or_default();
         let mut ledger = Ledger::restore(stored, self.origin(), publication.number);
         ledger.database = self.inspection.server.database;
+        ledger.standby_started_micros = self.inspection.is_standby.then_some(self.inspection.server.started_micros);
         if self.capture.load_limits.is_none() {
             self.convert_loads(&mut ledger, &publication.members);
         }

@@ -478,9 +478,12 @@ impl Stream {
         [self.round_due(), checkpoint, heartbeat].into_iter().flatten().min()
     }
 
-    /// Whether the position has advanced past a commit without records, and no offset has recorded that yet.
+    /// Whether the position has advanced past a commit or to another timeline without records, and no offset has
+    /// recorded that yet.
     fn has_idle_progress(&self) -> bool {
-        let moved = self.capture.ledger.log.commit.unwrap_or(0) > self.delivered_commit;
+        let ledger = &self.capture.ledger;
+        let has_switched = ledger.has_new_timeline && self.transactions.is_between();
+        let moved = ledger.log.commit.unwrap_or(0) > self.delivered_commit || has_switched;
         moved && !self.is_in_transaction() && self.capture.output.batch.records.is_empty()
     }
 
@@ -765,6 +768,7 @@ impl Stream {
             incomplete: self.capture.incomplete.skipping_tables(),
             resending: ledger.tables.waiting(Method::InChunks).map(|request| request.table.clone()).collect(),
         });
+        self.capture.ledger.has_new_timeline = false;
         self.capture
             .take_delivery(Some(position))
             .map(|delivery| Delivery { boundary: boundary.map(Box::new), ..delivery })

@@ -80,6 +80,11 @@ impl TableSchemas {
         others
     }
 
+    /// Notes that the server that is being read has continued on a later timeline.
+    pub(super) fn continue_on(&mut self, server: Origin) {
+        self.server = Some(server);
+    }
+
     /// Forgets positions that this server's WAL does not contain: those after `end`, or after the end of their
     /// timeline. A table that differs from such a schema is announced again.
     pub(crate) fn check_positions(&mut self, end: Lsn, end_of_timeline: impl Fn(i64) -> Option<Lsn>) {

@@ -10,6 +10,7 @@ mod probe;
 mod set_up;
 mod slot_gauges;
 mod tables;
+mod timeline;
 mod watch;
 
 pub(crate) use hold::prepare_hold;

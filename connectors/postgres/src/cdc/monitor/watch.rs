@@ -1,14 +1,14 @@
 //! The monitor's loop. It reports how much WAL the slot retains, and applies the configured policy when that is too
 //! much. It also checks the publication, finds new tables, and scans the catalog for changed ones.
 
-use super::{hold, liveness::Liveness, peers, probe::Prober, tables::Tables};
+use super::{hold, liveness::Liveness, peers, probe::Prober, tables::Tables, timeline};
 use crate::{
     catalog::{self, Slot, SlotState},
     cdc::{holdback::Checkpoints, settings::Settings, shared::Shared},
     config::RetainedPolicy,
     error::{Error, Result},
     lsn::Lsn,
-    net::{SourceServer, Sql},
+    net::{Role, SourceServer, Sql},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_mirror::Continuity;
@@ -151,6 +151,14 @@ async fn watch_server(settings: &Settings, shared: &Shared) -> Failure {
                     }
                 }
             }
+        }
+        let began_on_standby = shared.server.get().is_some_and(|server| server.role == Role::Standby);
+        if began_on_standby
+            && let Some((sql, _)) = &session
+            && let Err(error) = silence.watched(timeline::follow(shared, sql)).await
+        {
+            tracing::debug!(%error, "the timeline can't be read");
+            (session, looked) = (None, None);
         }
         let may_hold = settings.holdback().checkpoints != Checkpoints::Off;
         if may_hold

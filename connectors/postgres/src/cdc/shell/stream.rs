@@ -68,6 +68,7 @@ impl Driver<'_> {
                 }
             }
             self.take_arrivals()?;
+            self.machine.capture.follow_timeline(self.around.shared.timeline());
             self.machine.begin_round(self.around.elapsed());
             self.serve().await?;
             self.report_progress();
