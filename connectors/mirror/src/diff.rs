@@ -6,13 +6,18 @@ use crate::{
         Certainty::{self, Certain, Likely, Notice, Possible},
         Change, REDEFINED, REWRITTEN_PARTITION,
     },
-    identity::{Column, Table},
+    identity::{Column, ColumnId, Table},
 };
 use std::collections::BTreeSet;
 
 /// The changes between two scans of the same table. `former` has the names that other columns had earlier, under which a
-/// copy may still hold their values.
-pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> Vec<Change> {
+/// copy may still hold their values. `filled` has the probed columns that may have values.
+pub(crate) fn diff(
+    before: &Table,
+    after: &Table,
+    former: &BTreeSet<String>,
+    filled: &BTreeSet<ColumnId>,
+) -> Vec<Change> {
     let is_rewritten = before.is_rewritten_in(after);
     let mut changes = Vec::new();
     for column in &after.columns {
@@ -21,7 +26,9 @@ pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> 
             None => {
                 // A column that was dropped long ago may never have had a value.
                 let reused = before.has_column_named(&column.name).then_some(Certain);
-                changes.extend(added(column, reused.or(former.contains(&column.name).then_some(Likely)), is_rewritten));
+                let reused = reused.or(former.contains(&column.name).then_some(Likely));
+                let may_have_values = column.has_default || filled.contains(&(after.id, column.number));
+                changes.extend(added(column, reused, is_rewritten, may_have_values));
             }
         }
     }
@@ -155,7 +162,7 @@ pub(crate) fn added_subject(column: &str) -> String {
     format!("added {column}")
 }
 
-fn added(column: &Column, reused: Option<Certainty>, is_rewritten: bool) -> Option<Change> {
+fn added(column: &Column, reused: Option<Certainty>, is_rewritten: bool, may_have_values: bool) -> Option<Change> {
     let name = &column.name;
     if let Some(certainty) = reused {
         let text = format!("column {name} was added again, and copies have the values of the earlier one");
@@ -163,7 +170,7 @@ fn added(column: &Column, reused: Option<Certainty>, is_rewritten: bool) -> Opti
     }
     // Some sinks apply a constant default themselves.
     let text = format!("column {name} was added with values for the existing rows");
-    (column.is_filled || (is_rewritten && column.has_default)).then(|| Change {
+    (column.is_filled || (is_rewritten && may_have_values)).then(|| Change {
         only_adds_values: !is_rewritten,
         keeps_rows: true,
         ..Change::new(Likely, added_subject(name), text)

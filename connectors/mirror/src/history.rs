@@ -6,7 +6,7 @@ use crate::{
         Change, INTERIM, LogRepair, REDEFINED, Revision, StreamEvent,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
-    identity::{Table, is_default},
+    identity::{ColumnId, Table, is_default},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -61,6 +61,8 @@ pub struct Scan {
     pub added_later: BTreeSet<u64>,
     /// Those of them that were probed and are empty, but have had rows.
     pub emptied: BTreeSet<u64>,
+    /// Those of [`Histories::columns_to_probe`] that may have values.
+    pub filled: BTreeSet<ColumnId>,
     /// Whether the source reads each table that takes a name in full, after a truncation. That is then no change to report.
     pub reloads_new: bool,
     /// How it relates to earlier events.
@@ -307,6 +309,13 @@ impl Histories {
         self.recent.clear();
     }
 
+    /// The new columns in `scan` of which only the rows show whether they were filled.
+    pub fn columns_to_probe(&self, scan: &Scan) -> BTreeSet<ColumnId> {
+        let known = |name: &str| self.tables.get(name)?.identity.as_ref();
+        let columns = scan.tables.iter().filter_map(|(name, (_, table))| Some(known(name)?.columns_to_probe(table)));
+        columns.flatten().collect()
+    }
+
     /// The ids of the tables and partitions whose changes in `scan` matter only if they have rows.
     pub fn relations_to_probe(&self, scan: &Scan) -> BTreeSet<u64> {
         let changes = scan.tables.iter().flat_map(|(name, (_, table))| self.changes(name, table, scan));
@@ -430,7 +439,7 @@ impl Histories {
                 vec![Change::new(Likely, "swap", "another table has taken its name").removing_rows()]
             }
             Some(History { identity: Some(before), former, announced, .. }) => {
-                let mut changes = diff(before, table, former);
+                let mut changes = diff(before, table, former, &scan.filled);
                 if self.is_change_log {
                     changes.extend(suspect_rewrite(before, table));
                     changes.extend(log_changes(before, table));

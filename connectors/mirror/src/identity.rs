@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The id of a table, and the number of one of its columns.
+pub type ColumnId = (u64, i32);
+
 /// A captured table as the catalog has it at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -107,6 +110,17 @@ impl Table {
     /// Whether it or one of its partitions has another file in `later`.
     pub(crate) fn is_rewritten_in(&self, later: &Self) -> bool {
         later.files.iter().any(|(part, file)| self.files.get(part).is_some_and(|old| old != file))
+    }
+
+    /// The new columns of `later` that a rewrite may have filled. The catalog keeps no trace of a default that was
+    /// dropped since, and a domain's default or a `USING` clause leaves none on the column.
+    pub(crate) fn columns_to_probe(&self, later: &Self) -> Vec<ColumnId> {
+        if self.id != later.id || !self.is_rewritten_in(later) {
+            return Vec::new();
+        }
+
+        let is_doubtful = |new: &&Column| self.column(new.number).is_none() && !new.is_filled && !new.has_default;
+        later.columns.iter().filter(is_doubtful).map(|column| (later.id, column.number)).collect()
     }
 
     pub(crate) fn column(&self, number: i32) -> Option<&Column> {

@@ -24,5 +24,5 @@ mod tests;
 pub use change::{LogRepair, StreamEvent, Unlogged};
 pub use evidence::{Probes, SourceEvidence, UnreadTables};
 pub use history::{Continuity, Histories, Scan, TABLE_KEY};
-pub use identity::{Column, ColumnRules, Table};
+pub use identity::{Column, ColumnId, ColumnRules, Table};
 pub use remedy::{ResyncCommand, resync_remedy, unknown_source};

@@ -120,6 +120,22 @@ fn new_values_are_likely_and_a_plain_rewrite_is_possible() {
 }
 
 #[test]
+fn only_a_new_column_of_a_rewritten_table_is_probed_for_values() {
+    let added = migrated(|table| table.columns.extend([column(4, "c"), column(5, "d")]));
+    let mut rewritten = added.clone();
+    rewrite(&mut rewritten);
+
+    let mut source = Source::with(table());
+    source.step(|histories| {
+        assert!(histories.columns_to_probe(&scan(&[("t", added)])).is_empty());
+        assert_eq!(histories.columns_to_probe(&scan(&[("t", rewritten.clone())])), [(1, 4), (1, 5)].into());
+    });
+
+    source.observe(&Scan { filled: [(1, 5), (2, 4)].into(), ..scan(&[("t", rewritten)]) });
+    assert_eq!(source.changes("t"), ["likely added d", "possible rewrite"]);
+}
+
+#[test]
 fn a_name_is_remembered_after_its_column_is_dropped() {
     let mut source = Source::with(table());
     source.observe(&scan(&[("t", migrated(|table| table.columns.truncate(2)))]));

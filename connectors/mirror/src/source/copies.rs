@@ -12,6 +12,7 @@ use super::{
 use crate::{
     change::Unlogged,
     format::{Announced, Layout},
+    identity::ColumnId,
     target::{Confirmation, StreamedDeletes},
 };
 use levada_connector_api::Header;
@@ -420,6 +421,13 @@ impl Copies {
     /// Ends the read that began with the copy `before`. `read` is its last snapshot.
     pub fn end_read(&mut self, before: &TableCopy, read: ReadPoint, now_ms: i64) {
         self.update(before.table_id, |copy| copy.end_read(before, read, now_ms));
+    }
+
+    /// The new columns of which only the rows show whether they were filled.
+    pub fn columns_to_probe(&self, tables: &[SeenTable]) -> BTreeSet<ColumnId> {
+        let known = |id| self.fed_by(id)?.history.identity.as_ref();
+        let columns = tables.iter().filter_map(|seen| Some(known(seen.identity.id)?.columns_to_probe(&seen.identity)));
+        columns.flatten().collect()
     }
 
     /// The ids of the tables and partitions whose changes matter only if they have rows.

@@ -13,7 +13,7 @@ use crate::{
         migration,
     },
     history::{GAP, GONE, History},
-    identity::{Column, Table},
+    identity::{Column, ColumnId, Table},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -39,6 +39,8 @@ pub struct SeenTable {
     pub indexes: Option<Vec<Index>>,
     /// The values of unmasked columns in the rows that are older than they.
     pub constants: Constants,
+    /// Those of its probed columns that may have values.
+    pub filled: BTreeSet<ColumnId>,
 }
 
 impl SeenTable {
@@ -453,7 +455,7 @@ impl TableCopy {
         }
 
         let is_rewritten = known.is_rewritten_in(&after);
-        let mut changes = diff(&before, &after, &BTreeSet::new());
+        let mut changes = diff(&before, &after, &BTreeSet::new(), &seen.filled);
         if !is_rewritten {
             changes.extend(resized_columns(&before, &after));
         }

@@ -59,15 +59,35 @@ pub(crate) enum Alteration {
 /// The effects of a statement. Any other statement than `ALTER TABLE` has none.
 pub(crate) fn alterations(mut tokens: Tokens<'_>) -> Vec<Alteration> {
     let mut found = Vec::new();
+    let mut defaulted = Vec::new();
     skip_table(&mut tokens);
     while tokens.peek().is_some() {
+        defaulted.extend(defaulted_column(tokens));
         if clause(&mut tokens, &mut found).is_none() {
             found.push(Alteration::Rewrite);
         }
         skip_item(&mut tokens);
         tokens.advance();
     }
+
+    // MariaDB also fills a new column with a default that another clause of the statement sets.
+    for alteration in &mut found {
+        if let Alteration::Add { name, fills } = alteration {
+            *fills |= defaulted.contains(&name.to_lowercase());
+        }
+    }
     found
+}
+
+/// The column, in lowercase, to which an `ALTER COLUMN` clause gives a default other than null.
+fn defaulted_column(mut tokens: Tokens<'_>) -> Option<String> {
+    if !tokens.accept(&["ALTER"]) {
+        return None;
+    }
+
+    tokens.accept(&["COLUMN"]);
+    let name = column(&mut tokens)?;
+    (tokens.accept(&["SET"]) && has_default(tokens)).then(|| name.to_lowercase())
 }
 
 /// Skips everything before a statement's first clause.
@@ -171,9 +191,15 @@ fn has_word(mut tokens: Tokens<'_>, words: &[&str]) -> bool {
     std::iter::from_fn(|| next_in_item(&mut tokens)).any(|token| token.is(words))
 }
 
+/// Whether an item has a default other than null. Of several, the server takes the last.
 fn has_default(mut tokens: Tokens<'_>) -> bool {
-    let has_word = std::iter::from_fn(|| next_in_item(&mut tokens)).any(|token| token.is(&["DEFAULT"]));
-    has_word && !tokens.accept(&["NULL"])
+    let mut has_default = false;
+    while let Some(token) = next_in_item(&mut tokens) {
+        if token.is(&["DEFAULT"]) {
+            has_default = !tokens.accept(&["NULL"]);
+        }
+    }
+    has_default
 }
 
 #[cfg(test)]
@@ -200,6 +226,9 @@ mod tests {
                 "ADD (a int, b enum('x', 'y') DEFAULT 'x', KEY (a)), ADD period int CHECK (a IS NOT NULL)",
                 "+a *b +period",
             ),
+            ("ALTER COLUMN A SET DEFAULT 5, ADD a int, ADD b int, ALTER b SET DEFAULT (1)", "*a *b"),
+            ("ADD a int, ALTER a SET DEFAULT NULL, ADD b int, ALTER b DROP DEFAULT, ALTER c SET DEFAULT 1", "+a +b"),
+            ("ADD a int DEFAULT NULL DEFAULT 3", "*a"),
             ("DROP a, DROP COLUMN IF EXISTS `key`, DROP KEY k, DROP PRIMARY KEY, DROP system", "-a -key -system"),
             ("RENAME COLUMN a TO b, CHANGE b a int, RENAME INDEX i TO j, RENAME TO u", "a>b b>a !"),
             ("ADD UNIQUE (a, b), ALTER a SET DEFAULT 1, ALGORITHM=INPLACE, ENGINE=InnoDB, COMMENT 'DROP a'", ""),

@@ -7,7 +7,13 @@ use crate::{
 use levada_connector_api::{DiagnosticKind, SourceConnector, TaskSignal, Value};
 use levada_connector_mysql::MySqlSource;
 
-on_both_servers!(the_connection_and_the_prefix_suffice, values_are_exact, joining_tables_are_read_in_full,);
+on_both_servers!(
+    the_connection_and_the_prefix_suffice,
+    values_are_exact,
+    joining_tables_are_read_in_full,
+    a_filled_column_is_reported,
+    an_empty_database_is_captured_from_its_first_table,
+);
 
 const CHANGES: (&str, &str) = ("preset", "changes");
 
@@ -69,4 +75,28 @@ fn joining_tables_are_read_in_full(server: &Server) {
     run.task.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text, next: None });
     expect(&mut run, &["t u ", "r u 7"]);
     assert!(!run.has_reported("t", "swap") && !run.has_reported("u", "new"));
+}
+
+fn a_filled_column_is_reported(server: &Server) {
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)");
+    let mut run = Run::streaming(server, &[CHANGES]);
+
+    server.run(
+        "ALTER TABLE t ADD unfilled INT, ADD token CHAR(36) DEFAULT 'x'; ALTER TABLE t ALTER token DROP DEFAULT;
+         ALTER TABLE t ADD last INT NOT NULL",
+    );
+    run.until("the report", |run| run.has_reported("t", "added last"));
+
+    assert!(run.has_reported("t", "added token"));
+    assert!(!run.has_reported("t", "added unfilled"));
+}
+
+fn an_empty_database_is_captured_from_its_first_table(server: &Server) {
+    server.reset("DROP VIEW numbers, digits; DROP TABLE mark");
+    let mut run = Run::start(server, &[CHANGES]);
+    MySqlSource::mysql().info().config_def.check(&run.config).unwrap();
+    run.until("the first offset", |run| !run.offset().is_null());
+
+    server.run("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)");
+    run.until("the first row", |run| run.has_sent("c t 1") || run.has_sent("r t 1"));
 }

@@ -13,7 +13,10 @@ use crate::{
     error::{Error, Result},
     net::{Sql, literal},
 };
-use levada_connector_mirror::format::{DeclaredType, Partition, indexes::Index};
+use levada_connector_mirror::{
+    ColumnId,
+    format::{DeclaredType, Partition, indexes::Index},
+};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant};
@@ -21,6 +24,7 @@ use tokio::time::{Duration, Instant};
 /// The time after which no further relation is probed for rows.
 const PROBE_TIME: Duration = Duration::from_secs(2);
 const ACTION: &str = "the tables' identities can't be read";
+const PROBE_ACTION: &str = "a table can't be probed for rows";
 
 /// A published table.
 #[derive(Clone, Debug, Deserialize)]
@@ -272,28 +276,63 @@ pub(crate) async fn recreated(sql: &Sql, successions: &[(u64, u64)]) -> Result<B
 
 /// The relations among `oids` that certainly have no rows. One that cannot be read at once counts as having some.
 pub(crate) async fn empty_relations(sql: &Sql, oids: &BTreeSet<u64>) -> Result<BTreeSet<u64>> {
-    let (action, started, mut empty) = ("a table can't be probed for rows", Instant::now(), BTreeSet::new());
+    let started = Instant::now();
+    let mut empty = BTreeSet::new();
     if oids.is_empty() {
         return Ok(empty);
     }
     let array = oids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
     let names = format!("SELECT oid, oid::regclass FROM pg_class WHERE oid = ANY ('{{{array}}}'::oid[])");
-    for row in sql.rows(action, &names).await? {
+    for row in sql.rows(PROBE_ACTION, &names).await? {
         if started.elapsed() > PROBE_TIME {
             break;
         }
-        let probe = format!(
-            "SET LOCAL lock_timeout = 200; SET LOCAL statement_timeout = 1000; SET LOCAL row_security = off; \
-             SELECT 1 FROM {} LIMIT 1",
-            text(&row, 1)?
-        );
-        match sql.row(action, &probe).await {
-            Ok(None) => empty.extend([number::<u64>(&row, 0)?]),
-            Ok(Some(_)) | Err(Error::Server { .. }) => {}
-            Err(error) => return Err(error),
+        if has_no_row(sql, text(&row, 1)?, "true").await? {
+            empty.insert(number(&row, 0)?);
         }
     }
     Ok(empty)
+}
+
+/// Those of `columns` that may have a value. One that cannot be read at once counts as having some.
+pub(crate) async fn filled_columns(sql: &Sql, columns: &BTreeSet<ColumnId>) -> Result<BTreeSet<ColumnId>> {
+    let started = Instant::now();
+    let mut filled = columns.clone();
+    if columns.is_empty() {
+        return Ok(filled);
+    }
+
+    let pairs: Vec<_> = columns.iter().map(|(table, column)| format!("({table}::oid, {column})")).collect();
+    let names = format!(
+        "SELECT attrelid, attnum, attrelid::regclass, quote_ident(attname) FROM pg_attribute \
+         WHERE (attrelid, attnum) IN (VALUES {})",
+        pairs.join(", ")
+    );
+    for row in sql.rows(PROBE_ACTION, &names).await? {
+        if started.elapsed() > PROBE_TIME {
+            break;
+        }
+
+        // `IS NOT NULL` is false for a composite value with a null field.
+        let has_value = format!("{} IS DISTINCT FROM NULL", text(&row, 3)?);
+        if has_no_row(sql, text(&row, 2)?, &has_value).await? {
+            filled.remove(&(number(&row, 0)?, number(&row, 1)?));
+        }
+    }
+    Ok(filled)
+}
+
+/// Whether a short query proves that no row of a relation meets a condition (invariant 14).
+async fn has_no_row(sql: &Sql, relation: &str, condition: &str) -> Result<bool> {
+    let probe = format!(
+        "SET LOCAL lock_timeout = 200; SET LOCAL statement_timeout = 1000; SET LOCAL row_security = off; \
+         SELECT 1 FROM {relation} WHERE {condition} LIMIT 1"
+    );
+    match sql.row(PROBE_ACTION, &probe).await {
+        Ok(row) => Ok(row.is_none()),
+        Err(Error::Server { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// The tables among `oids` that may have had rows. A truncation resets the size, and the statistics are late, so both count.
@@ -307,7 +346,7 @@ pub(crate) async fn written_tables(sql: &Sql, oids: &BTreeSet<u64>) -> Result<BT
          LATERAL (SELECT id UNION SELECT relid::oid FROM pg_partition_tree(id)) tree (part) \
          WHERE pg_stat_get_tuples_inserted(part) > 0 OR pg_relation_size(part) > 0"
     );
-    match sql.rows("a table can't be probed for rows", &query).await {
+    match sql.rows(PROBE_ACTION, &query).await {
         Err(Error::Server { .. }) => Ok(oids.clone()),
         rows => rows?.iter().map(|row| number(row, 0)).collect(),
     }

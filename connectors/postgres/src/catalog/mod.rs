@@ -18,7 +18,9 @@ pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use declared::{DECLARED_TYPE, default_collation, money_scale, partition_key};
 pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
-pub(crate) use identities::{TableIdentity, empty_relations, identities, identities_of, recreated, written_tables};
+pub(crate) use identities::{
+    TableIdentity, empty_relations, filled_columns, identities, identities_of, recreated, written_tables,
+};
 pub(crate) use names::observe_names;
 pub(crate) use publication::{Publication, PublicationState, shown};
 pub(crate) use revision::{Revision, revision_lifetime};

@@ -243,6 +243,10 @@ impl TableChanges {
             }
             scan.tables.insert(name, (topic, captured));
         }
+
+        let new_columns = self.histories().columns_to_probe(&scan);
+        scan.filled = catalog::filled_columns(sql, &new_columns).await?;
+
         let doubtful = self.histories().relations_to_probe(&scan);
         let empty = catalog::empty_relations(sql, &doubtful).await?;
         scan.emptied = catalog::written_tables(sql, &(&empty & &scan.added_later)).await?;

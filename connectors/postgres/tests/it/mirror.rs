@@ -218,6 +218,21 @@ impl Mirror {
     }
 }
 
+#[levada_server_test::needs_server]
+#[test]
+fn a_column_that_a_rewrite_has_filled_is_reported_without_its_default() {
+    let mut mirror = Mirror::new(Server::start(), "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+
+    mirror.sql(
+        "CREATE TYPE pair AS (a int, b int);
+         ALTER TABLE t ADD token uuid DEFAULT gen_random_uuid(), ADD half pair DEFAULT ROW(1, NULL), ADD unfilled int;
+         ALTER TABLE t ALTER token DROP DEFAULT, ALTER half DROP DEFAULT",
+    );
+    mirror.settle();
+
+    assert_eq!(mirror.changes("t"), ["added token", "added half", "rewrite"]);
+}
+
 /// How a copy becomes equal again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {

@@ -27,6 +27,9 @@ fn commit_until(run: &mut SourceRun, what: &str, mut is_done: impl FnMut() -> bo
     });
 }
 
+/// The changes after a rewrite has filled the new column `c`.
+const FILLED: &[&str] = &["likely added c", "possible rewrite"];
+
 /// A table's name, its migration with `@` for that name, and the expected changes.
 const MIGRATIONS: &[(&str, &str, &[&str])] = &[
     ("indexed", "CREATE UNIQUE INDEX ON @ (a); CREATE INDEX ON @ (n); ANALYZE @; GRANT SELECT (a) ON @ TO PUBLIC", &[]),
@@ -34,7 +37,22 @@ const MIGRATIONS: &[(&str, &str, &[&str])] = &[
     ("emptied", "DELETE FROM @; ALTER TABLE @ RENAME a TO b", &[]),
     ("hidden", "ALTER TABLE @ ADD secret int DEFAULT 1", &[]),
     ("constant", "ALTER TABLE @ ADD c int DEFAULT 1; ALTER TABLE @ ALTER c DROP DEFAULT", &["likely added c"]),
-    ("volatile", "ALTER TABLE @ ADD c float8 DEFAULT random()", &["likely added c", "possible rewrite"]),
+    ("volatile", "ALTER TABLE @ ADD c float8 DEFAULT random()", FILLED),
+    ("backfilled", "ALTER TABLE @ ADD c float8 DEFAULT random(); ALTER TABLE @ ALTER c DROP DEFAULT", FILLED),
+    ("numbered", "ALTER TABLE @ ADD c serial; ALTER TABLE @ ALTER c DROP DEFAULT", FILLED),
+    ("counted", "ALTER TABLE @ ADD c int GENERATED ALWAYS AS IDENTITY; ALTER TABLE @ ALTER c DROP IDENTITY", FILLED),
+    (
+        "computed",
+        "ALTER TABLE @ ADD c int GENERATED ALWAYS AS (n) STORED; ALTER TABLE @ ALTER c DROP EXPRESSION",
+        FILLED,
+    ),
+    ("derived", "ALTER TABLE @ ADD c int; ALTER TABLE @ ALTER c TYPE int USING n", FILLED),
+    ("packed", "ALTER TABLE @ ADD c int DEFAULT 1; ALTER TABLE @ ALTER c DROP DEFAULT; CLUSTER @ USING @_pkey", FILLED),
+    ("drawn", "CREATE DOMAIN lot AS float8 DEFAULT random(); ALTER TABLE @ ADD c lot", FILLED),
+    ("checked", "CREATE DOMAIN size AS int DEFAULT 1 CHECK (VALUE > 0); ALTER TABLE @ ADD c size", FILLED),
+    ("preset", "CREATE DOMAIN level AS int DEFAULT 1; ALTER TABLE @ ADD c level", &["likely added c"]),
+    ("changed", "ALTER TABLE @ ADD c int DEFAULT 1; ALTER TABLE @ ALTER c SET DEFAULT 2", &["likely added c"]),
+    ("unfilled", r#"ALTER TABLE @ ADD "C c" int; CLUSTER @ USING @_pkey"#, &["possible rewrite"]),
     ("renamed", "ALTER TABLE @ RENAME a TO b", &["certain renamed b"]),
     ("readded", "ALTER TABLE @ DROP a, ADD a text", &["certain added a"]),
     ("retyped", "ALTER TABLE @ ALTER n TYPE bigint USING n * 100", &["likely type n", "possible rewrite"]),
@@ -61,12 +79,14 @@ fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
          CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE grown (LIKE parted INCLUDING ALL) PARTITION BY LIST (id);
          CREATE TABLE one PARTITION OF parted FOR VALUES IN (1); CREATE TABLE nine PARTITION OF parted FOR VALUES IN (9);
          INSERT INTO parted VALUES (1);
+         CREATE TABLE split (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF split DEFAULT;
+         INSERT INTO split VALUES (1);
          CREATE PUBLICATION dbz_publication FOR ALL TABLES WITH (publish_via_partition_root = true);
          CREATE ROLE reader LOGIN REPLICATION; GRANT pg_read_all_data TO reader",
     );
     let (keys, offsets) = ([("database.user", "reader"), ("column.exclude.list", ".*secret")], Offsets::default());
     let mut run = server.source(&keys, &offsets);
-    run.take(MIGRATIONS.len() + 2).unwrap();
+    run.take(MIGRATIONS.len() + 3).unwrap();
     run.commit().unwrap();
     run.stop();
     for (name, migration, _) in MIGRATIONS {
@@ -76,7 +96,8 @@ fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
     server.sql(
         "ALTER TYPE color RENAME VALUE 'red' TO 'pink'; CREATE TABLE fresh PARTITION OF grown FOR VALUES IN (1);
          CREATE TABLE two (id int PRIMARY KEY); INSERT INTO two VALUES (2); ALTER TABLE parted ATTACH PARTITION two FOR VALUES IN (2);
-         DROP TABLE nine; ALTER TABLE parted ADD c int DEFAULT 1",
+         DROP TABLE nine; ALTER TABLE parted ADD c int DEFAULT 1;
+         ALTER TABLE split ADD c float8 DEFAULT random(), ADD d int; ALTER TABLE split ALTER c DROP DEFAULT",
     );
     let mut run = server.source(&keys, &offsets);
     commit_until(&mut run, "the first scan is stored", || !changes(&offsets, "renamed").is_empty());
@@ -85,6 +106,7 @@ fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
     }
     assert_eq!(changes(&offsets, "painted"), ["likely label c", "likely label cs"]);
     assert_eq!(changes(&offsets, "parted"), ["likely added c", "likely detach", "likely attach"]);
+    assert_eq!(changes(&offsets, "split"), FILLED);
     assert!(changes(&offsets, "grown").is_empty());
     assert_eq!(run.context.problems(), []);
     run.stop();

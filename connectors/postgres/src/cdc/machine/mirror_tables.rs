@@ -125,7 +125,7 @@ impl Planner {
             });
         }
         let topic = self.builder.topic(&TableId { schema: schema.clone(), name: name.clone() }).to_string();
-        (SeenTable { schema, name, topic, identity, layout, indexes, constants }, is_identified)
+        (SeenTable { schema, name, topic, identity, layout, indexes, constants, ..SeenTable::default() }, is_identified)
     }
 
     /// The plan by which a query reads a table as it is now, outside a reload.

@@ -59,7 +59,13 @@ async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<(Obse
         .filter(|(_, oid)| !published.contains(oid))
         .collect();
     database.load_declared(&identities, planner).await?;
-    let tables: Vec<_> = identities.iter().map(|table| planner.see(table.clone()).0).collect();
+
+    let mut tables: Vec<_> = identities.iter().map(|table| planner.see(table.clone()).0).collect();
+    let filled = catalog::filled_columns(sql, &planner.copies.columns_to_probe(&tables)).await?;
+    for seen in &mut tables {
+        seen.filled = filled.iter().copied().filter(|(table, _)| *table == seen.identity.id).collect();
+    }
+
     let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
     let observation = Observation {
         recreated: catalog::recreated(sql, &planner.copies.successions(&tables)).await?,
