@@ -61,7 +61,8 @@ levada_connector_api::declare_kinds! {
     /// remove the table from the publication.
     DiagnosticKind::WRITES_BLOCKED, WithCondition;
 
-    /// An object on a server seems unused, such as an inactive replication slot, which retains WAL. Drop it if nothing
-    /// will use it again. The report has no SQL if the object belongs to another connector.
+    /// Something on a server seems unused: an inactive replication slot, which retains WAL, or tables in the
+    /// publication that the connector does not capture. Remove it if nothing will use it again. The report has no SQL
+    /// if another connector needs the object.
     DiagnosticKind::IDLE_OBJECT, WithCondition;
 }
