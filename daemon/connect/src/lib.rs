@@ -19,6 +19,7 @@ pub mod preset;
 pub mod preview;
 pub mod repair;
 pub mod schemas;
+pub mod secret_keys;
 pub mod sink_task;
 pub mod source_task;
 pub mod stages;

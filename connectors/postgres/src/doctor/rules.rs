@@ -89,6 +89,11 @@ fn selection(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 
     findings.0.extend(provider_schemas::finding(facts, severity));
     findings.0.extend(found);
+
+    if facts.tables.is_empty() && !config.has_include_list() {
+        let text = format!("database {} has no table to capture yet", config.connection.dbname);
+        findings.add("database.dbname", Advice, text);
+    }
 }
 
 /// Checks that the tables can be read and published.
@@ -129,6 +134,11 @@ fn server(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 /// How a connector declares its slot to the worker.
 pub(crate) fn slot_object(slot: &str) -> String {
     format!("replication slot {slot}")
+}
+
+/// How a connector declares its publication to the worker.
+pub(crate) fn publication_object(publication: &str, database: &str) -> String {
+    format!("publication {publication} of database {database}")
 }
 
 /// The statement that drops a replication slot.
@@ -218,7 +228,8 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let missing: Vec<_> = all.iter().copied().filter(|id| !facts.published.contains(id) && !is_withheld(id)).collect();
     let some_tables = facts.publication.map(|PublicationState { all_tables, .. }| all_tables);
     match (streaming.publication_mode, some_tables) {
-        (PublicationMode::Filtered, _) if all.is_empty() => {
+        // Without such a list, the tables are yet to be created, and are published then.
+        (PublicationMode::Filtered, _) if all.is_empty() && config.has_include_list() => {
             let text = "no table is selected by the include and exclude lists, so there is nothing to publish";
             findings.add("table.include.list", Error, text.to_owned()).kind(NOT_CAPTURED);
         }
@@ -381,8 +392,13 @@ fn uncaptured_tables(config: &SourceConfig, facts: &Facts, captured: &[&TableId]
     let text = format!(
         "publication {publication} has {count} tables that are not captured: their changes are sent and dropped"
     );
-    let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(publication), sql_list(&others));
-    findings.add("publication.name", Advice, text).tables(&others).sql("Where no other connector reads them, run", fix);
+
+    // Without ONLY, the statement would also remove their inheritance children, which may be captured.
+    let only: Vec<_> = others.iter().map(|id| format!("ONLY {}", id.quoted())).collect();
+    let fix = format!("ALTER PUBLICATION {} DROP TABLE {};", identifier(publication), only.join(", "));
+    let finding = findings.add("publication.name", Advice, text).kind(DiagnosticKind::IDLE_OBJECT).tables(&others);
+    finding.diagnostic.occurrence = Some(publication_object(publication, &config.connection.dbname));
+    finding.sql("Where no other connector reads them, run", fix);
 }
 
 /// Operations and rows that the publication leaves out of the stream (invariant 17).
