@@ -92,6 +92,20 @@ def test_dictionaries_arrive_exactly(daemons, plugins, pg, scratch, converter): 
     assert [(Decimal(price), *rest) for price, *rest in stored] == [(row["price"], row.get("qty"), row["late"]) for row in ROWS]
 
 
+def test_a_nested_value_after_none_keeps_its_type(daemons, plugins, scratch):
+    items = [{"net": 1, "count": None, "place": None, "note": None}, {"net": 2, "count": None, "place": None, "note": "a"},
+             {"net": 3, "count": 7, "place": {"zip": 1}, "note": None}]
+    pipe = Pipeline(daemons(plugin_path=plugins), source=source(scratch / "in"), lake=PRESET | FILES)
+    lake = pipe.daemon.directory / "lake/events"
+    rows = [{"id": item["net"], "at": AT, "item": item, "items": [item]} for item in items]
+    with (scratch / "in").open("a") as lines:
+        lines.write("".join(pickle.dumps(row).hex() + "\n" for row in rows))
+    eventually(lambda: len(parquet_rows(lake)), len(rows), pipe.worker)
+
+    table = duckdb.read_parquet(str(lake / "*.parquet"), union_by_name=True)
+    assert table.order("id").select("item, items").fetchall() == [(item, [item]) for item in items]
+
+
 @pytest.mark.long
 def test_dictionaries_arrive_exactly_in_mariadb(daemons, plugins, scratch, tmp_path):
     database = mariadb.Server(tmp_path / "mariadb")

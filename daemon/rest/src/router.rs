@@ -103,7 +103,11 @@ async fn dispatch(rest: &RestState, target: Target, request: Request) -> Respons
     let respond = |request: Request| async move {
         match (route, target) {
             (Some(route), _) => match backups::check_rehearsal(rest, &route.method, route.path) {
-                Ok(()) => forward::relay(rest, destination, route.handler, request).await,
+                Ok(()) => {
+                    let hides_salts = auth::salts::are_hidden(request.extensions().get(), route.path);
+                    let response = forward::relay(rest, destination, route.handler, request).await;
+                    if hides_salts { auth::salts::hide(response).await } else { response }
+                }
                 Err(error) => error.into_response(),
             },
             (None, Target::Unknown(not_found)) => not_found(),

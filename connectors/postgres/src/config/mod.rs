@@ -97,11 +97,12 @@ impl SourceConfig {
         self.reloads_new_tables() || (self.enrolls_tables() && !self.preset.is_mirror())
     }
 
-    /// Whether a list names the tables or the schemas to capture.
-    pub(crate) fn has_include_list(&self) -> bool {
-        [&self.capture.table_include, &self.selection.schema_include]
-            .into_iter()
-            .any(|list| list.as_deref().is_some_and(|patterns| !patterns.is_empty()))
+    /// Whether an empty selection means that the tables are yet to be created, and not that an include list has a typo.
+    pub(crate) fn awaits_tables(&self, existing_schemas: &[String]) -> bool {
+        let [lists_tables, lists_schemas] = [&self.capture.table_include, &self.selection.schema_include]
+            .map(|list| list.as_deref().is_some_and(|patterns| !patterns.is_empty()));
+        let schemas = self.selection.schemas();
+        !lists_tables && (!lists_schemas || existing_schemas.iter().any(|name| schemas.chooses(name)))
     }
 
     /// Whether changes are streamed at all.

@@ -40,7 +40,12 @@ pub(crate) struct SelectionConfig {
 impl SelectionConfig {
     /// The filters of these keys and of `capture`.
     pub(crate) fn filters(&self, capture: &CaptureConfig) -> Filters {
-        Filters::new(capture, Choice::new(self.schema_include.as_deref(), self.schema_exclude.as_deref()), is_system)
+        Filters::new(capture, self.schemas(), is_system)
+    }
+
+    /// The names of the captured schemas.
+    pub(crate) fn schemas(&self) -> Choice {
+        Choice::new(self.schema_include.as_deref(), self.schema_exclude.as_deref())
     }
 
     /// The prefixes of the captured messages.

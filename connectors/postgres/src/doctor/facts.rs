@@ -95,6 +95,8 @@ pub(crate) struct Facts {
     pub idle_slots: Vec<String>,
     /// Whether `max_slot_wal_keep_size` is unlimited.
     pub endless_log: bool,
+    /// The database's schemas, apart from the server's own.
+    pub schemas: Vec<String>,
     /// Captured tables.
     pub tables: Vec<TableFacts>,
     /// Tables of the whole database that cannot be published safely.
@@ -168,6 +170,7 @@ impl Facts {
             missing_signals,
             idle_slots: idle_slots(sql).await?,
             endless_log: field(10) == "-1",
+            schemas: schemas(sql).await?,
             unwritable: catalog::unwritable(sql, config, version).await?,
             keys: KeyFacts::load(sql, filters, &tables.iter().map(|table| &table.id).collect::<Vec<_>>()).await?,
             with_hidden_rows: with_hidden_rows(sql, &tables).await?,
@@ -208,6 +211,12 @@ fn text(row: &SimpleQueryRow, index: usize) -> &str {
 async fn idle_slots(sql: &Sql) -> Result<Vec<String>> {
     let query = "SELECT slot_name FROM pg_replication_slots WHERE NOT active ORDER BY 1 LIMIT 20";
     let rows = sql.rows("slots can't be listed", query).await?;
+    Ok(rows.iter().map(|row| text(row, 0).to_owned()).collect())
+}
+
+async fn schemas(sql: &Sql) -> Result<Vec<String>> {
+    let query = "SELECT nspname FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'";
+    let rows = sql.rows("schemas can't be listed", query).await?;
     Ok(rows.iter().map(|row| text(row, 0).to_owned()).collect())
 }
 

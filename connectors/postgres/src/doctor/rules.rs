@@ -90,7 +90,7 @@ fn selection(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     findings.0.extend(provider_schemas::finding(facts, severity));
     findings.0.extend(found);
 
-    if facts.tables.is_empty() && !config.has_include_list() {
+    if facts.tables.is_empty() && config.awaits_tables(&facts.schemas) {
         let text = format!("database {} has no table to capture yet", config.connection.dbname);
         findings.add("database.dbname", Advice, text);
     }
@@ -228,8 +228,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let missing: Vec<_> = all.iter().copied().filter(|id| !facts.published.contains(id) && !is_withheld(id)).collect();
     let some_tables = facts.publication.map(|PublicationState { all_tables, .. }| all_tables);
     match (streaming.publication_mode, some_tables) {
-        // Without such a list, the tables are yet to be created, and are published then.
-        (PublicationMode::Filtered, _) if all.is_empty() && config.has_include_list() => {
+        (PublicationMode::Filtered, _) if all.is_empty() && !config.awaits_tables(&facts.schemas) => {
             let text = "no table is selected by the include and exclude lists, so there is nothing to publish";
             findings.add("table.include.list", Error, text.to_owned()).kind(NOT_CAPTURED);
         }

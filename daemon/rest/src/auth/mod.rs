@@ -6,6 +6,7 @@
 pub(crate) mod audit;
 mod redaction;
 mod role;
+pub(crate) mod salts;
 mod users;
 
 pub use redaction::holds_password;

@@ -65,6 +65,9 @@ impl RestState {
 /// a stored one is rejected, because the marker would become the password. This also applies without REST users,
 /// since the history, exports and logs are redacted then too.
 pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Result<RawConfig, RestError> {
+    if let Some(key) = config.keys().find(|key| super::salts::is_masked(key)) {
+        return Err(RestError::bad_request(format!("{key} has a placeholder for its salt; provide the actual salt")));
+    }
     if !config.values().flatten().any(|value| value.contains(HIDDEN)) {
         return Ok(config);
     }

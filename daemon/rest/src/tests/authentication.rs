@@ -111,6 +111,27 @@ async fn passwords_are_not_shown_and_what_was_read_can_be_written() {
 }
 
 #[tokio::test]
+async fn only_an_admin_sees_the_salt_of_a_hash() {
+    let api = guarded().await;
+    let key = |salt: &str| format!("column.mask.hash.SHA-256.with.salt.{salt}");
+    let config = json!({ "connector.class": "FakeSource", "file": "/a", key("hush"): "a" });
+    assert_eq!(api.ask("admin", "PUT", "/connectors/c/config", config).await.status, 201);
+    assert_eq!(api.ask("admin", "PATCH", "/connectors/c/config", json!({ key("hush 2"): "b" })).await.status, 200);
+    assert_eq!(api.ask("admin", "GET", "/connectors/c/config", json!({})).await.json()[key("hush")], "a");
+
+    for path in ["/connectors?expand=info", "/connectors/c", "/v1/connectors/c/definition", "/v1/connectors/c/history"]
+    {
+        for role in ["read", "operate"] {
+            let reply = api.ask(role, "GET", path, json!({})).await;
+            assert!(reply.text.contains(&key("[hidden 2]")) && !reply.text.contains("hush"), "{path}: {}", reply.text);
+        }
+    }
+
+    let seen = api.ask("read", "GET", "/connectors/c/config", json!({})).await.json();
+    api.ask("admin", "PUT", "/connectors/c/config", seen).await.is_error(400, "provide the actual salt");
+}
+
+#[tokio::test]
 async fn the_marker_of_a_secret_is_not_stored_without_users_either() {
     let api = Api::new().await;
     let config = json!({ "connector.class": "FakeSource", "file": "/a", "db.password": "hush" });

@@ -34,6 +34,7 @@ pub(crate) fn sound() -> Facts {
         missing_signals: None,
         idle_slots: Vec::new(),
         endless_log: false,
+        schemas: vec!["public".to_owned()],
         tables: vec![TableFacts { id, readable: true, owned: true, is_partitioned: false }],
         unwritable: Vec::new(),
         keys: KeyFacts::default(),
@@ -167,11 +168,12 @@ fn a_publication_is_evaluated_by_its_mode() {
 }
 
 #[test]
-fn an_empty_selection_is_an_error_only_with_an_include_list() {
+fn an_empty_selection_is_an_error_only_if_an_include_list_matches_nothing() {
     let empty = Facts { tables: Vec::new(), ..sound() };
     for (list, expected) in [
         (("table.include.list", "public.odrers"), ("table.include.list", Error)),
         (("schema.include.list", "pubilc"), ("table.include.list", Error)),
+        (("schema.include.list", "public"), ("database.dbname", Advice)),
         (("table.include.list", ""), ("database.dbname", Advice)),
         (("table.exclude.list", "public.migrations"), ("database.dbname", Advice)),
     ] {

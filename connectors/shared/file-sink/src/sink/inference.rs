@@ -3,6 +3,7 @@
 //! Without a preset, the columns of the earlier files are stored with the committed offset. A file's schema then follows
 //! from those and from its records, so it is the same when the file is written again after a crash.
 
+use super::nested_nulls::TextFields;
 use levada_connector_api::Value;
 use levada_formats::typing::{Census, Columns, RowBuilder, Rules};
 use std::{
@@ -21,14 +22,14 @@ const MAX_WORD_BYTES: usize = 2400;
 pub(super) enum FileColumns {
     Known(Arc<RowBuilder>),
     /// From the [`super::column_log`], which must hold these values.
-    Shared(Arc<Census>),
+    Shared(Arc<Census>, Arc<TextFields>),
 }
 
 #[derive(Debug)]
 pub(super) struct Inference {
     rules: Rules,
     /// The records of the open files, by their topic after the transforms.
-    open: BTreeMap<Arc<str>, Census>,
+    open: BTreeMap<Arc<str>, (Census, TextFields)>,
     /// The word that applies from each offset on.
     words: VecDeque<(i64, String)>,
 }
@@ -43,15 +44,18 @@ impl Inference {
 
     /// Counts a value of an open file.
     pub(super) fn add(&mut self, topic: &Arc<str>, value: &Value) {
-        self.open.entry(Arc::clone(topic)).or_insert_with(|| Census::new(self.rules)).add(value);
+        let (census, texts) =
+            self.open.entry(Arc::clone(topic)).or_insert_with(|| (Census::new(self.rules), TextFields::default()));
+        census.add(value);
+        texts.add(value);
     }
 
     /// The columns of the files that close at `end`, by topic.
     pub(super) fn close(&mut self, end: i64) -> BTreeMap<Arc<str>, FileColumns> {
         let mut closed = BTreeMap::new();
-        for (topic, census) in mem::take(&mut self.open) {
+        for (topic, (census, texts)) in mem::take(&mut self.open) {
             let columns = if self.rules.is_flat {
-                FileColumns::Shared(Arc::new(census))
+                FileColumns::Shared(Arc::new(census), Arc::new(texts))
             } else {
                 FileColumns::Known(Arc::new(RowBuilder::new(self.grow(&topic, &census, end), self.rules)))
             };

@@ -39,6 +39,7 @@ mod inventory;
 pub mod keys;
 mod ledger;
 mod naming;
+mod nested_nulls;
 mod partition;
 mod pool;
 mod published;

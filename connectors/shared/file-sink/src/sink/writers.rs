@@ -452,7 +452,10 @@ impl Worker {
         let written = job.batch.each(|chunk| {
             match chunk {
                 Chunk::Records(records) => {
-                    for record in records {
+                    for mut record in records {
+                        if let Some((_, FileColumns::Shared(_, texts))) = &job.inferred {
+                            record = texts.trim(record);
+                        }
                         self.add(kinds, &mut files, builder.as_deref(), &record)?;
                     }
                 }
@@ -491,7 +494,7 @@ impl Worker {
                 shared.report_columns(topic, builder.columns());
                 Ok(Some(Arc::clone(builder)))
             }
-            Some((topic, FileColumns::Shared(census))) => {
+            Some((topic, FileColumns::Shared(census, _))) => {
                 let retry_policy = RetryPolicy { shared, thread: self.number };
                 let columns = retry_policy.persist(|| shared.shared_columns(topic, &|columns| columns.grow(census)))?;
                 Ok(Some(Arc::new(RowBuilder::new(columns, census.rules()))))
