@@ -1,6 +1,8 @@
 """The worker decides from the typed state of tasks, and the health names the configuration that it describes."""
 import subprocess
 
+import pytest
+
 import connect
 import levada
 from mirrored import NODE, Mirror
@@ -34,11 +36,16 @@ def test_a_wait_ends_with_the_revision_that_it_has_stored(daemons, tmp_path):
     assert rest.get("/v1/connectors/lines/health").body["revision"] == health["revision"]
 
 
+@pytest.mark.long
 def test_a_mirror_knows_all_of_150_stopped_tables(daemons, database):
     source, target = database(), database()
     tables = [f"t{number:03}" for number in range(150)]
     source.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY); INSERT INTO {table} VALUES (1);" for table in [*tables, "sound"]))
     mirror = Mirror(daemons(NODE), source, target)
+    sink = f"{mirror.name}-sink"
+    # A sink that applies whole transactions needs one rollback for each rejected table.
+    assert mirror.rest.call("PATCH", f"/connectors/{sink}/config", {"mirror.consistency": "table"}).status == 200
+    wait_for_health(mirror.rest, sink)
     target.sql("".join(f"ALTER TABLE {table} ADD CHECK (id < 2);" for table in tables))
 
     source.sql("".join(f"INSERT INTO {table} VALUES (2);" for table in [*tables, "sound"]))
@@ -47,7 +54,7 @@ def test_a_mirror_knows_all_of_150_stopped_tables(daemons, database):
         return [table["table"] for table in mirror.status()["tables"] if table["state"] == "stopped" and table["details"]]
 
     mirror.wait(stopped, [f"public.{table}" for table in tables])
-    health = wait_for_health(mirror.rest, f"{mirror.name}-sink", "DEGRADED")
+    health = wait_for_health(mirror.rest, sink, "DEGRADED")
     assert kinds(health).count("table_stopped") < 150
     mirror.wait(lambda: target.sql("SELECT count(*) FROM sound"), "2")
 
