@@ -5,6 +5,7 @@ pub mod disk_space;
 pub mod export;
 pub mod kinds;
 pub mod local_files;
+pub mod ownership;
 pub mod plain_json;
 pub mod preview;
 pub mod problems;
