@@ -1,7 +1,7 @@
 //! Which objects are read, and to which topic they belong.
 
 use levada_java_compat::regex::JavaRegex;
-use levada_s3::Listed;
+use levada_store::Listed;
 use ring::digest::{SHA256, digest};
 use std::{iter, sync::Arc};
 
@@ -163,7 +163,7 @@ mod tests {
             tombstones: "tombstone".into(),
         };
         let select = |key: &str| {
-            let object = Listed { key: key.into(), size: Some(1), etag: String::new(), modified: 5 };
+            let object = Listed { key: key.into(), size: Some(1), version: String::new(), modified: 5 };
             let found = restore.select("topics/", &object)?;
             Some((found.lane, found.order, found.stem.unwrap(), found.tombstones))
         };
@@ -183,7 +183,7 @@ mod tests {
         let names = JavaRegex::new(r"(?P<topic>[\w.-]+)-(?P<partition>\d+)-(?P<start_offset>\d+)").unwrap();
         let template = Selection::Template { names: Box::new(names), topic: None };
         let select = |key: &str| {
-            let object = Listed { key: key.into(), size: Some(1), etag: String::new(), modified: 5 };
+            let object = Listed { key: key.into(), size: Some(1), version: String::new(), modified: 5 };
             template.select("", &object).map(|found| (found.lane, found.order))
         };
         for key in ["a.b-0-00001", "a.b-0-00001.gz", "a.b-0-00001.avro.gz"] {
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn a_given_topic_wins_over_that_of_the_names() {
         let names = JavaRegex::new(r"^in/(?P<topic>\w+)-(?P<partition>\d+)-(?P<start_offset>\d+)\.jsonl$").unwrap();
-        let object = Listed { key: "in/prod-0-7.jsonl".into(), size: Some(1), etag: String::new(), modified: 5 };
+        let object = Listed { key: "in/prod-0-7.jsonl".into(), size: Some(1), version: String::new(), modified: 5 };
         let select = |topic: Option<&str>| {
             let template = Selection::Template { names: Box::new(names.clone()), topic: topic.map(Arc::from) };
             let found = template.select("", &object).unwrap();

@@ -51,11 +51,13 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_connector_sql::sink::target", "levada_connector_sql::sink::task"),
     ("levada_converters", "levada_daemon::connect::converter"),
     ("levada_daemon::node::provenance", "levada_daemon::node::last_run"),
+    ("levada_iceberg::storage::objects", "levada_iceberg::storage::s3"),
     ("levada_java", "levada_daemon::connect::transform"),
     ("levada_rest", "levada_daemon::rest"),
     ("levada_rest::admin", "levada_daemon::admin"),
     ("levada_rest::auth", "levada_daemon::rest::login"),
     ("levada_s3", "levada_connector_s3::store"),
+    ("levada_store::retries", "levada_s3::client"),
     ("levada_telemetry", "levada_daemon::telemetry"),
     ("levada_transforms", "levada_daemon::connect::transform"),
 ];

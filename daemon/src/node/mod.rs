@@ -29,6 +29,8 @@ mod s3_store;
 mod security;
 mod startup_connectors;
 mod status;
+#[cfg(feature = "s3")]
+mod store_adapter;
 mod suspension;
 mod tiering;
 mod worker;

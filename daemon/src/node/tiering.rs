@@ -34,9 +34,7 @@ pub(crate) fn tiered_storage(settings: &Settings) -> Result<Option<TieredStorage
             None => return Ok(None),
             Some(StoreLocation::Directory(root)) => Arc::new(DirectoryStore::new(root)),
             #[cfg(feature = "s3")]
-            Some(StoreLocation::S3 { bucket, prefix }) => {
-                Arc::new(super::s3_store::S3Store::new(settings, bucket, prefix)?)
-            }
+            Some(StoreLocation::S3 { bucket, prefix }) => Arc::new(super::s3_store::open(settings, bucket, prefix)?),
             #[cfg(not(feature = "s3"))]
             Some(StoreLocation::S3 { .. }) => {
                 return Err(NodeError::Config(

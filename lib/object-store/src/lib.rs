@@ -1,7 +1,7 @@
 //! The interface through which the broker reaches an object store, so that tests can simulate one.
 //!
 //! [`DirectoryStore`] keeps objects in a directory, and [`SimStore`] in memory, with seeded faults. The binary adapts
-//! the S3 client with a [`BlockingPool`].
+//! a cloud store (`levada-store`) with a [`BlockingPool`].
 
 mod directory;
 mod pool;

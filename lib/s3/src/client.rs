@@ -1,10 +1,10 @@
 //! The client for one bucket: configures the SDK, and sends and retries its requests.
 
 use crate::{
-    AssumeRole, CredentialSource, Endpoint, Error, Observer, Proxy, Result,
+    Encryption, Options,
     credentials::Loader,
+    error::{Details, from_sdk},
     exchange::{Attach, Exchange, Expect},
-    runtime::{Progress, Runtime, Watch},
     transport::Transport,
 };
 use aws_config::{
@@ -18,54 +18,25 @@ use aws_sdk_s3::{
     },
     error::{ProvideErrorMetadata, SdkError},
 };
-use levada_backoff::Backoff;
+use levada_store::{Observer, Permission, Progress, Result, Retries, Runtime, Watch, check_key};
 use reqwest::header::HeaderMap;
 use std::{
     pin::pin,
     sync::{Arc, OnceLock, atomic::AtomicBool},
-    thread,
-    time::Duration,
 };
-
-/// How often and when a failed request is sent again.
-#[derive(Clone, Copy, Debug)]
-pub struct Retries {
-    /// Attempts after the first.
-    pub times: u32,
-    /// Wait before the second attempt; it doubles from then on.
-    pub first_wait: Duration,
-    /// Longest wait.
-    pub longest_wait: Duration,
-}
-
-/// The settings of a client.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Where the bucket is.
-    pub endpoint: Endpoint,
-    /// Where credentials come from.
-    pub credentials: CredentialSource,
-    /// A role to assume with them.
-    pub role: Option<AssumeRole>,
-    /// Address of a token service other than the region's.
-    pub sts_endpoint: Option<String>,
-    /// When requests are sent again.
-    pub retries: Retries,
-    /// A proxy for requests to the store.
-    pub proxy: Option<Proxy>,
-    /// Longest time without progress of a request.
-    pub timeout: Duration,
-}
 
 /// A client for one bucket. Its methods block, and threads may share it.
 #[derive(Debug)]
-pub struct Client {
+pub(crate) struct Client {
     pub(crate) sdk: aws_sdk_s3::Client,
     pub(crate) bucket: String,
     /// Names the store in messages.
     pub(crate) store: String,
     pub(crate) runtime: Arc<Runtime>,
-    /// Set once the bucket has rejected a write without a digest.
+    pub(crate) is_aws: bool,
+    pub(crate) encryption: Encryption,
+    pub(crate) acl: Option<String>,
+    /// Set by the options, or once the bucket has rejected a write without a digest.
     pub(crate) digest_required: AtomicBool,
     credentials: Loader,
     retries: Retries,
@@ -77,6 +48,7 @@ pub(crate) struct Request<'a> {
     pub operation: &'a str,
     /// The object; `None` for the bucket.
     pub key: Option<&'a str>,
+    pub permission: Permission,
     pub expect: Expect,
     /// The body's SHA-256. Without it the SDK computes one, more slowly.
     pub payload_hash: Option<&'a str>,
@@ -86,8 +58,8 @@ pub(crate) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(crate) fn new(operation: &'a str, key: Option<&'a str>, expect: Expect) -> Self {
-        Self { operation, key, expect, payload_hash: None, is_head: false }
+    pub(crate) fn new(operation: &'a str, key: Option<&'a str>, permission: Permission, expect: Expect) -> Self {
+        Self { operation, key, permission, expect, payload_hash: None, is_head: false }
     }
 }
 
@@ -99,20 +71,26 @@ pub(crate) struct Response<T> {
 }
 
 impl Client {
-    /// Creates a client. It sends nothing before its first request.
-    pub fn new(options: Options) -> Result<Self> {
+    pub(crate) fn new(options: Options) -> Result<Self> {
         Self::on(Arc::new(Runtime::new(options.timeout)?), options)
     }
 
-    /// Creates a client that shares this one's thread and timeout.
-    pub fn sibling(&self, options: Options) -> Result<Self> {
-        Self::on(Arc::clone(&self.runtime), options)
-    }
-
-    fn on(runtime: Arc<Runtime>, options: Options) -> Result<Self> {
-        let Options { mut endpoint, credentials, role, sts_endpoint, retries, proxy, .. } = options;
+    pub(crate) fn on(runtime: Arc<Runtime>, options: Options) -> Result<Self> {
+        let Options {
+            mut endpoint,
+            credentials,
+            role,
+            sts_endpoint,
+            retries,
+            proxy,
+            encryption,
+            acl,
+            sends_digest,
+            ..
+        } = options;
         let store = endpoint.describe()?;
-        if endpoint.url.is_none() {
+        let is_aws = endpoint.url.is_none();
+        if is_aws {
             let config = ProviderConfig::without_region();
             let defaults = async { (use_fips_provider(&config).await, use_dual_stack_provider(&config).await) };
             let (fips, dual_stack) =
@@ -125,7 +103,7 @@ impl Client {
             // Many compatible stores reject the SDK's default checksums. The signed SHA-256 protects each body.
             .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
             .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
-            // This crate implements retries, timeouts, stall detection and credential caching itself.
+            // Levada implements retries, timeouts, stall detection and credential caching itself.
             .retry_config(RetryConfig::disabled())
             .timeout_config(TimeoutConfig::disabled())
             .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
@@ -137,7 +115,18 @@ impl Client {
             None => builder.allow_no_auth(),
         };
         let sdk = aws_sdk_s3::Client::from_conf(builder.build());
-        Ok(Self { sdk, bucket, store, runtime, digest_required: AtomicBool::new(false), credentials, retries })
+        Ok(Self {
+            sdk,
+            bucket,
+            store,
+            runtime,
+            is_aws,
+            encryption,
+            acl,
+            digest_required: AtomicBool::new(sends_digest),
+            credentials,
+            retries,
+        })
     }
 
     /// Sends the request that `call` builds until it succeeds, its retries are used up, or `observer` cancels it.
@@ -153,61 +142,36 @@ impl Client {
     {
         request.key.map(check_key).transpose()?;
         let watch = Watch::new(observer);
-        let (mut retries, mut signed_again) = (0, false);
-        loop {
+
+        let attempt = || {
+            self.credentials.refresh(&self.runtime, &watch)?;
+
             let exchange = Arc::new(Exchange {
                 expect: request.expect,
                 payload_hash: request.payload_hash.map(str::to_owned),
                 progress: Progress::default(),
                 head: OnceLock::new(),
             });
-            let result = self.credentials.refresh(&self.runtime, &watch).and_then(|()| {
-                let mut future = Box::pin(call(Attach(Arc::clone(&exchange))));
-                let result = self.runtime.block_on(&self.store, &watch, &exchange.progress, future.as_mut())?;
-                result.map_err(|error| Error::from_sdk(request.operation, &error))
-            });
+            let mut future = Box::pin(call(Attach(Arc::clone(&exchange))));
+            let result = self.runtime.block_on(&self.store, &watch, &exchange.progress, future.as_mut());
+
             let head = exchange.head.get().cloned();
             if head.is_some() {
                 watch.resumed();
             }
-            let error = match result {
-                Ok(output) => {
-                    let (status, headers) = head.unwrap_or_default();
-                    return Ok(Response { output, status, headers });
+
+            let output = result?.map_err(|error| {
+                let error = from_sdk(request.operation, request.permission, &error);
+                let hides_expiry = request.is_head || self.credentials.is_issued();
+                if hides_expiry && matches!(error.status(), Some(400 | 403)) {
+                    error.suspecting_credentials()
+                } else {
+                    error
                 }
-                Err(error) => error,
-            };
-            let may_have_expired =
-                (request.is_head || self.credentials.is_issued()) && matches!(error.status(), Some(400 | 403));
-            if (error.needs_new_signature() || may_have_expired) && !signed_again {
-                signed_again = true;
-                self.credentials.invalidate();
-                continue;
-            }
-            if !error.is_transient() || retries >= self.retries.times || observer.cancelled() {
-                return Err(error);
-            }
-            tracing::debug!(%error, retries, "retrying a request to the store");
-            self.back_off(observer, retries);
-            retries += 1;
-        }
+            })?;
+            let (status, headers) = head.unwrap_or_default();
+            Ok(Response { output, status, headers })
+        };
+        self.retries.run(observer, || self.credentials.invalidate(), attempt)
     }
-
-    fn back_off(&self, observer: &dyn Observer, retries: u32) {
-        let random = f64::from(uuid::Uuid::new_v4().as_u128() as u32) / f64::from(u32::MAX);
-        let backoff = Backoff::new(self.retries.first_wait, self.retries.longest_wait);
-        let (mut left, step) = (backoff.delay_with_equal_jitter(retries, random), Duration::from_millis(50));
-        while !left.is_zero() && !observer.cancelled() {
-            thread::sleep(left.min(step));
-            left = left.saturating_sub(step);
-        }
-    }
-}
-
-/// URL parsers, proxies and some stores resolve dot segments, which would address another object or another bucket.
-fn check_key(key: &str) -> Result<()> {
-    if key.is_empty() || key.split('/').any(|segment| matches!(segment, "." | "..")) {
-        return Err(Error::InvalidKey(key.to_owned()));
-    }
-    Ok(())
 }

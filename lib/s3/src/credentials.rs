@@ -1,10 +1,9 @@
 //! Selects the SDK's credential providers, and decides when credentials are loaded again.
 
 use crate::{
-    Endpoint, Error, Result,
+    Endpoint,
     endpoint::{base_url, parse_url},
     error::{NONE_FOUND, describe},
-    runtime::{Progress, Runtime, Watch},
     transport::Transport,
 };
 use aws_config::{
@@ -24,6 +23,7 @@ use aws_credential_types::{
     provider::{ProvideCredentials, SharedCredentialsProvider, error::CredentialsError, future},
 };
 use levada_connector_api::{NodeSettings, config::Secret};
+use levada_store::{Error, ErrorKind, Progress, Result, Runtime, Watch};
 use parking_lot::Mutex;
 use std::{
     env,
@@ -240,11 +240,10 @@ impl Loader {
 
     async fn load(&self, issued: Option<Credentials>) -> Result<Credentials> {
         let unavailable = Arc::new(AtomicBool::new(false));
-        let failed = |context: &str, error: &CredentialsError| Error::Credentials {
-            message: format!("{context}: {}", describe(error)),
-            transient: unavailable.load(Ordering::Relaxed),
+        let failed = |context: &str, error: &CredentialsError| {
+            Error::credential_provider(format!("{context}: {}", describe(error)), unavailable.load(Ordering::Relaxed))
         };
-        let mut base = issued.ok_or_else(|| Error::Credentials { message: NONE_FOUND.to_owned(), transient: false });
+        let mut base = issued.ok_or_else(|| Error::new(ErrorKind::MissingCredentials, NONE_FOUND));
         for source in candidates(&self.source, allows_instance_metadata()) {
             match self.base_provider(&source, &unavailable)?.provide_credentials().await {
                 Ok(credentials) => {

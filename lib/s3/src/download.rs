@@ -1,27 +1,25 @@
 //! Reads an object from a position to its end, and resumes where a connection broke.
 
 use crate::{
-    Client, CustomerKey, Error, Listed, Observer, Result,
-    client::{Request, Response},
-    error::root_cause,
+    client::{Client, Request, Response},
+    encryption::with_customer_key,
+    error::{Details, root_cause},
     exchange::Expect,
-    objects::with_customer_key,
-    runtime::{Progress, Watch},
 };
 use aws_sdk_s3::primitives::ByteStream;
 use bytes::{Buf, Bytes};
+use levada_store::{Download, Error, ErrorKind, Listed, Observer, Permission, Progress, Result, Watch};
 use reqwest::header::HeaderMap;
 use std::{pin::pin, sync::Arc};
 
 /// Consecutive connections that may end without a new byte.
 pub(crate) const MAX_RESUMES: u32 = 5;
 
-/// An object that is being read. The object ends where the store's response ends, regardless of its listed size.
-pub struct Download {
+/// An object that is being read.
+pub(crate) struct ResumingDownload {
     client: Arc<Client>,
     observer: Arc<dyn Observer + Send + Sync>,
     object: Listed,
-    customer_key: Option<CustomerKey>,
     /// Bytes before the next one that [`Download::read`] returns.
     position: u64,
     /// Received bytes from `position` on.
@@ -43,20 +41,18 @@ pub(crate) struct Extent {
     pub min_length: u64,
 }
 
-impl Download {
-    /// Opens `object` at `position`. It fails with status 412 once the object differs from the listed one.
-    pub fn open(
+impl ResumingDownload {
+    /// Opens `object` at `position`.
+    pub(crate) fn open(
         client: Arc<Client>,
         observer: Arc<dyn Observer + Send + Sync>,
         object: Listed,
         position: u64,
-        customer_key: Option<CustomerKey>,
     ) -> Result<Self> {
         let mut download = Self {
             client,
             observer,
             object,
-            customer_key,
             position,
             chunk: Bytes::new(),
             body: None,
@@ -67,22 +63,6 @@ impl Download {
         };
         download.body = Some(download.connect()?);
         Ok(download)
-    }
-
-    /// Whether the store decompresses the object, as Google Cloud Storage does for `Content-Encoding: gzip`.
-    pub fn is_decompressed(&self) -> bool {
-        self.decompressed
-    }
-
-    /// Reads the next bytes into `out`, and returns their number: 0 at the end of the object.
-    pub fn read(&mut self, out: &mut [u8]) -> Result<usize> {
-        while self.chunk.is_empty() && !self.finished {
-            self.receive()?;
-        }
-        let length = self.chunk.len().min(out.len());
-        self.chunk.copy_to_slice(&mut out[..length]);
-        self.position += length as u64;
-        Ok(length)
     }
 
     fn receive(&mut self) -> Result<()> {
@@ -136,8 +116,7 @@ impl Download {
         if let Some(etag) = header(&headers, "etag")
             && self.etag.get_or_insert_with(|| etag.to_owned()) != etag
         {
-            let (code, message) = ("PreconditionFailed".to_owned(), "the object has changed".to_owned());
-            return Err(Error::Rejected { operation: self.operation(), status: 412, code, message });
+            return Err(Error::new(ErrorKind::Changed, format!("{} failed: the object has changed", self.operation())));
         }
         self.decompressed = is_encoded(&headers) && header(&headers, "content-encoding") != Some("gzip");
         Ok((output, extent))
@@ -146,12 +125,12 @@ impl Download {
     fn get(&self, start: u64) -> Result<Response<ByteStream>> {
         let Self { client, object, .. } = self;
         let operation = self.operation();
-        let request = Request::new(&operation, Some(&object.key), Expect::Stream);
+        let request = Request::new(&operation, Some(&object.key), Permission::Read, Expect::Stream);
         let Response { output, status, headers } = client.send(&*self.observer, &request, |attach| {
-            let get = with_customer_key!(client.sdk.get_object(), &self.customer_key);
+            let get = with_customer_key!(client.sdk.get_object(), client);
             let get =
                 get.bucket(&client.bucket).key(&object.key).set_range((start > 0).then(|| format!("bytes={start}-")));
-            let get = get.set_if_match((!object.etag.is_empty()).then(|| object.etag.clone()));
+            let get = get.set_if_match((!object.version.is_empty()).then(|| object.version.clone()));
             get.customize().interceptor(attach).send()
         })?;
         Ok(Response { output: output.body, status, headers })
@@ -159,6 +138,23 @@ impl Download {
 
     fn operation(&self) -> String {
         format!("reading {}", self.object.key)
+    }
+}
+
+impl Download for ResumingDownload {
+    fn read(&mut self, out: &mut [u8]) -> Result<usize> {
+        while self.chunk.is_empty() && !self.finished {
+            self.receive()?;
+        }
+
+        let length = self.chunk.len().min(out.len());
+        self.chunk.copy_to_slice(&mut out[..length]);
+        self.position += length as u64;
+        Ok(length)
+    }
+
+    fn is_decompressed(&self) -> bool {
+        self.decompressed
     }
 }
 

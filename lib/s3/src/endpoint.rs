@@ -1,7 +1,7 @@
 //! Where a bucket is, in the terms of the SDK's endpoint rules.
 
-use crate::{Error, Result};
 use aws_sdk_s3::config::{Builder, Region};
+use levada_store::{Error, Result};
 use reqwest::Url;
 
 /// Where a bucket is.
@@ -59,7 +59,7 @@ pub(crate) fn base_url(given: &str) -> Result<String> {
 pub(crate) fn parse_url(given: &str) -> Result<Url> {
     let has_scheme = given.contains("://");
     let full = if has_scheme { given.to_owned() } else { format!("https://{given}") };
-    let invalid = |reason: &str| Error::Config(format!("{given:?} is not the address of an S3 store: {reason}"));
+    let invalid = |reason: &str| Error::config(format!("{given:?} is not the address of an S3 store: {reason}"));
     let url = Url::parse(&full).map_err(|cause| invalid(&cause.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() {
         return Err(invalid("use http://HOST:PORT or https://HOST:PORT"));

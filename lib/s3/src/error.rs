@@ -1,60 +1,20 @@
-//! Why a request failed, and whether it may succeed later.
+//! Turns S3's statuses and error codes into typed errors. No other crate sees them.
 
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
-use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_store::{CredentialFault, Error, ErrorKind, Outage, Permission};
 use std::{error::Error as StdError, iter};
 
-/// Result of a request.
-pub type Result<T, E = Error> = std::result::Result<T, E>;
-
-/// Why a request failed.
+/// The store's response to a request that it rejected.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// No complete response arrived.
-    #[error("{endpoint} can't be reached: {cause}")]
-    Unreachable {
-        /// Scheme, host and port.
-        endpoint: String,
-        /// What went wrong.
-        cause: String,
-    },
-    /// The store rejected the request.
-    #[error("{operation} failed: {}", rejection(*status, code, message))]
-    Rejected {
-        /// What was requested, with the object's key.
-        operation: String,
-        /// HTTP status. It is 200 if the store failed after it had begun to respond.
-        status: u16,
-        /// S3's error code, such as `NoSuchBucket`; empty if there was none.
-        code: String,
-        /// S3's message.
-        message: String,
-    },
-    /// The response is not one that S3 gives.
-    #[error("{operation} failed: {reason}")]
-    InvalidResponse {
-        /// What was requested.
-        operation: String,
-        /// What is wrong with the response.
-        reason: String,
-    },
-    /// The store has dropped a multipart upload, or will never complete it.
-    #[error("{0}; the object must be uploaded again")]
-    UploadLost(Box<Error>),
-    /// An HTTP client or proxy would turn the key into that of another object.
-    #[error("the object key {0:?} can't be addressed: it is empty, or has . or .. between its slashes")]
-    InvalidKey(String),
-    /// No credentials could be loaded.
-    #[error("{message}")]
-    Credentials {
-        /// The cause and the fix.
-        message: String,
-        /// Whether the service that issues them is unavailable.
-        transient: bool,
-    },
-    /// The configuration can't be used.
-    #[error("{0}")]
-    Config(String),
+#[error("{operation} failed: {}", rejection(*status, code, message))]
+struct Rejection {
+    /// What was requested, with the object's key.
+    operation: String,
+    /// It is 200 if the store failed after it had begun to respond.
+    status: u16,
+    /// Such as `NoSuchBucket`; empty if there was none.
+    code: String,
+    message: String,
 }
 
 pub(crate) const NONE_FOUND: &str = "no credentials were found: set aws.access.key.id and aws.secret.access.key, or AWS_ACCESS_KEY_ID and \
@@ -62,7 +22,7 @@ pub(crate) const NONE_FOUND: &str = "no credentials were found: set aws.access.k
     aws.instance.metadata=true for the worker";
 
 /// Codes of transient errors that may come with a status other than 408, 429 and 5xx.
-const TRANSIENT_CODES: [&str; 19] = [
+const TRANSIENT_CODES: [&str; 18] = [
     "BadDigest",
     "ConditionalRequestConflict",
     "IncompleteBody",
@@ -73,7 +33,6 @@ const TRANSIENT_CODES: [&str; 19] = [
     "PriorRequestNotComplete",
     "RequestLimitExceeded",
     "RequestThrottled",
-    "RequestTimeTooSkewed",
     "RequestTimeout",
     "ServiceUnavailable",
     "SlowDown",
@@ -93,113 +52,97 @@ fn rejection(status: u16, code: &str, message: &str) -> String {
     }
 }
 
-impl Error {
-    /// S3's error code; empty unless the store rejected the request with one.
-    pub fn code(&self) -> &str {
-        match self {
-            Self::Rejected { code, .. } => code,
-            _ => "",
+/// What a rejection means for a request that needs `permission`. A response to HEAD has no code.
+fn classify(status: u16, code: &str, permission: Permission) -> ErrorKind {
+    if code == "RequestTimeTooSkewed" {
+        return ErrorKind::Transient(Outage::ClockSkew);
+    }
+    if matches!(status, 408 | 429 | 500 | 502..=504 | 506..) || TRANSIENT_CODES.contains(&code) {
+        return ErrorKind::Transient(Outage::Store);
+    }
+
+    match (status, code) {
+        (412, _) | (_, "PreconditionFailed") if permission == Permission::Read => ErrorKind::Changed,
+        (412, _) | (_, "PreconditionFailed") => ErrorKind::Exists,
+        (_, "NoSuchKey") => ErrorKind::NotFound,
+        (_, "NoSuchBucket") => ErrorKind::NoBucket,
+        (404, _) => ErrorKind::NoResource,
+        (501, _) | (_, "NotImplemented") => ErrorKind::Unsupported,
+        (_, "InvalidObjectState") => ErrorKind::Archived,
+        (_, "InvalidAccessKeyId") => ErrorKind::Unauthenticated(CredentialFault::UnknownKey),
+        (_, "SignatureDoesNotMatch") => ErrorKind::Unauthenticated(CredentialFault::WrongSecret),
+        (_, "ExpiredToken" | "ExpiredTokenException" | "InvalidToken" | "InvalidTokenId" | "TokenRefreshRequired") => {
+            ErrorKind::Unauthenticated(CredentialFault::Expired)
         }
-    }
-
-    /// The HTTP status of a rejection.
-    pub fn status(&self) -> Option<u16> {
-        match self {
-            Self::Rejected { status, .. } => Some(*status),
-            _ => None,
+        (301, _) | (_, "PermanentRedirect" | "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
+            ErrorKind::WrongRegion
         }
-    }
-
-    /// Whether the same request may succeed later.
-    pub fn is_transient(&self) -> bool {
-        match self {
-            Self::Unreachable { .. } | Self::InvalidResponse { .. } => true,
-            Self::Rejected { status, code, .. } => {
-                matches!(status, 408 | 429 | 500 | 502..=504 | 506..) || TRANSIENT_CODES.contains(&code.as_str())
-            }
-            Self::Credentials { transient, .. } => *transient,
-            Self::UploadLost(_) | Self::InvalidKey(_) | Self::Config(_) => false,
-        }
-    }
-
-    /// Whether a conditional write was rejected because the object exists.
-    pub fn is_existing(&self) -> bool {
-        self.status() == Some(412) || self.code() == "PreconditionFailed"
-    }
-
-    /// Whether the store lacks a feature that the request uses.
-    pub fn is_not_implemented(&self) -> bool {
-        self.status() == Some(501) || self.code() == "NotImplemented"
-    }
-
-    /// Whether the object is in an archive storage class, and must be restored before it can be read.
-    pub fn is_archived(&self) -> bool {
-        self.code() == "InvalidObjectState"
-    }
-
-    /// Whether no source has credentials. The message names the keys of the S3 connectors.
-    pub fn is_missing_credentials(&self) -> bool {
-        matches!(self, Self::Credentials { message, .. } if message == NONE_FOUND)
-    }
-
-    /// Whether new credentials, or the clock offset that the SDK has just measured, may help.
-    pub(crate) fn needs_new_signature(&self) -> bool {
-        matches!(
-            self.code(),
-            "ExpiredToken" | "ExpiredTokenException" | "InvalidToken" | "RequestTimeTooSkewed" | "TokenRefreshRequired"
-        )
-    }
-
-    /// Whether the bucket accepts only writes with a digest, as one with Object Lock does.
-    pub(crate) fn needs_digest(&self) -> bool {
-        matches!(self, Self::Rejected { status: 400 | 411, code, message, .. }
-            if code == "MissingContentMD5" || message.to_ascii_lowercase().contains("content-md5"))
-    }
-
-    pub(crate) fn invalid_response(operation: &str, reason: impl Into<String>) -> Self {
-        Self::InvalidResponse { operation: operation.to_owned(), reason: reason.into() }
-    }
-
-    pub(crate) fn from_sdk<E: StdError + ProvideErrorMetadata + 'static>(operation: &str, error: &SdkError<E>) -> Self {
-        let Some(response) = error.raw_response() else {
-            return match causes(error).find_map(|cause| cause.downcast_ref::<TransportError>()) {
-                Some(TransportError::Unreachable { endpoint, cause }) => {
-                    Self::Unreachable { endpoint: endpoint.clone(), cause: cause.clone() }
-                }
-                Some(TransportError::InvalidResponse(reason)) => Self::invalid_response(operation, reason.as_str()),
-                // The request was never sent: the SDK found no endpoint for the settings, or a value is invalid in a header.
-                _ => Self::Config(format!("{operation} failed: {}", describe(error))),
-            };
-        };
-        let (status, code) = (response.status().as_u16(), error.code().unwrap_or_default().trim().to_owned());
-        if response.status().is_success() && code.is_empty() {
-            return Self::invalid_response(operation, format!("the response is invalid: {}", root_cause(error)));
-        }
-        let mut message = error.message().unwrap_or_default().trim().to_owned();
-        if let Some(region) = response.headers().get("x-amz-bucket-region")
-            && matches!(status, 301 | 307 | 400)
-        {
-            let separator = if message.is_empty() { "" } else { "; " };
-            message = format!("{message}{separator}the bucket is in region {region}");
-        }
-        Self::Rejected { operation: operation.to_owned(), status, code, message }
+        (401, _) => ErrorKind::Unauthenticated(CredentialFault::Unstated),
+        (403, "" | "Forbidden") | (_, "AccessDenied") => ErrorKind::Denied(permission),
+        (403, _) => ErrorKind::Forbidden,
+        (_, "") => ErrorKind::Unexplained,
+        _ => ErrorKind::Rejected,
     }
 }
 
-impl From<Error> for ConnectorError {
-    fn from(error: Error) -> Self {
-        let kind = match &error {
-            // Only a restarted task can deliver the records again, so the restart policy must see a transient cause.
-            Error::UploadLost(cause) => {
-                return Self::retries_used_up(error.to_string(), Self::retriable(cause.to_string()));
-            }
-            Error::Config(_) => ErrorKind::Config,
-            Error::InvalidKey(_) => ErrorKind::Data,
-            _ if error.is_transient() => ErrorKind::Retriable,
-            _ => ErrorKind::Fatal,
-        };
-        Self::new(kind, error.to_string())
+/// S3's own terms for an error, for the decisions of this crate.
+pub(crate) trait Details {
+    /// The error code; empty unless the store rejected the request with one.
+    fn code(&self) -> &str;
+
+    /// The HTTP status of a rejection.
+    fn status(&self) -> Option<u16>;
+
+    /// Whether the bucket accepts only writes with a digest, as one with Object Lock does.
+    fn needs_digest(&self) -> bool;
+}
+
+impl Details for Error {
+    fn code(&self) -> &str {
+        self.cause_as::<Rejection>().map_or("", |rejection| &rejection.code)
     }
+
+    fn status(&self) -> Option<u16> {
+        self.cause_as::<Rejection>().map(|rejection| rejection.status)
+    }
+
+    fn needs_digest(&self) -> bool {
+        matches!(self.cause_as::<Rejection>(), Some(Rejection { status: 400 | 411, code, message, .. })
+            if code == "MissingContentMD5" || message.to_ascii_lowercase().contains("content-md5"))
+    }
+}
+
+/// The error of a request that needs `permission`.
+pub(crate) fn from_sdk<E: StdError + ProvideErrorMetadata + 'static>(
+    operation: &str,
+    permission: Permission,
+    error: &SdkError<E>,
+) -> Error {
+    let Some(response) = error.raw_response() else {
+        return match causes(error).find_map(|cause| cause.downcast_ref::<TransportError>()) {
+            Some(TransportError::Unreachable { endpoint, cause }) => Error::unreachable(endpoint, cause),
+            Some(TransportError::InvalidResponse(reason)) => Error::invalid_response(operation, reason),
+            // The request was never sent: the SDK found no endpoint for the settings, or a value is invalid in a header.
+            _ => Error::config(format!("{operation} failed: {}", describe(error))),
+        };
+    };
+
+    let status = response.status().as_u16();
+    let code = error.code().unwrap_or_default().trim().to_owned();
+    if response.status().is_success() && code.is_empty() {
+        return Error::invalid_response(operation, format!("the response is invalid: {}", root_cause(error)));
+    }
+
+    let mut message = error.message().unwrap_or_default().trim().to_owned();
+    if let Some(region) = response.headers().get("x-amz-bucket-region")
+        && matches!(status, 301 | 307 | 400)
+    {
+        let separator = if message.is_empty() { "" } else { "; " };
+        message = format!("{message}{separator}the bucket is in region {region}");
+    }
+
+    let kind = classify(status, &code, permission);
+    Error::new(kind, Rejection { operation: operation.to_owned(), status, code, message })
 }
 
 /// What the transport returns to the SDK, which passes it on as a source.
@@ -235,13 +178,33 @@ mod tests {
 
     #[test]
     fn only_errors_that_a_retry_may_clear_are_transient() {
-        let transient = |(status, code): (u16, &str)| {
-            Error::Rejected { operation: String::new(), status, code: code.to_owned(), message: String::new() }
-                .is_transient()
-        };
+        let transient =
+            |(status, code): (u16, &str)| matches!(classify(status, code, Permission::Write), ErrorKind::Transient(_));
         let passing = [(200, "InternalError"), (400, "KMS.ThrottlingException"), (507, "XMinioStorageFull"), (524, "")];
         assert_eq!(passing.map(transient), [true; 4]);
         let lasting = [(200, "InvalidPart"), (302, ""), (403, "AccessDenied"), (501, "NotImplemented")];
         assert_eq!(lasting.map(transient), [false; 4]);
+    }
+
+    #[test]
+    fn a_rejection_is_typed_by_its_code_and_its_request() {
+        use Permission::{Delete, Read, Write};
+
+        for (status, code, permission, expected) in [
+            (412, "", Write, ErrorKind::Exists),
+            (200, "PreconditionFailed", Write, ErrorKind::Exists),
+            (412, "PreconditionFailed", Read, ErrorKind::Changed),
+            (404, "NoSuchKey", Read, ErrorKind::NotFound),
+            (404, "NoSuchBucket", Read, ErrorKind::NoBucket),
+            (404, "", Read, ErrorKind::NoResource),
+            (403, "AccessDenied", Delete, ErrorKind::Denied(Delete)),
+            (403, "", Read, ErrorKind::Denied(Read)),
+            (403, "InvalidObjectState", Read, ErrorKind::Archived),
+            (403, "InvalidAccessKeyId", Read, ErrorKind::Unauthenticated(CredentialFault::UnknownKey)),
+            (403, "AllAccessDisabled", Read, ErrorKind::Forbidden),
+            (400, "AuthorizationHeaderMalformed", Read, ErrorKind::WrongRegion),
+        ] {
+            assert_eq!(classify(status, code, permission), expected, "{status} {code}");
+        }
     }
 }

@@ -1,11 +1,11 @@
 //! What the client and the transport share about one request, and the checks of its response.
 
-use crate::runtime::Progress;
 use aws_runtime::auth::PayloadSigningOverride;
 use aws_sdk_s3::{
     config::{ConfigBag, Intercept, RuntimeComponents, interceptors::BeforeTransmitInterceptorContextMut},
     error::BoxError,
 };
+use levada_store::Progress;
 use reqwest::header::{ETAG, HeaderMap};
 use std::sync::{Arc, OnceLock};
 

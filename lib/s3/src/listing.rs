@@ -1,74 +1,47 @@
 //! Lists objects, a page at a time.
 
-use crate::{Client, Error, Observer, Result, client::Request, exchange::Expect};
+use crate::{
+    client::{Client, Request},
+    exchange::Expect,
+};
 use aws_sdk_s3::{operation::list_objects_v2::ListObjectsV2Output, primitives::DateTime};
+use levada_store::{Error, Listed, Listing, NextPage, Observer, Permission, Result};
 
-/// An object in a listing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
-    /// Key.
-    pub key: String,
-    /// Stored size in bytes, if the store gives it. A download may be longer.
-    pub size: Option<u64>,
-    /// Changes with the content.
-    pub etag: String,
-    /// When the object was written, in milliseconds since the epoch.
-    pub modified: i64,
-}
+/// The most keys that S3 returns in a page.
+pub(crate) const PAGE_KEYS: i32 = 1000;
 
-/// Where a page of a listing begins.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NextPage {
-    /// After this key; at the first object if it is empty.
-    After(String),
-    /// At the store's continuation token.
-    Token(String),
-}
-
-/// A page of a listing.
-#[derive(Clone, Debug, Default)]
-pub struct Listing {
-    /// Objects in the order of their keys.
-    pub objects: Vec<Listed>,
-    /// The prefixes of deeper keys, each with its last slash. Only [`Client::list_directory`] returns any.
-    pub directories: Vec<String>,
-    /// The next page; `None` at the end.
-    pub next: Option<NextPage>,
+/// Which keys below a prefix are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Recursive,
+    /// Deeper keys are summarized as their directories.
+    Directory,
 }
 
 impl Client {
     /// A page of at most `max_keys` objects whose keys begin with `prefix`.
-    pub fn list(&self, observer: &dyn Observer, prefix: &str, page: &NextPage, max_keys: i32) -> Result<Listing> {
-        self.list_page(observer, prefix, None, page, max_keys)
-    }
-
-    /// A page of the objects that have no slash after `prefix`, and of the directories that the others are in.
-    pub fn list_directory(&self, observer: &dyn Observer, prefix: &str, page: &NextPage) -> Result<Listing> {
-        self.list_page(observer, prefix, Some("/"), page, 1000)
-    }
-
-    fn list_page(
+    pub(crate) fn list(
         &self,
         observer: &dyn Observer,
         prefix: &str,
-        delimiter: Option<&str>,
+        scope: Scope,
         page: &NextPage,
         max_keys: i32,
     ) -> Result<Listing> {
         let operation = if prefix.is_empty() { "listing the bucket".to_owned() } else { format!("listing {prefix}") };
         let sent_prefix = without_dot_segment(prefix);
-        let response =
-            self.send(observer, &Request::new(&operation, None, Expect::Document("ListBucketResult")), |attach| {
-                let list = self.sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
-                let list = list.set_prefix((!sent_prefix.is_empty()).then(|| sent_prefix.to_owned()));
-                let list = list.set_delimiter(delimiter.map(str::to_owned));
-                let list = match page {
-                    NextPage::After(key) if key.is_empty() => list,
-                    NextPage::After(key) => list.start_after(key),
-                    NextPage::Token(token) => list.continuation_token(token),
-                };
-                list.customize().interceptor(attach).send()
-            })?;
+        let request = Request::new(&operation, None, Permission::List, Expect::Document("ListBucketResult"));
+        let response = self.send(observer, &request, |attach| {
+            let list = self.sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
+            let list = list.set_prefix((!sent_prefix.is_empty()).then(|| sent_prefix.to_owned()));
+            let list = list.set_delimiter((scope == Scope::Directory).then(|| "/".to_owned()));
+            let list = match page {
+                NextPage::After(key) if key.is_empty() => list,
+                NextPage::After(key) => list.start_after(key),
+                NextPage::Token(token) => list.continuation_token(token),
+            };
+            list.customize().interceptor(attach).send()
+        })?;
 
         let mut listing = listing(&operation, page, response.output)?;
         if sent_prefix != prefix {
@@ -76,11 +49,6 @@ impl Client {
             listing.directories.retain(|directory| directory.starts_with(prefix));
         }
         Ok(listing)
-    }
-
-    /// Checks that the bucket exists and may be listed.
-    pub fn check(&self, observer: &dyn Observer) -> Result<()> {
-        self.list(observer, "", &NextPage::After(String::new()), 1).map(drop)
     }
 }
 
@@ -94,13 +62,13 @@ pub(crate) fn without_dot_segment(prefix: &str) -> &str {
 }
 
 fn listing(operation: &str, page: &NextPage, output: ListObjectsV2Output) -> Result<Listing> {
-    let invalid = |reason| Error::invalid_response(operation, reason);
+    let invalid = |reason: &str| Error::invalid_response(operation, reason);
     let mut objects = Vec::new();
     for object in output.contents.into_iter().flatten() {
         objects.push(Listed {
             key: object.key.filter(|key| !key.is_empty()).ok_or_else(|| invalid("an object has no key"))?,
             size: object.size.and_then(|size| u64::try_from(size).ok()),
-            etag: object.e_tag.unwrap_or_default().trim().to_owned(),
+            version: object.e_tag.unwrap_or_default().trim().to_owned(),
             modified: epoch_millis(object.last_modified).unwrap_or(0),
         });
     }

@@ -1,105 +1,99 @@
 //! Multipart uploads: objects that are written in parts, and invisible until they are completed.
 
 use crate::{
-    Client, Error, Observer, Result, WriteOptions,
-    client::Request,
+    client::{Client, Request},
+    encryption::with_customer_key,
+    error::Details,
     exchange::Expect,
     listing::{epoch_millis, without_dot_segment},
-    objects::{with_customer_key, with_object_options},
+    objects::{if_none_match, with_object_options},
 };
-use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, MultipartUpload};
+use aws_sdk_s3::types::{self, CompletedMultipartUpload, CompletedPart};
 use bytes::Bytes;
+use levada_store::{Error, ErrorKind, Observer, OpenUpload, Permission, Result, Upload, WriteOptions};
+use std::sync::Arc;
 
-/// A part that the store has confirmed.
-#[derive(Clone, Debug)]
-pub struct UploadedPart(CompletedPart);
-
-/// An upload that is neither completed nor aborted.
-#[derive(Clone, Debug)]
-pub struct OpenUpload {
-    /// Key of its object.
-    pub key: String,
-    /// Its id.
-    pub id: String,
-    /// When it began, in milliseconds since the epoch.
-    pub begun: i64,
+/// An upload that this process has begun.
+pub(crate) struct MultipartUpload {
+    client: Arc<Client>,
+    key: String,
+    id: String,
+    /// The parts that the store has confirmed.
+    parts: Vec<CompletedPart>,
 }
 
-impl Client {
-    /// Begins an upload and returns its id.
-    pub fn begin_upload(
-        &self,
+impl MultipartUpload {
+    pub(crate) fn begin(
+        client: Arc<Client>,
         observer: &dyn Observer,
         key: &str,
         metadata: &[(&str, String)],
         options: &WriteOptions,
-    ) -> Result<String> {
+    ) -> Result<Self> {
         let operation = format!("beginning {key}");
-        let request = Request::new(&operation, Some(key), Expect::Document("InitiateMultipartUploadResult"));
-        let response = self.send(observer, &request, |attach| {
-            let begin = with_object_options!(self.sdk.create_multipart_upload(), options, metadata);
-            begin.bucket(&self.bucket).key(key).customize().interceptor(attach).send()
+        let expect = Expect::Document("InitiateMultipartUploadResult");
+        let request = Request::new(&operation, Some(key), Permission::Write, expect);
+        let response = client.send(observer, &request, |attach| {
+            let begin = with_object_options!(client.sdk.create_multipart_upload(), client, options, metadata);
+            begin.bucket(&client.bucket).key(key).customize().interceptor(attach).send()
         })?;
-        let id = response.output.upload_id().map(str::trim).filter(|id| !id.is_empty());
-        id.map(str::to_owned).ok_or_else(|| Error::invalid_response(&operation, "the response has no upload id"))
-    }
 
-    /// Writes a part. Numbers begin at 1.
-    pub fn upload_part(
-        &self,
-        observer: &dyn Observer,
-        key: &str,
-        id: &str,
-        number: i32,
-        body: &Bytes,
-        options: &WriteOptions,
-    ) -> Result<UploadedPart> {
+        let id = response.output.upload_id().map(str::trim).filter(|id| !id.is_empty());
+        let id = id.ok_or_else(|| Error::invalid_response(&operation, "the response has no upload id"))?;
+        Ok(Self { client, key: key.to_owned(), id: id.to_owned(), parts: Vec::new() })
+    }
+}
+
+impl Upload for MultipartUpload {
+    fn send_part(&mut self, observer: &dyn Observer, body: &Bytes) -> Result<()> {
+        let Self { client, key, id, parts } = &*self;
+        let number = parts.len() as i32 + 1;
         let operation = format!("writing part {number} of {key}");
-        let written = self.write_body(&operation, key, body, options, |request, digest| {
-            self.send(observer, request, |attach| {
-                let part = with_customer_key!(self.sdk.upload_part(), &options.customer_key);
-                let part = part.bucket(&self.bucket).key(key).upload_id(id).part_number(number);
+        let written = client.write_body(&operation, key, body, |request, digest| {
+            client.send(observer, request, |attach| {
+                let part = with_customer_key!(client.sdk.upload_part(), client);
+                let part = part.bucket(&client.bucket).key(key).upload_id(id).part_number(number);
                 part.set_content_md5(digest.clone()).body(body.clone().into()).customize().interceptor(attach).send()
             })
         });
-        match written {
-            Ok(etag) => Ok(UploadedPart(CompletedPart::builder().part_number(number).e_tag(etag).build())),
-            Err(error) if error.code() == "NoSuchUpload" => Err(Error::UploadLost(Box::new(error))),
-            Err(error) => Err(error),
-        }
+
+        let etag =
+            written.map_err(|error| if error.code() == "NoSuchUpload" { error.into_upload_lost() } else { error })?;
+        self.parts.push(CompletedPart::builder().part_number(number).e_tag(etag).build());
+        Ok(())
     }
 
-    /// Assembles an object from its parts. After [`Error::UploadLost`] the object may exist anyway, because the
-    /// response to an earlier attempt may have been lost.
-    pub fn complete_upload(
-        &self,
-        observer: &dyn Observer,
-        key: &str,
-        id: &str,
-        parts: &[UploadedPart],
-        options: &WriteOptions,
-    ) -> Result<()> {
+    fn complete(&self, observer: &dyn Observer, only_new: bool) -> Result<()> {
+        let Self { client, key, id, parts } = self;
         let operation = format!("completing {key}");
-        let request = Request::new(&operation, Some(key), Expect::Document("CompleteMultipartUploadResult"));
-        let response = self.send(observer, &request, |attach| {
-            let parts = parts.iter().map(|part| part.0.clone()).collect();
-            let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
-            let complete = self.sdk.complete_multipart_upload().bucket(&self.bucket).key(key).upload_id(id);
-            let complete = complete.multipart_upload(parts).set_if_none_match(options.if_none_match());
+        let expect = Expect::Document("CompleteMultipartUploadResult");
+        let request = Request::new(&operation, Some(key), Permission::Write, expect);
+        let response = client.send(observer, &request, |attach| {
+            let parts = CompletedMultipartUpload::builder().set_parts(Some(parts.clone())).build();
+            let complete = client.sdk.complete_multipart_upload().bucket(&client.bucket).key(key).upload_id(id);
+            let complete = complete.multipart_upload(parts).set_if_none_match(if_none_match(only_new));
             complete.customize().interceptor(attach).send()
         });
+
         match response {
             Ok(response) if response.output.e_tag().is_some_and(|etag| !etag.is_empty()) => Ok(()),
             Ok(_) => Err(Error::invalid_response(&operation, "the response has no ETag")),
-            Err(error) if ends_upload(&error) => Err(Error::UploadLost(Box::new(error))),
+            Err(error) if ends_upload(&error) => Err(error.into_upload_lost()),
             Err(error) => Err(error),
         }
     }
 
+    fn abort(&self, observer: &dyn Observer) -> Result<()> {
+        self.client.abort_upload(observer, &self.key, &self.id)
+    }
+}
+
+impl Client {
     /// Aborts an upload, if it still exists.
-    pub fn abort_upload(&self, observer: &dyn Observer, key: &str, id: &str) -> Result<()> {
+    pub(crate) fn abort_upload(&self, observer: &dyn Observer, key: &str, id: &str) -> Result<()> {
         let operation = format!("aborting {key}");
-        let response = self.send(observer, &Request::new(&operation, Some(key), Expect::Status), |attach| {
+        let request = Request::new(&operation, Some(key), Permission::AbortUpload, Expect::Status);
+        let response = self.send(observer, &request, |attach| {
             let abort = self.sdk.abort_multipart_upload().bucket(&self.bucket).key(key).upload_id(id);
             abort.customize().interceptor(attach).send()
         });
@@ -110,15 +104,16 @@ impl Client {
     }
 
     /// The first page of the open uploads under `prefix`.
-    pub fn open_uploads(&self, observer: &dyn Observer, prefix: &str) -> Result<Vec<OpenUpload>> {
+    pub(crate) fn open_uploads(&self, observer: &dyn Observer, prefix: &str) -> Result<Vec<OpenUpload>> {
         let operation = format!("listing the uploads of {prefix}");
-        let request = Request::new(&operation, None, Expect::Document("ListMultipartUploadsResult"));
+        let request =
+            Request::new(&operation, None, Permission::ListUploads, Expect::Document("ListMultipartUploadsResult"));
         let response = self.send(observer, &request, |attach| {
             let list = self.sdk.list_multipart_uploads().bucket(&self.bucket).prefix(without_dot_segment(prefix));
             list.customize().interceptor(attach).send()
         })?;
         // Some stores omit the time. Such an upload may still be in use by another writer, so it never counts as old.
-        let open = |upload: MultipartUpload| {
+        let open = |upload: types::MultipartUpload| {
             let begun = epoch_millis(upload.initiated).unwrap_or(i64::MAX);
             Some(OpenUpload { key: upload.key?, id: upload.upload_id?, begun })
         };
@@ -131,6 +126,6 @@ impl Client {
 fn ends_upload(error: &Error) -> bool {
     match error.code() {
         "NoSuchUpload" | "InvalidPart" | "InvalidPartOrder" | "ConditionalRequestConflict" => true,
-        _ => error.status() == Some(200) && !error.is_transient() && !error.is_existing(),
+        _ => error.status() == Some(200) && !error.is_transient() && error.kind() != ErrorKind::Exists,
     }
 }

@@ -1,15 +1,14 @@
 //! Reads an object, or a range of it, into memory.
 
 use crate::{
-    Client, CustomerKey, Error, Observer, Result,
-    client::{Request, Response},
+    client::{Client, Request, Response},
     download::{MAX_RESUMES, extent},
-    error::root_cause,
+    encryption::with_customer_key,
+    error::{Details, root_cause},
     exchange::Expect,
-    objects::with_customer_key,
-    runtime::{Progress, Watch},
 };
 use bytes::Bytes;
+use levada_store::{Error, Observer, Permission, Progress, Result, Watch};
 use std::{ops::Range, pin::pin};
 
 /// Memory that is reserved before the bytes have arrived.
@@ -17,20 +16,15 @@ const MAX_RESERVED_BYTES: u64 = 64 * 1024 * 1024;
 
 impl Client {
     /// The bytes of an object in `range`. There are fewer only if the object ends earlier.
-    pub fn read(
-        &self,
-        observer: &dyn Observer,
-        key: &str,
-        range: Range<u64>,
-        customer_key: Option<&CustomerKey>,
-    ) -> Result<Bytes> {
+    pub(crate) fn read(&self, observer: &dyn Observer, key: &str, range: Range<u64>) -> Result<Bytes> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
         let (operation, mut attempts) = (format!("reading {key}"), 0);
         loop {
-            let response = self.send(observer, &Request::new(&operation, Some(key), Expect::Stream), |attach| {
-                let get = with_customer_key!(self.sdk.get_object(), customer_key);
+            let request = Request::new(&operation, Some(key), Permission::Read, Expect::Stream);
+            let response = self.send(observer, &request, |attach| {
+                let get = with_customer_key!(self.sdk.get_object(), self);
                 let get = get.bucket(&self.bucket).key(key).range(format!("bytes={}-{}", range.start, range.end - 1));
                 get.customize().interceptor(attach).send()
             });

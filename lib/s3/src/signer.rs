@@ -1,15 +1,11 @@
 //! Signs requests to other services of AWS (Signature Version 4), with the same sources of credentials as a client has.
 
-use crate::{
-    AssumeRole, CredentialSource, Endpoint, Error, Observer, Result,
-    credentials::Loader,
-    error::describe,
-    runtime::{Runtime, Watch},
-};
+use crate::{AssumeRole, CredentialSource, Endpoint, credentials::Loader, error::describe};
 use aws_sigv4::{
     http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
 };
+use levada_store::{Error, Observer, Result, Runtime, Watch};
 use reqwest::{
     Method, Url,
     header::{HeaderMap, HeaderValue},
@@ -53,7 +49,7 @@ impl RequestSigner {
         self.credentials.refresh(&self.runtime, &Watch::new(observer))?;
         let Some(credentials) = self.credentials.current() else { return Ok(()) };
         let failed = |cause: &(dyn std::error::Error + 'static)| {
-            Error::Config(format!("the request can't be signed: {}", describe(cause)))
+            Error::config(format!("the request can't be signed: {}", describe(cause)))
         };
         let (identity, mut settings) = (credentials.into(), SigningSettings::default());
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;

@@ -1,6 +1,6 @@
 //! The TLS configuration: trusts the system's CAs and the certificates in `AWS_CA_BUNDLE`.
 
-use crate::{Error, Result};
+use levada_store::{Error, Result};
 use levada_tls::{ServerVerification, TrustStore, client_config};
 use rustls::{
     ClientConfig,
@@ -19,7 +19,7 @@ pub(crate) fn config() -> Result<ClientConfig> {
         let read = CertificateDer::pem_file_iter(&file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let certificates = read.map_err(|cause| {
             let file = file.to_string_lossy();
-            Error::Config(format!("{file}, which AWS_CA_BUNDLE names, can't be read: {cause}"))
+            Error::config(format!("{file}, which AWS_CA_BUNDLE names, can't be read: {cause}"))
         })?;
         for certificate in certificates {
             // A certificate that cannot be parsed is skipped. If the endpoint needs it, the first request fails.

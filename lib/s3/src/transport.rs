@@ -1,7 +1,6 @@
 //! The SDK's HTTP client: reqwest, with Levada's trust settings and bounded responses.
 
 use crate::{
-    Error, Result,
     error::{TransportError, root_cause},
     exchange::{Exchange, Expect},
     tls,
@@ -16,6 +15,7 @@ use aws_smithy_types::body::SdkBody;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use levada_connector_api::config::Secret;
+use levada_store::{Error, Result};
 use reqwest::{
     ClientBuilder, Method, Url,
     header::{EXPIRES, HeaderMap},
@@ -63,7 +63,7 @@ impl Transport {
         let mut builder = reqwest::Client::builder().no_proxy();
         if let Some(Proxy { url, credentials }) = proxy {
             let proxy = reqwest::Proxy::all(url)
-                .map_err(|cause| Error::Config(format!("s3.proxy.url can't be used: {}", root_cause(&cause))))?;
+                .map_err(|cause| Error::config(format!("s3.proxy.url can't be used: {}", root_cause(&cause))))?;
             builder = builder.proxy(match credentials {
                 Some((user, password)) => proxy.basic_auth(user, password.reveal()),
                 None => proxy,
@@ -92,7 +92,7 @@ impl Transport {
             // Objects are read as they are stored.
             .no_gzip()
             .build()
-            .map_err(|cause| Error::Config(format!("the S3 client can't be created: {}", root_cause(&cause))))?;
+            .map_err(|cause| Error::config(format!("the S3 client can't be created: {}", root_cause(&cause))))?;
         Ok(Self { http, redirect: None, unavailable })
     }
 

@@ -80,6 +80,7 @@ fn os_rule_applies(path: &str) -> bool {
         "lib/iceberg/",
         "lib/object-store/src/directory.rs",
         "lib/s3/",
+        "lib/store/",
     ];
     !free.iter().any(|prefix| path.starts_with(prefix))
 }

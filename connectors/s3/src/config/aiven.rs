@@ -12,7 +12,8 @@ use levada_connector_api::{
 };
 use levada_connector_file_sink::sink::keys::{OwnKeys, rules};
 use levada_formats::Compression;
-use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Retries};
+use levada_s3::{AssumeRole, CredentialSource, Encryption, Endpoint, Options};
+use levada_store::Retries;
 use std::time::Duration;
 
 /// Keys of `io.aiven.kafka.connect.s3.AivenKafkaConnectS3SinkConnector`.
@@ -239,17 +240,20 @@ impl AivenStore {
     /// Converts the keys to settings.
     pub(crate) fn settings(&self) -> StoreSettings {
         let keys = static_keys(self.access_key.as_ref().map_or("", Secret::reveal), self.secret_key.as_ref());
+        let endpoint = Endpoint {
+            bucket: self.bucket.clone(),
+            region: self.region.clone(),
+            url: given(self.url.as_deref()),
+            path_style: true,
+            accelerated: false,
+            fips: self.addresses.fips,
+            dual_stack: self.addresses.dual_stack,
+        };
+        let credentials = keys.or_else(|| provider_named(self.provider.as_deref()?)).unwrap_or(CredentialSource::Chain);
+        let retries =
+            Retries { times: self.retries.max(0) as u32, first_wait: self.backoff, longest_wait: self.longest_backoff };
+
         let options = Options {
-            endpoint: Endpoint {
-                bucket: self.bucket.clone(),
-                region: self.region.clone(),
-                url: given(self.url.as_deref()),
-                path_style: true,
-                accelerated: false,
-                fips: self.addresses.fips,
-                dual_stack: self.addresses.dual_stack,
-            },
-            credentials: keys.or_else(|| provider_named(self.provider.as_deref()?)).unwrap_or(CredentialSource::Chain),
             role: given(self.role.as_deref()).map(|arn| AssumeRole {
                 arn,
                 session_name: given(self.role_session.as_deref()).unwrap_or_else(|| "levada".to_owned()),
@@ -257,13 +261,8 @@ impl AivenStore {
                 duration: Duration::from_secs(self.role_seconds.unsigned_abs().into()),
             }),
             sts_endpoint: given(self.sts_endpoint.as_deref()),
-            retries: Retries {
-                times: self.retries.max(0) as u32,
-                first_wait: self.backoff,
-                longest_wait: self.longest_backoff,
-            },
-            proxy: None,
-            timeout: TIMEOUT,
+            encryption: Encryption { algorithm: given(self.encryption.as_deref()), ..Encryption::default() },
+            ..Options::new(endpoint, credentials, retries, TIMEOUT)
         };
         StoreSettings { keys: KEYS, options }
     }

@@ -4,7 +4,8 @@ use super::store::{
     AddressKeys, KeyNames, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named, static_keys,
 };
 use levada_connector_api::{ConnectorConfig, config::Secret};
-use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Proxy, Retries};
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Proxy};
+use levada_store::Retries;
 use std::time::Duration;
 
 /// The bucket and its credentials.
@@ -94,17 +95,22 @@ impl ConfluentStore {
             source @ (CredentialSource::Anonymous | CredentialSource::Instance) => source,
             source => static_keys(&self.access_key, self.secret_key.as_ref()).unwrap_or(source),
         };
+        let endpoint = Endpoint {
+            bucket: self.bucket.clone(),
+            region: self.region.clone(),
+            url: given(self.url.as_deref()),
+            path_style: self.path_style,
+            accelerated: self.accelerated,
+            fips: self.addresses.fips,
+            dual_stack: self.addresses.dual_stack,
+        };
+        let retries = Retries {
+            times: self.retries.max(0) as u32,
+            first_wait: self.backoff,
+            longest_wait: Duration::from_secs(20),
+        };
+
         let options = Options {
-            endpoint: Endpoint {
-                bucket: self.bucket.clone(),
-                region: self.region.clone(),
-                url: given(self.url.as_deref()),
-                path_style: self.path_style,
-                accelerated: self.accelerated,
-                fips: self.addresses.fips,
-                dual_stack: self.addresses.dual_stack,
-            },
-            credentials,
             role: given(Some(&self.role)).map(|arn| AssumeRole {
                 arn,
                 session_name: given(Some(&self.role_session)).unwrap_or_else(|| "levada".to_owned()),
@@ -112,16 +118,11 @@ impl ConfluentStore {
                 duration: Duration::from_secs(3600),
             }),
             sts_endpoint: given(self.sts_endpoint.as_deref()),
-            retries: Retries {
-                times: self.retries.max(0) as u32,
-                first_wait: self.backoff,
-                longest_wait: Duration::from_secs(20),
-            },
             proxy: given(Some(&self.proxy)).map(|url| {
                 let password = self.proxy_password.clone().unwrap_or_else(|| String::new().into());
                 Proxy { url, credentials: self.proxy_user.clone().map(|user| (user, password)) }
             }),
-            timeout: TIMEOUT,
+            ..Options::new(endpoint, credentials, retries, TIMEOUT)
         };
         StoreSettings { keys: KEYS, options }
     }

@@ -20,7 +20,8 @@ use levada_connector_file_sink::{
 };
 use levada_connector_support::TypingRule;
 use levada_formats::{Compression, DecimalFormat, Format, JsonOptions, ParquetOptions, avro::AvroOptions};
-use levada_s3::{CustomerKey, WriteOptions};
+use levada_s3::{CustomerKey, Encryption};
+use levada_store::WriteOptions;
 use std::{mem, path::PathBuf, time::Duration};
 
 /// The connector whose keys a configuration uses.
@@ -46,7 +47,7 @@ pub(crate) struct SinkSettings {
 /// How objects are written.
 #[derive(Clone, Debug)]
 pub(crate) struct ObjectSettings {
-    /// Encryption, tags and the like.
+    /// The storage class, the tags and the condition.
     pub write: WriteOptions,
     /// Whether each key has one object, which its next record replaces.
     pub replaces_by_key: bool,
@@ -106,8 +107,14 @@ fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettin
         let resolved = resolve_dots(&format!("{topics_dir}/"));
         resolved.strip_suffix('/').unwrap_or_default().clone_into(topics_dir);
     }
+
+    let mut store = store.settings();
+    store.options.encryption = encryption(objects);
+    store.options.acl = given(objects.acl.as_deref());
+    store.options.sends_digest = objects.digest;
+
     Ok(SinkSettings {
-        store: store.settings(),
+        store,
         objects: ObjectSettings {
             replaces_by_key: false,
             tries_condition: objects.conditional,
@@ -133,20 +140,23 @@ fn resolve_dots(path: &str) -> String {
     parts.concat()
 }
 
-fn write_options(objects: &ConfluentObjects) -> WriteOptions {
-    let tags = objects.tags.iter().filter_map(|pair| pair.split_once(':'));
+fn encryption(objects: &ConfluentObjects) -> Encryption {
     let customer_key = objects.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal()));
     // Confluent's sink selects SSE-C by `AES256` and a key. S3 rejects a request that names both kinds of encryption.
     let is_customer_algorithm = customer_key.is_some() && objects.encryption.eq_ignore_ascii_case("AES256");
-    WriteOptions {
-        encryption: given(Some(&objects.encryption)).filter(|_| !is_customer_algorithm),
+    Encryption {
+        algorithm: given(Some(&objects.encryption)).filter(|_| !is_customer_algorithm),
         kms_key: given(Some(&objects.kms_key)).filter(|_| objects.encryption.starts_with("aws:kms")),
         customer_key,
-        acl: given(objects.acl.as_deref()),
+    }
+}
+
+fn write_options(objects: &ConfluentObjects) -> WriteOptions {
+    let tags = objects.tags.iter().filter_map(|pair| pair.split_once(':'));
+    WriteOptions {
         storage_class: given(objects.storage_class.as_deref()),
         tags: tags.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect(),
         only_new: objects.conditional,
-        digest: objects.digest,
     }
 }
 
@@ -177,7 +187,6 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
     errors.check()?;
     let Some(template) = template else { return Err(ConfigErrors(Vec::new())) };
     let zone = Zone::named(&files.zone).unwrap_or(Zone::utc());
-    let encryption = store.encryption.clone().filter(|name| !name.is_empty());
     let settings = Settings {
         retry_backoff: store.retry_backoff.unwrap_or(Duration::from_secs(5)),
         rotation: Rotation {
@@ -207,7 +216,7 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
     Ok(SinkSettings {
         store: store.settings(),
         objects: ObjectSettings {
-            write: WriteOptions { encryption, ..WriteOptions::default() },
+            write: WriteOptions::default(),
             replaces_by_key: settings.latest_only,
             tries_condition: has_transforms(config),
             range_tags: false,

@@ -216,8 +216,6 @@ pub(super) struct AivenSourceConfig {
 pub(crate) struct SourceSettings {
     /// The bucket and its credentials.
     pub store: StoreSettings,
-    /// The key with which the objects are encrypted.
-    pub customer_key: Option<CustomerKey>,
     /// The prefix of all object names.
     pub prefix: String,
     /// Objects whose names come after this one are read.
@@ -377,9 +375,13 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         }
         Selection::Topics(config.topics.iter().map(rule).collect::<Result<_, ConfigErrors>>()?)
     };
+
+    let mut store = config.store.settings();
+    store.options.encryption.customer_key =
+        config.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal()));
+
     Ok(SourceSettings {
-        store: config.store.settings(),
-        customer_key: config.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal())),
+        store,
         // The default of `topics.dir` is the sink's directory. Using it as the prefix would exclude all other objects.
         prefix: if restore || in_directory { prefix } else { String::new() },
         after: String::new(),
@@ -426,7 +428,6 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
     };
     Ok(SourceSettings {
         store: config.store.settings(),
-        customer_key: None,
         prefix: config.store.prefix.clone(),
         after: config.after.clone().unwrap_or_default(),
         selection: Selection::Template { names: Box::new(names), topic: topic.map(Arc::from) },

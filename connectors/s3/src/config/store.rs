@@ -2,8 +2,9 @@
 
 use levada_connector_api::{ConnectorConfig, config::Secret};
 use levada_connector_file_sink::sink::keys::rules::simple;
-use levada_s3::{Client, CredentialSource, Options, Retries};
-use std::time::Duration;
+use levada_s3::{CredentialSource, Options, S3Store};
+use levada_store::{Retries, Store};
+use std::{sync::Arc, time::Duration};
 
 /// How long a task's request may make no progress.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,14 +35,15 @@ pub(crate) struct StoreSettings {
 
 impl StoreSettings {
     /// A client for a task.
-    pub(crate) fn client(&self) -> levada_s3::Result<Client> {
-        Client::new(self.options.clone())
+    pub(crate) fn client(&self) -> levada_store::Result<Arc<dyn Store>> {
+        Ok(Arc::new(S3Store::new(self.options.clone())?))
     }
 
     /// A client that makes one short attempt, because a user is waiting.
-    pub(crate) fn quick_client(&self) -> levada_s3::Result<Client> {
+    pub(crate) fn quick_client(&self) -> levada_store::Result<Arc<dyn Store>> {
         let retries = Retries { times: 0, ..self.options.retries };
-        Client::new(Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() })
+        let options = Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() };
+        Ok(Arc::new(S3Store::new(options)?))
     }
 }
 

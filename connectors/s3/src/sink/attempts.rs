@@ -2,7 +2,7 @@
 
 use crate::{config::StoreSettings, doctor};
 use levada_connector_file_sink::sink::RetryPolicy;
-use levada_s3::{Observer, Result};
+use levada_store::{Observer, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// For requests that write an object: they are repeated until the task stops.
@@ -18,7 +18,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Calls the store until it succeeds, fails permanently, or the task stops.
-    pub(super) fn persist<T>(&self, call: impl Fn() -> Result<T>) -> Result<T> {
+    pub(super) fn persist<T>(&self, mut call: impl FnMut() -> Result<T>) -> Result<T> {
         loop {
             match call() {
                 Err(error)
@@ -53,14 +53,5 @@ pub(super) struct UntilStop<'a>(pub &'a AtomicBool);
 impl Observer for UntilStop<'_> {
     fn cancelled(&self) -> bool {
         self.0.load(Ordering::Relaxed)
-    }
-}
-
-/// For requests that only remove leftovers: one attempt of a few seconds, so that they never hold up a write.
-pub(super) struct Cleanup;
-
-impl Observer for Cleanup {
-    fn cancelled(&self) -> bool {
-        true
     }
 }

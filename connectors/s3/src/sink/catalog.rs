@@ -7,11 +7,8 @@ use super::{
 use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{Bytes, ConnectorError};
 use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, MAX_RECORD_BYTES, StoredRecord};
-use levada_s3::{Error, NextPage};
+use levada_store::{Error, ErrorKind, NextPage, Observer};
 use std::ops::ControlFlow;
-
-/// The number of objects in a page of a listing.
-const PAGE_SIZE: i32 = 1000;
 
 /// Names a bucket and its store.
 pub(super) fn root(store: &StoreSettings) -> String {
@@ -25,11 +22,10 @@ impl Catalog for BucketClient {
     }
 
     fn read_record(&self, name: &str) -> Result<StoredRecord<Vec<u8>>, CatalogError> {
-        let customer_key = self.settings.write.customer_key.as_ref();
-        match self.client.read(&UntilStop(&self.stop), name, 0..MAX_RECORD_BYTES, customer_key) {
+        match self.client.read(&UntilStop(&self.stop), name, 0..MAX_RECORD_BYTES) {
             Ok(content) => Ok(StoredRecord::Found(content.to_vec())),
             // Every worker sees the same bucket, and its lifecycle rules also expire or archive the record.
-            Err(error) if error.status() == Some(404) || error.is_archived() => Ok(StoredRecord::Removed),
+            Err(error) if error.found_nothing() || error.kind() == ErrorKind::Archived => Ok(StoredRecord::Removed),
             Err(error) => Err(failed(&self.store, error)),
         }
     }
@@ -45,12 +41,11 @@ impl Catalog for BucketClient {
         let mut next = Some(NextPage::After(String::new()));
 
         while let Some(page) = next {
-            if levada_s3::Observer::cancelled(&observer) {
+            if observer.cancelled() {
                 return Err(CatalogError::Failed(ConnectorError::cancelled()));
             }
 
-            let listing =
-                self.client.list(&observer, prefix, &page, PAGE_SIZE).map_err(|error| failed(&self.store, error))?;
+            let listing = self.client.list(&observer, prefix, &page).map_err(|error| failed(&self.store, error))?;
             if listing.objects.iter().any(|object| each(&object.key).is_break()) {
                 break;
             }
@@ -60,7 +55,7 @@ impl Catalog for BucketClient {
     }
 
     fn inspect(&self, name: &str) -> Result<Option<Existing>, CatalogError> {
-        let info = self.client.head(&UntilStop(&self.stop), name, self.settings.write.customer_key.as_ref());
+        let info = self.client.head(&UntilStop(&self.stop), name);
         Ok(info.map_err(|error| failed(&self.store, error))?.as_ref().map(existing))
     }
 }
@@ -70,9 +65,8 @@ fn failed(store: &StoreSettings, error: Error) -> CatalogError {
         return CatalogError::Failed(ConnectorError::retriable(doctor::with_fix(store, &error)));
     }
 
-    // Wrong credentials have the same status, and must not admit a partition without its check. A response to HEAD has
-    // no code.
-    if error.status() == Some(403) && matches!(error.code(), "AccessDenied" | "Forbidden" | "") {
+    // Only a missing permission admits a partition without its check. Wrong credentials must not.
+    if matches!(error.kind(), ErrorKind::Denied(_)) {
         return CatalogError::Denied;
     }
     CatalogError::Failed(doctor::explained(store, error))

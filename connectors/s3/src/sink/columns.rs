@@ -4,14 +4,13 @@ use super::{attempts::UntilStop, object::BucketClient};
 use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{Bytes, ConnectorError, Result};
 use levada_connector_file_sink::sink::{ColumnStore, MAX_COLUMNS_BYTES};
-use levada_s3::Error;
+use levada_store::{Error, ErrorKind};
 
 impl ColumnStore for BucketClient {
     fn read_columns(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        let customer_key = self.settings.write.customer_key.as_ref();
-        match self.client.read(&UntilStop(&self.stop), name, 0..MAX_COLUMNS_BYTES, customer_key) {
+        match self.client.read(&UntilStop(&self.stop), name, 0..MAX_COLUMNS_BYTES) {
             Ok(content) => Ok(Some(content.to_vec())),
-            Err(error) if error.status() == Some(404) => Ok(None),
+            Err(error) if error.found_nothing() => Ok(None),
             Err(error) => Err(failed(&self.store, error)),
         }
     }
@@ -21,9 +20,9 @@ impl ColumnStore for BucketClient {
         let put = |only_new| self.client.put(&UntilStop(&self.stop), name, &content, &[], &self.own_options(only_new));
 
         let created = match put(true) {
-            Err(error) if error.is_existing() => Ok(()),
+            Err(error) if error.kind() == ErrorKind::Exists => Ok(()),
             // The caller has just found no such object.
-            Err(error) if error.is_not_implemented() => put(false),
+            Err(error) if error.kind() == ErrorKind::Unsupported => put(false),
             other => other,
         };
         created.map_err(|error| failed(&self.store, error))
@@ -34,7 +33,7 @@ fn failed(store: &StoreSettings, error: Error) -> ConnectorError {
     if error.is_transient() {
         return ConnectorError::retriable(doctor::with_fix(store, &error));
     }
-    if error.status() == Some(403) {
+    if matches!(error.kind(), ErrorKind::Denied(_)) {
         return ConnectorError::fatal(format!(
             "{error}; preset=json keeps each topic's columns in the bucket, so it needs s3:GetObject, s3:ListBucket \
              and s3:PutObject"

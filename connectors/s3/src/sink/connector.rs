@@ -138,8 +138,8 @@ impl SinkConnector for S3Sink {
     }
 
     fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
-        let SinkSettings { store, objects, files } = SinkSettings::read(self.dialect, config)?;
-        let stored = super::verify::StoredObjects::new(store, objects.write.customer_key)?;
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
+        let stored = super::verify::StoredObjects::new(store)?;
         sink::verifier(files, config, Box::new(stored)).map(Some)
     }
 }

@@ -1,6 +1,6 @@
 //! Uploads objects in parts, completes them, and compares them with existing objects.
 
-use super::attempts::{Attempts, Cleanup};
+use super::attempts::Attempts;
 use crate::{
     config::{ObjectSettings, StoreSettings},
     doctor,
@@ -9,7 +9,9 @@ use levada_connector_api::{Bytes, ConnectorError, Result};
 use levada_connector_file_sink::sink::{
     Author, Catalog, ColumnStore, Conflict, Existing, NameRange, Origin, Output, Overlap, Range, RetryPolicy, Target,
 };
-use levada_s3::{Client, Error, ObjectInfo, OpenUpload, Result as StoreResult, UploadedPart, WriteOptions};
+use levada_store::{
+    Cleanup, Error, ErrorKind, ObjectInfo, OpenUpload, Result as StoreResult, Store, Upload, WriteOptions,
+};
 use std::{
     collections::{BTreeSet, VecDeque},
     mem,
@@ -28,7 +30,7 @@ const AUTHOR: &str = "levada-author";
 const RANGE: &str = "levada-range";
 
 /// The maximum number of parts of an object.
-const MAX_PARTS: i32 = 10_000;
+const MAX_PARTS: usize = 10_000;
 /// The age at which another task's upload counts as abandoned.
 const STALE_MS: i64 = 600_000;
 /// The number of object names whose topics a task remembers (invariant 9).
@@ -38,7 +40,7 @@ const RECENT_NAMES: usize = 1000;
 pub(super) struct Bucket(pub Arc<BucketClient>);
 
 pub(super) struct BucketClient {
-    pub client: Client,
+    pub client: Arc<dyn Store>,
     pub store: StoreSettings,
     pub settings: ObjectSettings,
     pub stop: Arc<AtomicBool>,
@@ -61,7 +63,7 @@ impl Target for Bucket {
             name,
             origin,
             upload: None,
-            parts: Vec::new(),
+            parts: 0,
             sent: 0,
             body: Bytes::new(),
         })
@@ -118,8 +120,9 @@ struct Object {
     bucket: Arc<BucketClient>,
     name: String,
     origin: Origin,
-    upload: Option<String>,
-    parts: Vec<UploadedPart>,
+    upload: Option<Box<dyn Upload>>,
+    /// The number of parts that the store has confirmed.
+    parts: usize,
     sent: u64,
     /// The content, unless it is uploaded in parts.
     body: Bytes,
@@ -178,8 +181,7 @@ impl BucketClient {
 
     /// Whether a conditional write is known to leave an existing object as it is.
     fn honours_conditions(&self, attempts: &Attempts<'_>) -> bool {
-        let is_aws = self.store.options.endpoint.url.is_none();
-        if is_aws {
+        if self.client.capabilities().honours_conditions {
             return true;
         }
         let Some(name) = &self.probe else { return false };
@@ -187,7 +189,7 @@ impl BucketClient {
         *self.honours_conditions.get_or_init(|| {
             let put = || self.client.put(attempts, name, &Bytes::from_static(b"probe"), &[], &self.own_options(true));
             let create = || match attempts.persist(put) {
-                Err(error) if error.is_existing() => Ok(false),
+                Err(error) if error.kind() == ErrorKind::Exists => Ok(false),
                 other => other.map(|()| true),
             };
             levada_store_probe::honours_conditions_blocking(create).unwrap_or(false)
@@ -208,7 +210,7 @@ impl BucketClient {
         };
 
         let conflict = Conflict::OtherTopic(other.to_string(), Arc::clone(topic));
-        Err(Error::Config(format!("{name} {conflict}")))
+        Err(Error::config(format!("{name} {conflict}")))
     }
 
     /// Aborts the uploads that a crash left for an object that is now complete.
@@ -223,7 +225,7 @@ impl BucketClient {
 
     /// One attempt is enough: the bucket's lifecycle rules remove any leftovers.
     fn remove(&self, upload: &OpenUpload) {
-        match self.client.abort_upload(&Cleanup, &upload.key, &upload.id) {
+        match self.client.abort_upload(&Cleanup, upload) {
             Ok(()) => tracing::info!(key = upload.key, "removing the parts of an incomplete upload"),
             Err(error) => tracing::debug!(%error, "cannot abort an abandoned upload"),
         }
@@ -231,10 +233,7 @@ impl BucketClient {
 
     /// The error that fails the task. It names the key to set, if the store's error implies one.
     fn failed(&self, error: Error) -> ConnectorError {
-        match error {
-            Error::Config(text) => ConnectorError::config(text),
-            error => doctor::explained(&self.store, error),
-        }
+        doctor::explained(&self.store, error)
     }
 }
 
@@ -251,47 +250,55 @@ impl Object {
     }
 
     fn part_size(&self) -> usize {
-        let is_aws = self.bucket.store.options.endpoint.url.is_none();
-        self.bucket.settings.part_size * part_growth(self.parts.len(), is_aws)
+        let allows_unequal_parts = self.bucket.client.capabilities().allows_unequal_parts;
+        self.bucket.settings.part_size * part_growth(self.parts, allows_unequal_parts)
     }
 
     fn send(&mut self, part: &Bytes, attempts: &Attempts<'_>) -> StoreResult<()> {
-        let number = self.parts.len() as i32 + 1;
-        if number > MAX_PARTS {
-            return Err(Error::Config(format!("{} is too large for an object; lower flush.size", self.name)));
+        if self.parts >= MAX_PARTS {
+            return Err(Error::config(format!("{} is too large for an object; lower flush.size", self.name)));
         }
+
+        let upload = match self.upload.take() {
+            Some(upload) => upload,
+            None => self.begin_upload(attempts)?,
+        };
+        let upload = self.upload.insert(upload);
+
+        self.sent += part.len() as u64;
+        attempts.persist(|| upload.send_part(attempts, part))?;
+        self.parts += 1;
+        Ok(())
+    }
+
+    fn begin_upload(&self, attempts: &Attempts<'_>) -> StoreResult<Box<dyn Upload>> {
         let BucketClient { client, settings, .. } = &*self.bucket;
         let mut options = settings.write.clone();
         if settings.range_tags {
             // The tags are set all at once later, when the object's offset range is known.
             options.tags.clear();
         }
-        let id = match &self.upload {
-            Some(id) => id.clone(),
-            None => {
-                let metadata = self.metadata(None);
-                let id = attempts.persist(|| client.begin_upload(attempts, &self.name, &metadata, &options))?;
-                self.upload.insert(id).clone()
-            }
-        };
-        self.sent += part.len() as u64;
-        let sent = attempts.persist(|| client.upload_part(attempts, &self.name, &id, number, part, &options))?;
-        self.parts.push(sent);
-        Ok(())
+
+        let metadata = self.metadata(None);
+        attempts.persist(|| client.begin_upload(attempts, &self.name, &metadata, &options))
     }
 
     fn complete(&mut self, mut last: Vec<u8>, range: Range, attempts: &Attempts<'_>) -> StoreResult<()> {
         self.send_parts(&mut last, attempts)?;
         let last = Bytes::from(last);
-        let Some(id) = self.upload.clone() else { return self.put(&last, range, attempts) };
-        if !last.is_empty() {
+        if self.upload.is_some() && !last.is_empty() {
             self.send(&last, attempts)?;
         }
+        let Some(upload) = &self.upload else { return self.put(&last, range, attempts) };
+
         let BucketClient { client, settings, .. } = &*self.bucket;
-        let complete = |options: &WriteOptions| client.complete_upload(attempts, &self.name, &id, &self.parts, options);
+        let complete = |options: &WriteOptions| upload.complete(attempts, options.only_new);
         let written = match self.write_once(attempts, settings.write.clone(), range, &complete) {
             // The response to an earlier attempt may have been lost.
-            Err(Error::UploadLost(_)) if matches!(self.overlap_if_readable(attempts, range)?, Some(Overlap::Same)) => {
+            Err(error)
+                if error.kind() == ErrorKind::UploadLost
+                    && matches!(self.overlap_if_readable(attempts, range)?, Some(Overlap::Same)) =>
+            {
                 false
             }
             other => other?,
@@ -358,10 +365,12 @@ impl Object {
         }
 
         let rejection = match attempts.persist(|| write(&options)) {
-            Err(error) if options.only_new && (error.is_existing() || error.is_not_implemented()) => error,
+            Err(error) if options.only_new && matches!(error.kind(), ErrorKind::Exists | ErrorKind::Unsupported) => {
+                error
+            }
             other => return other.map(|()| true),
         };
-        let overlap = if rejection.is_existing() && settings.write.only_new {
+        let overlap = if rejection.kind() == ErrorKind::Exists && settings.write.only_new {
             self.overlap(attempts, range)?
         } else {
             self.overlap_if_readable(attempts, range)?
@@ -375,7 +384,7 @@ impl Object {
 
         // The write succeeded without the condition. That proves that the condition, and not another header, was
         // unsupported.
-        if rejection.is_not_implemented() && !lacks_conditional_writes.swap(true, Ordering::Relaxed) {
+        if rejection.kind() == ErrorKind::Unsupported && !lacks_conditional_writes.swap(true, Ordering::Relaxed) {
             tracing::info!("the store has no conditional writes; each object is looked up before it is written");
         }
         Ok(true)
@@ -384,8 +393,7 @@ impl Object {
     /// How an existing object of this name compares with this one.
     fn overlap(&self, attempts: &Attempts<'_>, range: Range) -> StoreResult<Option<Overlap>> {
         let BucketClient { client, settings, .. } = &*self.bucket;
-        let customer_key = settings.write.customer_key.as_ref();
-        let Some(info) = attempts.persist(|| client.head(attempts, &self.name, customer_key))? else { return Ok(None) };
+        let Some(info) = attempts.persist(|| client.head(attempts, &self.name))? else { return Ok(None) };
 
         // Confluent's and Aiven's own connectors mark no object, and expect those after their offsets to be written
         // again. Without their offsets, such an object may be the archive of another cluster.
@@ -397,7 +405,7 @@ impl Object {
         match overlap {
             Ok(overlap) => Ok(Some(overlap)),
             Err(_) if settings.replaces_by_key => Ok(Some(Overlap::Replace)),
-            Err(conflict) => Err(Error::Config(format!("{} {conflict}", self.name))),
+            Err(conflict) => Err(Error::config(format!("{} {conflict}", self.name))),
         }
     }
 
@@ -407,20 +415,19 @@ impl Object {
             return Ok(false);
         }
 
-        let BucketClient { client, settings, .. } = &*self.bucket;
-        let customer_key = settings.write.customer_key.as_ref();
-        match attempts.persist(|| client.read(attempts, &self.name, 0..info.size, customer_key)) {
-            // An archived object has this status too.
-            Err(error) if error.status() == Some(403) => Ok(false),
+        match attempts.persist(|| self.bucket.client.read(attempts, &self.name, 0..info.size)) {
+            Err(error) if matches!(error.kind(), ErrorKind::Denied(_) | ErrorKind::Forbidden | ErrorKind::Archived) => {
+                Ok(false)
+            }
             content => Ok(self.body.starts_with(&content?)),
         }
     }
 
-    /// Like `overlap`, but after a 403 relies on the names that this task remembers. S3 also responds with 403 for a
+    /// Like `overlap`, but after a denial relies on the names that this task remembers. S3 also denies access to a
     /// missing object, unless the credentials may list the bucket.
     fn overlap_if_readable(&self, attempts: &Attempts<'_>, range: Range) -> StoreResult<Option<Overlap>> {
         match self.overlap(attempts, range) {
-            Err(error) if error.status() == Some(403) => {
+            Err(error) if matches!(error.kind(), ErrorKind::Denied(_)) => {
                 self.bucket.check_recent_names(&self.name, &self.origin.topic).map(|()| None)
             }
             other => other,
@@ -450,7 +457,7 @@ impl Object {
 
     fn ignores_tagging_error(&self, error: &Error) -> bool {
         let settings = &self.bucket.settings;
-        settings.range_tags && settings.ignore_tagging_errors && error.status().is_some() && !error.is_transient()
+        settings.range_tags && settings.ignore_tagging_errors && error.is_rejection()
     }
 
     fn warn_untagged(&self, error: &Error) {
@@ -459,7 +466,7 @@ impl Object {
 
     fn abort_upload(&self) -> StoreResult<()> {
         match &self.upload {
-            Some(id) => self.bucket.client.abort_upload(&Cleanup, &self.name, id),
+            Some(upload) => upload.abort(&Cleanup),
             None => Ok(()),
         }
     }
@@ -483,9 +490,9 @@ pub(super) fn existing(info: &ObjectInfo) -> Existing {
 /// The size of the next part after `sent` parts, as a multiple of the configured size. Later parts are larger, so that
 /// large objects stay within the limit on the number of parts. Some stores other than AWS require equal parts, so for
 /// them parts grow only near that limit.
-fn part_growth(sent: usize, is_aws: bool) -> usize {
+fn part_growth(sent: usize, allows_unequal_parts: bool) -> usize {
     match sent {
-        _ if is_aws => 1 + sent / 1000,
+        _ if allows_unequal_parts => 1 + sent / 1000,
         ..9000 => 1,
         _ => 10,
     }

@@ -4,35 +4,34 @@ use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{ConnectorError, Result};
 use levada_connector_file_sink::sink::StoredFiles;
 use levada_connector_support::{disk_space::free_bytes, nameless_file, spill_directory};
-use levada_s3::{Client, CustomerKey, Download, Error, Listed, NextPage};
+use levada_store::{Error, ErrorKind, Listed, NextPage, Store};
 use std::{
     fs::File,
     io::{self, Seek, Write},
     sync::Arc,
 };
 
-/// The number of objects in a page of a listing.
-const PAGE_SIZE: i32 = 1000;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The objects of a sink.
 pub(super) struct StoredObjects {
-    client: Arc<Client>,
+    client: Arc<dyn Store>,
     store: StoreSettings,
-    customer_key: Option<CustomerKey>,
 }
 
 impl StoredObjects {
-    pub(super) fn new(store: StoreSettings, customer_key: Option<CustomerKey>) -> Result<Self> {
-        Ok(Self { client: Arc::new(store.client()?), store, customer_key })
+    pub(super) fn new(store: StoreSettings) -> Result<Self> {
+        Ok(Self { client: store.client()?, store })
     }
 
     /// Copies an object to a temporary file, because Parquet is read from the end.
     fn download(&self, object: &Listed) -> Result<File> {
         let key = &object.key;
-        let unreadable = |error: Error| match error.status() {
-            Some(404 | 412) => ConnectorError::retriable(format!("{key} was removed or overwritten while it was read")),
-            _ => doctor::explained(&self.store, error),
+        let unreadable = |error: Error| {
+            if error.kind() == ErrorKind::Changed || error.found_nothing() {
+                return ConnectorError::retriable(format!("{key} was removed or overwritten while it was read"));
+            }
+            doctor::explained(&self.store, error)
         };
         let unwritable =
             |error: io::Error| ConnectorError::fatal(format!("{key} can't be copied to the data directory: {error}"));
@@ -42,9 +41,7 @@ impl StoredObjects {
         let mut room = free_bytes(&directory).unwrap_or(u64::MAX) / 2;
         let mut file = nameless_file(&directory, "verify").map_err(unwritable)?;
 
-        let opened =
-            Download::open(Arc::clone(&self.client), Arc::new(()), object.clone(), 0, self.customer_key.clone());
-        let mut download = opened.map_err(unreadable)?;
+        let mut download = self.client.download(Arc::new(()), object, 0).map_err(unreadable)?;
         let mut buffer = vec![0; BUFFER_BYTES];
         while let length @ 1.. = download.read(&mut buffer).map_err(unreadable)? {
             room = room.checked_sub(length as u64).ok_or_else(|| unwritable(io::ErrorKind::StorageFull.into()))?;
@@ -65,7 +62,7 @@ impl StoredFiles for StoredObjects {
     ) -> Result<()> {
         let mut next = Some(NextPage::After(String::new()));
         while let Some(page) = next {
-            let listing = self.client.list(&(), prefix, &page, PAGE_SIZE);
+            let listing = self.client.list(&(), prefix, &page);
             let listing = listing.map_err(|error| doctor::explained(&self.store, error))?;
 
             for object in listing.objects.iter().filter(|object| is_wanted(&object.key)) {

@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, Result, SourcePartition, SourceTaskContext};
 use levada_connector_importer::is_auxiliary;
-use levada_s3::{Listed, NextPage};
+use levada_store::{Listed, NextPage};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -38,7 +38,7 @@ impl Candidate {
 
     /// Where reading starts: at `known`, if that is a position in this version of the object.
     pub(super) fn start(&self, known: Option<Current>) -> Current {
-        let new = Current { sort_key: self.sort_key(), etag: self.object.etag.clone(), records: 0, position: None };
+        let new = Current { sort_key: self.sort_key(), etag: self.object.version.clone(), records: 0, position: None };
         known.filter(|known| known.sort_key == new.sort_key && known.etag == new.etag).unwrap_or(new)
     }
 }
@@ -228,7 +228,7 @@ mod tests {
     fn objects_are_read_in_their_order_whatever_page_they_are_on() {
         let mut discovery = Discovery { next: Some(NextPage::Token("page 2".to_owned())), ..Discovery::default() };
         let find = |discovery: &mut Discovery, order: i64, key: &str| {
-            let object = Listed { key: key.to_owned(), size: Some(1), etag: String::new(), modified: order };
+            let object = Listed { key: key.to_owned(), size: Some(1), version: String::new(), modified: order };
             let (topic, lane) = ("t".into(), "t-0".to_owned());
             let selected = Selected { topic, partition: Some(0), lane, order, stem: None, tombstones: false };
             discovery.found.insert((Priority::Regular, (order, key.to_owned())), Candidate { object, selected });

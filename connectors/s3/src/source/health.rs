@@ -3,7 +3,7 @@
 use super::lane::Lane;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, SourceTaskContext};
 use levada_connector_importer::findings::{FILE_REJECTED, Findings};
-use levada_s3::Observer;
+use levada_store::Observer;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},

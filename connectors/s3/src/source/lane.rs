@@ -6,7 +6,7 @@
 
 use crate::selection::{Selected, hash};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
-use levada_s3::Listed;
+use levada_store::Listed;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
@@ -59,16 +59,16 @@ fn key_hash(key: &str) -> u64 {
 }
 
 fn etag_hash(object: &Listed) -> u64 {
-    hash(&object.etag) >> 32
+    hash(&object.version) >> 32
 }
 
 /// Identifies what an object sends to a topic. Some stores list no ETags, or zeros in their place.
 pub(super) fn content_hash(object: &Listed, topic: &str) -> Option<u64> {
-    let digest = object.etag.split('-').next()?;
+    let digest = object.version.split('-').next()?;
     if digest.trim_matches(['"', '0']).is_empty() {
         return None;
     }
-    Some(key_hash(&format!("{} {} {topic}", object.etag, object.size?)))
+    Some(key_hash(&format!("{} {} {topic}", object.version, object.size?)))
 }
 
 /// What a lane remembers of a finished object.
@@ -141,7 +141,8 @@ impl Lane {
 
     /// Takes an object of the current listing. Returns `None` if it is finished.
     pub(super) fn observe(&mut self, sort_key: &SortKey, object: &Listed) -> Option<Priority> {
-        if self.current.as_ref().is_some_and(|current| current.sort_key == *sort_key && current.etag == object.etag) {
+        if self.current.as_ref().is_some_and(|current| current.sort_key == *sort_key && current.etag == object.version)
+        {
             return Some(Priority::Resumed);
         }
         if self.covers(sort_key) {
@@ -281,7 +282,7 @@ mod tests {
     use super::*;
 
     fn object(order: i64, modified: i64, etag: &str) -> Listed {
-        Listed { key: format!("key-{order}"), size: Some(1), etag: etag.to_owned(), modified }
+        Listed { key: format!("key-{order}"), size: Some(1), version: etag.to_owned(), modified }
     }
 
     /// Objects with the even orders below 600, and a lane that has read them.

@@ -3,7 +3,7 @@
 use super::bucket::Bucket;
 use levada_connector_api::{ConnectorError, Result};
 use levada_connector_support::spill_directory;
-use levada_s3::{Download, Listed};
+use levada_store::{Download, Listed};
 use std::{
     fs::File,
     io::{self, Seek, Write},
@@ -12,7 +12,7 @@ use std::{
 /// A download in progress.
 pub(super) struct LocalCopy {
     key: String,
-    download: Download,
+    download: Box<dyn Download>,
     file: File,
     buffer: Vec<u8>,
 }

@@ -10,7 +10,7 @@ use crate::{config::SourceSettings, selection::SIDECAR_INFIXES};
 use levada_connector_api::{Bytes, ConnectorError, Result, Schema, SchemaType, SourceRecord, Value};
 use levada_connector_file_sink::sink::{restored_headers, restored_key};
 use levada_formats::{Compression, Datum, FormatError, ParquetReader, ReadFormat, RecordReader, Unsigned64, detected};
-use levada_s3::{Download, Listed};
+use levada_store::{Download, Listed};
 use std::{
     io::{self, Read},
     sync::{Arc, Mutex, PoisonError},
@@ -24,7 +24,7 @@ struct ObjectBytes {
     download_error: DownloadError,
     bucket: Bucket,
     key: String,
-    download: Download,
+    download: Box<dyn Download>,
 }
 
 impl ObjectBytes {

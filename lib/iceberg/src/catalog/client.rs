@@ -236,8 +236,8 @@ impl CatalogClient {
     }
 }
 
-fn signing_failed(error: &levada_s3::Error, group: &str) -> CatalogError {
-    if error.is_missing_credentials() {
+fn signing_failed(error: &levada_store::Error, group: &str) -> CatalogError {
+    if error.kind() == levada_store::ErrorKind::MissingCredentials {
         CatalogError::Config(format!(
             "there are no credentials to sign the catalog's requests: set iceberg.catalog.{group}.access-key-id and \
              iceberg.catalog.{group}.secret-access-key, {MISSING_CREDENTIALS}"

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     catalog_error::CatalogError,
     storage::{
-        Grant, Grants, LocalAccess, Location, Observer, Properties, PropertyReader, Router, S3Clients, S3Settings,
+        Buckets, Grant, Grants, LocalAccess, Location, Observer, Properties, PropertyReader, Router, S3Settings,
         assume_role,
     },
 };
@@ -101,17 +101,17 @@ impl CatalogConfig {
 
     /// Creates the catalog's client, which sends nothing before its first call. `observer` learns of stalled requests.
     pub fn open(&self, observer: Arc<dyn Observer + Send + Sync>) -> Result<Arc<dyn Catalog>, CatalogError> {
-        let clients = Arc::new(S3Clients::new(Arc::clone(&observer), self.role.clone()));
+        let buckets = Arc::new(Buckets::new(Arc::clone(&observer), self.role.clone()));
         Ok(match &self.kind {
             Kind::Rest(settings) => {
-                Arc::new(RestCatalog::new(settings, self.properties.clone(), self.local, clients, observer)?)
+                Arc::new(RestCatalog::new(settings, self.properties.clone(), self.local, buckets, observer)?)
             }
             Kind::Glue(settings) => {
                 let s3 = self.s3.clone();
                 let grants = Arc::new(Grants::new(move || Ok(Grant::configured(s3.clone()))));
-                Arc::new(GlueCatalog::new(settings, Arc::new(Router::new(self.local, clients, grants)), observer)?)
+                Arc::new(GlueCatalog::new(settings, Arc::new(Router::new(self.local, buckets, grants)), observer)?)
             }
-            Kind::Hadoop { warehouse } => Arc::new(HadoopCatalog::new(warehouse, self.local, clients, self.s3.clone())),
+            Kind::Hadoop { warehouse } => Arc::new(HadoopCatalog::new(warehouse, self.local, buckets, self.s3.clone())),
         })
     }
 }

@@ -11,9 +11,7 @@ use crate::{
     TableMetadata, TableRequirement, TableUpdate,
     catalog_error::CatalogError,
     now_ms,
-    storage::{
-        Directories, Grant, Grants, LocalAccess, LocalStorage, Location, Router, S3Clients, S3Settings, Storage,
-    },
+    storage::{Buckets, Directories, Grant, Grants, LocalAccess, LocalStorage, Location, Router, S3Settings, Storage},
 };
 use bytes::Bytes;
 use std::{
@@ -50,11 +48,11 @@ impl HadoopCatalog {
         }
     }
 
-    pub(super) fn new(warehouse: &str, local: LocalAccess, clients: Arc<S3Clients>, s3: S3Settings) -> Self {
+    pub(super) fn new(warehouse: &str, local: LocalAccess, buckets: Arc<Buckets>, s3: S3Settings) -> Self {
         let grants = Arc::new(Grants::new(move || Ok(Grant::configured(s3.clone()))));
         Self {
             warehouse: warehouse.to_owned(),
-            storage: Arc::new(Router::new(local, clients, grants)),
+            storage: Arc::new(Router::new(local, buckets, grants)),
             is_exclusive: AtomicBool::new(!matches!(Location::parse(warehouse), Ok(Location::S3 { .. }))),
             last_versions: LastVersions::default(),
         }

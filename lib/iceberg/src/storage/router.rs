@@ -1,11 +1,12 @@
 //! Selects local or S3 storage by a location's scheme.
 
 use super::{
+    buckets::Buckets,
     error::StorageError,
     interface::{Directories, Listing, Storage, Upload},
     local::{LocalAccess, LocalStorage},
     location::Location,
-    s3::{S3Clients, S3Storage},
+    objects::ObjectStorage,
     vended::Grants,
 };
 use bytes::Bytes;
@@ -15,18 +16,18 @@ use std::{ops::Range, sync::Arc};
 #[derive(Debug)]
 pub(crate) struct Router {
     local: LocalStorage,
-    s3: S3Storage,
+    objects: ObjectStorage,
 }
 
 impl Router {
-    pub(crate) fn new(local: LocalAccess, clients: Arc<S3Clients>, grants: Arc<Grants>) -> Self {
-        Self { local: LocalStorage::new(local), s3: S3Storage::new(clients, grants) }
+    pub(crate) fn new(local: LocalAccess, buckets: Arc<Buckets>, grants: Arc<Grants>) -> Self {
+        Self { local: LocalStorage::new(local), objects: ObjectStorage::new(buckets, grants) }
     }
 
     fn of(&self, location: &str) -> Result<&dyn Directories, StorageError> {
         Ok(match Location::parse(location)? {
             Location::Local(_) => &self.local,
-            Location::S3 { .. } => &self.s3,
+            Location::S3 { .. } => &self.objects,
         })
     }
 }

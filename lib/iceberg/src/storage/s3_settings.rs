@@ -1,7 +1,8 @@
 //! The properties of Java's `S3FileIO` and AWS clients.
 
 use super::properties::PropertyReader;
-use levada_s3::{AssumeRole, CredentialSource, CustomerKey, SessionKeys, WriteOptions, check_url};
+use levada_s3::{AssumeRole, CredentialSource, CustomerKey, Encryption, SessionKeys, check_url};
+use levada_store::WriteOptions;
 use std::{
     env,
     sync::Arc,
@@ -12,18 +13,20 @@ const MIB: u64 = 1024 * 1024;
 /// The end of the year 9999.
 const MAX_EPOCH_MS: u64 = 253_402_300_799_999;
 
-/// Which store has the buckets.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Address {
+/// Which store has the buckets, and the settings that apply to all requests to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Connection {
     pub url: Option<String>,
     pub region: String,
     pub path_style: bool,
+    pub encryption: Encryption,
+    pub acl: Option<String>,
 }
 
 /// How to reach a store and write to it.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Settings {
-    pub(super) address: Address,
+    pub(super) connection: Connection,
     pub keys: Option<SessionKeys>,
     pub(super) write: WriteOptions,
     pub(super) part_bytes: usize,
@@ -37,33 +40,45 @@ impl S3Settings {
         } else if let Some(Err(error)) = url.as_deref().map(check_url) {
             reader.reject("s3.endpoint", &error.to_string());
         }
-        let address = Address { url, region: region(reader), path_style: reader.flag("s3.path-style-access") };
-        let mut write = WriteOptions {
+        let connection = Connection {
+            url,
+            region: region(reader),
+            path_style: reader.flag("s3.path-style-access"),
+            encryption: encryption(reader),
             // Java's names of canned ACLs are the same as S3's.
             acl: reader.owned("s3.acl"),
-            storage_class: reader.owned("s3.write.storage-class"),
-            ..WriteOptions::default()
         };
+
         let tags = reader.prefixed("s3.write.tags.");
-        write.tags = tags.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        match reader.choice("s3.sse.type", &["none", "s3", "kms", "dsse-kms", "custom"]) {
-            Some("s3") => write.encryption = Some("AES256".to_owned()),
-            Some(kind @ ("kms" | "dsse-kms")) => {
-                write.encryption = Some(if kind == "kms" { "aws:kms" } else { "aws:kms:dsse" }.to_owned());
-                write.kms_key = reader.owned("s3.sse.key");
-            }
-            Some("custom") => {
-                write.customer_key = reader.text("s3.sse.key").and_then(CustomerKey::parse);
-                if write.customer_key.is_none() {
-                    reader.reject_secret("s3.sse.key", "s3.sse.type=custom needs a key of 32 bytes in base64");
-                }
-            }
-            _ => {}
-        }
+        let write = WriteOptions {
+            storage_class: reader.owned("s3.write.storage-class"),
+            tags: tags.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            only_new: false,
+        };
         let part_bytes =
             reader.number("s3.multipart.part-size-bytes", 5 * MIB..=1024 * MIB).unwrap_or(8 * MIB) as usize;
-        Self { address, keys: session_keys(reader, "s3"), write, part_bytes }
+        Self { connection, keys: session_keys(reader, "s3"), write, part_bytes }
     }
+}
+
+/// `s3.sse.type` and its key.
+fn encryption(reader: &mut PropertyReader<'_>) -> Encryption {
+    let mut encryption = Encryption::default();
+    match reader.choice("s3.sse.type", &["none", "s3", "kms", "dsse-kms", "custom"]) {
+        Some("s3") => encryption.algorithm = Some("AES256".to_owned()),
+        Some(kind @ ("kms" | "dsse-kms")) => {
+            encryption.algorithm = Some(if kind == "kms" { "aws:kms" } else { "aws:kms:dsse" }.to_owned());
+            encryption.kms_key = reader.owned("s3.sse.key");
+        }
+        Some("custom") => {
+            encryption.customer_key = reader.text("s3.sse.key").and_then(CustomerKey::parse);
+            if encryption.customer_key.is_none() {
+                reader.reject_secret("s3.sse.key", "s3.sse.type=custom needs a key of 32 bytes in base64");
+            }
+        }
+        _ => {}
+    }
+    encryption
 }
 
 /// `client.region`, or `s3.region` as catalogs also call it, or the environment's.

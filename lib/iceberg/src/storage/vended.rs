@@ -170,10 +170,10 @@ impl Issuer {
 }
 
 impl IssueKeys for Issuer {
-    fn issue(&self) -> levada_s3::Result<SessionKeys> {
-        self.next_keys().map_err(|error| levada_s3::Error::Credentials {
-            message: format!("the storage credentials can't be renewed: {error}"),
-            transient: error.is_transient(),
+    fn issue(&self) -> levada_store::Result<SessionKeys> {
+        self.next_keys().map_err(|error| {
+            let message = format!("the storage credentials can't be renewed: {error}");
+            levada_store::Error::credential_provider(message, error.is_transient())
         })
     }
 }
@@ -206,7 +206,7 @@ mod tests {
         let endpoint = |url: &str| Properties([("s3.endpoint".to_owned(), url.to_owned())].into());
         let store = |own: &Properties, config: &Properties| {
             let scope = Grant::parse(own, own, config, &[], SystemTime::now()).unwrap().default;
-            scope.denial.is_none().then(|| scope.settings.address.url.unwrap())
+            scope.denial.is_none().then(|| scope.settings.connection.url.unwrap())
         };
         let (other, aws) = ("http://other.invalid", "https://s3.eu-west-1.amazonaws.com");
         let placed = keys("own", &[("s3.endpoint", "http://own.invalid")]);

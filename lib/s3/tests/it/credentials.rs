@@ -1,7 +1,8 @@
 //! Each source of credentials against a mock on loopback. The providers read the process's environment, so every case runs the
 //! client in a child process. Its proxy is the mock too, and instance metadata is disabled: no request can leave the machine.
 
-use levada_s3::{AssumeRole, Client, CredentialSource, Endpoint, Options, Retries};
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, S3Store};
+use levada_store::{Retries, Store};
 use std::{
     env, fs,
     io::{BufRead, BufReader, Read, Write},
@@ -84,16 +85,14 @@ fn run_client(url: String, source: &str) {
         duration: Duration::from_secs(900),
     });
     let (bucket, region) = ("bucket".to_owned(), "us-east-1".to_owned());
+    let endpoint = Endpoint { bucket, region, url: Some(url.clone()), path_style: true, ..Endpoint::default() };
+    let retries = Retries { times: 0, first_wait: Duration::ZERO, longest_wait: Duration::ZERO };
     let options = Options {
-        endpoint: Endpoint { bucket, region, url: Some(url.clone()), path_style: true, ..Endpoint::default() },
-        credentials,
         role,
         sts_endpoint: Some(url),
-        retries: Retries { times: 0, first_wait: Duration::ZERO, longest_wait: Duration::ZERO },
-        proxy: None,
-        timeout: Duration::from_secs(60),
+        ..Options::new(endpoint, credentials, retries, Duration::from_secs(60))
     };
-    let error = Client::new(options).unwrap().check(&()).unwrap_err();
+    let error = S3Store::new(options).unwrap().check(&()).unwrap_err();
     eprintln!("{error}, transient: {}", error.is_transient());
 }
 

@@ -14,7 +14,7 @@ use crate::{
         interface::{Catalog, LoadedTable, NewTable},
     },
     catalog_error::CatalogError,
-    storage::{Grants, LocalAccess, Observer, Properties, Router, S3Clients},
+    storage::{Buckets, Grants, LocalAccess, Observer, Properties, Router},
 };
 use levada_http::{Method, Url};
 use parking_lot::Mutex;
@@ -52,7 +52,7 @@ struct TableStorage {
 pub(in crate::catalog) struct RestCatalog {
     session: Arc<Session>,
     local: LocalAccess,
-    clients: Arc<S3Clients>,
+    buckets: Arc<Buckets>,
     storages: Mutex<HashMap<TableIdent, TableStorage>>,
 }
 
@@ -69,11 +69,11 @@ impl RestCatalog {
         settings: &RestSettings,
         properties: Properties,
         local: LocalAccess,
-        clients: Arc<S3Clients>,
+        buckets: Arc<Buckets>,
         observer: Arc<dyn Observer + Send + Sync>,
     ) -> Result<Self, CatalogError> {
         let session = Arc::new(Session::new(settings, properties, observer)?);
-        Ok(Self { session, local, clients, storages: Mutex::default() })
+        Ok(Self { session, local, buckets, storages: Mutex::default() })
     }
 
     fn routes(&self) -> Result<&Routes, CatalogError> {
@@ -93,7 +93,7 @@ impl RestCatalog {
             let grants = Arc::new(Grants::new(move || {
                 session.grant(&session.fetch(&Request::get(&operation, url.clone())).map_err(storage_error)?)
             }));
-            let router = Arc::new(Router::new(self.local, Arc::clone(&self.clients), Arc::clone(&grants)));
+            let router = Arc::new(Router::new(self.local, Arc::clone(&self.buckets), Arc::clone(&grants)));
             TableStorage { router, grants }
         };
         self.storages.lock().entry(table.clone()).or_insert_with(create).clone()

@@ -1,6 +1,6 @@
-//! Runs the SDK's futures on the calling thread, and watches them for progress.
+//! Runs a backend's futures on the calling thread, and watches them for progress.
 
-use crate::{Error, Result};
+use crate::error::{Error, Result};
 use std::{
     cell::Cell,
     pin::Pin,
@@ -40,26 +40,39 @@ pub trait Observer {
 
 impl Observer for () {}
 
+/// For requests that only remove leftovers: one attempt of a few seconds, so that they never hold up a write.
+#[derive(Clone, Copy, Debug)]
+pub struct Cleanup;
+
+impl Observer for Cleanup {
+    fn cancelled(&self) -> bool {
+        true
+    }
+}
+
 /// The bytes that one request has moved.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
+    /// Bytes that the connection has taken.
     pub sent: AtomicU64,
+    /// Bytes of the response.
     pub received: AtomicU64,
 }
 
 /// The stall reports of one operation, across its retries.
-pub(crate) struct Watch<'a> {
+pub struct Watch<'a> {
     observer: &'a dyn Observer,
     reported: Cell<bool>,
 }
 
 impl<'a> Watch<'a> {
-    pub(crate) fn new(observer: &'a dyn Observer) -> Self {
+    /// Begins an operation that reports to `observer`.
+    pub fn new(observer: &'a dyn Observer) -> Self {
         Self { observer, reported: Cell::new(false) }
     }
 
     /// Withdraws the report of a stall, if there is one.
-    pub(crate) fn resumed(&self) {
+    pub fn resumed(&self) {
         if self.reported.replace(false) {
             self.observer.resumed();
         }
@@ -86,24 +99,25 @@ fn classify(idle: Duration, sent: u64, timeout: Duration) -> Silence {
     }
 }
 
-/// One thread that drives the connections and timers of a client.
+/// One thread that drives the connections and timers of a store.
 #[derive(Debug)]
-pub(crate) struct Runtime {
+pub struct Runtime {
     tokio: Option<tokio::runtime::Runtime>,
     timeout: Duration,
 }
 
 impl Runtime {
     /// `timeout` is the longest time without progress.
-    pub(crate) fn new(timeout: Duration) -> Result<Self> {
+    pub fn new(timeout: Duration) -> Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let tokio = builder.worker_threads(1).thread_name("s3-io").enable_all().build();
-        let tokio = tokio.map_err(|cause| Error::Config(format!("the S3 client can't start its thread: {cause}")))?;
+        let tokio = builder.worker_threads(1).thread_name("store-io").enable_all().build();
+        let tokio =
+            tokio.map_err(|cause| Error::config(format!("the store's client can't start its thread: {cause}")))?;
         Ok(Self { tokio: Some(tokio), timeout })
     }
 
     /// Blocks until `future` is ready, makes no progress for too long, or is cancelled. `peer` names what it waits for.
-    pub(crate) fn block_on<T>(
+    pub fn block_on<T>(
         &self,
         peer: &str,
         watch: &Watch<'_>,
@@ -113,11 +127,11 @@ impl Runtime {
         let _entered = self.tokio.as_ref().map(tokio::runtime::Runtime::enter);
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         let mut context = Context::from_waker(&waker);
-        let unreachable = |cause: &str| Error::Unreachable { endpoint: peer.to_owned(), cause: cause.to_owned() };
+        let unreachable = |cause: &str| Error::unreachable(peer, cause);
         let started = Instant::now();
         let (mut moved, mut moved_at, mut stalled) = (0, started, false);
         loop {
-            // The SDK logs access key ids, and whole requests with their session tokens (invariant 12).
+            // AWS's SDK logs access key ids, and whole requests with their session tokens (invariant 12).
             let polled = dispatcher::with_default(&Dispatch::none(), || future.as_mut().poll(&mut context));
             if let Poll::Ready(output) = polled {
                 return Ok(output);
