@@ -145,6 +145,9 @@ def test_the_cli_and_the_web_ui_show_the_size_of_each_tier(daemons, tmp_path, br
 
 
 @pytest.mark.parametrize(("key", "value"), [("rsm.config.encryption.enabled", "true"),
+                                            ("rsm.config.storage.s3.proxy.url", "http://user:hunter2@127.0.0.1:9"),
+                                            ("rsm.config.storage.s3.sse.customer.key", "hunter2"),
+                                            ("rsm.config.storage.s3.ssl.truststore.location", "/dev/null"),
                                             ("rsm.config.storage.s3.endpoint.url", "http://user:hunter2@127.0.0.1:9")])
 def test_a_setting_that_would_expose_records_or_a_password_is_rejected(tmp_path, key, value):
     node = levada.Daemon(tmp_path, [f"{key}={value}"], options=["--tiered-storage", "s3://bucket"])

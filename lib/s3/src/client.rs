@@ -1,8 +1,9 @@
 //! The client for one bucket: configures the SDK, and sends and retries its requests.
 
 use crate::{
-    Encryption, Options,
+    Encryption, Options, Region,
     credentials::Loader,
+    endpoint::sdk_region,
     error::{Details, from_sdk},
     exchange::{Attach, Exchange, Expect},
     transport::Transport,
@@ -18,7 +19,8 @@ use aws_sdk_s3::{
     },
     error::{ProvideErrorMetadata, SdkError},
 };
-use levada_store::{Observer, Permission, Progress, Result, Retries, Runtime, Watch, check_key};
+use levada_store::{Error, ErrorKind, Observer, Permission, Progress, Result, Retries, Runtime, Watch, check_key};
+use parking_lot::Mutex;
 use reqwest::header::HeaderMap;
 use std::{
     pin::pin,
@@ -28,7 +30,6 @@ use std::{
 /// A client for one bucket. Its methods block, and threads may share it.
 #[derive(Debug)]
 pub(crate) struct Client {
-    pub(crate) sdk: aws_sdk_s3::Client,
     pub(crate) bucket: String,
     /// Names the store in messages.
     pub(crate) store: String,
@@ -38,8 +39,23 @@ pub(crate) struct Client {
     pub(crate) acl: Option<String>,
     /// Set by the options, or once the bucket has rejected a write without a digest.
     pub(crate) digest_required: AtomicBool,
+    route: Mutex<Route>,
     credentials: Loader,
     retries: Retries,
+}
+
+/// A region, with the SDK's client that addresses it and signs for it.
+#[derive(Clone, Debug)]
+struct Route {
+    region: Region,
+    sdk: aws_sdk_s3::Client,
+}
+
+impl Route {
+    fn with_region(&self, region: Region) -> Self {
+        let config = self.sdk.config().to_builder().region(sdk_region(&region)).build();
+        Self { region, sdk: aws_sdk_s3::Client::from_conf(config) }
+    }
 }
 
 /// What the client must know about a request that the SDK builds.
@@ -83,6 +99,7 @@ impl Client {
             sts_endpoint,
             retries,
             proxy,
+            trust_store,
             encryption,
             acl,
             sends_digest,
@@ -99,7 +116,7 @@ impl Client {
         }
         let builder = Builder::new()
             .behavior_version(BehaviorVersion::latest())
-            .http_client(Transport::for_store(proxy.as_ref())?)
+            .http_client(Transport::for_store(proxy.as_ref(), trust_store.as_ref())?)
             // Many compatible stores reject the SDK's default checksums. The signed SHA-256 protects each body.
             .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
             .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
@@ -109,14 +126,15 @@ impl Client {
             .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
             .identity_cache(IdentityCache::no_cache());
         let (builder, bucket) = (endpoint.configure(builder)?, endpoint.bucket.clone());
-        let credentials = Loader::new(credentials, role, sts_endpoint, endpoint);
+        let region = endpoint.region.clone();
+        let credentials = Loader::new(credentials, role, sts_endpoint, trust_store, endpoint);
         let builder = match credentials.provider() {
             Some(provider) => builder.credentials_provider(provider),
             None => builder.allow_no_auth(),
         };
-        let sdk = aws_sdk_s3::Client::from_conf(builder.build());
+        let route = Mutex::new(Route { region, sdk: aws_sdk_s3::Client::from_conf(builder.build()) });
         Ok(Self {
-            sdk,
+            route,
             bucket,
             store,
             runtime,
@@ -134,7 +152,7 @@ impl Client {
         &self,
         observer: &dyn Observer,
         request: &Request<'_>,
-        call: impl Fn(Attach) -> F,
+        call: impl Fn(&aws_sdk_s3::Client, Attach) -> F,
     ) -> Result<Response<T>>
     where
         F: Future<Output = Result<T, SdkError<E>>>,
@@ -143,7 +161,7 @@ impl Client {
         request.key.map(check_key).transpose()?;
         let watch = Watch::new(observer);
 
-        let attempt = || {
+        let send_once = |sdk: &aws_sdk_s3::Client| {
             self.credentials.refresh(&self.runtime, &watch)?;
 
             let exchange = Arc::new(Exchange {
@@ -152,7 +170,7 @@ impl Client {
                 progress: Progress::default(),
                 head: OnceLock::new(),
             });
-            let mut future = Box::pin(call(Attach(Arc::clone(&exchange))));
+            let mut future = Box::pin(call(sdk, Attach(Arc::clone(&exchange))));
             let result = self.runtime.block_on(&self.store, &watch, &exchange.progress, future.as_mut());
 
             let head = exchange.head.get().cloned();
@@ -172,6 +190,50 @@ impl Client {
             let (status, headers) = head.unwrap_or_default();
             Ok(Response { output, status, headers })
         };
-        self.retries.run(observer, || self.credentials.invalidate(), attempt)
+        self.retries.run(observer, || self.credentials.invalidate(), || self.in_region(request.is_head, send_once))
     }
+
+    /// Calls `send`, and again if the response shows that the bucket is in another region. Later requests go there.
+    fn in_region<T>(&self, is_head: bool, send: impl Fn(&aws_sdk_s3::Client) -> Result<T>) -> Result<T> {
+        let route = self.route.lock().clone();
+        let error = match send(&route.sdk) {
+            Ok(output) => {
+                self.route.lock().region.confirm();
+                return Ok(output);
+            }
+            Err(error) => error,
+        };
+
+        if let Some(region) = error.reported_region().and_then(|reported| route.region.after_report(reported)) {
+            let route = route.with_region(region);
+            self.adopt(route.clone());
+            return send(&route.sdk);
+        }
+
+        // AWS always reports the region, but not every compatible store does.
+        let fallback = route.region.fallback().filter(|_| !self.is_aws && may_reject_region(&error, is_head));
+        let Some(region) = fallback else { return Err(error) };
+
+        let route = route.with_region(region);
+        match send(&route.sdk) {
+            // Neither shows which region is right. A denial of HEAD may also be a rejected signature.
+            Err(other) if other.is_transient() || matches!(other.kind(), ErrorKind::Denied(_)) => Err(other),
+            Err(other) if may_reject_region(&other, is_head) => Err(error),
+            accepted => {
+                self.adopt(route);
+                accepted
+            }
+        }
+    }
+
+    fn adopt(&self, route: Route) {
+        tracing::debug!(bucket = self.bucket, region = route.region.name(), "following the bucket to its region");
+        *self.route.lock() = route;
+    }
+}
+
+/// Whether a signature for the wrong region may have caused `error`. A response to HEAD has no code that would say so.
+fn may_reject_region(error: &Error, is_head: bool) -> bool {
+    matches!(error.kind(), ErrorKind::Unauthenticated(_) | ErrorKind::WrongRegion)
+        || (is_head && matches!(error.status(), Some(400 | 403)))
 }

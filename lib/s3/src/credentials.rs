@@ -1,13 +1,13 @@
 //! Selects the SDK's credential providers, and decides when credentials are loaded again.
 
 use crate::{
-    Endpoint,
-    endpoint::{base_url, parse_url},
+    Endpoint, TrustStoreFile,
+    endpoint::{base_url, parse_url, sdk_region},
     error::{NONE_FOUND, describe},
     transport::Transport,
 };
 use aws_config::{
-    BehaviorVersion, Region, SdkConfig,
+    BehaviorVersion, SdkConfig,
     ecs::EcsCredentialsProvider,
     environment::EnvironmentVariableCredentialsProvider,
     imds::credentials::ImdsCredentialsProvider,
@@ -165,6 +165,7 @@ pub(crate) struct Loader {
     source: CredentialSource,
     role: Option<AssumeRole>,
     sts_endpoint: Option<String>,
+    trust_store: Option<TrustStoreFile>,
     endpoint: Endpoint,
     current: Current,
     /// Locked during a load, so that threads share its result.
@@ -176,10 +177,19 @@ impl Loader {
         source: CredentialSource,
         role: Option<AssumeRole>,
         sts_endpoint: Option<String>,
+        trust_store: Option<TrustStoreFile>,
         endpoint: Endpoint,
     ) -> Self {
         let refresh = if matches!(source, CredentialSource::Anonymous) { Refresh::Never } else { Refresh::Now };
-        Self { source, role, sts_endpoint, endpoint, current: Current::default(), refresh: Mutex::new(refresh) }
+        Self {
+            source,
+            role,
+            sts_endpoint,
+            trust_store,
+            endpoint,
+            current: Current::default(),
+            refresh: Mutex::new(refresh),
+        }
     }
 
     /// The SDK's view of the credentials; `None` for requests without a signature.
@@ -282,7 +292,7 @@ impl Loader {
         source: &CredentialSource,
         unavailable: &Arc<AtomicBool>,
     ) -> Result<SharedCredentialsProvider> {
-        let remote = || Transport::for_token_services(Arc::clone(unavailable));
+        let remote = || Transport::for_token_services(self.trust_store.as_ref(), Arc::clone(unavailable));
         let local = || Transport::for_local_services(Arc::clone(unavailable)).map(|transport| self.config(transport));
         Ok(match source {
             CredentialSource::Keys { access_key, secret_key } => SharedCredentialsProvider::new(Credentials::new(
@@ -339,7 +349,7 @@ impl Loader {
     /// left to the client.
     fn config(&self, transport: Transport) -> ProviderConfig {
         ProviderConfig::without_region()
-            .with_region(Some(Region::new(self.endpoint.region.clone())))
+            .with_region(Some(sdk_region(&self.endpoint.region)))
             .with_behavior_version(Some(BehaviorVersion::latest()))
             .with_use_fips(self.endpoint.fips)
             .with_use_dual_stack(self.endpoint.dual_stack)
@@ -349,10 +359,10 @@ impl Loader {
 
     fn sts_config(&self, unavailable: &Arc<AtomicBool>) -> Result<SdkConfig> {
         let mut builder = SdkConfig::builder()
-            .region(Region::new(self.endpoint.region.clone()))
+            .region(sdk_region(&self.endpoint.region))
             .behavior_version(BehaviorVersion::latest())
             .retry_config(RetryConfig::disabled())
-            .http_client(Transport::for_token_services(Arc::clone(unavailable))?);
+            .http_client(Transport::for_token_services(self.trust_store.as_ref(), Arc::clone(unavailable))?);
         #[expect(clippy::default_trait_access, reason = "the type is in a crate that is needed for nothing else")]
         builder.set_time_source(Some(Default::default()));
         match &self.sts_endpoint {

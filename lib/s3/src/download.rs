@@ -126,8 +126,8 @@ impl ResumingDownload {
         let Self { client, object, .. } = self;
         let operation = self.operation();
         let request = Request::new(&operation, Some(&object.key), Permission::Read, Expect::Stream);
-        let Response { output, status, headers } = client.send(&*self.observer, &request, |attach| {
-            let get = with_customer_key!(client.sdk.get_object(), client);
+        let Response { output, status, headers } = client.send(&*self.observer, &request, |sdk, attach| {
+            let get = with_customer_key!(sdk.get_object(), client);
             let get =
                 get.bucket(&client.bucket).key(&object.key).set_range((start > 0).then(|| format!("bytes={start}-")));
             let get = get.set_if_match((!object.version.is_empty()).then(|| object.version.clone()));

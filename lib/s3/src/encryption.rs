@@ -15,6 +15,31 @@ pub struct Encryption {
     pub customer_key: Option<CustomerKey>,
 }
 
+impl Encryption {
+    /// From the values of three keys. An empty value counts as none, and a KMS key only with an algorithm that uses it.
+    pub fn new(algorithm: &str, kms_key: &str, customer_key: Option<CustomerKey>) -> Self {
+        // Confluent's sink selects SSE-C by `AES256` and a key. S3 rejects a request that names both kinds of encryption.
+        let is_customer_algorithm = customer_key.is_some() && algorithm.eq_ignore_ascii_case("AES256");
+        Self {
+            algorithm: (!algorithm.is_empty() && !is_customer_algorithm).then(|| algorithm.to_owned()),
+            kms_key: (!kms_key.is_empty() && algorithm.starts_with("aws:kms")).then(|| kms_key.to_owned()),
+            customer_key,
+        }
+    }
+
+    /// Why the algorithm contradicts the keys, so that objects would not be encrypted as the user expects.
+    pub fn conflict(algorithm: &str, kms_key: &str, has_customer_key: bool) -> Option<&'static str> {
+        let uses_kms = algorithm.starts_with("aws:kms");
+        if uses_kms && has_customer_key {
+            Some("an object can't have both KMS and a customer key; remove this key or s3.sse.customer.key")
+        } else if !uses_kms && !kms_key.is_empty() {
+            Some("s3.sse.kms.key.id needs aws:kms or aws:kms:dsse; set one of them, or remove that key")
+        } else {
+            None
+        }
+    }
+}
+
 /// A key with which the store encrypts objects, and which it does not keep (SSE-C).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CustomerKey {
@@ -47,3 +72,26 @@ macro_rules! with_customer_key {
     };
 }
 pub(crate) use with_customer_key;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_customer_key_replaces_the_algorithm_of_the_same_name() {
+        let customer_key = CustomerKey::parse(&format!("{}=", "A".repeat(43)));
+
+        assert_eq!(Encryption::new("AES256", "", customer_key).algorithm, None);
+        assert_eq!(Encryption::new("AES256", "", None).algorithm.as_deref(), Some("AES256"));
+    }
+
+    #[test]
+    fn a_key_that_the_algorithm_would_not_use_is_a_conflict() {
+        let conflicts = |(algorithm, kms_key, has_customer_key)| {
+            Encryption::conflict(algorithm, kms_key, has_customer_key).is_some()
+        };
+
+        assert_eq!([("", "id", false), ("AES256", "id", false), ("aws:kms", "", true)].map(conflicts), [true; 3]);
+        assert_eq!([("", "", true), ("AES256", "", true), ("aws:kms:dsse", "id", false)].map(conflicts), [false; 3]);
+    }
+}

@@ -1,6 +1,7 @@
 //! Where a bucket is, in the terms of the SDK's endpoint rules.
 
-use aws_sdk_s3::config::{Builder, Region};
+use crate::Region;
+use aws_sdk_s3::config::{self, Builder};
 use levada_store::{Error, Result};
 use reqwest::Url;
 
@@ -10,7 +11,7 @@ pub struct Endpoint {
     /// The bucket's name.
     pub bucket: String,
     /// Its region, which also selects the partition of AWS, such as China.
-    pub region: String,
+    pub region: Region,
     /// Address of a store other than AWS's. The options for AWS's addresses do not apply to it.
     pub url: Option<String>,
     /// Whether requests to `url` name the bucket in their path rather than their host.
@@ -28,12 +29,13 @@ impl Endpoint {
     pub(crate) fn describe(&self) -> Result<String> {
         Ok(match &self.url {
             Some(url) => parse_url(url)?.origin().ascii_serialization(),
-            None => format!("S3 in {}", self.region),
+            None if self.region.is_configured() => format!("S3 in {}", self.region.name()),
+            None => "S3".to_owned(),
         })
     }
 
     pub(crate) fn configure(&self, builder: Builder) -> Result<Builder> {
-        let builder = builder.region(Region::new(self.region.clone()));
+        let builder = builder.region(sdk_region(&self.region));
         Ok(match &self.url {
             Some(url) => builder.endpoint_url(base_url(url)?).force_path_style(self.path_style),
             None => builder
@@ -43,6 +45,10 @@ impl Endpoint {
                 .use_dual_stack(self.dual_stack.unwrap_or_default()),
         })
     }
+}
+
+pub(crate) fn sdk_region(region: &Region) -> config::Region {
+    config::Region::new(region.name().to_owned())
 }
 
 /// Checks the address of a store or a token service.
@@ -96,7 +102,7 @@ mod tests {
     fn the_settings_select_the_address() {
         let at = |bucket: &str, region: &str| Endpoint {
             bucket: bucket.to_owned(),
-            region: region.to_owned(),
+            region: Region::configured(region.to_owned()),
             path_style: true,
             ..Endpoint::default()
         };

@@ -15,6 +15,8 @@ struct Rejection {
     /// Such as `NoSuchBucket`; empty if there was none.
     code: String,
     message: String,
+    /// The bucket's region, if the request was rejected for another one.
+    region: Option<String>,
 }
 
 pub(crate) const NONE_FOUND: &str = "no credentials were found: set aws.access.key.id and aws.secret.access.key, or AWS_ACCESS_KEY_ID and \
@@ -93,6 +95,9 @@ pub(crate) trait Details {
     /// The HTTP status of a rejection.
     fn status(&self) -> Option<u16>;
 
+    /// The region in which the store says that the bucket is.
+    fn reported_region(&self) -> Option<&str>;
+
     /// Whether the bucket accepts only writes with a digest, as one with Object Lock does.
     fn needs_digest(&self) -> bool;
 }
@@ -104,6 +109,10 @@ impl Details for Error {
 
     fn status(&self) -> Option<u16> {
         self.cause_as::<Rejection>().map(|rejection| rejection.status)
+    }
+
+    fn reported_region(&self) -> Option<&str> {
+        self.cause_as::<Rejection>()?.region.as_deref()
     }
 
     fn needs_digest(&self) -> bool {
@@ -134,15 +143,16 @@ pub(crate) fn from_sdk<E: StdError + ProvideErrorMetadata + 'static>(
     }
 
     let mut message = error.message().unwrap_or_default().trim().to_owned();
-    if let Some(region) = response.headers().get("x-amz-bucket-region")
-        && matches!(status, 301 | 307 | 400)
-    {
+    let region = response.headers().get("x-amz-bucket-region").filter(|_| matches!(status, 301 | 307 | 400));
+    if let Some(region) = region {
         let separator = if message.is_empty() { "" } else { "; " };
         message = format!("{message}{separator}the bucket is in region {region}");
     }
 
     let kind = classify(status, &code, permission);
-    Error::new(kind, Rejection { operation: operation.to_owned(), status, code, message })
+    let is_misdirected = status == 307 || matches!(kind, ErrorKind::WrongRegion | ErrorKind::Unexplained);
+    let region = region.filter(|_| is_misdirected).map(str::to_owned);
+    Error::new(kind, Rejection { operation: operation.to_owned(), status, code, message, region })
 }
 
 /// What the transport returns to the SDK, which passes it on as a source.

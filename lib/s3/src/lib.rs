@@ -17,6 +17,7 @@ mod multipart;
 mod objects;
 mod options;
 mod read;
+mod region;
 mod signer;
 mod store;
 mod tls;
@@ -26,6 +27,8 @@ pub use credentials::{AssumeRole, CredentialSource, IssueKeys, SessionKeys, use_
 pub use encryption::{CustomerKey, Encryption};
 pub use endpoint::{Endpoint, check_url};
 pub use options::Options;
+pub use region::Region;
 pub use signer::RequestSigner;
 pub use store::S3Store;
+pub use tls::TrustStoreFile;
 pub use transport::Proxy;

@@ -31,8 +31,8 @@ impl Client {
         let operation = if prefix.is_empty() { "listing the bucket".to_owned() } else { format!("listing {prefix}") };
         let sent_prefix = without_dot_segment(prefix);
         let request = Request::new(&operation, None, Permission::List, Expect::Document("ListBucketResult"));
-        let response = self.send(observer, &request, |attach| {
-            let list = self.sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
+        let response = self.send(observer, &request, |sdk, attach| {
+            let list = sdk.list_objects_v2().bucket(&self.bucket).max_keys(max_keys);
             let list = list.set_prefix((!sent_prefix.is_empty()).then(|| sent_prefix.to_owned()));
             let list = list.set_delimiter((scope == Scope::Directory).then(|| "/".to_owned()));
             let list = match page {

@@ -33,8 +33,8 @@ impl MultipartUpload {
         let operation = format!("beginning {key}");
         let expect = Expect::Document("InitiateMultipartUploadResult");
         let request = Request::new(&operation, Some(key), Permission::Write, expect);
-        let response = client.send(observer, &request, |attach| {
-            let begin = with_object_options!(client.sdk.create_multipart_upload(), client, options, metadata);
+        let response = client.send(observer, &request, |sdk, attach| {
+            let begin = with_object_options!(sdk.create_multipart_upload(), client, options, metadata);
             begin.bucket(&client.bucket).key(key).customize().interceptor(attach).send()
         })?;
 
@@ -50,8 +50,8 @@ impl Upload for MultipartUpload {
         let number = parts.len() as i32 + 1;
         let operation = format!("writing part {number} of {key}");
         let written = client.write_body(&operation, key, body, |request, digest| {
-            client.send(observer, request, |attach| {
-                let part = with_customer_key!(client.sdk.upload_part(), client);
+            client.send(observer, request, |sdk, attach| {
+                let part = with_customer_key!(sdk.upload_part(), client);
                 let part = part.bucket(&client.bucket).key(key).upload_id(id).part_number(number);
                 part.set_content_md5(digest.clone()).body(body.clone().into()).customize().interceptor(attach).send()
             })
@@ -68,9 +68,9 @@ impl Upload for MultipartUpload {
         let operation = format!("completing {key}");
         let expect = Expect::Document("CompleteMultipartUploadResult");
         let request = Request::new(&operation, Some(key), Permission::Write, expect);
-        let response = client.send(observer, &request, |attach| {
+        let response = client.send(observer, &request, |sdk, attach| {
             let parts = CompletedMultipartUpload::builder().set_parts(Some(parts.clone())).build();
-            let complete = client.sdk.complete_multipart_upload().bucket(&client.bucket).key(key).upload_id(id);
+            let complete = sdk.complete_multipart_upload().bucket(&client.bucket).key(key).upload_id(id);
             let complete = complete.multipart_upload(parts).set_if_none_match(if_none_match(only_new));
             complete.customize().interceptor(attach).send()
         });
@@ -93,8 +93,8 @@ impl Client {
     pub(crate) fn abort_upload(&self, observer: &dyn Observer, key: &str, id: &str) -> Result<()> {
         let operation = format!("aborting {key}");
         let request = Request::new(&operation, Some(key), Permission::AbortUpload, Expect::Status);
-        let response = self.send(observer, &request, |attach| {
-            let abort = self.sdk.abort_multipart_upload().bucket(&self.bucket).key(key).upload_id(id);
+        let response = self.send(observer, &request, |sdk, attach| {
+            let abort = sdk.abort_multipart_upload().bucket(&self.bucket).key(key).upload_id(id);
             abort.customize().interceptor(attach).send()
         });
         match response {
@@ -108,8 +108,8 @@ impl Client {
         let operation = format!("listing the uploads of {prefix}");
         let request =
             Request::new(&operation, None, Permission::ListUploads, Expect::Document("ListMultipartUploadsResult"));
-        let response = self.send(observer, &request, |attach| {
-            let list = self.sdk.list_multipart_uploads().bucket(&self.bucket).prefix(without_dot_segment(prefix));
+        let response = self.send(observer, &request, |sdk, attach| {
+            let list = sdk.list_multipart_uploads().bucket(&self.bucket).prefix(without_dot_segment(prefix));
             list.customize().interceptor(attach).send()
         })?;
         // Some stores omit the time. Such an upload may still be in use by another writer, so it never counts as old.

@@ -51,8 +51,8 @@ impl Client {
     ) -> Result<()> {
         let operation = format!("writing {key}");
         let written = self.write_body(&operation, key, body, |request, digest| {
-            self.send(observer, request, |attach| {
-                let put = with_object_options!(self.sdk.put_object(), self, options, metadata);
+            self.send(observer, request, |sdk, attach| {
+                let put = with_object_options!(sdk.put_object(), self, options, metadata);
                 let put = put.bucket(&self.bucket).key(key).set_if_none_match(if_none_match(options.only_new));
                 put.set_content_md5(digest.clone()).body(body.clone().into()).customize().interceptor(attach).send()
             })
@@ -93,8 +93,8 @@ impl Client {
             tags.collect::<Result<_, _>>().and_then(|tags| Tagging::builder().set_tag_set(Some(tags)).build());
         let tagging = tagging.map_err(|cause| Error::config(format!("{operation} failed: {cause}")))?;
         let request = Request::new(&operation, Some(key), Permission::Tag, Expect::Status);
-        let tagged = self.send(observer, &request, |attach| {
-            let put = self.sdk.put_object_tagging().bucket(&self.bucket).key(key).tagging(tagging.clone());
+        let tagged = self.send(observer, &request, |sdk, attach| {
+            let put = sdk.put_object_tagging().bucket(&self.bucket).key(key).tagging(tagging.clone());
             // This operation requires a checksum. Every store knows MD5, and not all know the SDK's CRC32.
             let put = put.customize().mutate_request(|request| {
                 let digest = md5_base64(request.body().bytes().unwrap_or_default());
@@ -112,8 +112,8 @@ impl Client {
     pub(crate) fn delete(&self, observer: &dyn Observer, key: &str) -> Result<()> {
         let operation = format!("deleting {key}");
         let request = Request::new(&operation, Some(key), Permission::Delete, Expect::Status);
-        let response = self.send(observer, &request, |attach| {
-            self.sdk.delete_object().bucket(&self.bucket).key(key).customize().interceptor(attach).send()
+        let response = self.send(observer, &request, |sdk, attach| {
+            sdk.delete_object().bucket(&self.bucket).key(key).customize().interceptor(attach).send()
         });
         match response {
             Err(error) if error.code() != "NoSuchKey" => Err(error),
@@ -126,8 +126,8 @@ impl Client {
         let operation = format!("inspecting {key}");
         let request =
             Request { is_head: true, ..Request::new(&operation, Some(key), Permission::Read, Expect::Status) };
-        let response = self.send(observer, &request, |attach| {
-            let head = with_customer_key!(self.sdk.head_object(), self);
+        let response = self.send(observer, &request, |sdk, attach| {
+            let head = with_customer_key!(sdk.head_object(), self);
             head.bucket(&self.bucket).key(key).customize().interceptor(attach).send()
         });
         match response {

@@ -1,6 +1,6 @@
 //! The settings of a bucket, which every route reads from its own keys.
 
-use crate::{AssumeRole, CredentialSource, Encryption, Endpoint, Proxy};
+use crate::{AssumeRole, CredentialSource, Encryption, Endpoint, Proxy, TrustStoreFile};
 use levada_store::Retries;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ pub struct Options {
     pub sts_endpoint: Option<String>,
     /// A proxy for requests to the store.
     pub proxy: Option<Proxy>,
+    /// Further certificates to trust, for the store and its token services.
+    pub trust_store: Option<TrustStoreFile>,
     /// How objects are encrypted.
     pub encryption: Encryption,
     /// The name of the canned ACL of new objects.
@@ -40,6 +42,7 @@ impl Options {
             role: None,
             sts_endpoint: None,
             proxy: None,
+            trust_store: None,
             encryption: Encryption::default(),
             acl: None,
             sends_digest: false,

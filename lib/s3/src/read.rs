@@ -23,8 +23,8 @@ impl Client {
         let (operation, mut attempts) = (format!("reading {key}"), 0);
         loop {
             let request = Request::new(&operation, Some(key), Permission::Read, Expect::Stream);
-            let response = self.send(observer, &request, |attach| {
-                let get = with_customer_key!(self.sdk.get_object(), self);
+            let response = self.send(observer, &request, |sdk, attach| {
+                let get = with_customer_key!(sdk.get_object(), self);
                 let get = get.bucket(&self.bucket).key(key).range(format!("bytes={}-{}", range.start, range.end - 1));
                 get.customize().interceptor(attach).send()
             });

@@ -1,6 +1,6 @@
 //! Signs requests to other services of AWS (Signature Version 4), with the same sources of credentials as a client has.
 
-use crate::{AssumeRole, CredentialSource, Endpoint, credentials::Loader, error::describe};
+use crate::{AssumeRole, CredentialSource, Endpoint, Region, credentials::Loader, error::describe};
 use aws_sigv4::{
     http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
@@ -28,11 +28,11 @@ pub struct RequestSigner {
 impl RequestSigner {
     /// Creates a signer. It loads no credentials before its first request.
     pub fn new(service: &str, region: &str, credentials: CredentialSource, role: Option<AssumeRole>) -> Result<Self> {
-        let endpoint = Endpoint { region: region.to_owned(), ..Endpoint::default() };
+        let endpoint = Endpoint { region: Region::configured(region.to_owned()), ..Endpoint::default() };
         Ok(Self {
             service: service.to_owned(),
             region: region.to_owned(),
-            credentials: Loader::new(credentials, role, None, endpoint),
+            credentials: Loader::new(credentials, role, None, None, endpoint),
             runtime: Runtime::new(TIMEOUT)?,
         })
     }

@@ -3,7 +3,7 @@
 use crate::{
     error::{TransportError, root_cause},
     exchange::{Exchange, Expect},
-    tls,
+    tls::{self, TrustStoreFile},
 };
 use aws_smithy_runtime_api::client::{
     http::{HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpConnector},
@@ -48,6 +48,13 @@ pub struct Proxy {
     pub credentials: Option<(String, Secret)>,
 }
 
+impl Proxy {
+    /// A proxy that gets credentials if there is a user.
+    pub fn new(url: String, user: Option<String>, password: Option<Secret>) -> Self {
+        Self { url, credentials: user.map(|user| (user, password.unwrap_or_default())) }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     http: reqwest::Client,
@@ -59,7 +66,7 @@ pub(crate) struct Transport {
 
 impl Transport {
     /// For the store, which is reached through the configured proxy only.
-    pub(crate) fn for_store(proxy: Option<&Proxy>) -> Result<Self> {
+    pub(crate) fn for_store(proxy: Option<&Proxy>, trust_store: Option<&TrustStoreFile>) -> Result<Self> {
         let mut builder = reqwest::Client::builder().no_proxy();
         if let Some(Proxy { url, credentials }) = proxy {
             let proxy = reqwest::Proxy::all(url)
@@ -69,22 +76,25 @@ impl Transport {
                 None => proxy,
             });
         }
-        Self::new(builder, Arc::default())
+        Self::new(builder, trust_store, Arc::default())
     }
 
     /// For STS and single sign-on, which are reached through the proxy of the environment.
-    pub(crate) fn for_token_services(unavailable: Arc<AtomicBool>) -> Result<Self> {
-        Self::new(reqwest::Client::builder().timeout(CREDENTIALS_TIMEOUT), unavailable)
+    pub(crate) fn for_token_services(
+        trust_store: Option<&TrustStoreFile>,
+        unavailable: Arc<AtomicBool>,
+    ) -> Result<Self> {
+        Self::new(reqwest::Client::builder().timeout(CREDENTIALS_TIMEOUT), trust_store, unavailable)
     }
 
     /// For the container's and the instance's credentials, which must never pass a proxy.
     pub(crate) fn for_local_services(unavailable: Arc<AtomicBool>) -> Result<Self> {
-        Self::new(reqwest::Client::builder().no_proxy().timeout(CREDENTIALS_TIMEOUT / 2), unavailable)
+        Self::new(reqwest::Client::builder().no_proxy().timeout(CREDENTIALS_TIMEOUT / 2), None, unavailable)
     }
 
-    fn new(builder: ClientBuilder, unavailable: Arc<AtomicBool>) -> Result<Self> {
+    fn new(builder: ClientBuilder, trust_store: Option<&TrustStoreFile>, unavailable: Arc<AtomicBool>) -> Result<Self> {
         let http = builder
-            .tls_backend_preconfigured(tls::config()?)
+            .tls_backend_preconfigured(tls::config(trust_store)?)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(Duration::from_secs(20))
             .redirect(reqwest::redirect::Policy::none())

@@ -272,7 +272,13 @@ pub fn is_secret_key(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ["password", "secret", "sasl.jaas.config", "token", "private.key", "keystore.key"]
         .iter()
-        .chain(&["auth.user.info", "api.key.value", "headers.authorization"])
+        .chain(&[
+            "auth.user.info",
+            "api.key.value",
+            "headers.authorization",
+            "sse.customer.key",
+            "sts.role.external.id",
+        ])
         .any(|part| name.contains(part))
 }
 

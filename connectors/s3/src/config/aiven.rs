@@ -2,8 +2,10 @@
 
 use super::{
     UploadKeys,
+    rules::customer_key,
     store::{
-        AddressKeys, KeyNames, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named, static_keys,
+        AddressKeys, KeyNames, NetworkKeys, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named,
+        static_keys,
     },
 };
 use levada_connector_api::{
@@ -12,7 +14,7 @@ use levada_connector_api::{
 };
 use levada_connector_file_sink::sink::keys::{OwnKeys, rules};
 use levada_formats::Compression;
-use levada_s3::{AssumeRole, CredentialSource, Encryption, Endpoint, Options};
+use levada_s3::{AssumeRole, CredentialSource, CustomerKey, Encryption, Endpoint, Options, Region};
 use levada_store::Retries;
 use std::time::Duration;
 
@@ -43,9 +45,10 @@ pub(crate) struct AivenStore {
     /// Name of the S3 bucket. Required; `aws_s3_bucket` is the older name of this property.
     #[config(key = "aws.s3.bucket.name", default = "", importance = "high", group = "S3")]
     pub bucket: String,
-    /// Region of the bucket.
-    #[config(key = "aws.s3.region", default = "us-east-1", non_empty, group = "S3")]
-    pub region: String,
+    /// Region of the bucket. Without it, requests begin with `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1`, and follow
+    /// the region that the bucket reports.
+    #[config(key = "aws.s3.region", non_empty, group = "S3")]
+    pub region: Option<String>,
     /// Endpoint URL of an S3-compatible store other than AWS, such as `http://minio:9000`.
     #[config(key = "aws.s3.endpoint", check = check_url, group = "S3")]
     pub url: Option<String>,
@@ -81,6 +84,12 @@ pub(crate) struct AivenStore {
     /// Server-side encryption: `AES256` or `aws:kms`.
     #[config(key = "aws.s3.sse.algorithm", one_of("", "AES256", "aws:kms", "aws:kms:dsse"), group = "S3")]
     pub encryption: Option<String>,
+    /// With `aws.s3.sse.algorithm=aws:kms`, the id of the KMS key.
+    #[config(key = "s3.sse.kms.key.id", default = "", importance = "low", group = "S3")]
+    pub kms_key: String,
+    /// Server-side encryption with a customer-provided key (SSE-C): 32 bytes in base64.
+    #[config(key = "s3.sse.customer.key", check = customer_key, importance = "low", group = "S3")]
+    pub sse_customer_key: Option<Secret>,
     /// Prefix of all object names. The sink substitutes `{{utc_date}}`, `{{local_date}}` and the variables of its
     /// `file.name.template`.
     #[config(key = "aws.s3.prefix", default = "", group = "S3")]
@@ -97,6 +106,9 @@ pub(crate) struct AivenStore {
     /// Delay before a failed object write is retried.
     #[config(key = "kafka.retry.backoff.ms", importance = "low", group = "S3")]
     pub retry_backoff: Option<Duration>,
+    /// The proxy and the trust store.
+    #[config(flatten)]
+    pub network: NetworkKeys,
     /// Which AWS endpoints are used.
     #[config(flatten)]
     pub addresses: AddressKeys,
@@ -237,12 +249,25 @@ pub(super) const KEYS: KeyNames = KeyNames {
 };
 
 impl AivenStore {
+    fn algorithm(&self) -> &str {
+        self.encryption.as_deref().unwrap_or_default()
+    }
+
+    fn customer_key(&self) -> Option<CustomerKey> {
+        CustomerKey::parse(self.sse_customer_key.as_ref()?.reveal())
+    }
+
+    /// Why `aws.s3.sse.algorithm` contradicts the keys for encryption.
+    pub(super) fn encryption_conflict(&self) -> Option<&'static str> {
+        Encryption::conflict(self.algorithm(), &self.kms_key, self.customer_key().is_some())
+    }
+
     /// Converts the keys to settings.
     pub(crate) fn settings(&self) -> StoreSettings {
         let keys = static_keys(self.access_key.as_ref().map_or("", Secret::reveal), self.secret_key.as_ref());
         let endpoint = Endpoint {
             bucket: self.bucket.clone(),
-            region: self.region.clone(),
+            region: Region::resolve(self.region.clone(), "us-east-1"),
             url: given(self.url.as_deref()),
             path_style: true,
             accelerated: false,
@@ -261,7 +286,9 @@ impl AivenStore {
                 duration: Duration::from_secs(self.role_seconds.unsigned_abs().into()),
             }),
             sts_endpoint: given(self.sts_endpoint.as_deref()),
-            encryption: Encryption { algorithm: given(self.encryption.as_deref()), ..Encryption::default() },
+            proxy: self.network.proxy(),
+            trust_store: self.network.trust_store(),
+            encryption: Encryption::new(self.algorithm(), &self.kms_key, self.customer_key()),
             ..Options::new(endpoint, credentials, retries, TIMEOUT)
         };
         StoreSettings { keys: KEYS, options }

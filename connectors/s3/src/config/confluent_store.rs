@@ -1,10 +1,11 @@
 //! Keys by which Confluent's sink and source find their bucket.
 
 use super::store::{
-    AddressKeys, KeyNames, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named, static_keys,
+    AddressKeys, KeyNames, NetworkKeys, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named,
+    static_keys,
 };
 use levada_connector_api::{ConnectorConfig, config::Secret};
-use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Proxy};
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Region};
 use levada_store::Retries;
 use std::time::Duration;
 
@@ -15,9 +16,10 @@ pub(crate) struct ConfluentStore {
     /// Name of the S3 bucket.
     #[config(key = "s3.bucket.name", required, non_empty, importance = "high", group = "S3", display = "Bucket")]
     pub bucket: String,
-    /// Region of the bucket.
-    #[config(key = "s3.region", default = "us-west-2", non_empty, group = "S3", display = "Region")]
-    pub region: String,
+    /// Region of the bucket. Without it, requests begin with `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-west-2`, and follow
+    /// the region that the bucket reports.
+    #[config(key = "s3.region", non_empty, group = "S3", display = "Region")]
+    pub region: Option<String>,
     /// Endpoint URL of an S3-compatible store other than AWS, such as `http://minio:9000`.
     #[config(key = "store.url", check = check_url, group = "S3", display = "Endpoint")]
     pub url: Option<String>,
@@ -62,15 +64,9 @@ pub(crate) struct ConfluentStore {
     /// Whether S3 Transfer Acceleration is used.
     #[config(key = "s3.wan.mode", default = "false", group = "S3")]
     pub accelerated: bool,
-    /// Address of an HTTP proxy.
-    #[config(key = "s3.proxy.url", default = "", importance = "low", group = "S3")]
-    pub proxy: String,
-    /// The proxy's user.
-    #[config(key = "s3.proxy.user", importance = "low", group = "S3")]
-    pub proxy_user: Option<String>,
-    /// The proxy's password.
-    #[config(key = "s3.proxy.password", importance = "low", group = "S3")]
-    pub proxy_password: Option<Secret>,
+    /// The proxy and the trust store.
+    #[config(flatten)]
+    pub network: NetworkKeys,
     /// Has no effect: requests never wait for `100 Continue` before they send their body.
     #[config(key = "s3.http.send.expect.continue", default = "true", importance = "low", group = "S3")]
     pub expect_continue: bool,
@@ -97,7 +93,7 @@ impl ConfluentStore {
         };
         let endpoint = Endpoint {
             bucket: self.bucket.clone(),
-            region: self.region.clone(),
+            region: Region::resolve(self.region.clone(), "us-west-2"),
             url: given(self.url.as_deref()),
             path_style: self.path_style,
             accelerated: self.accelerated,
@@ -118,10 +114,8 @@ impl ConfluentStore {
                 duration: Duration::from_secs(3600),
             }),
             sts_endpoint: given(self.sts_endpoint.as_deref()),
-            proxy: given(Some(&self.proxy)).map(|url| {
-                let password = self.proxy_password.clone().unwrap_or_else(|| String::new().into());
-                Proxy { url, credentials: self.proxy_user.clone().map(|user| (user, password)) }
-            }),
+            proxy: self.network.proxy(),
+            trust_store: self.network.trust_store(),
             ..Options::new(endpoint, credentials, retries, TIMEOUT)
         };
         StoreSettings { keys: KEYS, options }

@@ -142,13 +142,7 @@ fn resolve_dots(path: &str) -> String {
 
 fn encryption(objects: &ConfluentObjects) -> Encryption {
     let customer_key = objects.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal()));
-    // Confluent's sink selects SSE-C by `AES256` and a key. S3 rejects a request that names both kinds of encryption.
-    let is_customer_algorithm = customer_key.is_some() && objects.encryption.eq_ignore_ascii_case("AES256");
-    Encryption {
-        algorithm: given(Some(&objects.encryption)).filter(|_| !is_customer_algorithm),
-        kms_key: given(Some(&objects.kms_key)).filter(|_| objects.encryption.starts_with("aws:kms")),
-        customer_key,
-    }
+    Encryption::new(&objects.encryption, &objects.kms_key, customer_key)
 }
 
 fn write_options(objects: &ConfluentObjects) -> WriteOptions {
@@ -165,6 +159,9 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
     let mut errors = Errors::new(config);
     if store.bucket.is_empty() {
         errors.missing("aws.s3.bucket.name");
+    }
+    if let Some(reason) = store.encryption_conflict() {
+        errors.add("aws.s3.sse.algorithm", reason);
     }
     if !files.envelope && files.fields.len() != 1 {
         errors.add("format.output.envelope", "without an envelope format.output.fields has a single field");

@@ -2,7 +2,7 @@
 
 use levada_connector_api::{ConnectorConfig, config::Secret};
 use levada_connector_file_sink::sink::keys::rules::simple;
-use levada_s3::{CredentialSource, Options, S3Store};
+use levada_s3::{CredentialSource, Options, Proxy, S3Store, TrustStoreFile};
 use levada_store::{Retries, Store};
 use std::{sync::Arc, time::Duration};
 
@@ -57,6 +57,40 @@ pub(crate) struct AddressKeys {
     /// profile decides.
     #[config(key = "aws.use.dualstack.endpoint", importance = "low", group = "Levada")]
     pub dual_stack: Option<bool>,
+}
+
+/// How the store is reached, for both dialects.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct NetworkKeys {
+    /// Address of an HTTP proxy.
+    #[config(key = "s3.proxy.url", default = "", importance = "low", group = "S3")]
+    pub proxy: String,
+    /// The proxy's user.
+    #[config(key = "s3.proxy.user", importance = "low", group = "S3")]
+    pub proxy_user: Option<String>,
+    /// The proxy's password.
+    #[config(key = "s3.proxy.password", importance = "low", group = "S3")]
+    pub proxy_password: Option<Secret>,
+    /// A PEM, PKCS #12 or JKS file with further certificate authorities to trust, instead of `AWS_CA_BUNDLE`.
+    #[config(key = "s3.ssl.truststore.location", importance = "low", group = "S3")]
+    pub trust_store: Option<String>,
+    /// The password of the trust store.
+    #[config(key = "s3.ssl.truststore.password", importance = "low", group = "S3")]
+    pub trust_store_password: Option<Secret>,
+}
+
+impl NetworkKeys {
+    pub(super) fn proxy(&self) -> Option<Proxy> {
+        Some(Proxy::new(given(Some(&self.proxy))?, self.proxy_user.clone(), self.proxy_password.clone()))
+    }
+
+    pub(super) fn trust_store(&self) -> Option<TrustStoreFile> {
+        Some(TrustStoreFile {
+            key: "s3.ssl.truststore.location",
+            path: given(self.trust_store.as_deref())?,
+            password: self.trust_store_password.clone().unwrap_or_default(),
+        })
+    }
 }
 
 /// The credential providers of AWS's Java SDKs 1 and 2, and of Confluent.

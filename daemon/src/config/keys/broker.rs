@@ -52,5 +52,18 @@ pub(crate) mod s3 {
         ENDPOINT_URL: Option<Text> = "rsm.config.storage.s3.endpoint.url";
         PATH_STYLE: bool = "rsm.config.storage.s3.path.style.access.enabled";
         REGION: Option<Text> = "rsm.config.storage.s3.region";
+        STS_ENDPOINT: Option<Text> = "rsm.config.storage.aws.sts.config.endpoint";
+        ROLE_ARN: Option<Text> = "rsm.config.storage.aws.sts.role.arn";
+        ROLE_EXTERNAL_ID: Option<Text> = "rsm.config.storage.aws.sts.role.external.id";
+        ROLE_SESSION_SECONDS: i64 = "rsm.config.storage.aws.sts.role.session.duration";
+        ROLE_SESSION_NAME: Text = "rsm.config.storage.aws.sts.role.session.name";
+        PROXY_URL: Option<Text> = "rsm.config.storage.s3.proxy.url";
+        PROXY_USER: Option<Text> = "rsm.config.storage.s3.proxy.user";
+        PROXY_PASSWORD: Option<Text> = "rsm.config.storage.s3.proxy.password";
+        SSE_ALGORITHM: Option<Text> = "rsm.config.storage.s3.sse.algorithm";
+        SSE_CUSTOMER_KEY: Option<Text> = "rsm.config.storage.s3.sse.customer.key";
+        SSE_KMS_KEY_ID: Option<Text> = "rsm.config.storage.s3.sse.kms.key.id";
+        TRUSTSTORE_LOCATION: Option<Text> = "rsm.config.storage.s3.ssl.truststore.location";
+        TRUSTSTORE_PASSWORD: Option<Text> = "rsm.config.storage.s3.ssl.truststore.password";
     }
 }

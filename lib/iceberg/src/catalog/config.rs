@@ -9,12 +9,11 @@ use super::{
 use crate::{
     catalog_error::CatalogError,
     storage::{
-        Buckets, Grant, Grants, LocalAccess, Location, Observer, Properties, PropertyReader, Router, S3Settings,
-        assume_role,
+        Buckets, Grant, Grants, LocalAccess, Location, Observer, OwnAccess, Properties, PropertyReader, Router,
+        S3Settings,
     },
 };
 use levada_connector_api::config::KeyError;
-use levada_s3::AssumeRole;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -39,7 +38,7 @@ pub struct CatalogConfig {
     kind: Kind,
     properties: Properties,
     s3: S3Settings,
-    role: Option<AssumeRole>,
+    access: OwnAccess,
     local: LocalAccess,
     ignored_keys: Vec<String>,
 }
@@ -69,11 +68,12 @@ impl CatalogConfig {
         if reader.text("io-impl").is_some_and(|class| !FILE_IOS.contains(&simple_name(class))) {
             reader.reject("io-impl", "only S3 and local directories are supported; remove this key");
         }
-        let (s3, role) = (S3Settings::read(&mut reader), assume_role(&mut reader));
+        let s3 = S3Settings::read(&mut reader);
+        let access = OwnAccess::read(&mut reader);
         let ignored_keys = reader.finish()?;
         // There is no kind only after an error.
         let kind = kind.ok_or_else(Vec::new)?;
-        Ok(Self { kind, properties, s3, role, local, ignored_keys })
+        Ok(Self { kind, properties, s3, access, local, ignored_keys })
     }
 
     /// Equal for two configurations that name the same catalog. It has no credentials.
@@ -101,7 +101,7 @@ impl CatalogConfig {
 
     /// Creates the catalog's client, which sends nothing before its first call. `observer` learns of stalled requests.
     pub fn open(&self, observer: Arc<dyn Observer + Send + Sync>) -> Result<Arc<dyn Catalog>, CatalogError> {
-        let buckets = Arc::new(Buckets::new(Arc::clone(&observer), self.role.clone()));
+        let buckets = Arc::new(Buckets::new(Arc::clone(&observer), self.access.clone()));
         Ok(match &self.kind {
             Kind::Rest(settings) => {
                 Arc::new(RestCatalog::new(settings, self.properties.clone(), self.local, buckets, observer)?)
@@ -197,6 +197,8 @@ mod tests {
             ("type=hadoop warehouse=w s3.secret-access-key=hush", "s3.access-key-id", "together"),
             ("type=hadoop warehouse=w s3.sse.type=custom s3.sse.key=hush", "s3.sse.key", "32 bytes"),
             ("type=hadoop warehouse=w s3.multipart.part-size-bytes=1", "s3.multipart.part-size-bytes", "5242880"),
+            ("type=hadoop warehouse=w s3.proxy.url=http://u:hush@h", "s3.proxy.url", "without a user"),
+            ("type=glue http-client.proxy-endpoint=h:3128", "http-client.proxy-endpoint", "http://"),
             ("type=rest", "uri", "http"),
             ("type=rest uri=localhost:8181", "uri", "http://"),
             ("type=rest uri=http://u:hush@h", "uri", "rest.auth.basic"),

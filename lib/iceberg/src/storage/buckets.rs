@@ -2,10 +2,10 @@
 
 use super::{
     recent::RecentFiles,
-    s3_settings::{Connection, credential_source},
+    s3_settings::{Connection, OwnAccess, credential_source},
     vended::{Grants, Issuer, Scope},
 };
-use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, S3Store};
+use levada_s3::{CredentialSource, Endpoint, Options, S3Store};
 use levada_store::{Observer, Result, Retries, Store};
 use parking_lot::Mutex;
 use std::{fmt, sync::Arc, time::Duration};
@@ -36,7 +36,7 @@ pub(super) struct OpenStores(Mutex<Vec<OpenStore>>);
 pub(crate) struct Buckets {
     pub(super) observer: Arc<dyn Observer + Send + Sync>,
     pub(super) recent: Arc<RecentFiles>,
-    role: Option<AssumeRole>,
+    access: OwnAccess,
     /// The first store, which owns the shared thread.
     first: Mutex<Option<S3Store>>,
     shared: OpenStores,
@@ -49,8 +49,8 @@ impl fmt::Debug for Buckets {
 }
 
 impl Buckets {
-    pub(crate) fn new(observer: Arc<dyn Observer + Send + Sync>, role: Option<AssumeRole>) -> Self {
-        Self { observer, recent: Arc::default(), role, first: Mutex::new(None), shared: OpenStores::default() }
+    pub(crate) fn new(observer: Arc<dyn Observer + Send + Sync>, access: OwnAccess) -> Self {
+        Self { observer, recent: Arc::default(), access, first: Mutex::new(None), shared: OpenStores::default() }
     }
 
     /// The store of a bucket for one scope of a table's `grants`. It is kept in `vended` if its credentials are the
@@ -81,16 +81,25 @@ impl Buckets {
     }
 
     fn options(&self, bucket: &str, scope: &Scope, grants: &Arc<Grants>) -> Options {
+        let OwnAccess { role, sts_endpoint, proxy, trust_store } = self.access.clone();
         let (credentials, role) = if scope.is_vended {
             let issuer = Issuer::new(Arc::clone(grants), scope.prefix.clone());
             (CredentialSource::Issued(Arc::new(issuer)), None)
         } else {
-            (credential_source(scope.settings.keys.clone()), self.role.clone())
+            (credential_source(scope.settings.keys.clone()), role)
         };
 
         let Connection { url, region, path_style, encryption, acl } = scope.settings.connection.clone();
         let endpoint = Endpoint { bucket: bucket.to_owned(), region, url, path_style, ..Endpoint::default() };
-        Options { role, encryption, acl, ..Options::new(endpoint, credentials, RETRIES, TIMEOUT) }
+        Options {
+            role,
+            sts_endpoint,
+            proxy,
+            trust_store,
+            encryption,
+            acl,
+            ..Options::new(endpoint, credentials, RETRIES, TIMEOUT)
+        }
     }
 
     fn open(&self, options: Options) -> Result<Arc<dyn Store>> {

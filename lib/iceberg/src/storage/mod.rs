@@ -24,5 +24,7 @@ pub use local::{LocalAccess, LocalStorage};
 pub(crate) use location::Location;
 pub(crate) use properties::{Properties, PropertyReader};
 pub(crate) use router::Router;
-pub(crate) use s3_settings::{S3Settings, assume_role, credential_source, region, session_keys};
+pub(crate) use s3_settings::{
+    AWS_PROXY, OwnAccess, S3Settings, assume_role, credential_source, proxy_url, region, session_keys,
+};
 pub(crate) use vended::{Grant, Grants};

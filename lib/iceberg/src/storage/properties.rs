@@ -101,7 +101,12 @@ impl<'a> PropertyReader<'a> {
 
     /// Records an error that hides the value.
     pub(crate) fn reject_secret(&mut self, name: &str, reason: &str) {
-        self.errors.push(KeyError::invalid(&format!("{KEY_PREFIX}{name}"), HIDDEN, reason));
+        let key = format!("{KEY_PREFIX}{name}");
+
+        // The catalog and the store may read the same property.
+        if self.errors.iter().all(|error| error.key != key) {
+            self.errors.push(KeyError::invalid(&key, HIDDEN, reason));
+        }
     }
 
     /// Records that a property is missing. `advice` says what it should be.

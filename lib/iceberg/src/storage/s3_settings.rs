@@ -1,13 +1,18 @@
 //! The properties of Java's `S3FileIO` and AWS clients.
 
 use super::properties::PropertyReader;
-use levada_s3::{AssumeRole, CredentialSource, CustomerKey, Encryption, SessionKeys, check_url};
+use levada_http::Url;
+use levada_s3::{
+    AssumeRole, CredentialSource, CustomerKey, Encryption, Proxy, Region, SessionKeys, TrustStoreFile, check_url,
+};
 use levada_store::WriteOptions;
 use std::{
-    env,
     sync::Arc,
     time::{Duration, SystemTime},
 };
+
+/// Java's property for the proxy of all its AWS clients.
+pub(crate) const AWS_PROXY: &str = "http-client.proxy-endpoint";
 
 const MIB: u64 = 1024 * 1024;
 /// The end of the year 9999.
@@ -17,7 +22,7 @@ const MAX_EPOCH_MS: u64 = 253_402_300_799_999;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Connection {
     pub url: Option<String>,
-    pub region: String,
+    pub region: Region,
     pub path_style: bool,
     pub encryption: Encryption,
     pub acl: Option<String>,
@@ -34,15 +39,9 @@ pub(crate) struct S3Settings {
 
 impl S3Settings {
     pub(crate) fn read(reader: &mut PropertyReader<'_>) -> Self {
-        let url = reader.owned("s3.endpoint");
-        if url.as_deref().is_some_and(|url| url.contains('@')) {
-            reader.reject_secret("s3.endpoint", "remove the user and password; use s3.access-key-id instead");
-        } else if let Some(Err(error)) = url.as_deref().map(check_url) {
-            reader.reject("s3.endpoint", &error.to_string());
-        }
         let connection = Connection {
-            url,
-            region: region(reader),
+            url: address(reader, "s3.endpoint", "s3.access-key-id"),
+            region: first_region(reader, ["s3.region", "client.region", "client.assume-role.region"]),
             path_style: reader.flag("s3.path-style-access"),
             encryption: encryption(reader),
             // Java's names of canned ACLs are the same as S3's.
@@ -59,6 +58,43 @@ impl S3Settings {
             reader.number("s3.multipart.part-size-bytes", 5 * MIB..=1024 * MIB).unwrap_or(8 * MIB) as usize;
         Self { connection, keys: session_keys(reader, "s3"), write, part_bytes }
     }
+}
+
+/// The settings that only the connector's own properties may have. A catalog must not choose where the connector's
+/// credentials go, whom it trusts, or which local file it reads.
+#[derive(Clone, Debug)]
+pub(crate) struct OwnAccess {
+    pub(super) role: Option<AssumeRole>,
+    pub(super) sts_endpoint: Option<String>,
+    pub(super) proxy: Option<Proxy>,
+    pub(super) trust_store: Option<TrustStoreFile>,
+}
+
+impl OwnAccess {
+    pub(crate) fn read(reader: &mut PropertyReader<'_>) -> Self {
+        let proxy = proxy_url(reader, "s3.proxy.url").or_else(|| proxy_url(reader, AWS_PROXY));
+        let proxy =
+            proxy.map(|url| Proxy::new(url.into(), reader.owned("s3.proxy.user"), reader.secret("s3.proxy.password")));
+
+        let trust_store = reader.owned("s3.ssl.truststore.location").map(|path| TrustStoreFile {
+            key: "iceberg.catalog.s3.ssl.truststore.location",
+            path,
+            password: reader.secret("s3.ssl.truststore.password").unwrap_or_default(),
+        });
+
+        let sts_endpoint = address(reader, "s3.sts.endpoint", "s3.access-key-id");
+        Self { role: assume_role(reader), sts_endpoint, proxy, trust_store }
+    }
+}
+
+/// The address of a proxy.
+pub(crate) fn proxy_url(reader: &mut PropertyReader<'_>, name: &str) -> Option<Url> {
+    let given = reader.text(name)?;
+    let url = Url::parse(given).ok().filter(|url| matches!(url.scheme(), "http" | "https") && !given.contains('@'));
+    if url.is_none() {
+        reader.reject_secret(name, "use http://HOST:PORT, without a user or password");
+    }
+    url
 }
 
 /// `s3.sse.type` and its key.
@@ -81,11 +117,26 @@ fn encryption(reader: &mut PropertyReader<'_>) -> Encryption {
     encryption
 }
 
-/// `client.region`, or `s3.region` as catalogs also call it, or the environment's.
+/// The region of the first of these properties that has a value, or else the environment's.
+fn first_region(reader: &mut PropertyReader<'_>, names: [&str; 3]) -> Region {
+    let given = names.map(|name| reader.owned(name));
+    Region::resolve(given.into_iter().flatten().next(), "us-east-1")
+}
+
+/// The region of a catalog's own service.
 pub(crate) fn region(reader: &mut PropertyReader<'_>) -> String {
-    let given = [reader.owned("client.region"), reader.owned("s3.region")].into_iter().flatten();
-    let inherited = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().filter_map(|name| env::var(name).ok());
-    given.chain(inherited).find(|region| !region.is_empty()).unwrap_or_else(|| "us-east-1".to_owned())
+    first_region(reader, ["client.region", "s3.region", "client.assume-role.region"]).name().to_owned()
+}
+
+/// The address in a property that must not hold credentials.
+fn address(reader: &mut PropertyReader<'_>, name: &str, user_key: &str) -> Option<String> {
+    let url = reader.owned(name)?;
+    if url.contains('@') {
+        reader.reject_secret(name, &format!("remove the user and password; use {user_key} instead"));
+    } else if let Err(error) = check_url(&url) {
+        reader.reject(name, &error.to_string());
+    }
+    Some(url)
 }
 
 /// `GROUP.access-key-id` and its siblings.

@@ -1,7 +1,7 @@
 //! Each source of credentials against a mock on loopback. The providers read the process's environment, so every case runs the
 //! client in a child process. Its proxy is the mock too, and instance metadata is disabled: no request can leave the machine.
 
-use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, S3Store};
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Region, S3Store};
 use levada_store::{Retries, Store};
 use std::{
     env, fs,
@@ -84,7 +84,7 @@ fn run_client(url: String, source: &str) {
         external_id: None,
         duration: Duration::from_secs(900),
     });
-    let (bucket, region) = ("bucket".to_owned(), "us-east-1".to_owned());
+    let (bucket, region) = ("bucket".to_owned(), Region::resolve(None, "us-east-1"));
     let endpoint = Endpoint { bucket, region, url: Some(url.clone()), path_style: true, ..Endpoint::default() };
     let retries = Retries { times: 0, first_wait: Duration::ZERO, longest_wait: Duration::ZERO };
     let options = Options {

@@ -1,3 +1,4 @@
 //! Integration tests of the S3 client, in one executable.
 
 mod credentials;
+mod regions;

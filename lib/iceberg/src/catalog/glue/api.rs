@@ -31,7 +31,7 @@ impl Api {
         let http = ClientSettings {
             connect_timeout: Duration::from_secs(10),
             request_timeout: Duration::from_secs(60),
-            proxy: None,
+            proxy: settings.proxy.clone(),
             tls: TlsSettings { trust_all: false, truststore: None, keystore: None },
             auth: Auth::None,
             redirects: Redirects::None,

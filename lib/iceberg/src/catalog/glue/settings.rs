@@ -2,14 +2,15 @@
 
 use crate::{
     catalog::client::Signing,
-    storage::{PropertyReader, assume_role, credential_source, region, session_keys},
+    storage::{AWS_PROXY, PropertyReader, assume_role, credential_source, proxy_url, region, session_keys},
 };
-use levada_http::Url;
+use levada_http::{ProxySettings, Url};
 
 /// How to reach Glue.
 #[derive(Clone, Debug)]
 pub(in crate::catalog) struct GlueSettings {
     pub(super) endpoint: Url,
+    pub(super) proxy: Option<ProxySettings>,
     pub(super) signing: Signing,
     /// The catalog of another account.
     pub(super) catalog_id: Option<String>,
@@ -47,6 +48,7 @@ impl GlueSettings {
         let (credentials, role) = (credential_source(session_keys(reader, "glue")), assume_role(reader));
         Some(Self {
             endpoint,
+            proxy: proxy(reader),
             signing: Signing { service: "glue".to_owned(), region, credentials, role, key_group: "glue" },
             catalog_id: reader.owned("glue.id"),
             skips_archive: reader.choice("glue.skip-archive", &["true", "false"]) != Some("false"),
@@ -54,4 +56,9 @@ impl GlueSettings {
             warehouse,
         })
     }
+}
+
+fn proxy(reader: &mut PropertyReader<'_>) -> Option<ProxySettings> {
+    let url = proxy_url(reader, AWS_PROXY)?;
+    Some(ProxySettings { host: url.host_str()?.to_owned(), port: url.port_or_known_default()?, login: None })
 }
