@@ -84,3 +84,45 @@ def test_every_route_has_the_same_settings(daemons, scratch, access):
         assert node.stop() == 0
 
     assert set(writes) == {(route, True, "aws:kms", "the-key") for route in ROUTES}
+
+
+def test_a_rotated_profile_needs_no_restart(daemons, scratch, monkeypatch):
+    profile = scratch / "credentials"
+    valid = []
+    written = set()
+
+    def rotate(key):
+        draft = profile.with_suffix(".new")
+        draft.write_text(f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {S3_SECRET}\n")
+        draft.replace(profile)
+        valid[:] = [key]
+
+    def handle(request):
+        if request.access_key() not in valid:
+            return Response(403, b"<Error><Code>InvalidAccessKeyId</Code></Error>")
+        if request.method == "PUT":
+            written.add((request.path.split("/")[2], request.access_key()))
+        return request.forward()
+
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(profile))
+    rotate("first")
+
+    with iceberg_servers.moto(scratch) as moto, iceberg_servers.proxy(moto, handle) as url:
+        node = daemons(["group.initial.rebalance.delay.ms=0", "offset.flush.interval.ms=200"])
+        sink = Sink(node, "rows", Warehouse(f"s3://{BUCKET}/iceberg", s3=url), partitions=1)
+        sink.start({"iceberg.catalog.s3.access-key-id": None, "iceberg.catalog.s3.secret-access-key": None})
+        config = {"connector.class": "S3Sink", "topics": "rows", "s3.bucket.name": BUCKET, "store.url": url, "topics.dir": "files",
+                  "format.class": "io.confluent.connect.s3.format.json.JsonFormat", "flush.size": "1",
+                  "key.converter": connect.JSON, "key.converter.schemas.enable": "false",
+                  "value.converter": connect.JSON, "value.converter.schemas.enable": "false"}
+        assert sink.worker.create("files", config).status == 201
+
+        for number, key in enumerate(["first", "second"]):
+            rotate(key)
+            sink.write([{"id": number, "name": key}])
+            levada.wait_for(lambda key=key: {("iceberg", key), ("files", key)} <= written, 60, lambda: f"{written}\n{node.log_tail()}")
+        assert node.stop() == 0
+
+    assert "InvalidAccessKeyId" not in node.log_path.read_text()
