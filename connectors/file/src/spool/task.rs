@@ -16,10 +16,7 @@ use levada_connector_api::{
     SourceTask, SourceTaskContext,
     packed::{PackedBatch, PolledRecord},
 };
-use levada_connector_importer::{
-    Import, Method, TopicColumns,
-    findings::{FILE_REJECTED, Findings},
-};
+use levada_connector_importer::{Import, Method, TopicColumns, findings::Findings, kinds::FILE_REJECTED};
 use levada_formats::FormatError;
 use serde_json::json;
 use std::{
@@ -333,7 +330,7 @@ impl Running {
         }
 
         for finding in current.import.rewind(&mut self.columns)?.into_iter().chain(current.resend.take()) {
-            self.report(&current.file, finding);
+            self.report(&current.file, finding.with_occurrence(current.file.version()));
         }
         self.checkpoints.extend(self.columns.take_checkpoint());
         Ok(Stage::More)

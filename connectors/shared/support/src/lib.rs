@@ -3,6 +3,7 @@
 pub mod change_events;
 pub mod disk_space;
 pub mod export;
+pub mod kinds;
 pub mod local_files;
 pub mod ownership;
 pub mod plain_json;

@@ -4,7 +4,7 @@
 //! search of a complete reload, which supersedes everything before its beginning.
 
 use super::{
-    TableError, TableErrorKind, Warning,
+    TableError, TableErrorKind,
     records::{interrupts_reload, source_table},
 };
 use crate::{format::Reload, resync_remedy};
@@ -101,9 +101,4 @@ impl Stop {
         let report = Diagnostic::degraded(text).with_kind(DiagnosticKind::TABLE_STOPPED).with_topic(topic);
         remedies.into_iter().fold(report, Diagnostic::with_remedy)
     }
-}
-
-/// Whether a sink's report is one that a reload can end, although rows that are sent in place may not.
-pub fn awaits_reload(report: &Diagnostic) -> bool {
-    [DiagnosticKind::TABLE_STOPPED, Warning::KIND].contains(&report.kind)
 }

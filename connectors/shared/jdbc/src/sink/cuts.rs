@@ -1,11 +1,12 @@
 //! With `mirror.consistency=transaction`, connects a task's schedule with its runtime: records, seeks, pauses and reports.
 
+use crate::kinds::{CONSISTENCY_EXCEPTION, CUT_WAIT};
 use levada_connector_api::{
-    Config, ConnectorError, Diagnostic, DiagnosticKind, Impact, Remedy, Result, SinkRecord, SinkTaskContext, Str,
+    Activity, Config, ConnectorError, Diagnostic, Remedy, Result, SinkRecord, SinkTaskContext, Str, TaskState,
     TopicPartition,
 };
 use levada_connector_mirror::consistency::{
-    Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Report, Schedule, Stored, Wait,
+    Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Schedule, Stored, Wait,
     config::{KEY, PREFIX_KEY, TABLE, TRANSACTION, has_transforms},
     control,
 };
@@ -17,8 +18,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-const CUT_WAIT: DiagnosticKind = DiagnosticKind::new("cut_wait", Impact::None);
-const EXCEPTION: DiagnosticKind = DiagnosticKind::new("consistency_exception", Impact::None);
 /// A running task gets a `put` each second. After a longer pause it was paused or frozen, and has not waited for records.
 const MAX_PUT_INTERVAL: Duration = Duration::from_secs(2);
 /// A paused task rolls its transaction back after this time, so that it holds no locks.
@@ -149,8 +148,10 @@ impl Cuts {
         self.problems.set("cuts", Vec::from_iter(self.schedule.long_wait().map(|wait| self.diagnostic(&wait))));
         self.put_at = Instant::now();
         if let Some(applied) = self.unreported.take_if(|_| self.report_at <= self.put_at) {
-            let topics = self.schedule.tables().iter().map(|(topic, table)| (topic, table.reason.is_none()));
-            self.context.set_progress(Report::progress(&applied, topics));
+            let topics = self.schedule.tables().iter().map(|(topic, table)| (topic.clone(), table.reason.is_none()));
+            let applied = applied.with_topics(topics.collect());
+            self.context.set_progress(Applied::progress(&applied));
+            self.context.set_state(TaskState::new(Activity::Streaming).with_applied(applied));
             self.report_at = self.put_at + PROGRESS_INTERVAL;
         }
         Ok(())
@@ -179,7 +180,7 @@ impl Cuts {
             let names: Vec<_> = self.schedule.tables().values().filter_map(name).take(MAX_NAMES).collect();
             (!names.is_empty()).then(|| {
                 Diagnostic::note(format!("{text}: {}. Table levada_consistency lists all", names.join(", ")))
-                    .with_kind(EXCEPTION)
+                    .with_kind(CONSISTENCY_EXCEPTION)
             })
         };
         let generated = note(
@@ -197,7 +198,7 @@ let text = format!(
                 "the table of topic {topic} stays out of step, because its writes keep failing together with those of other \
                  tables. The log has the errors; a foreign key that the target enforces must be DEFERRABLE"
 );
-Diagnostic::note(text).with_kind(EXCEPTION).with_topic(&**topic)
+Diagnostic::note(text).with_kind(CONSISTENCY_EXCEPTION).with_topic(&**topic)
 });
         generated.into_iter().chain(cascaded).chain(excluded).collect()
     }
