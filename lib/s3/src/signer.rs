@@ -1,15 +1,11 @@
 //! Signs requests to other services of AWS (Signature Version 4), with the same sources of credentials as a client has.
 
-use crate::{
-    AssumeRole, CredentialSource, Endpoint, Error, Observer, Result,
-    credentials::Loader,
-    error::describe,
-    runtime::{Runtime, Watch},
-};
+use crate::{AssumeRole, CredentialSource, Endpoint, Region, credentials::Loader, error::describe};
 use aws_sigv4::{
     http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
 };
+use levada_store::{Error, Observer, Result, Runtime, Watch};
 use reqwest::{
     Method, Url,
     header::{HeaderMap, HeaderValue},
@@ -32,11 +28,11 @@ pub struct RequestSigner {
 impl RequestSigner {
     /// Creates a signer. It loads no credentials before its first request.
     pub fn new(service: &str, region: &str, credentials: CredentialSource, role: Option<AssumeRole>) -> Result<Self> {
-        let endpoint = Endpoint { region: region.to_owned(), ..Endpoint::default() };
+        let endpoint = Endpoint { region: Region::configured(region.to_owned()), ..Endpoint::default() };
         Ok(Self {
             service: service.to_owned(),
             region: region.to_owned(),
-            credentials: Loader::new(credentials, role, None, endpoint),
+            credentials: Loader::new(credentials, role, None, None, endpoint),
             runtime: Runtime::new(TIMEOUT)?,
         })
     }
@@ -53,7 +49,7 @@ impl RequestSigner {
         self.credentials.refresh(&self.runtime, &Watch::new(observer))?;
         let Some(credentials) = self.credentials.current() else { return Ok(()) };
         let failed = |cause: &(dyn std::error::Error + 'static)| {
-            Error::Config(format!("the request can't be signed: {}", describe(cause)))
+            Error::config(format!("the request can't be signed: {}", describe(cause)))
         };
         let (identity, mut settings) = (credentials.into(), SigningSettings::default());
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;

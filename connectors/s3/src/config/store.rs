@@ -2,8 +2,9 @@
 
 use levada_connector_api::{ConnectorConfig, config::Secret};
 use levada_connector_file_sink::sink::keys::rules::simple;
-use levada_s3::{Client, CredentialSource, Options, Retries};
-use std::time::Duration;
+use levada_s3::{CredentialSource, Options, Proxy, S3Store, TrustStoreFile};
+use levada_store::{Retries, Store};
+use std::{sync::Arc, time::Duration};
 
 /// How long a task's request may make no progress.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,14 +35,15 @@ pub(crate) struct StoreSettings {
 
 impl StoreSettings {
     /// A client for a task.
-    pub(crate) fn client(&self) -> levada_s3::Result<Client> {
-        Client::new(self.options.clone())
+    pub(crate) fn client(&self) -> levada_store::Result<Arc<dyn Store>> {
+        Ok(Arc::new(S3Store::new(self.options.clone())?))
     }
 
     /// A client that makes one short attempt, because a user is waiting.
-    pub(crate) fn quick_client(&self) -> levada_s3::Result<Client> {
+    pub(crate) fn quick_client(&self) -> levada_store::Result<Arc<dyn Store>> {
         let retries = Retries { times: 0, ..self.options.retries };
-        Client::new(Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() })
+        let options = Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() };
+        Ok(Arc::new(S3Store::new(options)?))
     }
 }
 
@@ -55,6 +57,40 @@ pub(crate) struct AddressKeys {
     /// profile decides.
     #[config(key = "aws.use.dualstack.endpoint", importance = "low", group = "Levada")]
     pub dual_stack: Option<bool>,
+}
+
+/// How the store is reached, for both dialects.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct NetworkKeys {
+    /// Address of an HTTP proxy.
+    #[config(key = "s3.proxy.url", default = "", importance = "low", group = "S3")]
+    pub proxy: String,
+    /// The proxy's user.
+    #[config(key = "s3.proxy.user", importance = "low", group = "S3")]
+    pub proxy_user: Option<String>,
+    /// The proxy's password.
+    #[config(key = "s3.proxy.password", importance = "low", group = "S3")]
+    pub proxy_password: Option<Secret>,
+    /// A PEM, PKCS #12 or JKS file with further certificate authorities to trust, instead of `AWS_CA_BUNDLE`.
+    #[config(key = "s3.ssl.truststore.location", importance = "low", group = "S3")]
+    pub trust_store: Option<String>,
+    /// The password of the trust store.
+    #[config(key = "s3.ssl.truststore.password", importance = "low", group = "S3")]
+    pub trust_store_password: Option<Secret>,
+}
+
+impl NetworkKeys {
+    pub(super) fn proxy(&self) -> Option<Proxy> {
+        Some(Proxy::new(given(Some(&self.proxy))?, self.proxy_user.clone(), self.proxy_password.clone()))
+    }
+
+    pub(super) fn trust_store(&self) -> Option<TrustStoreFile> {
+        Some(TrustStoreFile {
+            key: "s3.ssl.truststore.location",
+            path: given(self.trust_store.as_deref())?,
+            password: self.trust_store_password.clone().unwrap_or_default(),
+        })
+    }
 }
 
 /// The credential providers of AWS's Java SDKs 1 and 2, and of Confluent.
