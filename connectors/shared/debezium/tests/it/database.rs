@@ -179,6 +179,7 @@ impl Database {
         SeenTable {
             indexes: None,
             constants: levada_connector_mirror::format::Constants::default(),
+            filled: BTreeSet::new(),
             schema: "s".to_owned(),
             name: self.tables[table].name.clone(),
             topic: TABLES[table].to_owned(),
