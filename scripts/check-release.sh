@@ -54,7 +54,7 @@ start_archive() {
 start_service() {
   start_database
 
-  fetch_files() { as_root tar -c -C /var/lib/levada lake | tar -x -C "$WORK"; }
+  fetch_files() { as_root tar -c -C /var/lib/levada-output lake | tar -x -C "$WORK"; }
 }
 
 start_image() {

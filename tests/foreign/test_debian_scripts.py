@@ -1,7 +1,8 @@
 """The Debian package's scripts, called as dpkg calls them, with Debian's real helpers on a temporary root.
 
-No test can run systemd or create a user, so `systemctl` only records its actions, and the user always exists."""
+No test can run systemd or create a user, so `systemctl` only records its actions, and the user and the groups always exist."""
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -26,14 +27,15 @@ class Machine:
         self.root = root
         self.link = root / LINK
 
-        for directory in ("programs", "run/systemd/system", "usr/lib/systemd/system", "usr/sbin"):
+        for directory in ("programs", "run/systemd/system", "usr/lib/systemd/system", "usr/sbin", "var/lib/levada"):
             (root / directory).mkdir(parents=True)
         shutil.copy(SOURCES / "levada.service", root / "usr/lib/systemd/system")
         (root / "actions").touch()
 
         self.add_program("programs/systemctl", SYSTEMCTL)
-        for name in ("getent", "chown", "chmod"):
-            self.add_program(f"programs/{name}", "exit 0")
+        self.add_program("programs/getent", "exit 0")
+        for name in ("chown", "chmod"):
+            self.add_program(f"programs/{name}", f'echo "{name} $*" >>"$DPKG_ROOT/permissions"')
 
     def add_program(self, path: str, body: str) -> None:
         (self.root / path).write_text(f"#!/bin/sh\n{body}\n")
@@ -44,7 +46,7 @@ class Machine:
         environment = {"PATH": path, "DPKG_ROOT": str(self.root), "DPKG_MAINTSCRIPT_PACKAGE": "levada"}
         for call in calls:
             name, *arguments = call.split()
-            script = (SOURCES / name).read_text().replace("/run/", f"{self.root}/run/")
+            script = re.sub(r"/(run|etc|var)/", lambda found: f"{self.root}{found[0]}", (SOURCES / name).read_text())
             subprocess.run(["sh", "-c", script, name, *arguments], env=environment, check=True)
 
     def install(self, earlier: str = "") -> None:
@@ -55,6 +57,12 @@ class Machine:
 
     def remove(self) -> None:
         self.run("prerm remove", "postrm remove")
+
+    def working_directory(self) -> str:
+        """The last value in the unit and its drop-ins, as systemd reads them."""
+        files = [self.root / "usr/lib/systemd/system/levada.service", *sorted(self.root.glob("etc/systemd/system/levada.service.d/*.conf"))]
+        values = re.findall(r"^WorkingDirectory=(.*)", "".join(file.read_text() for file in files), re.MULTILINE)
+        return values[-1].removeprefix(str(self.root))
 
     def actions(self) -> list[str]:
         return [line.split()[-2] for line in (self.root / "actions").read_text().splitlines()]
@@ -100,3 +108,29 @@ def test_the_service_is_enabled_in_a_machine_image_until_a_purge(machine: Machin
     machine.run("postrm purge")
     assert not machine.link.is_symlink()
     assert machine.actions() == []
+
+
+def test_a_new_installation_has_an_output_directory_for_a_group_also_after_a_purge(machine: Machine) -> None:
+    machine.install()
+    assert machine.working_directory() == "/var/lib/levada-output"
+    permissions = (machine.root / "permissions").read_text().replace(str(machine.root), "").splitlines()
+    assert permissions[-2:] == ["chown levada:levada-output /var/lib/levada-output", "chmod 2750 /var/lib/levada-output"]
+
+    (machine.root / "var/lib/levada/log").mkdir()
+    machine.remove()
+    machine.run("postrm purge")
+    assert not (machine.root / "etc/systemd/system/levada.service.d").exists()
+
+    machine.install()
+    assert machine.working_directory() == "/var/lib/levada-output"
+
+
+def test_the_data_of_an_earlier_release_keeps_its_working_directory(machine: Machine) -> None:
+    (machine.root / "var/lib/levada/log").mkdir()
+    machine.upgrade()
+    assert machine.working_directory() == "/var/lib/levada"
+
+    machine.remove()
+    machine.run("postrm purge")
+    machine.install()
+    assert machine.working_directory() == "/var/lib/levada"
