@@ -21,6 +21,11 @@ ARG JAVA=false
 RUN if [ "$JAVA" = true ]; then \
       apt-get update && apt-get install -y --no-install-recommends default-jre-headless && rm -rf /var/lib/apt/lists/*; \
     fi
+# `--build-arg PYTHON=true` adds the interpreter that Python plugins need.
+ARG PYTHON=false
+RUN if [ "$PYTHON" = true ]; then \
+      apt-get update && apt-get install -y --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*; \
+    fi
 # A worker without a trust store trusts the system's authorities, for hosted clusters and token endpoints.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 RUN useradd --system --uid 10001 --create-home --home-dir /var/lib/levada levada \

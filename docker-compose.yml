@@ -1,9 +1,10 @@
-# A complete pipeline on one node: PostgreSQL -> CDC -> topic -> Parquet in S3, and a second database.
+# The README's pipeline on one node: PostgreSQL -> CDC -> topic -> Parquet in S3.
 # For evaluation: the passwords are public, and ports are published on loopback only. See docs/guides/docker-compose.md.
 services:
   levada:
     build: .
     image: levada:0.2.0
+    entrypoint: [sh, /etc/levada/entrypoint.sh]
     command: [serve, --connectors, /etc/levada/connectors]
     ports:
       - "127.0.0.1:9092:9092"
@@ -24,6 +25,7 @@ services:
       LEVADA_URL: http://levada:8083
     volumes:
       - levada-data:/var/lib/levada
+      - ./deploy/compose/entrypoint.sh:/etc/levada/entrypoint.sh:ro
       - ./deploy/compose/connectors:/etc/levada/connectors:ro
       # Files for the file connectors of the examples.
       - ./examples:/examples:ro

@@ -6,4 +6,5 @@ CREATE TABLE orders (
 );
 INSERT INTO orders (item, quantity) VALUES ('tea', 2), ('coffee', 1), ('milk', 3);
 
+-- The target of the connector copy in cluster.yml.
 CREATE DATABASE copy;

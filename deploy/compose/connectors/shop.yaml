@@ -1,11 +1,9 @@
-# Captures the table orders into the topic shop.public.orders.
+# Captures every table of the database shop into a topic, such as shop.public.orders.
 name: shop
 config:
-  connector.class: io.debezium.connector.postgresql.PostgresConnector
+  connector.class: PostgresSource
+  preset: changes
   topic.prefix: shop
-  plugin.name: pgoutput
-  publication.autocreate.mode: filtered
-  table.include.list: public.orders
   database.hostname: postgres
   database.user: postgres
   database.password: levada-demo
