@@ -38,6 +38,7 @@ pub mod schema;
 mod sink;
 mod source;
 mod source_batch;
+mod state;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod text;
@@ -53,7 +54,9 @@ pub use connector::{
     ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, PLUGIN_MANIFEST,
 };
 pub use declaration::{Declaration, RowHandling, Setting};
-pub use diagnostic::{Action, Diagnostic, DiagnosticKind, Impact, Remedy};
+pub use diagnostic::{
+    Action, Diagnostic, DiagnosticKind, Ends, Fix, Impact, KindSpec, KindTable, Remedy, ResyncTables,
+};
 pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 /// Derives [`config::ConfigEnum`] for an enum of unit variants.
 pub use levada_connector_derive::ConfigEnum;
@@ -75,6 +78,7 @@ pub use source::{
     TransactionEnd,
 };
 pub use source_batch::{Checkpoint, Reach, SourceBatch};
+pub use state::{Activity, AppliedPosition, TableCondition, TableFault, TaskState};
 pub use text::Str;
 pub use value::{Struct, Value};
 // A plugin needs no dependency of its own to log, or to build offsets and JSON values.

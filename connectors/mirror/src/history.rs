@@ -3,7 +3,7 @@
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
-        Change, INTERIM, LogRepair, REDEFINED, Revision, StreamEvent,
+        Change, GONE, INTERIM, LogRepair, REDEFINED, Revision, StreamEvent,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
     identity::{ColumnId, Table, is_default},
@@ -24,8 +24,7 @@ const MAX_OFFSET_BYTES: usize = 512 << 10;
 /// The omitted columns that a notice names.
 const NAMED_OMISSIONS: usize = 5;
 
-/// The subjects of the notices that last as long as their condition.
-pub(crate) const GONE: &str = "gone";
+/// The subjects of the notices that last as long as their condition, as [`GONE`] does.
 const OMITTED: &str = "omitted";
 const DEFERRABLE: &str = "deferrable";
 
@@ -95,6 +94,9 @@ pub(crate) struct History {
     /// Whether a change log has events of this name with another key or other types.
     #[serde(rename = "levada_redefined", skip_serializing_if = "is_default")]
     pub is_redefined: bool,
+    /// Whether those events are known to differ only in their types. Earlier releases do not store it.
+    #[serde(rename = "levada_only_retyped", skip_serializing_if = "is_default")]
+    pub is_only_retyped: bool,
     /// See [`Histories::note_recoveries`].
     #[serde(skip_serializing_if = "is_default")]
     pub recoveries: u16,
@@ -414,7 +416,11 @@ impl Histories {
 
         let can_overwrite = redefined.is_none() && !table.key.is_empty();
         // The columns of a dropped table with this name are forgotten.
-        history.is_redefined |= redefined.is_some() || history.is_gone;
+        if redefined.is_some() || history.is_gone {
+            let keeps_key = redefined.is_some_and(|before| before.key_names() == table.key_names());
+            history.is_only_retyped = keeps_key && (history.is_only_retyped || !history.is_redefined);
+            history.is_redefined = true;
+        }
 
         if !self.has_diverged {
             for change in changes {

@@ -1,9 +1,8 @@
 //! The DuckDB queries that rebuild a table from its change log.
 
-use crate::history::History;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
+use crate::{history::History, kinds::QUERY_CHANGED};
+use levada_connector_api::{Diagnostic, Remedy};
 
-const QUERY_CHANGED: DiagnosticKind = DiagnosticKind::new("query_changed", Impact::None);
 const AFTER_TRUNCATION: &str = "__offset > coalesce(max(__offset) FILTER (__op = 't') OVER (), -1)";
 
 /// The formats that DuckDB reads without an extension.
@@ -80,6 +79,7 @@ pub struct LogQuery {
     key: Vec<String>,
     /// The columns that only earlier files have.
     former: Vec<String>,
+    may_have_other_key: bool,
 }
 
 impl LogQuery {
@@ -94,11 +94,26 @@ impl LogQuery {
         Some(Self {
             key: table.key_names().into_iter().map(str::to_owned).collect(),
             former: history.former.iter().filter(|name| !is_current(name)).cloned().collect(),
+            may_have_other_key: history.is_redefined && !history.is_only_retyped,
         })
     }
 
+    /// Whether the first query may return wrong rows, because it groups them by another key. Otherwise it returns former
+    /// columns too, or fails on types that DuckDB cannot unite.
+    pub(super) fn is_required(&self) -> bool {
+        self.may_have_other_key
+    }
+
+    /// The event of a sink, if this query is not required.
+    pub(super) fn news(table: &str) -> String {
+        format!(
+            "the earlier files of {table} have other columns or types; the sink's page in the web UI has the query that \
+             applies now"
+        )
+    }
+
     /// The finding of a sink that writes `table` to the directory `topic`.
-    pub fn finding(&self, table: &str, topic: &str, format: FileFormat) -> Diagnostic {
+    pub(super) fn finding(&self, table: &str, topic: &str, format: FileFormat) -> Diagnostic {
         let (reader, _) = format.reader(topic);
         let latest_files = latest_files(topic, format);
 

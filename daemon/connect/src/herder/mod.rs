@@ -5,8 +5,8 @@
 //! and never wait for the actor. Changes go through its queue.
 
 mod actor;
+mod adoption;
 mod ages;
-mod baseline;
 mod change_logs;
 mod command;
 mod config_log;
@@ -17,7 +17,9 @@ mod error;
 mod events;
 mod fencing;
 mod gaps;
+mod gathering;
 mod handle;
+mod health_inputs;
 mod health_monitor;
 mod inspection;
 mod launcher;
@@ -34,20 +36,21 @@ mod progress;
 mod raised;
 mod rebalance;
 mod reload;
+mod repair_host;
 mod reports;
 mod restarts;
 mod restored;
-mod resync_model;
 mod retention;
+mod reviews;
 mod rotation;
 mod runs;
 mod shared_health;
 mod sink_files;
 mod slot;
-mod table_changes;
 #[cfg(test)]
 mod tests;
 mod trimming;
+mod truncations;
 mod verdicts;
 mod verifications;
 mod verify_host;
@@ -64,7 +67,6 @@ pub use config_log::ConnectorFilter;
 pub use cutover::Cutover;
 pub use draft::Draft;
 pub use error::HerderError;
-pub(crate) use events::EventLog;
 pub use handle::HerderHandle;
 pub(crate) use local_paths::PathScan;
 pub use model::{ConnectorDescription, Offsets, RestartRequest};
@@ -73,11 +75,12 @@ pub(crate) use plan::{FORMAT_LEVEL, Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use precondition::Precondition;
 pub use reload::Reloaded;
+pub(crate) use repair_host::RepairHost;
 pub(crate) use reports::TaskReports;
 pub use restored::{Divergence, RestoreCheck};
-pub use resync_model::{Resync, ResyncRequest, ResyncSink, ResyncTable};
+pub(crate) use reviews::outcome;
+pub(crate) use runs::Runs;
 pub use sink_files::{SinkFiles, TableFiles};
-pub use table_changes::{ResyncError, TopicReaders};
 pub use trimming::{DiskUsage, GroupProgress, TrimmedLog};
 pub use verifications::VerifyError;
 pub use view::View;
@@ -105,7 +108,6 @@ pub struct Herder {
     bus: Arc<dyn Bus>,
     registry: Arc<Registry>,
     converters: Arc<dyn Converters>,
-    clock: Arc<dyn Clock>,
     statuses: Arc<StatusStore>,
     reports: Arc<TaskReports>,
     offsets: Arc<OffsetStore>,
@@ -125,13 +127,12 @@ impl Herder {
         let topic = |spec: &super::store::TopicSpec| InternalTopic::new(Arc::clone(&bus), spec.clone());
         let statuses = StatusStore::new(topic(&options.status_topic), options.worker_id.clone());
         let offsets = Arc::new(OffsetStore::new(topic(&options.offset_topic)));
-        let reports = TaskReports::new(Arc::clone(&statuses), Arc::clone(&clock), options.topic_tracking);
+        let reports = TaskReports::new(Arc::clone(&statuses), clock, options.topic_tracking);
         Self {
             options,
             bus,
             registry,
             converters,
-            clock,
             statuses,
             reports,
             offsets,
@@ -175,19 +176,19 @@ impl Herder {
             statuses: Arc::clone(&self.statuses),
             registry: RwLock::new(self.registry),
             reloading: tokio::sync::Mutex::default(),
-            events: EventLog::new(self.clock),
+            events: Arc::clone(&self.reports.events),
             tasks: RwLock::default(),
             ready: watch::Sender::new(false),
             workload: watch::Sender::new(self.workload),
             config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
+            settled: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
             verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),
             changed_tables: RwLock::default(),
             ages: ages::Ages::default(),
             change_logs: change_logs::ChangeLogs::default(),
-            resyncs: parking_lot::Mutex::default(),
             profiles: RwLock::default(),
             pipeline_findings: RwLock::default(),
             disk_findings: RwLock::default(),

@@ -25,7 +25,7 @@ pub use drafts::DraftSecrets;
 pub(crate) use drafts::{DraftDescription, DraftTable};
 pub use levada_connect::{
     health::CauseKind,
-    herder::{Resync, ResyncRequest, ResyncTable},
+    repair::{Resync, ResyncRequest, ResyncTable},
     validate::FindingList,
 };
 pub use levada_connector_mirror::reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus};

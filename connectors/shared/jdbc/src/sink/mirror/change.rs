@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Backend,
+    kinds::COLUMNS_KEPT,
     sink::{
         columns::{Mismatch, no_table},
         database::{DriverResult, SinkError},
@@ -23,7 +24,7 @@ use crate::{
         route::{MINOR_UNITS, Route, Translation, table_of},
     },
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy, SinkRecord};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, SinkRecord};
 use levada_connector_mirror::{
     format::{Constants, Description, DistinctRows, indexes::IndexList},
     resync_remedy,
@@ -33,7 +34,6 @@ use levada_connector_mirror::{
     },
 };
 
-const COLUMNS_KEPT: DiagnosticKind = DiagnosticKind::new("columns_kept", Impact::None);
 /// PostgreSQL's own type for points.
 const PLAIN_POINT: &str = "point";
 
@@ -426,7 +426,7 @@ impl<D: Mirroring> Change<'_, D> {
         if !plan.spared.is_empty() {
             let text = format!(
                 "table {current} keeps columns that its source no longer has ({}), because the sink drops none from an \
-                 adopted table; drop them unless you need them, and restart the task to clear this note",
+                 adopted table; drop them unless you need them",
                 plan.spared.join(", ")
             );
             self.notice = Some(Diagnostic::note(text).with_kind(COLUMNS_KEPT));

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     Backend,
+    kinds::{ESCAPED_COLUMN, STORED_AS_TEXT},
     sink::{
         PkMode, Settings,
         columns::find_name,
@@ -17,8 +18,11 @@ use crate::{
         plan::{TableDescription, WIDENS},
     },
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Schema, Value};
-use levada_connector_support::plain_json::column_findings;
+use levada_connector_api::{Diagnostic, Schema, Value};
+use levada_connector_support::{
+    plain_json::{COLUMN_KINDS, column_findings},
+    problems::Problems,
+};
 use levada_formats::typing::{
     Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, field_of_second_column, kept_fields,
     with_kept_fields,
@@ -31,7 +35,6 @@ use std::{
 /// InnoDB's rows have room for about 190 text columns.
 const MAX_MYSQL_COLUMNS: usize = 150;
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
-const STORED_AS_TEXT: DiagnosticKind = DiagnosticKind::new("stored_as_text", Impact::WrongData);
 const TOO_DEEP: &str = "the value is nested deeper than 128 levels";
 
 /// What a layout is decided from.
@@ -314,25 +317,39 @@ impl Layout {
         Schema::structure(fields.chain(kept)).named(INFERRED_ROW)
     }
 
-    pub(super) fn findings(&self, settings: &Settings, table: &str) -> Vec<Diagnostic> {
-        if let Routing::ByType(builder) = &self.routing {
-            let max_columns = flat_rules(settings.url.backend).max_columns;
-            let mut findings = column_findings(&format!("table {table}"), builder.columns(), max_columns);
-            if !builder.columns().of_field(ESCAPED).is_empty() {
-                findings.push(escaped_finding(table));
-            }
-            return findings;
+    /// Raises the findings about a table's columns, and ends those whose columns a user has dropped or changed.
+    pub(super) fn report(&self, settings: &Settings, table: &str, problems: &Problems) {
+        let Routing::ByType(builder) = &self.routing else { return self.report_text_columns(table, problems) };
+
+        let subject = format!("table {table}");
+        let mut findings = column_findings(&subject, builder.columns(), flat_rules(settings.url.backend).max_columns);
+        if !builder.columns().of_field(ESCAPED).is_empty() {
+            findings.push(escaped_finding(table).with_series(&subject));
         }
 
-        let finding = |index: &usize| {
-            let column = &self.slots[*index].name;
-            let text = format!(
-                "the text column {column} of table {table} receives values that are not strings, and stores them as \
-                 text; make it a JSON column, or use preset=json"
-            );
-            Diagnostic::note(text).with_kind(STORED_AS_TEXT).with_occurrence(format!("{table}.{column}"))
-        };
-        self.stored_as_text.iter().map(finding).collect()
+        for kind in COLUMN_KINDS.into_iter().chain([ESCAPED_COLUMN]) {
+            match findings.iter().find(|finding| finding.kind == kind) {
+                Some(finding) => problems.raise(finding.clone()),
+                None => problems.withdraw(&kind, &subject),
+            }
+        }
+    }
+
+    fn report_text_columns(&self, table: &str, problems: &Problems) {
+        for (index, Slot { name: column, field_type, .. }) in self.slots.iter().enumerate() {
+            let series = format!("{table}.{column}");
+
+            if self.stored_as_text.contains(&index) {
+                let text = format!(
+                    "the text column {column} of table {table} receives values that are not strings, and stores them \
+                     as text; make it a JSON column, or use preset=json"
+                );
+                let finding = Diagnostic::note(text).with_kind(STORED_AS_TEXT).with_series(&series);
+                problems.raise(finding.with_occurrence(series));
+            } else if !matches!(field_type, FieldType::Scalar(Kind::Text) | FieldType::List(Kind::Text)) {
+                problems.withdraw(&STORED_AS_TEXT, &series);
+            }
+        }
     }
 
     /// The row of one of the input's documents, with its schema.
