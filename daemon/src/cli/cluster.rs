@@ -11,6 +11,7 @@ use super::{
     local_node::{keeping_owner, log_dir},
     output::{Output, print, say},
     remote::{Rest, Target, block_on},
+    service,
 };
 use crate::config::keys;
 use levada_broker::cluster::{ClusterStatus, JoinSecret, Links, NodeRequest, NodeResponse};
@@ -63,7 +64,7 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
 }
 
 fn print_secret(arguments: &ClusterArgs) -> Result<(), CliError> {
-    let log_dir = log_dir(&config::settings(&arguments.inputs)?);
+    let log_dir = log_dir(&service::settings_with_files(&arguments.inputs)?);
     let path = log_dir.display();
     if arguments.access.names_target() {
         say(&format!("the join secret is read from {path} on this machine; no node is asked"));

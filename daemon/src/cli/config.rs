@@ -16,12 +16,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub(super) fn run(arguments: &ConfigArgs) -> Result<(), CliError> {
-    let settings = settings(&arguments.inputs)?;
+pub(super) fn run(arguments: &ConfigArgs, settings: &Settings) -> Result<(), CliError> {
     for warning in settings.warnings() {
         eprintln!("levada: {warning}");
     }
-    print(&settings, arguments.output, arguments.changed)
+    print(settings, arguments.output, arguments.changed)
 }
 
 /// The effective configuration from flags, environment and file.

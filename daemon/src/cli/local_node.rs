@@ -71,7 +71,7 @@ pub(super) async fn running_node(settings: &Settings) -> Option<String> {
 }
 
 /// The addresses that variables or the current context give to the other commands.
-fn client_addresses() -> Vec<String> {
+pub(super) fn client_addresses() -> Vec<String> {
     let server = Server { url: variable("LEVADA_URL"), bootstrap: variable("LEVADA_BOOTSTRAP"), ..Server::default() };
     let access = Access { context: variable("LEVADA_CONTEXT"), server, ..Access::default() };
     let Ok(target) = access.target() else { return Vec::new() };

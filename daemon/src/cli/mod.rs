@@ -35,6 +35,7 @@ mod restore;
 mod resync;
 mod schemas;
 mod serve;
+mod service;
 mod support_bundle;
 mod tasks;
 #[cfg(test)]
@@ -141,7 +142,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, version: &'static str
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
         Command::Restore(arguments) => restore::run(&arguments),
-        Command::Config(arguments) => config::run(&arguments),
+        Command::Config(arguments) => {
+            service::settings(&arguments.inputs).and_then(|settings| config::run(&arguments, &settings))
+        }
         Command::Doctor(arguments) => doctor::run(&arguments),
         Command::Completions(arguments) => completions::run(&arguments),
         Command::Users(arguments) => users::run(&arguments),

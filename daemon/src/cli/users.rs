@@ -8,6 +8,7 @@ use super::{
     endpoint::Endpoint,
     local_node,
     output::{self, clean},
+    service,
 };
 use crate::input_file;
 use crate::{
@@ -51,12 +52,20 @@ pub(super) fn run(arguments: &UsersArgs) -> Result<(), CliError> {
         UsersCommand::List(list) => &list.node,
         UsersCommand::Permissions(access) => return runtime.block_on(super::acls::permissions(access)),
     };
-    let settings = config::settings(&node.inputs)?;
+    let settings = settings_of(node)?;
     local_node::keeping_owner(&settings, || match &arguments.command {
         UsersCommand::Add(add) => runtime.block_on(self::add(add, &settings)),
         UsersCommand::Remove(remove) => runtime.block_on(self::remove(remove, &settings)),
         _ => runtime.block_on(list(node, &settings)),
     })
+}
+
+/// The settings of the node that the user means. An address may be that of any node, so it does not select the service.
+fn settings_of(node: &NodeAccess) -> Result<Settings, CliError> {
+    if node.server.is_some() || !local_node::client_addresses().is_empty() {
+        return config::settings(&node.inputs);
+    }
+    service::settings_with_files(&node.inputs)
 }
 
 /// A new password or token: 24 random characters.

@@ -11,17 +11,21 @@ use crate::cli::{
 };
 use clap::Args;
 use levada_connect::plugin::{ChangeKind, INSTALLING_PREFIX};
+use levada_connector_support::ownership::Owner;
 use levada_env::{Disk, RealDisk, disk::FileKind};
 use levada_rest::v1::{PluginCatalog, PluginReload};
 use reqwest::Method;
 use serde_json::Value as Json;
 use std::{
-    io,
+    fs, io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 const IN_DAEMON: &str = "the previous version is loaded into the daemon (plugin.placement=dylib) and cannot be \
                          unloaded; stop the node, replace the file, and start the node again";
+const AS_NODE_USER: &str = "run the command with sudo, or as the node's user";
 
 /// `levada plugins install`.
 #[derive(Args, Clone, Debug)]
@@ -52,7 +56,10 @@ pub(super) async fn run(rest: &Rest, arguments: &InstallArgs) -> Result<Json, Cl
     disk.create_dir_all(&work).map_err(|cause| failed("write to", &directory, &cause))?;
     let (new, old) = (work.join("new"), work.join("old"));
     let result = match package.copy_to(&disk, &new) {
-        Ok(()) => activate(rest, &disk, (&new, &old), &target, &package).await,
+        Ok(()) => match make_readable(&directory, &new) {
+            Ok(()) => activate(rest, &disk, (&new, &old), &target, &package).await,
+            Err(cause) => Err(failed("set the permissions of", &new, &cause)),
+        },
         Err(error) => {
             Err(CliError::runtime(format!("{} was not installed: {}", file.display(), clean(&error.to_string()))))
         }
@@ -74,7 +81,9 @@ fn directory(disk: &dyn Disk, arguments: &InstallArgs, catalog: &PluginCatalog) 
         && Path::new(only).parent().is_some_and(|parent| disk.exists(parent))
         && !disk.exists(Path::new(only))
     {
-        disk.create_dir_all(Path::new(only)).map_err(|cause| failed("create", Path::new(only), &cause))?;
+        let only = Path::new(only);
+        let created = disk.create_dir_all(only).and_then(|()| make_readable(only.parent().unwrap_or(only), only));
+        created.map_err(|cause| failed("create", only, &cause))?;
     }
 
     let message = match (&arguments.into, catalog.path.iter().map(PathBuf::from).find(is_directory)) {
@@ -82,6 +91,9 @@ fn directory(disk: &dyn Disk, arguments: &InstallArgs, catalog: &PluginCatalog) 
         (None, Some(first)) => return Ok(first),
         (Some(given), _) => format!("--into {} is not a directory", given.display()),
         _ if catalog.path.is_empty() => "the node has no plugin.path; start it with --plugin-path DIRECTORY".to_owned(),
+        _ if catalog.path.iter().any(|path| is_closed(disk, Path::new(path))) => {
+            format!("you may not open the node's plugin.path ({}); {AS_NODE_USER}", clean(&catalog.path.join(", ")))
+        }
         _ => format!(
             "no directory of the node's plugin.path ({}) exists on this machine; create it, run the command on the node, or pass \
              --into",
@@ -89,6 +101,27 @@ fn directory(disk: &dyn Disk, arguments: &InstallArgs, catalog: &PluginCatalog) 
         ),
     };
     Err(CliError::config(message))
+}
+
+fn is_closed(disk: &dyn Disk, path: &Path) -> bool {
+    disk.metadata(path).is_err_and(|cause| cause.kind() == io::ErrorKind::PermissionDenied)
+}
+
+/// Lets the node read what root has created at `path` below `directory`, whatever the umask and the original's modes.
+fn make_readable(directory: &Path, path: &Path) -> io::Result<()> {
+    if let Some(owner) = Owner::behind_root(&[directory]) {
+        return owner.adopt(path);
+    }
+    if fs::metadata(path)?.uid() != 0 {
+        return Ok(());
+    }
+
+    // The node reads a directory of root as any other user does, so the directory's own mode limits who can.
+    let output = Command::new("chmod").args(["-R", "--", "go+rX"]).arg(path).output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }
 
 /// Moves `new` to `target`, and what was there to `old`. Undoes that unless the node loads the plugin.
@@ -193,5 +226,9 @@ fn unused_classes(path: &str, classes: &[String], catalog: &PluginCatalog) -> Ve
 }
 
 fn failed(action: &str, path: &Path, cause: &io::Error) -> CliError {
-    CliError::runtime(format!("could not {action} {}: {cause}", path.display()))
+    let message = format!("could not {action} {}: {cause}", path.display());
+    if cause.kind() == io::ErrorKind::PermissionDenied {
+        return CliError::runtime(format!("{message}; {AS_NODE_USER}"));
+    }
+    CliError::runtime(message)
 }
