@@ -111,7 +111,7 @@ def parquet_ids(directory):
 def accept_unpacked_directories():
     """Since abbb2864, a task stays with its directory, and an unpacked copy counts as another one. This follows the printed remedy."""
     for name in ("csv", "lake"):
-        remedy = re.search(r"target\.accept=([\w-]+)", json.dumps(get(f"/connectors/{name}/status")))
+        remedy = re.search(r"was replaced since.*?target\.accept=([\w-]+)", json.dumps(get(f"/connectors/{name}/status")))
         config = get(f"/connectors/{name}/config")
 
         if remedy and config.get("target.accept") != remedy[1]:

@@ -1,7 +1,10 @@
 //! The output directory, and its subdirectory for incomplete files.
 
 use super::file::{OpenFile, create_directory};
-use crate::hash::hash;
+use crate::{
+    access::{Need, diagnose},
+    hash::hash,
+};
 use levada_connector_file_sink::sink::{Catalog, ColumnStore, NameRange, Origin, Output, Target};
 use levada_connector_support::local_files;
 use std::{
@@ -33,7 +36,10 @@ pub(super) enum DirectoryError {
     Missing,
     #[error("it can't be read: {0}")]
     Unreadable(#[source] io::Error),
-    #[error("it can't be written ({0}); give the user that the daemon runs as permission to write to it")]
+    /// A permission or a read-only mount prevents it.
+    #[error("it can't be written: {0}")]
+    Blocked(String),
+    #[error("it can't be written: {0}")]
     Unwritable(#[source] rustix::io::Errno),
     /// The worker's file policy forbids the path.
     #[error(transparent)]
@@ -54,7 +60,12 @@ impl Root {
         let path = self.absolute()?;
         let mut checked = path.ancestors().map(check);
         let decisive = checked.find(|result| !(self.may_create && matches!(result, Err(DirectoryError::Missing))));
-        decisive.unwrap_or(Err(DirectoryError::Missing))
+        decisive.unwrap_or(Err(DirectoryError::Missing)).map_err(|error| match error {
+            DirectoryError::Unreadable(_) | DirectoryError::Unwritable(_) => {
+                diagnose(&path, Need::Write).map_or(error, DirectoryError::Blocked)
+            }
+            other => other,
+        })
     }
 
     pub(super) fn absolute(&self) -> Result<PathBuf, DirectoryError> {

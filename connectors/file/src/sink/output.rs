@@ -6,6 +6,7 @@
 
 use super::recovery::{Mark, Present, TAIL, path_hash};
 use crate::{
+    access::{Need, diagnose},
     hash::hash,
     tail::{FileId, id_of},
 };
@@ -74,23 +75,26 @@ pub(super) enum FileLocationStatus {
 pub(crate) fn file_error(key: &str, path: &Path, error: &io::Error) -> ConnectorError {
     let shown = path.display();
     let what = format!("`{key}` names {shown}");
+    let cause = || diagnose(path, Need::Write).unwrap_or_else(|| error.to_string());
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ConnectorError::retriable(format!(
             "{what}, whose disk or quota is full; free some space, and the task resumes automatically"
         )),
         io::ErrorKind::NotFound => {
-            let directory = path.parent().unwrap_or(path).display();
+            let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+            let directory = absolute.parent().unwrap_or(path).display();
             ConnectorError::config(format!("{what}, but the directory {directory} does not exist; create it"))
         }
         io::ErrorKind::IsADirectory => {
             ConnectorError::config(format!("{what}, which is a directory; name a file in it"))
         }
         io::ErrorKind::ReadOnlyFilesystem => ConnectorError::retriable(format!(
-            "{what}, whose file system is read-only; mount it writable, and the task resumes automatically"
+            "{what}, which can't be written: {}. The task then resumes automatically",
+            cause()
         )),
-        io::ErrorKind::PermissionDenied => ConnectorError::config(format!(
-            "{what}, which can't be written ({error}); give the user that the daemon runs as permission to write to it"
-        )),
+        io::ErrorKind::PermissionDenied => {
+            ConnectorError::config(format!("{what}, which can't be written: {}", cause()))
+        }
         _ => ConnectorError::fatal(format!("{what}, which can't be written: {error}")),
     }
 }

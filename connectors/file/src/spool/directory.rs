@@ -1,6 +1,10 @@
 //! The spool directories: selects the next file, and moves it away once it is processed.
 
-use crate::{hash::hash, tail::FileId};
+use crate::{
+    access::{Need, diagnose, explained, unusable_directory},
+    hash::hash,
+    tail::FileId,
+};
 use levada_connector_api::{ConnectorError, SourceOffset, java_text::civil};
 use levada_connector_importer::is_auxiliary;
 use levada_connector_support::local_files;
@@ -188,10 +192,7 @@ impl DirectorySettings {
     /// Checks that the directories exist.
     pub(super) fn check_exist(&self) -> Result<(), ConnectorError> {
         let Some((key, path)) = self.directories().find(|(_, path)| !path.is_dir()) else { return Ok(()) };
-        let shown = path.display();
-        Err(ConnectorError::config(format!(
-            "`{key}` names {shown}, which is not a directory: create it, or correct `{key}`"
-        )))
+        Err(ConnectorError::config(format!("`{key}` names {}", unusable_directory(key, path))))
     }
 
     /// Checks that the directories exist and can be written to.
@@ -205,7 +206,10 @@ impl DirectorySettings {
             let shown = path.display();
             let probe = path.join(format!(".levada-{}", uuid::Uuid::new_v4()));
             File::create(&probe).and_then(|_| fs::remove_file(&probe)).map_err(|error| {
-                ConnectorError::config(format!("`{key}` names {shown}, which can't be written ({error}): files are moved out of it or into it, so give the user that the daemon runs as write permission"))
+                let cause = diagnose(path, Need::Write).unwrap_or_else(|| error.to_string());
+                ConnectorError::config(format!(
+                    "`{key}` names {shown}, which can't be written, but files are moved out of it or into it: {cause}"
+                ))
             })?;
         }
         Ok(())
@@ -215,7 +219,7 @@ impl DirectorySettings {
     pub(super) fn scan(&self, skip: impl Fn(&InputFile) -> bool) -> io::Result<Vec<InputFile>> {
         let (mut files, mut open) = (Vec::new(), vec![self.input.clone()]);
         while let Some(directory) = open.pop() {
-            for entry in fs::read_dir(&directory)? {
+            for entry in fs::read_dir(&directory).map_err(|error| explained(&directory, error))? {
                 let entry = entry?;
                 if self.is_import && is_auxiliary(&entry.file_name().to_string_lossy()) {
                     continue;

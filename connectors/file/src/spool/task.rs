@@ -11,6 +11,7 @@ use super::{
     headers::FileHeaders,
     renames::{Contents, Earlier, content_of},
 };
+use crate::access::{Need, diagnose};
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, Diagnostic, Headers, Result, SourceBatch, SourceOffset, SourcePartition,
     SourceTask, SourceTaskContext,
@@ -429,6 +430,7 @@ impl Running {
 
     /// Moves an unreadable file to the error directory, and reports the reason.
     fn reject(&mut self, file: &InputFile, reason: &FormatError, is_partly_sent: bool) {
+        let reason = diagnose(&file.path, Need::Read).unwrap_or_else(|| reason.to_string());
         self.settings.directory.remove_marker(file);
         let place = match self.settings.directory.reject(file) {
             Ok(None) => {

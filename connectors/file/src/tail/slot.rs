@@ -9,6 +9,7 @@ use super::{
     siblings::{Siblings, not_read},
     tracked_file::{ReadError, TrackedFile},
 };
+use crate::access::{Need, diagnose};
 use levada_connector_api::{Checkpoint, SourcePartition, Str};
 use std::{
     collections::VecDeque,
@@ -271,11 +272,11 @@ pub(crate) fn name_of(path: &Path) -> String {
 }
 
 /// The user-facing reason why a file could not be read.
-pub(super) fn reason(error: &ReadError) -> String {
+pub(super) fn reason(path: &Path, error: &ReadError) -> String {
     match error {
         // A rejection by the file policy has no system error code, and states its own reason.
         ReadError::Io(error) if error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_some() => {
-            "permission denied; give the user that the daemon runs as the right to read it".to_owned()
+            diagnose(path, Need::Read).unwrap_or_else(|| "permission denied".to_owned())
         }
         other => other.to_string(),
     }

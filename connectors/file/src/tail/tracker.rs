@@ -332,7 +332,7 @@ impl Tracker {
         let key = self.settings.key;
         let slot = self.slots.get_mut(path)?;
         slot.ready = false;
-        let cause = reason(error);
+        let cause = reason(path, error);
         let text = format!("`{key}`: {} can't be read: {cause}", slot.name);
         match error {
             ReadError::Line(_) => Some(ConnectorError::data(text)),

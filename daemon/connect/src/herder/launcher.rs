@@ -34,13 +34,17 @@ impl Launcher {
         entry: Option<&ConnectorEntry>,
         admission: impl FnOnce() -> Option<Admission>,
     ) {
+        let home = self.view.statuses.notes.homes.get(name);
+        let is_home_running = home.as_ref().is_some_and(|home| self.view.workload().has_worker(&home.worker_id));
+
         let operation = Operation {
             name: name.to_owned(),
             worker: Arc::clone(&self.worker),
             registry: self.view.registry(),
             graceful: self.options.graceful_timeout,
             holds: Arc::clone(&self.options.holds),
-            home: self.view.statuses.notes.homes.get(name),
+            home,
+            is_home_running,
             restrictions: self.options.policy.restrictions.clone(),
         };
         let done = self.done.clone();

@@ -29,6 +29,7 @@ pub(super) struct Operation {
     pub graceful: Duration,
     pub holds: Arc<Holds>,
     pub home: Option<Home>,
+    pub is_home_running: bool,
     pub restrictions: Restrictions,
 }
 
@@ -124,6 +125,7 @@ impl Operation {
                     target: task_target(entry.target),
                     admission,
                     home: operation.home.clone(),
+                    is_home_running: operation.is_home_running,
                 };
                 operation.worker.start_task(launch).await
             };

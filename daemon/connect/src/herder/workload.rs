@@ -66,6 +66,11 @@ impl Workload {
         }
     }
 
+    /// Whether the group has the worker with this id.
+    pub(super) fn has_worker(&self, worker_id: &str) -> bool {
+        self.assignment().is_some_and(|own| own.plan.workers.iter().any(|worker| worker.worker_id == worker_id))
+    }
+
     /// Whether the group has a worker that lacks some of this release's formats.
     pub(super) fn has_older_workers(&self) -> bool {
         self.assignment().is_some_and(|own| own.plan.format_level < FORMAT_LEVEL)

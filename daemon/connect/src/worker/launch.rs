@@ -138,6 +138,7 @@ impl ConnectWorker {
         let options = self.options.clone();
         let config = launch.connector.clone();
         let home = launch.home.take();
+        let is_home_running = launch.is_home_running;
         let make = move || {
             let _label = ThreadLabel::new(&name);
             let (factory, runs_stages) = plugin.factory_with(setup)?;
@@ -145,7 +146,7 @@ impl ConnectWorker {
             if let Some(home) = home
                 && let Some(path) = local_path(&instance, &config)
             {
-                options.check_home(&name, &config, &path, &home)?;
+                options.check_home(&name, &config, &path, &home, is_home_running)?;
             }
 
             let task = match instance {

@@ -105,6 +105,8 @@ pub struct TaskLaunch {
     pub admission: Option<Admission>,
     /// Where the connector's local files are, if that is known.
     pub home: Option<Home>,
+    /// Whether the worker of `home` is in the group.
+    pub is_home_running: bool,
 }
 
 /// The check that implements [`super::source_task::OffsetStore::admit`].

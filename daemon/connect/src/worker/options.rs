@@ -101,9 +101,21 @@ impl WorkerOptions {
         config: &Config,
         path: &str,
         home: &Home,
+        is_home_running: bool,
     ) -> Result<(), ConnectorError> {
         if !self.locate(Path::new(path), config).is_some_and(|(place, _)| home.excludes(&place)) {
             return Ok(());
+        }
+
+        // That worker would have the task, unless it now sees the same other directory as this one.
+        if is_home_running {
+            let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
+            let remedy = self.cluster.accept_remedy("To continue with the present files, run", name, home.acceptance);
+            return Err(ConnectorError::retriable(format!(
+                "the folder of the task's files, {}, was replaced since worker {} used it, as by a copy or an archive. {remedy}",
+                absolute.display(),
+                home.worker_id
+            )));
         }
 
         let remedy = self.cluster.accept_remedy("To continue without them, run", name, home.acceptance);

@@ -2,11 +2,11 @@
 
 use super::Tracker;
 use crate::{
+    access::{Need, diagnose, unusable_directory},
     kinds::{INVALID_TEXT, MISSED_LINES},
     tail::{
         discovery::{Discovery, Found, PathKind},
-        slot::{Notice, reason},
-        tracked_file::ReadError,
+        slot::Notice,
     },
     text::InvalidText,
 };
@@ -94,10 +94,14 @@ impl Tracker {
                      there"
                 ))]
             }
-            Discovery::Pattern(pattern) if !pattern.base().is_dir() => vec![Diagnostic::stalled(format!(
-                "`{key}` looks for files in {}, which is not a directory: create it, or correct `{key}`",
-                pattern.base().display()
-            ))],
+            Discovery::Pattern(pattern)
+                if !pattern.base().is_dir() || diagnose(pattern.base(), Need::Read).is_some() =>
+            {
+                vec![Diagnostic::stalled(format!(
+                    "`{key}` looks for files in {}",
+                    unusable_directory(key, pattern.base())
+                ))]
+            }
             Discovery::Pattern(pattern) => vec![Diagnostic::note(format!(
                 "no file in {} matches `{key}` yet; those that come are read",
                 pattern.base().display()
@@ -111,7 +115,7 @@ impl Tracker {
         if let Discovery::Single(path) = &self.settings.discovery {
             let shown = path.display();
             if let Some((_, error)) = found.errors.first() {
-                let cause = reason(&ReadError::Io(std::io::Error::from(error.kind())));
+                let cause = diagnose(path, Need::Read).unwrap_or_else(|| error.kind().to_string());
                 return Err(ConnectorError::retriable(format!("`{key}` names {shown}, which can't be read: {cause}")));
             }
             match found.files.get(path).map(|facts| facts.kind) {
