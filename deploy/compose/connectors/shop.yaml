@@ -8,3 +8,5 @@ config:
   database.user: postgres
   database.password: levada-demo
   database.dbname: shop
+  # The sample server has no certificate.
+  database.sslmode: disable
