@@ -1,10 +1,9 @@
 //! The SDK's HTTP client: reqwest, with Levada's trust settings and bounded responses.
 
 use crate::{
-    Error, Result,
     error::{TransportError, root_cause},
     exchange::{Exchange, Expect},
-    tls,
+    tls::{self, TrustStoreFile},
 };
 use aws_smithy_runtime_api::client::{
     http::{HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpConnector},
@@ -16,6 +15,7 @@ use aws_smithy_types::body::SdkBody;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use levada_connector_api::config::Secret;
+use levada_store::{Error, Result};
 use reqwest::{
     ClientBuilder, Method, Url,
     header::{EXPIRES, HeaderMap},
@@ -48,6 +48,13 @@ pub struct Proxy {
     pub credentials: Option<(String, Secret)>,
 }
 
+impl Proxy {
+    /// A proxy that gets credentials if there is a user.
+    pub fn new(url: String, user: Option<String>, password: Option<Secret>) -> Self {
+        Self { url, credentials: user.map(|user| (user, password.unwrap_or_default())) }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     http: reqwest::Client,
@@ -59,32 +66,35 @@ pub(crate) struct Transport {
 
 impl Transport {
     /// For the store, which is reached through the configured proxy only.
-    pub(crate) fn for_store(proxy: Option<&Proxy>) -> Result<Self> {
+    pub(crate) fn for_store(proxy: Option<&Proxy>, trust_store: Option<&TrustStoreFile>) -> Result<Self> {
         let mut builder = reqwest::Client::builder().no_proxy();
         if let Some(Proxy { url, credentials }) = proxy {
             let proxy = reqwest::Proxy::all(url)
-                .map_err(|cause| Error::Config(format!("s3.proxy.url can't be used: {}", root_cause(&cause))))?;
+                .map_err(|cause| Error::config(format!("s3.proxy.url can't be used: {}", root_cause(&cause))))?;
             builder = builder.proxy(match credentials {
                 Some((user, password)) => proxy.basic_auth(user, password.reveal()),
                 None => proxy,
             });
         }
-        Self::new(builder, Arc::default())
+        Self::new(builder, trust_store, Arc::default())
     }
 
     /// For STS and single sign-on, which are reached through the proxy of the environment.
-    pub(crate) fn for_token_services(unavailable: Arc<AtomicBool>) -> Result<Self> {
-        Self::new(reqwest::Client::builder().timeout(CREDENTIALS_TIMEOUT), unavailable)
+    pub(crate) fn for_token_services(
+        trust_store: Option<&TrustStoreFile>,
+        unavailable: Arc<AtomicBool>,
+    ) -> Result<Self> {
+        Self::new(reqwest::Client::builder().timeout(CREDENTIALS_TIMEOUT), trust_store, unavailable)
     }
 
     /// For the container's and the instance's credentials, which must never pass a proxy.
     pub(crate) fn for_local_services(unavailable: Arc<AtomicBool>) -> Result<Self> {
-        Self::new(reqwest::Client::builder().no_proxy().timeout(CREDENTIALS_TIMEOUT / 2), unavailable)
+        Self::new(reqwest::Client::builder().no_proxy().timeout(CREDENTIALS_TIMEOUT / 2), None, unavailable)
     }
 
-    fn new(builder: ClientBuilder, unavailable: Arc<AtomicBool>) -> Result<Self> {
+    fn new(builder: ClientBuilder, trust_store: Option<&TrustStoreFile>, unavailable: Arc<AtomicBool>) -> Result<Self> {
         let http = builder
-            .tls_backend_preconfigured(tls::config()?)
+            .tls_backend_preconfigured(tls::config(trust_store)?)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(Duration::from_secs(20))
             .redirect(reqwest::redirect::Policy::none())
@@ -92,7 +102,7 @@ impl Transport {
             // Objects are read as they are stored.
             .no_gzip()
             .build()
-            .map_err(|cause| Error::Config(format!("the S3 client can't be created: {}", root_cause(&cause))))?;
+            .map_err(|cause| Error::config(format!("the S3 client can't be created: {}", root_cause(&cause))))?;
         Ok(Self { http, redirect: None, unavailable })
     }
 

@@ -1,10 +1,12 @@
 //! Keys by which Confluent's sink and source find their bucket.
 
 use super::store::{
-    AddressKeys, KeyNames, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named, static_keys,
+    AddressKeys, KeyNames, NetworkKeys, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named,
+    static_keys,
 };
 use levada_connector_api::{ConnectorConfig, config::Secret};
-use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Proxy, Retries};
+use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Region};
+use levada_store::Retries;
 use std::time::Duration;
 
 /// The bucket and its credentials.
@@ -14,9 +16,10 @@ pub(crate) struct ConfluentStore {
     /// Name of the S3 bucket.
     #[config(key = "s3.bucket.name", required, non_empty, importance = "high", group = "S3", display = "Bucket")]
     pub bucket: String,
-    /// Region of the bucket.
-    #[config(key = "s3.region", default = "us-west-2", non_empty, group = "S3", display = "Region")]
-    pub region: String,
+    /// Region of the bucket. Without it, requests begin with `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-west-2`, and follow
+    /// the region that the bucket reports.
+    #[config(key = "s3.region", non_empty, group = "S3", display = "Region")]
+    pub region: Option<String>,
     /// Endpoint URL of an S3-compatible store other than AWS, such as `http://minio:9000`.
     #[config(key = "store.url", check = check_url, group = "S3", display = "Endpoint")]
     pub url: Option<String>,
@@ -61,15 +64,9 @@ pub(crate) struct ConfluentStore {
     /// Whether S3 Transfer Acceleration is used.
     #[config(key = "s3.wan.mode", default = "false", group = "S3")]
     pub accelerated: bool,
-    /// Address of an HTTP proxy.
-    #[config(key = "s3.proxy.url", default = "", importance = "low", group = "S3")]
-    pub proxy: String,
-    /// The proxy's user.
-    #[config(key = "s3.proxy.user", importance = "low", group = "S3")]
-    pub proxy_user: Option<String>,
-    /// The proxy's password.
-    #[config(key = "s3.proxy.password", importance = "low", group = "S3")]
-    pub proxy_password: Option<Secret>,
+    /// The proxy and the trust store.
+    #[config(flatten)]
+    pub network: NetworkKeys,
     /// Has no effect: requests never wait for `100 Continue` before they send their body.
     #[config(key = "s3.http.send.expect.continue", default = "true", importance = "low", group = "S3")]
     pub expect_continue: bool,
@@ -94,17 +91,22 @@ impl ConfluentStore {
             source @ (CredentialSource::Anonymous | CredentialSource::Instance) => source,
             source => static_keys(&self.access_key, self.secret_key.as_ref()).unwrap_or(source),
         };
+        let endpoint = Endpoint {
+            bucket: self.bucket.clone(),
+            region: Region::resolve(self.region.clone(), "us-west-2"),
+            url: given(self.url.as_deref()),
+            path_style: self.path_style,
+            accelerated: self.accelerated,
+            fips: self.addresses.fips,
+            dual_stack: self.addresses.dual_stack,
+        };
+        let retries = Retries {
+            times: self.retries.max(0) as u32,
+            first_wait: self.backoff,
+            longest_wait: Duration::from_secs(20),
+        };
+
         let options = Options {
-            endpoint: Endpoint {
-                bucket: self.bucket.clone(),
-                region: self.region.clone(),
-                url: given(self.url.as_deref()),
-                path_style: self.path_style,
-                accelerated: self.accelerated,
-                fips: self.addresses.fips,
-                dual_stack: self.addresses.dual_stack,
-            },
-            credentials,
             role: given(Some(&self.role)).map(|arn| AssumeRole {
                 arn,
                 session_name: given(Some(&self.role_session)).unwrap_or_else(|| "levada".to_owned()),
@@ -112,16 +114,9 @@ impl ConfluentStore {
                 duration: Duration::from_secs(3600),
             }),
             sts_endpoint: given(self.sts_endpoint.as_deref()),
-            retries: Retries {
-                times: self.retries.max(0) as u32,
-                first_wait: self.backoff,
-                longest_wait: Duration::from_secs(20),
-            },
-            proxy: given(Some(&self.proxy)).map(|url| {
-                let password = self.proxy_password.clone().unwrap_or_else(|| String::new().into());
-                Proxy { url, credentials: self.proxy_user.clone().map(|user| (user, password)) }
-            }),
-            timeout: TIMEOUT,
+            proxy: self.network.proxy(),
+            trust_store: self.network.trust_store(),
+            ..Options::new(endpoint, credentials, retries, TIMEOUT)
         };
         StoreSettings { keys: KEYS, options }
     }

@@ -4,7 +4,7 @@ use super::lane::Lane;
 use crate::kinds::REORDERED;
 use levada_connector_api::{Diagnostic, DiagnosticKind, SourceTaskContext};
 use levada_connector_importer::{findings::Findings, kinds::FILE_REJECTED};
-use levada_s3::Observer;
+use levada_store::Observer;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
