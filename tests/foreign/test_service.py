@@ -93,3 +93,13 @@ def test_a_plugin_that_root_installs_belongs_to_the_node(machine):
 
     assert "acme.Source" in machine.run("plugins", "install", "acme", LEVADA_URL=url).stdout
     assert machine.files_of_others() == []
+
+
+def test_a_plugin_in_a_directory_of_root_is_readable_for_the_node(external):
+    with unstarted_node(external) as node:
+        node.plugin_path = node.directory.parent / "plugins"
+        node.plugin_path.mkdir(mode=0o755)
+        machine = Machine(node.start())
+
+        machine.run("plugins", "new", "acme", "--language", "python", "--type", "source")
+        assert "acme.Source" in machine.run("plugins", "install", "acme", LEVADA_URL=node.rest_url).stdout

@@ -3,8 +3,11 @@
 //! `levada serve` never uses this, so a node in a user's directory stays independent of the service.
 
 use super::{CliError, config, node_args::Inputs, output};
-use crate::config::{Settings, Source, keys};
-use std::{fs::File, io::ErrorKind, path::Path};
+use crate::{
+    config::{Settings, Source, keys},
+    input_file::read_bytes,
+};
+use std::{io::ErrorKind, path::Path};
 
 /// The file that `levada.service` reads.
 const CONFIG_FILE: &str = "/etc/levada/levada.toml";
@@ -16,7 +19,7 @@ pub(super) fn settings(flags: &Inputs) -> Result<Settings, CliError> {
         return Ok(own);
     }
 
-    match File::open(CONFIG_FILE).map_err(|cause| cause.kind()) {
+    match read_bytes(Path::new(CONFIG_FILE)).map_err(|cause| cause.kind()) {
         Err(ErrorKind::NotFound) => return Ok(own),
         Err(ErrorKind::PermissionDenied) => {
             return Err(CliError::config(format!(

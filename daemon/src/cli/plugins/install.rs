@@ -17,8 +17,7 @@ use levada_rest::v1::{PluginCatalog, PluginReload};
 use reqwest::Method;
 use serde_json::Value as Json;
 use std::{
-    fs, io,
-    os::unix::fs::MetadataExt,
+    io,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -112,12 +111,11 @@ fn make_readable(directory: &Path, path: &Path) -> io::Result<()> {
     if let Some(owner) = Owner::behind_root(&[directory]) {
         return owner.adopt(path);
     }
-    if fs::metadata(path)?.uid() != 0 {
-        return Ok(());
-    }
 
     // The node reads a directory of root as any other user does, so the directory's own mode limits who can.
-    let output = Command::new("chmod").args(["-R", "--", "go+rX"]).arg(path).output()?;
+    // A `Disk` has neither owners nor modes.
+    let open_files_of_root = ["-user", "0", "!", "-type", "l", "-exec", "chmod", "go+rX", "{}", "+"];
+    let output = Command::new("find").arg(std::path::absolute(path)?).args(open_files_of_root).output()?;
     if output.status.success() {
         return Ok(());
     }
