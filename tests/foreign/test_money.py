@@ -49,6 +49,7 @@ def test_a_cdc_source_is_degraded_until_its_amounts_are_right(
     expect_health(worker, "shop", "HEALTHY")
     eventually(lambda: len(problems(worker, "lake", "mixed_formats")), 1, worker)
     run_remedy(daemon, problems(worker, "lake", "mixed_formats")[0], 0)
+    eventually(lambda: problems(worker, "lake", "mixed_formats"), [], worker)
 
     yen_server.sql("INSERT INTO t VALUES (2, -5)", "shop")
     eventually(lambda: current_rows(folder, "n"), [(1980,), (-5,)], worker)

@@ -34,7 +34,7 @@ levada_connector_api::declare_kinds! {
 
     /// The sink has `preset=changes`, and its own or its source's transforms or type handling have changed. Earlier
     /// rows keep their columns, types and values. To write all rows in the new form, run `levada resync --all`.
-    pub(crate) MIXED_FORMATS = "mixed_formats", WrongData, AtVerification;
+    pub(crate) MIXED_FORMATS = "mixed_formats", WrongData, AtRefill;
 
     /// No timer closes the sink's files, so the last records of a quiet topic wait until more arrive. Set the interval
     /// that the report names.

@@ -13,7 +13,7 @@ use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
 use levada_connect::{catalogue, health::cause, validate::Finding};
 use levada_connector_api::{Action, DiagnosticKind, Fix, Impact};
 use levada_env::time::{self, Duration};
-use levada_rest::v1::{CauseKind, ChangeLog, ConnectorEvent, ConnectorEvents, FindingList};
+use levada_rest::v1::{CauseKind, ConnectorEvent, ConnectorEvents, FindingList};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
@@ -248,7 +248,7 @@ fn advice(found: &Overview, errors: &[&Finding]) -> Vec<String> {
         }
         "STARTING" => steps.push(format!("If it does not start soon, check its log: {}", command("logs", &[]))),
         "HEALTHY" => {}
-        "DEGRADED" if is_being_repaired(found) => {
+        "DEGRADED" if found.is_being_repaired() => {
             steps.push(format!(
                 "The worker repairs this while the source runs. To follow it: {}",
                 command("freshness", &[])
@@ -352,17 +352,6 @@ impl Diagnosis {
         part("What to do:", &mut advice.iter().cloned());
         text
     }
-}
-
-/// Whether each cause is about a table whose rows are on their way to the sink.
-fn is_being_repaired(found: &Overview) -> bool {
-    let causes = || found.problems.iter().take(found.causes.len()).map(|cause| &cause.diagnostic);
-    let repairs: Vec<_> = causes().filter(|cause| cause.kind == ChangeLog::TABLE_INCOMPLETE).collect();
-    let is_stopped = causes().any(|cause| cause.kind == DiagnosticKind::TABLE_STOPPED);
-
-    !repairs.is_empty()
-        && !is_stopped
-        && causes().all(|cause| cause.remedies.is_empty() && repairs.iter().any(|repair| repair.topic == cause.topic))
 }
 
 #[cfg(test)]

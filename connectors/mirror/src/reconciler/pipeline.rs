@@ -162,6 +162,8 @@ pub struct SinkGaps {
     pub end_offsets: BTreeMap<String, i64>,
     /// The id and the topic of each gap that a refill would close, unless a user has dismissed it.
     pub refillable: BTreeMap<String, String>,
+    /// The id of each finding that ends once all tables of a source are written again, and that source.
+    pub rewritable: BTreeMap<String, String>,
     /// The ids of all gaps of skipped records.
     pub skipped_ids: Vec<String>,
     /// The stored gaps that a user has dismissed, apart from those of skipped records.

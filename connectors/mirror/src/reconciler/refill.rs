@@ -32,6 +32,9 @@ pub struct Refill {
     pub tables: BTreeMap<String, RefilledTable>,
     /// The gaps that the sink had before the rows were requested: each one's id and topic. A later gap stays open.
     pub gaps: BTreeMap<String, String>,
+    /// The ids of the sink's findings that end once all these tables are written.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<String>,
     /// Where the rows are.
     pub stage: RefillStage,
 }
@@ -66,12 +69,13 @@ impl Refill {
     pub(super) fn sent(&mut self, unread: &[String]) {
         for table in unread.iter().filter_map(|name| self.tables.remove(name)) {
             self.gaps.retain(|_, topic| table.topic.as_ref().is_some_and(|own| own != topic));
+            self.findings.clear();
         }
         self.stage = RefillStage::Sent;
     }
 
     /// Takes positions that were listed after the rows were sent. Removes the tables that the sink has committed, and
-    /// returns the ids of their gaps.
+    /// returns the ids of the reports that end with them.
     pub(super) fn advance(&mut self, positions: &[SinkPosition]) -> Vec<String> {
         let mut waiting = BTreeMap::<String, BTreeMap<i32, i64>>::new();
         if self.is_reading() {
@@ -89,7 +93,12 @@ impl Refill {
             Some(topic) => waiting.contains_key(topic),
             None => !waiting.is_empty(),
         });
-        let closed = self.gaps.extract_if(.., |_, topic| !waiting.contains_key(topic)).map(|(id, _)| id).collect();
+
+        let written = self.gaps.extract_if(.., |_, topic| !waiting.contains_key(topic));
+        let mut closed: Vec<_> = written.map(|(id, _)| id).collect();
+        if self.tables.is_empty() {
+            closed.append(&mut self.findings);
+        }
 
         self.stage = RefillStage::Writing(waiting);
         closed

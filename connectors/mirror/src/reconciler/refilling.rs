@@ -41,8 +41,14 @@ pub(super) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
 
         let mut gaps = sink.gaps.refillable.clone();
         gaps.retain(|_, topic| truncates && topics.contains(topic));
+
+        let is_read = |record: &&TableRecord| consumers.logs(record).any(|log| log.name() == sink.name());
+        let is_whole = truncates && pipeline.captured().filter(is_read).all(|one| tables.contains_key(&one.table));
+        let rewritten = sink.gaps.rewritable.iter().filter(|(_, source)| is_whole && *source == pipeline.name());
+        let findings = rewritten.map(|(id, _)| id.clone()).collect();
+
         let sink = sink.name().to_owned();
-        refills.push(Refill { run: run.to_owned(), sink, tables, gaps, stage: RefillStage::Reading });
+        refills.push(Refill { run: run.to_owned(), sink, tables, gaps, findings, stage: RefillStage::Reading });
     }
 
     while refills.iter().map(|refill| refill.tables.len()).sum::<usize>() > MAX_REFILLED_TABLES {

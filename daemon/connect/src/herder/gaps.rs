@@ -12,7 +12,7 @@ use crate::{
     store::{StatusKey, StatusState, StoredReport},
 };
 use levada_bus::{GroupPosition, LostRecords};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Fix, Remedy, Severity, TopicPartition};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Fix, Remedy, ResyncTables, Severity, TopicPartition};
 use levada_connector_mirror::reconciler::TableRecord;
 use levada_verify::{TableReport, Verdict};
 use std::collections::BTreeMap;
@@ -87,6 +87,17 @@ impl Gaps {
         let all = self.skipped().map(|(_, gap)| gap).chain(self.reported.iter().cloned());
         let gaps = all.filter_map(|gap| Some((gap.id(), refillable_topic(&gap)?.clone())));
         gaps.filter(|(id, _)| !dismissals.contains(id)).collect()
+    }
+
+    /// The id of each finding that a resynchronization of all tables ends, and the source of those tables.
+    pub(super) fn rewritable(&self) -> BTreeMap<String, String> {
+        let source = |remedy: &Remedy| match &remedy.fix {
+            Some(Fix::Resync { source, tables: ResyncTables::All, .. }) => source.clone(),
+            _ => None,
+        };
+
+        let findings = self.reported.iter().filter(|report| catalogue::ends(report) == Ends::AtRefill);
+        findings.filter_map(|report| Some((report.id(), report.remedies.iter().find_map(source)?))).collect()
     }
 
     /// The ids of the gaps of skipped records.

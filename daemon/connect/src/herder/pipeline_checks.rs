@@ -113,7 +113,9 @@ impl View {
                 if (after.name == *sink || after.name == source)
                     && let Some(report) = pipeline::mixed_formats(before, after, &source)
                 {
-                    self.statuses.put_gap(sink, &report.with_occurrence(self.events.clock.wall_ms().to_string()));
+                    // Each source's tables are written again separately.
+                    let occurrence = format!("{} {source}", self.events.clock.wall_ms());
+                    self.statuses.put_gap(sink, &report.with_occurrence(occurrence));
                 }
             }
         }

@@ -124,6 +124,7 @@ impl RepairHost {
         SinkGaps {
             end_offsets: gaps.end_offsets(&dismissals),
             refillable: gaps.refillable(&dismissals),
+            rewritable: gaps.rewritable(),
             skipped_ids: gaps.skipped_ids(),
             dismissed,
         }

@@ -5,7 +5,8 @@ use crate::cli::{
     output::units,
     remote::{Rest, decode},
 };
-use levada_rest::v1::{CauseKind, ConnectorHealth, ConnectorSummary, Problem, SnapshotProgress};
+use levada_connector_api::DiagnosticKind;
+use levada_rest::v1::{CauseKind, ChangeLog, ConnectorHealth, ConnectorSummary, Problem, SnapshotProgress};
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde::Serialize;
@@ -85,6 +86,18 @@ impl Overview {
     pub(in crate::cli) fn failed_workers(&self) -> BTreeSet<&str> {
         let all = self.tasks.iter().map(|task| (&task.state, &task.worker)).chain([(&self.state, &self.worker)]);
         all.filter(|(state, _)| *state == "FAILED").map(|(_, worker)| worker.as_str()).collect()
+    }
+
+    /// Whether each cause is about a table whose rows are on their way to the sink.
+    pub(in crate::cli) fn is_being_repaired(&self) -> bool {
+        let causes = || self.problems.iter().take(self.causes.len()).map(|cause| &cause.diagnostic);
+        let repairs: Vec<_> = causes().filter(|cause| cause.kind == ChangeLog::TABLE_INCOMPLETE).collect();
+        let is_stopped = causes().any(|cause| cause.kind == DiagnosticKind::TABLE_STOPPED);
+
+        !repairs.is_empty()
+            && !is_stopped
+            && causes()
+                .all(|cause| cause.remedies.is_empty() && repairs.iter().any(|repair| repair.topic == cause.topic))
     }
 
     /// The first cause of a problem, or else the snapshot's progress.

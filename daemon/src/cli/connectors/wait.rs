@@ -83,8 +83,7 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         let is_cdc = found.as_ref().is_some_and(is_cdc_source);
         let snapshot = found.as_ref().and_then(|found| found.progress.clone()).filter(|_| wanted == Wanted::Running);
         let is_degraded = found.as_ref().is_some_and(|found| found.health == "DEGRADED");
-        let status =
-            found.map_or_else(|| "deleted".to_owned(), |found| [vec![found.health], found.causes].concat().join("; "));
+        let status = status_text(found, wanted);
         if status != reported || (snapshot.is_some() && reported_at.elapsed() >= PROGRESS_INTERVAL) {
             let progress =
                 snapshot.as_ref().map(|snapshot| format!("; {}", progress_text(snapshot))).unwrap_or_default();
@@ -127,6 +126,15 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
     }
 }
 
+/// The health with its causes. Those of an earlier configuration would advise the change that was just made.
+fn status_text(found: Option<Overview>, wanted: Wanted) -> String {
+    match found {
+        None => "deleted".to_owned(),
+        Some(found) if found.is_outdated && wanted == Wanted::Running => "STARTING".to_owned(),
+        Some(found) => [vec![found.health], found.causes].concat().join("; "),
+    }
+}
+
 fn is_cdc_source(found: &Overview) -> bool {
     let class = found.class.to_ascii_lowercase();
     found.kind == "source"
@@ -145,6 +153,7 @@ fn assess(found: Option<&Overview>, wanted: Wanted) -> Poll {
     match (wanted, found.health.as_str()) {
         (Wanted::Running, _) if found.is_outdated => Poll::Pending,
         (Wanted::Running, "HEALTHY") => Poll::Done,
+        (Wanted::Running, "DEGRADED") if found.is_being_repaired() => Poll::Pending,
         (Wanted::Running, "FAILED" | "DEGRADED") => Poll::Failed,
         (Wanted::Paused, _) if found.state == "PAUSED" && found.tasks.iter().all(|task| task.state != "RUNNING") => {
             Poll::Done
@@ -157,6 +166,8 @@ fn assess(found: Option<&Overview>, wanted: Wanted) -> Poll {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_connector_api::Diagnostic;
+    use levada_rest::v1::{ChangeLog, Problem};
 
     #[test]
     fn a_failure_ends_the_wait_and_a_stall_does_not() {
@@ -177,6 +188,24 @@ mod tests {
             let found = Overview { health: health.into(), is_outdated: true, ..Overview::default() };
 
             assert_eq!(assess(Some(&found), Wanted::Running), Poll::Pending);
+            assert_eq!(status_text(Some(found), Wanted::Running), "STARTING");
         }
+    }
+
+    #[test]
+    fn an_automatic_repair_is_awaited_unless_there_is_another_cause() {
+        let with = |causes: &[&Diagnostic]| {
+            let found = Overview {
+                health: "DEGRADED".into(),
+                causes: causes.iter().map(ToString::to_string).collect(),
+                problems: causes.iter().copied().map(Problem::from).collect(),
+                ..Overview::default()
+            };
+            assess(Some(&found), Wanted::Running)
+        };
+        let repair = Diagnostic::degraded("incomplete").with_kind(ChangeLog::TABLE_INCOMPLETE).with_topic("a");
+
+        assert_eq!(with(&[&repair]), Poll::Pending);
+        assert_eq!(with(&[&repair, &Diagnostic::degraded("a task has failed")]), Poll::Failed);
     }
 }

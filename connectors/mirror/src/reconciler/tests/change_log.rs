@@ -153,6 +153,7 @@ fn a_gap_closes_when_the_sink_has_committed_its_rows_although_the_topic_grows() 
         sink: "lake".to_owned(),
         tables: ["a", "b"].map(table).into(),
         gaps: ["a", "b"].map(|topic| (format!("gap-{topic}"), topic.to_owned())).into(),
+        findings: vec!["of-all-tables".to_owned()],
         stage: RefillStage::Reading,
     };
     let at = |committed, end_offset| {
@@ -167,6 +168,27 @@ fn a_gap_closes_when_the_sink_has_committed_its_rows_although_the_topic_grows() 
     assert!(restored.advance(&at(8, 20)).is_empty());
     assert_eq!(restored.advance(&at(9, 30)), ["gap-a"]);
     assert!(restored.tables.is_empty());
+}
+
+#[test]
+fn a_finding_about_all_tables_ends_when_the_sink_has_committed_the_last_one() {
+    let table = |name: &str| (name.to_owned(), RefilledTable { topic: Some(name.to_owned()), revision: 0 });
+    let mut refill = Refill {
+        run: "run".to_owned(),
+        sink: "lake".to_owned(),
+        tables: ["a", "b"].map(table).into(),
+        gaps: [].into(),
+        findings: vec!["of-all-tables".to_owned()],
+        stage: RefillStage::Sent,
+    };
+    let at = |topic: &str, committed| SinkPosition {
+        partition: TopicPartition { topic: topic.into(), partition: 0 },
+        committed,
+        end_offset: 9,
+    };
+
+    assert!(refill.advance(&[at("a", 9), at("b", 5)]).is_empty());
+    assert_eq!(refill.advance(&[at("a", 9), at("b", 9)]), ["of-all-tables"]);
 }
 
 #[test]
