@@ -29,6 +29,9 @@ const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 /// error more likely means an outage.
 const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
 
+/// The kind of a finding that puts no data at risk, but stays until it is dismissed.
+const QUERY_CHANGED: &str = "query_changed";
+
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -294,8 +297,12 @@ fn advice(found: &Overview, errors: &[&Finding]) -> Vec<String> {
     if found.unsent_note().is_some() {
         steps.push(format!("See why its dead letter records failed: {}", command("dlq list", &[])));
     }
-    for problem in found.problems.iter().filter(|problem| problem.dismissible && problem.diagnostic.has_impact()) {
+    for problem in found.problems.iter().filter(|problem| problem.dismissible) {
         let found_in = &problem.diagnostic;
+        if !found_in.has_impact() && found_in.kind.name() != QUERY_CHANGED {
+            continue;
+        }
+
         let subject = [&found_in.table, &found_in.topic, &found_in.key].into_iter().flatten().next();
         let about = subject.map(|subject| format!(" about {subject}")).unwrap_or_default();
         let dismissal = Action::levada("connectors dismiss", &[&found.name, &problem.id], &[]);
@@ -359,6 +366,16 @@ mod tests {
     use super::*;
     use crate::cli::connectors::Task;
     use levada_connector_api::{Diagnostic, Remedy};
+
+    #[test]
+    fn a_changed_query_comes_with_its_dismissal() {
+        let finding = Diagnostic::note("another key").with_kind(DiagnosticKind::new(QUERY_CHANGED, Impact::None));
+        let problems = vec![(&finding).into()];
+        let found = Overview { name: "lake".into(), health: "HEALTHY".into(), problems, ..Overview::default() };
+
+        let steps = advice(&found, &[]);
+        assert!(steps[0].ends_with(&format!("levada connectors dismiss lake {}", finding.id())), "{steps:?}");
+    }
 
     fn error(key: &str, message: &str) -> Finding {
         Finding { key: Some(key.into()), severity: "error".into(), message: message.into(), ..Finding::default() }

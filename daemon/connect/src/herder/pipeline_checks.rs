@@ -297,7 +297,7 @@ impl HerderHandle {
         ids.retain(|known| known != id);
         ids.extend(is_dismissed.then(|| id.to_owned()));
         ids.drain(..ids.len().saturating_sub(MAX_DISMISSALS));
-        view.statuses.write_notes(vec![view.statuses.notes.dismissals.set(name, Some(ids))]).await?;
+        view.statuses.write_notes(vec![view.statuses.notes.set_dismissals(name, ids)]).await?;
         view.events.add(name, "request", None, format!("{id} {}", if is_dismissed { "dismissed" } else { "restored" }));
         Ok(())
     }

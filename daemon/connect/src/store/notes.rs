@@ -11,12 +11,14 @@ use levada_bus::WriteRecord;
 use levada_connector_api::{Diagnostic, TaskState};
 use levada_connector_mirror::reconciler::{LogRepairs, OutdatedCopy};
 use levada_verify::{TableReport, Verdict};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tokio::sync::broadcast;
 
 const REQUEST: &str = "levada-request-";
+/// How many of its own records of dismissals a worker recognizes in the replay.
+const MAX_UNREPLAYED: usize = 32;
 
 /// What the verifications of a sink have found. It has no keys or values of rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,6 +176,8 @@ pub(crate) struct Notes {
     pub warnings: PerConnector<Vec<Diagnostic>>,
     /// The ids of the dismissed findings, oldest first.
     pub dismissals: PerConnector<Vec<String>>,
+    /// This worker's records of them that the replay has yet to deliver, oldest first.
+    unreplayed: Mutex<VecDeque<WriteRecord>>,
     /// The copies of a source's tables that are out of date, by sink.
     pub outdated: PerConnector<BTreeMap<String, Vec<OutdatedCopy>>>,
     /// What the health of a source's change logs says about its tables, by sink.
@@ -199,6 +203,7 @@ impl Default for Notes {
             homes: PerConnector::new("levada-home-"),
             warnings: PerConnector::new("levada-warnings-"),
             dismissals: PerConnector::new("levada-dismissals-"),
+            unreplayed: Mutex::default(),
             outdated: PerConnector::new("levada-outdated-"),
             log_reports: PerConnector::new("levada-log-reports-"),
             log_repairs: PerConnector::new("levada-log-repairs-"),
@@ -224,7 +229,7 @@ impl Notes {
         self.cutover_checks.apply(key, value);
         self.homes.apply(key, value);
         self.warnings.apply(key, value);
-        self.dismissals.apply(key, value);
+        self.apply_dismissals(key, value);
         self.outdated.apply(key, value);
         self.log_reports.apply(key, value);
         self.log_repairs.apply(key, value);
@@ -239,11 +244,62 @@ impl Notes {
             let _ = self.requests.send(request);
         }
     }
+
+    /// Sets a connector's dismissals, and returns the record that stores them.
+    pub(crate) fn set_dismissals(&self, connector: &str, ids: Vec<String>) -> WriteRecord {
+        let mut unreplayed = self.unreplayed.lock();
+        if unreplayed.len() >= MAX_UNREPLAYED {
+            unreplayed.pop_front();
+        }
+
+        let record = self.dismissals.set(connector, Some(ids));
+        unreplayed.push_back(record.clone());
+        record
+    }
+
+    /// Skips a record that this worker has since replaced. Its next dismissal would extend that outdated list.
+    fn apply_dismissals(&self, key: &str, value: Option<&[u8]>) {
+        let mut unreplayed = self.unreplayed.lock();
+        let has_key = |record: &WriteRecord| record.key == key.as_bytes();
+
+        if let Some(own) = unreplayed.iter().rposition(|record| has_key(record) && record.value.as_deref() == value) {
+            let later = unreplayed.split_off(own + 1);
+            unreplayed.retain(|record| !has_key(record));
+            unreplayed.extend(later);
+
+            if unreplayed.iter().any(has_key) {
+                return;
+            }
+        }
+        self.dismissals.apply(key, value);
+    }
 }
 
 impl TaskRequest {
     /// The request and its tombstone, so that only the workers that follow the topic now act on it.
     pub(crate) fn records(&self) -> Vec<WriteRecord> {
         [Some(self), None].map(|value| record(REQUEST, &self.connector, value)).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_replay_undoes_no_dismissal() {
+        let notes = Notes::default();
+        let ids = |ids: &[&str]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let replay = |record: &WriteRecord| notes.apply(Some(&record.key), record.value.as_deref());
+
+        let first = notes.set_dismissals("c", ids(&["a"]));
+        let second = notes.set_dismissals("c", ids(&["a", "b"]));
+        replay(&first);
+        assert_eq!(notes.dismissals.get("c"), Some(ids(&["a", "b"])));
+
+        // Another worker may return to an earlier list.
+        replay(&second);
+        replay(&first);
+        assert_eq!(notes.dismissals.get("c"), Some(ids(&["a"])));
     }
 }
