@@ -22,7 +22,8 @@ impl Driver {
         is_candidate && self.host.owns(name)
     }
 
-    /// Does everything that a source needs now.
+    /// Does everything that a source needs now. It must not be cancelled, because the reconciler would wait for ever
+    /// for the responses that it has taken, and for those of the commands that it has not executed.
     pub(super) async fn step(&self, source: &str) {
         let _turn = self.turn.lock().await;
 

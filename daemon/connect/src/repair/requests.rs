@@ -109,7 +109,11 @@ impl Repairs {
 
             // The reports have to end before the response.
             if self.0.is_followed(source) {
-                self.0.step(source).await;
+                let driver = Arc::clone(&self.0);
+                let source = source.to_owned();
+
+                // A client that disconnects drops this future, which must not interrupt the step.
+                let _ = tokio::spawn(async move { driver.step(&source).await }).await;
             }
             Ok(tables)
         })
@@ -154,5 +158,45 @@ impl Repairs {
     fn kind(&self, name: &str) -> Result<&'static str, HerderError> {
         let connector = self.0.host.view().describe(name);
         connector.map(|connector| connector.kind).ok_or_else(|| HerderError::connector_not_found(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        schemas::{SchemaRegistry, for_converters},
+        testing::{MemoryBus, eventually, herder_with, options},
+    };
+    use levada_connector_mirror::reconciler::Readers;
+
+    struct NoReaders;
+
+    impl TopicReaders for NoReaders {
+        fn list(&self) -> BoxFuture<'_, Option<Readers>> {
+            Box::pin(async { Some(Readers::new()) })
+        }
+    }
+
+    #[tokio::test]
+    async fn the_step_of_a_dismissal_outlasts_its_client() {
+        let bus = MemoryBus::new();
+        let (herder, _) = herder_with(&bus, options()).await;
+        let config = [("name", "c"), ("connector.class", "FakeSource"), ("file", "/a"), ("topic.prefix", "shop")];
+        let config = config.into_iter().map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
+        herder.create("c", &config, None).await.unwrap();
+
+        let schemas = for_converters(Arc::new(SchemaRegistry::new(bus, 1)), tokio::runtime::Handle::current());
+        let repairs = Repairs::start(herder.clone(), schemas, Arc::new(NoReaders), false);
+        let turn = repairs.0.turn.lock().await;
+
+        let client = repairs.clone();
+        let request = tokio::spawn(async move { client.dismiss("c", &[]).await });
+        eventually(|| herder.view().events().of("c").iter().any(|event| event.kind == "dismissal")).await;
+        request.abort();
+        assert!(request.await.unwrap_err().is_cancelled());
+        drop(turn);
+
+        eventually(|| repairs.0.reconciler.lock().sources() == ["c"]).await;
     }
 }

@@ -32,7 +32,10 @@ pub(super) async fn run(driver: Arc<Driver>, is_automatic: bool) {
             sources.remove(&source);
             driver.forget(&source).await;
         }
-        driver.executor.inbox.retain(|source| driver.is_followed(source));
+
+        // A source may leave and return between two rounds, and the reconciler then still waits for its responses.
+        let known = driver.reconciler.lock().sources();
+        driver.executor.inbox.retain(|source| known.iter().any(|own| own == source));
 
         if has_stopped {
             return;
