@@ -41,6 +41,12 @@ def read_topic(daemon, topic):
     return [message.value().decode() for message in admin.read_all(daemon.bootstrap, topic)]
 
 
+def has_committed_all(daemon, sink, topic):
+    """A file can have all lines at a kill, and still be truncated to its last commit after the restart."""
+    ends = {partition: end for partition, end in admin.end_offsets(daemon.bootstrap, topic).items() if end > 0}
+    return admin.committed(daemon.bootstrap, f"connect-{sink}", topic) == ends
+
+
 def wait_until_sunk(daemon, topic, out, last):
     """Until the topic ends with line `last` and the sink's file has as many lines as the topic records."""
     def done():
@@ -64,6 +70,7 @@ def test_file_to_topic_to_file_across_kill9(daemons, scratch, rounds):
         assert worker.create(f"out-{number}", connect.levada_sink(out, topic)).status == 201
         kills = kill_at_random(daemon, source, KILLS, lambda: count_lines(out) >= LINES)
         wait_until_sunk(daemon, topic, out, LINES - 1)
+        levada.wait_for(lambda: has_committed_all(daemon, f"out-{number}", topic), 120, "the sink has committed its lines")
         in_topic = read_topic(daemon, topic)
         doubled = lines.assert_at_least_once(lines.numbers(in_topic), LINES, kills)
         print(f"{kills} kills, {doubled} lines doubled by the source")
@@ -86,7 +93,7 @@ def test_exactly_once_sink_of_six_partitions_across_kill9(daemons, scratch, roun
         worker = connect.Connect(daemon.rest_url)
         assert worker.create(f"six-{number}", connect.levada_sink(out, topic)).status == 201
         kill_at_random(daemon, source, KILLS, lambda: count_lines(out) >= count)
-        levada.wait_for(lambda: count_lines(out) >= count, 120, f"the sink has written {count} lines")
+        levada.wait_for(lambda: has_committed_all(daemon, f"six-{number}", topic), 120, f"the sink has committed {count} lines")
         worker.put(f"/connectors/six-{number}/stop")
         worker.wait_for_states(f"six-{number}", "STOPPED")
         written = out.read_text().splitlines()
