@@ -1,0 +1,1 @@
+//! The store backends for Google Cloud Storage and Azure Blob Storage.
