@@ -38,7 +38,21 @@ impl Rejection {
             Self::Password => "org.apache.kafka.common.errors.AuthenticationException: the credentials were rejected",
         }
     }
+
+    /// The rejection that has this [line](Self::cause), for the decoders of the plugin interfaces.
+    #[doc(hidden)]
+    pub fn of_cause(line: &str) -> Option<Self> {
+        [Self::Access, Self::Password].into_iter().find(|rejection| rejection.cause() == line)
+    }
+
+    /// The cause that [`ConnectorError::rejection`] recognizes.
+    #[doc(hidden)]
+    pub fn into_cause(self, source: Option<Source>) -> Source {
+        Box::new(Rejected { rejection: self, source })
+    }
 }
+
+type Source = Box<dyn std::error::Error + Send + Sync>;
 
 /// The cause that [`ConnectorError::with_rejection`] adds.
 #[derive(Debug, thiserror::Error)]
@@ -110,7 +124,7 @@ impl ConnectorError {
     #[must_use]
     pub fn with_rejection(mut self, rejection: impl Into<Option<Rejection>>) -> Self {
         if let Some(rejection) = rejection.into() {
-            self.source = Some(Box::new(Rejected { rejection, source: self.source.take() }));
+            self.source = Some(rejection.into_cause(self.source.take()));
         }
         self
     }

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// What [`crate::SinkConnector::inventory`] returns. It must not contain a secret (invariant 12).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Inventory {
     /// The absolute directory, the `s3://` URL or the warehouse.
     pub location: String,
@@ -15,7 +16,8 @@ pub struct Inventory {
 }
 
 /// The data of one topic.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StoredTopic {
     /// The topic's name before transforms.
     pub topic: String,
@@ -35,7 +37,8 @@ pub struct CompletedFile {
 }
 
 /// What a sink may use to name the folder of a topic's records.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct RecordOrigin {
     /// The topic's name after transforms.
     pub topic: String,

@@ -22,6 +22,7 @@ mod connector;
 mod declaration;
 mod diagnostic;
 mod error;
+pub mod extension;
 pub mod inventory;
 pub mod java_text;
 mod node;
@@ -42,6 +43,7 @@ mod state;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod text;
+mod topic_partition;
 pub mod transform;
 mod value;
 mod value_json;
@@ -72,7 +74,7 @@ pub use progress::{Done, Gauge, ItemProgress, Progress};
 pub use projection::Projection;
 pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, TimestampType};
 pub use schema::{Field, Schema, SchemaType, logical};
-pub use sink::{Committed, SinkConnector, SinkTask, SinkTaskContext, TopicPartition};
+pub use sink::{SinkConnector, SinkTask, SinkTaskContext};
 pub use source::{
     RecordMetadata, SignalCheck, SignalTopic, SourceConnector, SourceTask, SourceTaskContext, TaskSignal,
     TransactionEnd,
@@ -80,6 +82,7 @@ pub use source::{
 pub use source_batch::{Checkpoint, Reach, SourceBatch};
 pub use state::{Activity, AppliedPosition, TableCondition, TableFault, TaskState};
 pub use text::Str;
+pub use topic_partition::{Committed, TopicPartition};
 pub use value::{Struct, Value};
 // A plugin needs no dependency of its own to log, or to build offsets and JSON values.
 pub use {serde_json, tracing};

@@ -1,5 +1,6 @@
 //! The progress that a task reports to users.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
 /// A count of completed items out of a total.
@@ -23,7 +24,7 @@ pub struct ItemProgress {
 }
 
 /// A task's own metric, which `/metrics` exposes as the gauge `levada_connect_task_NAME`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gauge {
     /// Its name, of lowercase letters, digits and `_`. Any other character becomes `_`.
     pub name: String,

@@ -1,12 +1,13 @@
 //! The parts of its records that a sink reads.
 
+use serde::{Deserialize, Serialize};
 use crate::{Schema, SchemaType};
 use std::collections::BTreeSet;
 
 /// The parts of a record that are read. The runtime need not decode the others, and may pass null in their place.
 ///
 /// It is only a hint: any record may still arrive whole. A record whose omitted part is invalid fails as it would otherwise.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Projection {
     has_key: bool,
     has_key_fields: bool,

@@ -1,33 +1,14 @@
 //! Sinks, which write topics to external systems.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind, OffsetChange,
+    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind, OffsetChange,
     OutputRecord, OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
-    TaskState,
+    TaskState, TopicPartition,
+    extension::{Extension, Response, calls},
     inventory::{Inventory, RecordOrigin},
     verify::Written,
 };
 use std::{sync::Arc, time::Duration};
-
-/// A topic partition.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TopicPartition {
-    /// Topic.
-    pub topic: Arc<str>,
-    /// Partition.
-    pub partition: i32,
-}
-
-/// A committed position with the metadata that the sink stored with it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
-    /// Topic partition.
-    pub partition: TopicPartition,
-    /// The next offset to consume; `None` when nothing was committed.
-    pub offset: Option<i64>,
-    /// Metadata of the commit, at most 4096 bytes; empty when there is none.
-    pub metadata: String,
-}
 
 /// A sink connector: checks configurations and divides the work. See [`crate::SourceConnector`] for the rules.
 pub trait SinkConnector: Send + Sync {
@@ -66,28 +47,31 @@ pub trait SinkConnector: Send + Sync {
     }
 
     /// Reads how far the target has each topic partition; `None` if it does not show that. A partition may appear several times.
-    /// Called without `start` after the worker's cluster was restored, and only in a connector that is compiled into the node. It
-    /// must not change the target.
-    fn written_offsets(&self, _config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
-        Ok(None)
+    /// Called without `start` after the worker's cluster was restored. It must not change the target.
+    fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
+        let request = calls::WrittenOffsets { config: config.clone() };
+        Ok(request.call(|name, request| self.extension(name, request))?.flatten())
     }
 
-    /// Where its files are, according to its `committed` offsets; `None` if it writes no files. Called without `start`,
-    /// and only in a connector that is compiled into the node. The web UI polls it, so it must not contact the target.
-    fn inventory(&self, _config: &Config, _committed: &[Committed]) -> Result<Option<Inventory>> {
-        Ok(None)
+    /// Where its files are, according to its `committed` offsets; `None` if it writes no files. Called without `start`.
+    /// The web UI polls it, so it must not contact the target.
+    fn inventory(&self, config: &Config, committed: &[Committed]) -> Result<Option<Inventory>> {
+        let request = calls::ReadInventory { config: config.clone(), committed: committed.to_vec() };
+        Ok(request.call(|name, request| self.extension(name, request))?.flatten())
     }
 
     /// The whole path or URL of the folder of each of `origins`, which need not exist yet. An element is `None` or
     /// missing if the records have no folder of their own. Called like [`Self::inventory`].
-    fn folders(&self, _config: &Config, _origins: &[RecordOrigin]) -> Result<Vec<Option<String>>> {
-        Ok(Vec::new())
+    fn folders(&self, config: &Config, origins: &[RecordOrigin]) -> Result<Vec<Option<String>>> {
+        let request = calls::Folders { config: config.clone(), origins: origins.to_vec() };
+        Ok(request.call(|name, request| self.extension(name, request))?.unwrap_or_default())
     }
 
     /// A typical name of a file to which it writes `topic`, as a [`FileFilter`](crate::inventory::FileFilter) takes it.
-    /// Called without `start`, and only in a connector that is compiled into the node. It must not contact a server.
-    fn example_file(&self, _config: &Config, _topic: &str) -> Option<String> {
-        None
+    /// Called without `start`. It must not contact a server.
+    fn example_file(&self, config: &Config, topic: &str) -> Option<String> {
+        let request = calls::ExampleFile { config: config.clone(), topic: topic.to_owned() };
+        request.call(|name, request| self.extension(name, request)).ok()??
     }
 
     /// The defaults that the configuration's `preset` key selects, for keys of the connector and of the worker. The worker
@@ -107,6 +91,11 @@ pub trait SinkConnector: Send + Sync {
     /// What the connector expects with this configuration. Called without `start`, and must do no I/O.
     fn declare(&self, _config: &Config) -> Declaration {
         Declaration::default()
+    }
+
+    /// Serves an [optional call](crate::extension) from the worker, which may come without `start`. `None` if it lacks that call.
+    fn extension(&self, _name: &str, _request: &[u8]) -> Response {
+        Ok(None)
     }
 
     /// Releases the resources that `start` acquired.
@@ -204,9 +193,11 @@ pub trait SinkTaskContext: Send + Sync {
     }
 
     /// Whether a worker of an earlier release may take over this task, as during a rolling upgrade. The task must then store
-    /// nothing that the earlier release would misread. Only built-in connectors get `true`.
+    /// nothing that the earlier release would misread.
     fn has_older_workers(&self) -> bool {
-        false
+        // A call that fails gives the cautious result.
+        let has_older = calls::HasOlderWorkers {}.call(|name, request| self.extension(name, request));
+        !matches!(has_older, Ok(None | Some(false)))
     }
 
     /// Reports a failure outside of any call, such as that of a background thread. The task stops, also while it is idle or
@@ -220,8 +211,12 @@ pub trait SinkTaskContext: Send + Sync {
     fn set_progress(&self, _progress: Progress) {}
 
     /// Publishes the task's state, replacing the previous one. The worker decides from it, and only shows the progress.
-    /// For a task in a library or in a process, the worker derives the state from its progress and diagnostics instead.
-    fn set_state(&self, _state: TaskState) {}
+    /// For a task that publishes none, the worker derives the state from its progress and diagnostics.
+    fn set_state(&self, state: TaskState) {
+        if let Err(error) = (calls::SetState { state }).call(|name, request| self.extension(name, request)) {
+            tracing::debug!(connector = self.connector(), task = self.task(), %error, "the state was not published");
+        }
+    }
 
     /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
     /// until the next call replaces them; an empty list clears them.
@@ -233,9 +228,15 @@ pub trait SinkTaskContext: Send + Sync {
     }
 
     /// Ends the stored report with this kind and [series](Diagnostic::series), also one from before the task's start.
-    /// Returns whether there was one. The call does not cross the plugin interface, so a plugin gets `false`.
-    fn withdraw_diagnostic(&self, _kind: &DiagnosticKind, _series: &str) -> bool {
-        false
+    /// Returns whether there was one.
+    fn withdraw_diagnostic(&self, kind: &DiagnosticKind, series: &str) -> bool {
+        let request = calls::WithdrawDiagnostic { kind: kind.clone(), series: series.to_owned() };
+        matches!(request.call(|name, request| self.extension(name, request)), Ok(Some(true)))
+    }
+
+    /// Serves an [optional call](crate::extension) from the task. `None` if it lacks that call.
+    fn extension(&self, _name: &str, _request: &[u8]) -> Response {
+        Ok(None)
     }
 
     /// Writes records to a topic of the worker's cluster, and waits until they are acknowledged. After a retriable error some
@@ -298,10 +299,10 @@ pub trait SinkTask: Send {
         None
     }
 
-    /// The parts of a record that the task reads, so that the runtime can skip the others. Called once, after `start`. The
-    /// runtime asks only the tasks of connectors that are linked into it.
+    /// The parts of a record that the task reads, so that the runtime can skip the others. Called once, after `start`.
     fn projection(&self) -> Projection {
-        Projection::ALL
+        let projection = calls::ReadProjection {}.call(|name, request| self.extension(name, request));
+        projection.ok().flatten().unwrap_or(Projection::ALL)
     }
 
     /// Whether calls may come from different threads, one at a time. The runtime can then convert the next batch during a `put`, and
@@ -312,6 +313,11 @@ pub trait SinkTask: Send {
 
     /// Called on a movable task that is idle and fully committed, so that it can release threads and buffers. Any call may follow.
     fn suspend(&mut self) {}
+
+    /// Serves an [optional call](crate::extension) from the worker. `None` if it lacks that call.
+    fn extension(&self, _name: &str, _request: &[u8]) -> Response {
+        Ok(None)
+    }
 
     /// The last call. It is also made after a call has failed.
     fn stop(&mut self) {}

@@ -3,7 +3,7 @@
 use crate::{
     BackupStatus, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind,
     ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset,
-    SourcePartition, SourceRecord, TaskState, inventory::FileFilter, packed::PackedBatch,
+    SourcePartition, SourceRecord, TaskState, extension::{Extension, Response, calls}, inventory::FileFilter, packed::PackedBatch,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -72,9 +72,14 @@ pub trait SourceConnector: Send + Sync {
     }
 
     /// The files that it reads, so that the worker can reject a sink that would feed it its own records. Called without
-    /// `start`, and only in a connector that is compiled into the node. It must not contact a server.
+    /// `start`. It must not contact a server.
     fn input_files(&self, _config: &Config) -> Option<FileFilter> {
         None
+    }
+
+    /// Serves an [optional call](crate::extension) from the worker, which may come without `start`. `None` if it lacks that call.
+    fn extension(&self, _name: &str, _request: &[u8]) -> Response {
+        Ok(None)
     }
 
     /// Releases the resources that `start` acquired.
@@ -191,8 +196,12 @@ pub trait SourceTaskContext: Send + Sync {
     fn set_progress(&self, _progress: Progress) {}
 
     /// Publishes the task's state, replacing the previous one. The worker decides from it, and only shows the progress.
-    /// For a task in a library or in a process, the worker derives the state from its progress and diagnostics instead.
-    fn set_state(&self, _state: TaskState) {}
+    /// For a task that publishes none, the worker derives the state from its progress and diagnostics.
+    fn set_state(&self, state: TaskState) {
+        if let Err(error) = (calls::SetState { state }).call(|name, request| self.extension(name, request)) {
+            tracing::debug!(connector = self.connector(), task = self.task(), %error, "the state was not published");
+        }
+    }
 
     /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
     /// until the next call replaces them; an empty list clears them.
@@ -204,9 +213,15 @@ pub trait SourceTaskContext: Send + Sync {
     }
 
     /// Ends the stored report with this kind and [series](Diagnostic::series), also one from before the task's start.
-    /// Returns whether there was one. The call does not cross the plugin interface, so a plugin gets `false`.
-    fn withdraw_diagnostic(&self, _kind: &DiagnosticKind, _series: &str) -> bool {
-        false
+    /// Returns whether there was one.
+    fn withdraw_diagnostic(&self, kind: &DiagnosticKind, series: &str) -> bool {
+        let request = calls::WithdrawDiagnostic { kind: kind.clone(), series: series.to_owned() };
+        matches!(request.call(|name, request| self.extension(name, request)), Ok(Some(true)))
+    }
+
+    /// Serves an [optional call](crate::extension) from the task. `None` if it lacks that call.
+    fn extension(&self, _name: &str, _request: &[u8]) -> Response {
+        Ok(None)
     }
 
     /// Enables signals, which the task then reads with [`SourceTaskContext::take_signals`]. They come from the worker's
@@ -313,10 +328,11 @@ pub trait SourceTask: Send {
 
     /// Offers a record back that would fail the task, because it cannot be transformed, converted or appended. `index`
     /// is its place in the last poll. Return `true` after notifying the record's sender; the task then skips the
-    /// record. The runtime asks only tasks that are linked into it, are not [movable](SourceTask::is_movable), and
-    /// get [acknowledgements](SourceTaskContext::request_acknowledged).
-    fn reject_record(&mut self, _index: usize, _reason: &str) -> bool {
-        false
+    /// record. The runtime asks only tasks that are not [movable](SourceTask::is_movable), and that have requested
+    /// [acknowledgements](SourceTaskContext::request_acknowledged) in `start`.
+    fn reject_record(&mut self, index: usize, reason: &str) -> bool {
+        let request = calls::RejectRecord { index, reason: reason.to_owned() };
+        matches!(request.call(|name, request| self.extension(name, request)), Ok(Some(true)))
     }
 
     /// Called with the offsets that have been committed to the offsets topic.
@@ -353,6 +369,11 @@ pub trait SourceTask: Send {
     /// unless it calls its [waker](SourceTaskContext::waker). The runtime releases the task's thread meanwhile.
     fn suspend(&mut self) -> Option<Duration> {
         None
+    }
+
+    /// Serves an [optional call](crate::extension) from the worker. `None` if it lacks that call.
+    fn extension(&self, _name: &str, _request: &[u8]) -> Response {
+        Ok(None)
     }
 
     /// The last call. It is also made after a call has failed.

@@ -18,28 +18,25 @@ pub fn structs() -> Vec<StructDescription> {
         Buffer::describe(),
         layout::Log::describe(),
         layout::SignalCheck::describe(),
-        extended(
-            extended(SourceContext::describe(), layout::SourceContextV7::describe()),
-            layout::SourceContextV9::describe(),
-        ),
-        extended(
-            extended(SinkContext::describe(), layout::SinkContextV7::describe()),
-            layout::SinkContextV9::describe(),
-        ),
-        extended(SourceTask::describe(), layout::SourceTaskV7::describe()),
-        extended(SinkTask::describe(), layout::SinkTaskV7::describe()),
-        extended(ConnectorContext::describe(), layout::ConnectorContextV7::describe()),
-        extended(extended(Connector::describe(), layout::ConnectorV7::describe()), layout::ConnectorV8::describe()),
+        extended(SourceContext::describe(), [layout::SourceContextV7::describe(), layout::SourceContextV9::describe(), layout::SourceContextV10::describe()]),
+        extended(SinkContext::describe(), [layout::SinkContextV7::describe(), layout::SinkContextV9::describe(), layout::SinkContextV10::describe()]),
+        extended(SourceTask::describe(), [layout::SourceTaskV7::describe(), layout::SourceTaskV10::describe()]),
+        extended(SinkTask::describe(), [layout::SinkTaskV7::describe(), layout::SinkTaskV10::describe()]),
+        extended(ConnectorContext::describe(), [layout::ConnectorContextV7::describe()]),
+        extended(Connector::describe(), [layout::ConnectorV7::describe(), layout::ConnectorV8::describe(), layout::ConnectorV10::describe()]),
         PluginEntry::describe(),
-        extended(layout::Transform::describe(), layout::TransformV9::describe()),
+        extended(layout::Transform::describe(), [layout::TransformV9::describe()]),
         layout::TransformsEntry::describe(),
     ]
 }
 
-/// One C struct from a Rust struct and its extension, whose first member is that struct.
-fn extended(mut base: StructDescription, extension: StructDescription) -> StructDescription {
-    base.members.extend(extension.members.into_iter().skip(1));
-    StructDescription { size: extension.size, ..base }
+/// One C struct from a Rust struct and its later versions, each of which has the previous one as its first member.
+fn extended<const N: usize>(mut whole: StructDescription, versions: [StructDescription; N]) -> StructDescription {
+    for version in versions {
+        whole.members.extend(version.members.into_iter().skip(1));
+        whole.size = version.size;
+    }
+    whole
 }
 
 /// The header.

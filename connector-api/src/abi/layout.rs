@@ -4,6 +4,7 @@
 //! other has. An optional function is null if absent. Memory is freed only through its allocator's `release`. No panic
 //! and no C++ exception crosses the boundary.
 
+mod v10;
 mod v7;
 mod v8;
 mod v9;
@@ -13,6 +14,7 @@ use std::ffi::c_void;
 pub use v7::{
     ConnectorContextV7, ConnectorV7, Log, SignalCheck, SinkContextV7, SinkTaskV7, SourceContextV7, SourceTaskV7,
 };
+pub use v10::{ConnectorV10, SinkContextV10, SinkTaskV10, SourceContextV10, SourceTaskV10};
 pub use v8::ConnectorV8;
 pub use v9::{SinkContextV9, SourceContextV9, TransformV9};
 
@@ -22,7 +24,7 @@ pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
 /// and a connector other than the file connectors have used it.
 pub const ABI_MAJOR: u16 = 0;
 /// The ABI's minor version; it grows with each addition at the end of a struct.
-pub const ABI_MINOR: u16 = 9;
+pub const ABI_MINOR: u16 = 10;
 /// Name of the symbol that a library exports.
 pub const ENTRY_SYMBOL: &str = "levada_plugin_entry";
 /// Name of the symbol that a library with transforms exports.

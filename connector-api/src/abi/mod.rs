@@ -3,6 +3,7 @@
 //! - [`layout`]: the structs of the boundary, from which `connector.h` is printed ([`header`]).
 //! - [`batch`]: records as bytes; [`json`]: everything else that has structure.
 //! - [`stage`]: transforms, predicates and converters outside of the daemon.
+//! - [`serve`]: the receiving end of [extension calls](crate::extension), in the C interface and the process protocol.
 //! - [`plugin`]: the library's side, which [`crate::export_connectors!`] uses.
 //! - [`host`]: the daemon's side. It implements this crate's traits for libraries, so the runtime need not know where a
 //!   connector lives.
@@ -16,6 +17,7 @@
 pub mod batch;
 pub mod describe;
 mod diagnostics;
+mod extension_call;
 pub mod forward;
 mod guard;
 pub mod header;
@@ -25,6 +27,7 @@ pub mod layout;
 mod log;
 mod memory;
 pub mod plugin;
+pub mod serve;
 mod sized;
 pub mod stage;
 mod status;

@@ -4,7 +4,7 @@
 //! restart policies use. Older readers treat such a status as fatal, so only fatal errors carry the second byte.
 
 use super::layout::Status;
-use crate::{ConnectorError, ErrorKind};
+use crate::{ConnectorError, ErrorKind, Rejection};
 use std::fmt;
 
 /// The call succeeded.
@@ -85,7 +85,10 @@ pub(super) fn error_of(status: Status, text: &[u8]) -> ConnectorError {
         let text = text.to_owned();
         let cause: Box<dyn std::error::Error + Send + Sync> = match first.filter(|_| at + 1 == last) {
             Some(kind) => Box::new(ConnectorError { kind, message: text, source }),
-            None => Box::new(Cause { text, source }),
+            None => match Rejection::of_cause(&text) {
+ Some(rejection) => rejection.into_cause(source),
+ None => Box::new(Cause { text, source }),
+ },
         };
         Some(cause)
     });
@@ -146,6 +149,15 @@ mod tests {
         // Older ABI versions read an unknown status as fatal, so only a fatal error may carry its cause's kind.
         let error = ConnectorError::retriable("later").caused_by(ConnectorError::fatal("x"));
         assert_eq!(of_error(&error), 2);
+    }
+
+    #[test]
+    fn an_error_keeps_its_rejection() {
+        let error = ConnectorError::config("no").with_rejection(Rejection::Password);
+
+        let back = error_of(of_error(&error), text_of(&error).as_bytes());
+
+        assert_eq!(back.rejection(), Some(Rejection::Password));
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! The declaration of a crate's kinds of diagnostics: what ends each, and its paragraph in the manual.
 
+use serde::{Deserialize, Serialize};
 use super::kind::DiagnosticKind;
 
 /// What ends a report. The worker keeps a [stored](Self::is_stored) report over restarts, and users can dismiss it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Ends {
     /// Its reporter withdraws it, and finds it again after a restart. A single report of such a kind is stored
@@ -69,8 +71,8 @@ impl KindTable {
 /// Declares a constant for each kind of diagnostic that a crate reports, and a [`KindTable`] named `TABLE` with their rules.
 ///
 /// An entry has the name, the [`Impact`](crate::Impact), what [`Ends`] it, and optionally the word `notable`. Its doc
-/// comment is its paragraph in the manual. A worker knows only the tables of the crates that are compiled into it, so a
-/// plugin needs none: it can use [`DiagnosticKind::new`].
+/// comment is its paragraph in the manual. A plugin needs no table: it can use [`DiagnosticKind::new`]. A library that has
+/// one returns it from the [extension call `kinds`](crate::extension::calls::Kinds).
 ///
 /// ```
 /// levada_connector_api::declare_kinds! {

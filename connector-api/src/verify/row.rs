@@ -1,8 +1,11 @@
 //! Rows as text, and the kinds that say how to compare that text.
 
+use serde::{Deserialize, Serialize};
+
 /// How a column's values are written as text, and which of them are equal. Text that does not have the form of its kind is
 /// compared byte by byte.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Kind {
     /// A string.
@@ -36,7 +39,7 @@ pub enum Kind {
 }
 
 /// A column of a source or target table.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Column {
     /// Its name.
@@ -44,6 +47,7 @@ pub struct Column {
     /// The form of its values.
     pub kind: Kind,
     /// Whether a target computes its values, so that the sink does not write them.
+    #[serde(default)]
     pub is_generated: bool,
 }
 
@@ -126,6 +130,11 @@ impl Row {
     /// The cell at `index` as a string, unless it has no value.
     pub fn text(&self, index: usize) -> Option<String> {
         if let Cell::Text(text) = self.get(index) { Some(String::from_utf8_lossy(text).into_owned()) } else { None }
+    }
+
+    #[inline]
+    pub(crate) fn cell_count(&self) -> usize {
+        self.slots.len()
     }
 
     /// The size of the values.

@@ -1,5 +1,6 @@
 //! What a verification needs from a CDC source.
 
+use serde::{Deserialize, Serialize};
 use super::{Column, Row, Symptom};
 use crate::{ConnectorError, Result, Setting, SourceOffset, SourcePartition, SourceRecord};
 use serde_json::Value as Json;
@@ -11,7 +12,8 @@ pub const REPAIR_HEADER: &str = "__levada.repair";
 pub type StoredOffsets = [(SourcePartition, SourceOffset)];
 
 /// A captured table.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct SourceTable {
     /// Its qualified name.
@@ -35,7 +37,7 @@ pub struct SourceTable {
 }
 
 /// A stored position at which a source cannot continue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostPosition {
     /// What the database lacks.
     pub reason: String,
@@ -103,5 +105,11 @@ pub trait SourceCheck: Send {
     /// The settings of this source that can cause `symptom`, each in a sentence with its fix.
     fn causes(&self, _symptom: &Symptom) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns the error of an earlier method that could not return one. Only the proxy of a library or process has such
+    /// errors, and a caller that waits for a result must ask for them.
+    fn take_error(&self) -> Result<()> {
+        Ok(())
     }
 }

@@ -1,11 +1,12 @@
 //! What a verification needs from a sink.
 
+use serde::{Deserialize, Serialize};
 use super::{Column, Row, Symptom};
 use crate::{Result, SinkRecord};
 use std::sync::Arc;
 
 /// A target table, and the columns that some records write.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Layout {
     /// The table's name.
@@ -51,7 +52,8 @@ pub enum LoggedChange<'a> {
 }
 
 /// How far a sink's target has the records of a topic partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Written {
     /// It has those below this offset.
     Below(i64),
@@ -60,7 +62,8 @@ pub enum Written {
 }
 
 /// How the definition of a target table differs from its source's.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum CatalogFinding {
     /// The table does not exist.

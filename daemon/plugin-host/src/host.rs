@@ -25,6 +25,8 @@ pub struct Host {
     /// The log level that was last sent to the child.
     log_level: Mutex<&'static str>,
     runs_inline_stages: bool,
+    /// Whether the child serves the request `extension`. The Java host and the Python package do not.
+    pub(crate) has_extensions: bool,
     /// The Java plugins that were last sent to the child.
     plugins: Mutex<Arc<[JavaPlugin]>>,
 }
@@ -41,6 +43,7 @@ impl Host {
             last_object: AtomicU32::new(HOST),
             log_level: Mutex::new(log_level),
             runs_inline_stages: false,
+            has_extensions: false,
             plugins: Mutex::default(),
         };
         let hello = json!({
@@ -49,6 +52,7 @@ impl Host {
             "log_level": log_level,
             "max_data_bytes": MAX_DATA_BYTES,
             "load": load,
+            "extensions": true,
             "node": NodeSettings::installed().map(NodeSettings::to_json),
         });
         let result = host.call_host("hello", spec.limits.start, hello)?;
@@ -60,6 +64,7 @@ impl Host {
             )));
         }
         host.runs_inline_stages = result["inline_stages"] == true;
+        host.has_extensions = result["extensions"] == true;
         Ok(Arc::new(host))
     }
 

@@ -50,7 +50,10 @@ fn complete_barrier(log: Log<'_>, source: &SharedSource) -> Result<Offsets> {
 
     let Source { name, check, .. } = &*source.lock();
     log.control.set_phase(format!("waiting for {name} to follow cascading foreign keys"));
-    let is_complete = || Ok(!check.has_pending_cascades(&log.host.source_offsets(name)?));
+    let is_complete = || {
+        let is_pending = check.has_pending_cascades(&log.host.source_offsets(name)?);
+        check.take_error().map(|()| !is_pending)
+    };
     log.wait(name, || log.host.demand_commit(name), is_complete)?;
 
     log.await_sink(AtStop::Fail)

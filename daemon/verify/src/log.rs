@@ -88,7 +88,8 @@ impl Log<'_> {
         let has_reached = || {
             let offsets = host.source_offsets(name)?;
             self.control.set_phase(format!("waiting for {name} to {}", check.pending_work(&barrier, &offsets)));
-            Ok(check.has_reached(&barrier, &offsets))
+            let has_reached = check.has_reached(&barrier, &offsets);
+            check.take_error().map(|()| has_reached)
         };
         let prompt = || {
             if let Some(text) = check.barrier_signal(&barrier) {

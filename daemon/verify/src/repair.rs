@@ -194,6 +194,8 @@ fn send(
     }
     let (Source { name: connector, check, .. }, id) = (&*source, format!("repair-{:016x}", SystemRng.next_u64()));
     let (text, sent_at) = (check.repair_signal(&id, name, &all), Cell::new(None::<Instant>));
+    check.take_error()?;
+
     let prompt = || {
         if sent_at.get().is_none_or(|sent_at| sent_at.elapsed() >= RESEND) {
             sent_at.set(Some(Instant::now()));
@@ -201,6 +203,10 @@ fn send(
         }
         log.host.demand_commit(connector);
     };
-    log.wait(connector, prompt, || Ok(check.has_repaired(&id, &log.host.source_offsets(connector)?)))?;
+    let has_repaired = || {
+        let has_repaired = check.has_repaired(&id, &log.host.source_offsets(connector)?);
+        check.take_error().map(|()| has_repaired)
+    };
+    log.wait(connector, prompt, has_repaired)?;
     Ok(all.len() as u64)
 }

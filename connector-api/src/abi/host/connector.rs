@@ -11,10 +11,12 @@ use crate::{
     OffsetChange, PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext,
     SourceBatch, SourceConnector, SourceRecord, SourceTask, SourceTaskContext, TopicPartition,
     abi::{
-        OwnedBuffer, batch,
+        OwnedBuffer, batch, extension_call,
         json::{self, v7},
-        layout::{Buffer, ConnectorV8, Handle, SinkTaskV7, Slice, SourceTaskV7, Status},
+        layout::{Buffer, ConnectorV10, Handle, SinkTaskV10, Slice, SourceTaskV10, Status},
     },
+    extension::{Response, open_source_check, open_target_check},
+    verify::{SourceCheck, TargetCheck},
 };
 use serde::de::DeserializeOwned;
 use std::{
@@ -27,7 +29,7 @@ use std::{
 type ConfigQuery = Option<unsafe extern "C" fn(Handle, Slice, *mut Buffer) -> Status>;
 
 /// Gives the library the node's settings and the log.
-pub(super) fn attach(table: &ConnectorV8) -> Result<()> {
+pub(super) fn attach(table: &ConnectorV10) -> Result<()> {
     let Some(attach) = table.attach else { return Ok(()) };
     let settings = json::bytes(&NodeSettings::installed().map(NodeSettings::to_json).unwrap_or_default());
     // SAFETY: the settings outlive the call, and the log is static.
@@ -36,14 +38,14 @@ pub(super) fn attach(table: &ConnectorV8) -> Result<()> {
 
 /// One instance. Calls to it are sequential, as the table requires.
 pub(super) struct HostConnector {
-    table: &'static ConnectorV8,
+    table: &'static ConnectorV10,
     instance: Mutex<Instance>,
     info: ConnectorInfo,
 }
 
 impl HostConnector {
     /// A new instance.
-    pub(super) fn create(table: &'static ConnectorV8, info: ConnectorInfo) -> Result<Self> {
+    pub(super) fn create(table: &'static ConnectorV10, info: ConnectorInfo) -> Result<Self> {
         let create = table.create.ok_or_else(|| missing("create"))?;
         attach(table)?;
         let mut handle: Handle = ptr::null_mut();
@@ -147,7 +149,7 @@ impl HostConnector {
     /// The JSON result of a call about a configuration; the default if the call is missing or returns no bytes.
     fn query<T: Default + DeserializeOwned>(
         &self,
-        select: fn(&ConnectorV8) -> ConfigQuery,
+        select: fn(&ConnectorV10) -> ConfigQuery,
         config: &Config,
         what: &str,
     ) -> Result<T> {
@@ -171,6 +173,18 @@ impl HostConnector {
 
     fn declare(&self, config: &Config) -> Declaration {
         self.or_default(self.query(|table| table.declare, config, "a declaration"))
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        let instance = self.instance();
+        // SAFETY: the instance belongs to this table.
+        unsafe { extension_call::send(self.table.extension, instance.0, name, request) }
+    }
+
+    /// The calls to a further instance, which holds a check. A check may outlive the connector that has opened it.
+    fn session(&self) -> Result<impl Fn(&str, &[u8]) -> Response + Send + use<>> {
+        let own = Self::create(self.table, self.info.clone())?;
+        Ok(move |name: &str, request: &[u8]| own.extension(name, request))
     }
 
     /// Logs the error of a trait method that cannot return one.
@@ -215,7 +229,7 @@ impl SourceConnector for HostConnector {
 
     fn task(&self) -> Box<dyn SourceTask> {
         // SAFETY: null, or a static copy in this version's layout.
-        match (unsafe { self.table.source_task.cast::<SourceTaskV7>().as_ref() }, self.create_task()) {
+        match (unsafe { self.table.source_task.cast::<SourceTaskV10>().as_ref() }, self.create_task()) {
             (Some(table), Ok(instance)) => Box::new(HostSourceTask::new(table, instance)),
             (None, _) => Box::new(NoTask(Some(missing("source_task")))),
             (_, Err(error)) => Box::new(NoTask(Some(error))),
@@ -261,6 +275,14 @@ impl SourceConnector for HostConnector {
         Self::declare(self, config)
     }
 
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {
+        open_source_check(config, self.session()?)
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        Self::extension(self, name, request)
+    }
+
     fn stop(&mut self) {
         Self::stop(self);
     }
@@ -281,7 +303,7 @@ impl SinkConnector for HostConnector {
 
     fn task(&self) -> Box<dyn SinkTask> {
         // SAFETY: null, or a static copy in this version's layout.
-        match (unsafe { self.table.sink_task.cast::<SinkTaskV7>().as_ref() }, self.create_task()) {
+        match (unsafe { self.table.sink_task.cast::<SinkTaskV10>().as_ref() }, self.create_task()) {
             (Some(table), Ok(instance)) => Box::new(HostSinkTask::new(table, instance)),
             (None, _) => Box::new(NoTask(Some(missing("sink_task")))),
             (_, Err(error)) => Box::new(NoTask(Some(error))),
@@ -312,6 +334,14 @@ impl SinkConnector for HostConnector {
 
     fn declare(&self, config: &Config) -> Declaration {
         Self::declare(self, config)
+    }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
+        open_target_check(config, self.session()?)
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        Self::extension(self, name, request)
     }
 
     fn stop(&mut self) {

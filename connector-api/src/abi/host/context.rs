@@ -1,5 +1,6 @@
 //! The daemon's contexts as tables of callbacks. A context lives until the library releases it.
 
+mod v10;
 mod v7;
 mod v9;
 
@@ -31,13 +32,13 @@ struct Held<T: ?Sized, Raw> {
     waker: OnceLock<Option<Arc<dyn Fn() + Send + Sync>>>,
 }
 
-type HeldSource = Held<dyn SourceTaskContext, layout::SourceContextV9>;
-type HeldSink = Held<dyn SinkTaskContext, layout::SinkContextV9>;
+type HeldSource = Held<dyn SourceTaskContext, layout::SourceContextV10>;
+type HeldSink = Held<dyn SinkTaskContext, layout::SinkContextV10>;
 
 /// The table of a source's context. The receiver must release it.
 pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::SourceContext {
     let raw = layout::SourceContext {
-        struct_size: size_of::<layout::SourceContextV9>() as u32,
+        struct_size: size_of::<layout::SourceContextV10>() as u32,
         task: u32::try_from(context.task()).unwrap_or(u32::MAX),
         handle: ptr::null_mut(),
         connector: Slice::of(&[]),
@@ -52,15 +53,15 @@ pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::Sour
         problems: Some(source_problems),
     };
     let held: *mut HeldSource = Box::into_raw(Box::new(Held {
-        raw: v9::source(v7::source(raw)),
+        raw: v10::source(v9::source(v7::source(raw))),
         connector: context.connector().to_owned(),
         context,
         waker: OnceLock::new(),
     }));
     // SAFETY: just allocated, and not shared yet.
     unsafe {
-        (*held).raw.base.base.handle = held.cast();
-        (*held).raw.base.base.connector = Slice::of((*held).connector.as_bytes());
+        (*held).raw.base.base.base.handle = held.cast();
+        (*held).raw.base.base.base.connector = Slice::of((*held).connector.as_bytes());
         (&raw const (*held).raw).cast()
     }
 }
@@ -68,7 +69,7 @@ pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::Sour
 /// The table of a sink's context. The receiver must release it.
 pub(super) fn sink(context: Arc<dyn SinkTaskContext>) -> *const layout::SinkContext {
     let raw = layout::SinkContext {
-        struct_size: size_of::<layout::SinkContextV9>() as u32,
+        struct_size: size_of::<layout::SinkContextV10>() as u32,
         task: u32::try_from(context.task()).unwrap_or(u32::MAX),
         handle: ptr::null_mut(),
         connector: Slice::of(&[]),
@@ -85,15 +86,15 @@ pub(super) fn sink(context: Arc<dyn SinkTaskContext>) -> *const layout::SinkCont
         topic_id: Some(topic_id),
     };
     let held: *mut HeldSink = Box::into_raw(Box::new(Held {
-        raw: v9::sink(v7::sink(raw)),
+        raw: v10::sink(v9::sink(v7::sink(raw))),
         connector: context.connector().to_owned(),
         context,
         waker: OnceLock::new(),
     }));
     // SAFETY: just allocated, and not shared yet.
     unsafe {
-        (*held).raw.base.base.handle = held.cast();
-        (*held).raw.base.base.connector = Slice::of((*held).connector.as_bytes());
+        (*held).raw.base.base.base.handle = held.cast();
+        (*held).raw.base.base.base.connector = Slice::of((*held).connector.as_bytes());
         (&raw const (*held).raw).cast()
     }
 }
@@ -157,14 +158,14 @@ unsafe fn context<'a, T: ?Sized, Raw: 'a>(handle: *mut c_void) -> Result<&'a T> 
 /// As [`context`].
 unsafe fn source_context<'a>(handle: *mut c_void) -> Result<&'a dyn SourceTaskContext> {
     // SAFETY: by contract.
-    unsafe { context::<dyn SourceTaskContext, layout::SourceContextV9>(handle) }
+    unsafe { context::<dyn SourceTaskContext, layout::SourceContextV10>(handle) }
 }
 
 /// # Safety
 /// As [`context`].
 unsafe fn sink_context<'a>(handle: *mut c_void) -> Result<&'a dyn SinkTaskContext> {
     // SAFETY: by contract.
-    unsafe { context::<dyn SinkTaskContext, layout::SinkContextV9>(handle) }
+    unsafe { context::<dyn SinkTaskContext, layout::SinkContextV10>(handle) }
 }
 
 /// # Safety

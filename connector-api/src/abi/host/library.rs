@@ -9,8 +9,8 @@ use crate::{
     abi::{
         json,
         layout::{
-            ABI_MAJOR, ABI_MINOR, Buffer, Connector, ConnectorV7, ConnectorV8, KIND_SINK, KIND_SOURCE, MAGIC,
-            PluginEntry, SinkTask, SinkTaskV7, Slice, SourceTask, SourceTaskV7, Status,
+            ABI_MAJOR, ABI_MINOR, Buffer, Connector, ConnectorV7, ConnectorV10, KIND_SINK, KIND_SOURCE, MAGIC,
+            PluginEntry, SinkTask, SinkTaskV10, Slice, SourceTask, SourceTaskV10, Status,
         },
         sized::{copied, first_bytes},
     },
@@ -92,7 +92,7 @@ pub struct Library {
 pub struct LibraryConnector {
     /// Its description. The validation rules in it call the library.
     pub info: ConnectorInfo,
-    table: &'static ConnectorV8,
+    table: &'static ConnectorV10,
 }
 
 impl std::fmt::Debug for Connector {
@@ -160,17 +160,17 @@ const SINK_TASK: usize = offset_of!(SinkTask, release) + size_of::<usize>();
 ///
 /// # Safety
 /// `table` is null or points to a static table, by contract of the entry.
-unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static ConnectorV8, LibraryError> {
+unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static ConnectorV10, LibraryError> {
     if table.is_null() {
         return Err(LibraryError::Table { index, what: "its table is null".to_owned() });
     }
     // SAFETY: by contract.
     let mut whole =
-        unsafe { copied(table.cast::<ConnectorV8>(), CONNECTOR) }.map_err(too_small("connector table", CONNECTOR))?;
+        unsafe { copied(table.cast::<ConnectorV10>(), CONNECTOR) }.map_err(too_small("connector table", CONNECTOR))?;
     // SAFETY: null or a static table, by contract of the entry.
     unsafe {
-        whole.base.base.source_task = tasks(whole.source_task.cast::<SourceTaskV7>(), SOURCE_TASK)?.cast();
-        whole.base.base.sink_task = tasks(whole.sink_task.cast::<SinkTaskV7>(), SINK_TASK)?.cast();
+        whole.base.base.base.source_task = tasks(whole.source_task.cast::<SourceTaskV10>(), SOURCE_TASK)?.cast();
+        whole.base.base.base.sink_task = tasks(whole.sink_task.cast::<SinkTaskV10>(), SINK_TASK)?.cast();
     }
     // Libraries are never unloaded, and neither are their tables.
     Ok(Box::leak(Box::new(whole)))
@@ -199,7 +199,7 @@ macro_rules! first_missing {
 }
 
 impl LibraryConnector {
-    fn check(table: &'static ConnectorV8, index: u32) -> Result<Self, LibraryError> {
+    fn check(table: &'static ConnectorV10, index: u32) -> Result<Self, LibraryError> {
         let wrong = |what: String| LibraryError::Table { index, what };
         // SAFETY: null, or a table that `whole` has leaked.
         let (source, sink) = unsafe { (table.source_task.as_ref(), table.sink_task.as_ref()) };
@@ -234,7 +234,7 @@ impl LibraryConnector {
     }
 }
 
-fn query_info(table: &'static ConnectorV8) -> Result<ConnectorInfo> {
+fn query_info(table: &'static ConnectorV10) -> Result<ConnectorInfo> {
     let info = table.info.ok_or_else(|| super::call::missing("info"))?;
     attach(table)?;
     // SAFETY: the output pointer is passed only to the table's function.

@@ -7,24 +7,25 @@ use super::{
 use crate::{
     Committed, Config, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     abi::{
-        batch,
+        batch, extension_call,
         json::{self, v7::TaskOptions},
         layout::{self, Buffer, Slice},
     },
+    extension::Response,
 };
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
 /// One task.
 pub(super) struct HostSinkTask {
-    table: &'static layout::SinkTaskV7,
+    table: &'static layout::SinkTaskV10,
     instance: Instance,
     options: TaskOptions,
 }
 
 impl HostSinkTask {
     /// Wraps a task that the library created.
-    pub(super) fn new(table: &'static layout::SinkTaskV7, instance: Instance) -> Self {
+    pub(super) fn new(table: &'static layout::SinkTaskV10, instance: Instance) -> Self {
         Self { table, instance, options: TaskOptions::default() }
     }
 
@@ -107,6 +108,11 @@ impl SinkTask for HostSinkTask {
         if let Err(error) = unsafe { self.instance.query(self.table.suspend, "a result") } {
             tracing::warn!(%error, "sink task could not release its idle resources");
         }
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        // SAFETY: the instance belongs to this table. The task is not `Sync`, so its calls are sequential.
+        unsafe { extension_call::send(self.table.extension, self.instance.0, name, request) }
     }
 
     fn stop(&mut self) {

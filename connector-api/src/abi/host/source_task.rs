@@ -8,17 +8,18 @@ use crate::{
     Config, ConnectorError, RecordMetadata, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
     SourceTaskContext, TransactionEnd,
     abi::{
-        batch,
+        batch, extension_call,
         json::{self, v7},
         layout::{self, Slice},
     },
+    extension::Response,
 };
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
 /// One task.
 pub(super) struct HostSourceTask {
-    table: &'static layout::SourceTaskV7,
+    table: &'static layout::SourceTaskV10,
     instance: Instance,
     is_movable: bool,
     /// The failure of a call whose trait method cannot return one. It fails the next poll.
@@ -27,7 +28,7 @@ pub(super) struct HostSourceTask {
 
 impl HostSourceTask {
     /// Wraps a task that the library created.
-    pub(super) fn new(table: &'static layout::SourceTaskV7, instance: Instance) -> Self {
+    pub(super) fn new(table: &'static layout::SourceTaskV10, instance: Instance) -> Self {
         Self { table, instance, is_movable: false, failure: None }
     }
 
@@ -108,6 +109,11 @@ impl SourceTask for HostSourceTask {
         let offsets = json::bytes(&json::of_offsets(offsets));
         // SAFETY: the instance belongs to this table, and the offsets outlive the call.
         unsafe { call(|out| committed(self.instance.0, Slice::of(&offsets), out)) }.map(drop)
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        // SAFETY: the instance belongs to this table. The task is not `Sync`, so its calls are sequential.
+        unsafe { extension_call::send(self.table.extension, self.instance.0, name, request) }
     }
 
     fn stop(&mut self) {

@@ -161,6 +161,7 @@ macro_rules! extends {
         }
     )*};
 }
+pub(super) use extends;
 
 extends!(
     SourceContextV7 => SourceContext,

@@ -6,9 +6,11 @@ use crate::{
     SinkConnector, SourceConnector,
     abi::{
         batch,
+        extension_call::receive,
         guard::guard,
+        serve::{self, Session},
         json::{self, v7},
-        layout::{self, Buffer, Connector, ConnectorV7, ConnectorV8, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
+        layout::{self, Buffer, Connector, ConnectorV7, ConnectorV8, ConnectorV10, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
     },
 };
 use bytes::Bytes;
@@ -21,13 +23,30 @@ pub enum OfSource {}
 #[derive(Debug)]
 pub enum OfSink {}
 
+/// What a handle refers to.
+#[derive(Default)]
+struct Instance<C> {
+    connector: C,
+    session: Session,
+}
+
 /// The instance that a handle refers to.
 ///
 /// # Safety
 /// `handle` is null, or comes from `create` of the same table and was not released. No other call on it is in progress.
-unsafe fn instance<'a, C>(handle: Handle) -> Result<&'a mut C> {
+unsafe fn whole_instance<'a, C>(handle: Handle) -> Result<&'a mut Instance<C>> {
     // SAFETY: by contract.
-    unsafe { handle.cast::<C>().as_mut() }.ok_or_else(|| ConnectorError::fatal("the connector's handle is null"))
+    let instance = unsafe { handle.cast::<Instance<C>>().as_mut() };
+    instance.ok_or_else(|| ConnectorError::fatal("the connector's handle is null"))
+}
+
+/// The connector that a handle refers to.
+///
+/// # Safety
+/// As [`whole_instance`].
+unsafe fn instance<'a, C: 'a>(handle: Handle) -> Result<&'a mut C> {
+    // SAFETY: by contract.
+    Ok(&mut unsafe { whole_instance(handle) }?.connector)
 }
 
 /// # Safety
@@ -84,7 +103,7 @@ macro_rules! common_calls {
 
             pub(crate) unsafe extern "C" fn create<C: Default>(connector: *mut Handle, out: *mut Buffer) -> Status {
                 // SAFETY: both are the caller's output pointers.
-                unsafe { guard(out, || put(connector, Box::into_raw(Box::<C>::default()).cast::<c_void>())) }
+                unsafe { guard(out, || put(connector, Box::into_raw(Box::<Instance<C>>::default()).cast::<c_void>())) }
             }
 
             pub(crate) unsafe extern "C" fn start<C: $trait>(
@@ -159,7 +178,7 @@ macro_rules! common_calls {
                 let body = || {
                     if !connector.is_null() {
                         // SAFETY: allocated by `create` and released once, with no call in progress.
-                        drop(unsafe { Box::from_raw(connector.cast::<C>()) });
+                        drop(unsafe { Box::from_raw(connector.cast::<Instance<C>>()) });
                     }
                     Ok(Vec::new())
                 };
@@ -198,6 +217,22 @@ macro_rules! common_calls {
             ) -> Status {
                 // SAFETY: passes on this call's arguments.
                 unsafe { query(connector, config, out, |connector: &C, config| Ok(connector.declare(config))) }
+            }
+
+            pub(crate) unsafe extern "C" fn extension<C: $trait>(
+                connector: Handle,
+                name: Slice,
+                request: Slice,
+                supported: *mut i32,
+                out: *mut Buffer,
+            ) -> Status {
+                let body = |name: &str, request: &[u8]| {
+                    // SAFETY: this side created the handle.
+                    let Instance { connector, session } = unsafe { whole_instance::<C>(connector)? };
+                    serve::$module(connector, session, name, request)
+                };
+                // SAFETY: passes on this call's arguments.
+                unsafe { receive(name, request, supported, out, body) }
             }
 
             pub(crate) unsafe extern "C" fn alter_offsets<C: $trait>(
@@ -326,19 +361,20 @@ preview!(preview_sink, SinkConnector, |connector, config, limits, records| {
 
 impl<C: SourceConnector + Default + 'static> Export<OfSource> for C {
     const CONNECTOR: &'static Connector = &source_base::<C>(size_of::<Connector>());
-    const TABLE: *const Connector = ptr::from_ref::<ConnectorV8>(&const { source_table::<C, false>() }).cast();
-    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV8>(&const { source_table::<C, true>() }).cast();
+    const TABLE: *const Connector = ptr::from_ref::<ConnectorV10>(&const { source_table::<C, false>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV10>(&const { source_table::<C, true>() }).cast();
 }
 
-const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV8 {
+const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV10 {
     let base = ConnectorV7 {
-        base: source_base::<C>(size_of::<ConnectorV8>()),
+        base: source_base::<C>(size_of::<ConnectorV10>()),
         attach: Some(attach::<FORWARDS_LOGS>),
         advice: Some(source::advice::<C>),
         transaction_boundaries: Some(transaction_boundaries::<C>),
         preview: Some(preview_source::<C>),
     };
-    ConnectorV8 { base, preset_defaults: Some(source::preset_defaults::<C>), declare: Some(source::declare::<C>) }
+    let base = ConnectorV8 { base, preset_defaults: Some(source::preset_defaults::<C>), declare: Some(source::declare::<C>) };
+    ConnectorV10 { base, extension: Some(source::extension::<C>) }
 }
 
 const fn source_base<C: SourceConnector + Default>(size: usize) -> Connector {
@@ -363,19 +399,20 @@ const fn source_base<C: SourceConnector + Default>(size: usize) -> Connector {
 
 impl<C: SinkConnector + Default + 'static> Export<OfSink> for C {
     const CONNECTOR: &'static Connector = &sink_base::<C>(size_of::<Connector>());
-    const TABLE: *const Connector = ptr::from_ref::<ConnectorV8>(&const { sink_table::<C, false>() }).cast();
-    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV8>(&const { sink_table::<C, true>() }).cast();
+    const TABLE: *const Connector = ptr::from_ref::<ConnectorV10>(&const { sink_table::<C, false>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV10>(&const { sink_table::<C, true>() }).cast();
 }
 
-const fn sink_table<C: SinkConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV8 {
+const fn sink_table<C: SinkConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV10 {
     let base = ConnectorV7 {
-        base: sink_base::<C>(size_of::<ConnectorV8>()),
+        base: sink_base::<C>(size_of::<ConnectorV10>()),
         attach: Some(attach::<FORWARDS_LOGS>),
         advice: Some(sink::advice::<C>),
         transaction_boundaries: None,
         preview: Some(preview_sink::<C>),
     };
-    ConnectorV8 { base, preset_defaults: Some(sink::preset_defaults::<C>), declare: Some(sink::declare::<C>) }
+    let base = ConnectorV8 { base, preset_defaults: Some(sink::preset_defaults::<C>), declare: Some(sink::declare::<C>) };
+    ConnectorV10 { base, extension: Some(sink::extension::<C>) }
 }
 
 const fn sink_base<C: SinkConnector + Default>(size: usize) -> Connector {

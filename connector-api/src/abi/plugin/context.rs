@@ -5,13 +5,14 @@ use crate::{
     SignalTopic, SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal,
     TopicPartition,
     abi::{
-        OwnedBuffer, batch,
+        OwnedBuffer, batch, extension_call,
         guard::{caught, guard},
         json::{self, v7},
         layout::{self, Buffer, Handle, Slice, Status},
         sized::copied,
         status,
     },
+    extension::{Response, calls::SetDiagnostics},
 };
 use std::{
     mem::offset_of,
@@ -22,7 +23,7 @@ use std::{
 /// The context of a source task. It releases the daemon's context when the last reference is dropped.
 pub(super) struct SourceContext {
     /// A copy of the daemon's table, in which the functions that the daemon lacks are null.
-    raw: layout::SourceContextV9,
+    raw: layout::SourceContextV10,
     /// For wakers, which must neither outlive the daemon's context nor keep it alive.
     this: Weak<Self>,
     connector: String,
@@ -32,7 +33,7 @@ pub(super) struct SourceContext {
 /// Context of a sink task; as [`SourceContext`].
 pub(super) struct SinkContext {
     /// As above.
-    raw: layout::SinkContextV9,
+    raw: layout::SinkContextV10,
     connector: String,
     task: usize,
 }
@@ -139,8 +140,8 @@ impl Drop for ConnectorContext {
     }
 }
 
-context!(SourceContext, SourceContextV9, offset_of!(layout::SourceContext, progress), this);
-context!(SinkContext, SinkContextV9, offset_of!(layout::SinkContext, report));
+context!(SourceContext, SourceContextV10, offset_of!(layout::SourceContext, progress), this);
+context!(SinkContext, SinkContextV10, offset_of!(layout::SinkContext, report));
 
 impl SourceContext {
     pub(super) fn shared(mut self) -> Arc<Self> {
@@ -352,8 +353,14 @@ impl SourceTaskContext for SourceContext {
         self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        // SAFETY: the context is valid.
+        unsafe { extension_call::send(self.raw.extension, self.raw.handle, name, request) }
+    }
+
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
-        if let Some(call) = self.raw().problems {
+        let unsent = SetDiagnostics::send_if_long(problems, |name, request| self.extension(name, request));
+        if let Some((call, problems)) = self.raw().problems.zip(unsent) {
             let json = Diagnostic::to_problems_json(&Diagnostic::bounded(problems)).to_string();
             // SAFETY: the context is valid and the text lives as long as the call.
             unsafe { call(self.raw().handle, Slice::of(json.as_bytes())) }
@@ -513,8 +520,14 @@ impl SinkTaskContext for SinkContext {
         self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        // SAFETY: the context is valid.
+        unsafe { extension_call::send(self.raw.extension, self.raw.handle, name, request) }
+    }
+
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
-        if let Some(call) = self.raw().problems {
+        let unsent = SetDiagnostics::send_if_long(problems, |name, request| self.extension(name, request));
+        if let Some((call, problems)) = self.raw().problems.zip(unsent) {
             let json = Diagnostic::to_problems_json(&Diagnostic::bounded(problems)).to_string();
             // SAFETY: the context is valid and the text lives as long as the call.
             unsafe { call(self.raw().handle, Slice::of(json.as_bytes())) }

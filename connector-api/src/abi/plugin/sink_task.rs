@@ -5,7 +5,9 @@ use crate::{
     ConnectorError, SinkTask,
     abi::{
         batch,
+        extension_call::receive,
         guard::guard,
+        serve,
         json::{self, v7::TaskOptions},
         layout::{self, Buffer, Handle, Slice, Status},
     },
@@ -13,11 +15,12 @@ use crate::{
 type Task = dyn SinkTask;
 
 /// The one table of all sink tasks.
-pub(super) static TABLE: layout::SinkTaskV7 =
-    layout::SinkTaskV7 { base: BASE, options: Some(options), suspend: Some(suspend) };
+pub(super) static TABLE: layout::SinkTaskV10 = layout::SinkTaskV10 { base: V7, extension: Some(extension) };
+
+const V7: layout::SinkTaskV7 = layout::SinkTaskV7 { base: BASE, options: Some(options), suspend: Some(suspend) };
 
 const BASE: layout::SinkTask = layout::SinkTask {
-    struct_size: size_of::<layout::SinkTaskV7>() as u32,
+    struct_size: size_of::<layout::SinkTaskV10>() as u32,
     reserved: 0,
     start: Some(task::start::<Task>),
     open: Some(open),
@@ -104,4 +107,15 @@ unsafe extern "C" fn options(handle: Handle, out: *mut Buffer) -> Status {
 unsafe extern "C" fn suspend(handle: Handle, out: *mut Buffer) -> Status {
     // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || task::<Task>(handle).map(SinkTask::suspend).map(|()| Vec::new())) }
+}
+
+unsafe extern "C" fn extension(
+    handle: Handle,
+    name: Slice,
+    request: Slice,
+    supported: *mut i32,
+    out: *mut Buffer,
+) -> Status {
+    // SAFETY: this side created the handle, and the other arguments are passed on.
+    unsafe { receive(name, request, supported, out, |name, request| serve::sink_task(task::<Task>(handle)?, name, request)) }
 }

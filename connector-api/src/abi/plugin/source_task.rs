@@ -4,7 +4,9 @@ use super::task::{self, task};
 use crate::{
     Result, SourceOffset, SourcePartition, SourceTask,
     abi::{
+        extension_call::receive,
         guard::guard,
+        serve,
         json::{
             self,
             v7::{self, TaskOptions},
@@ -17,7 +19,9 @@ use std::{sync::Arc, time::Duration};
 type Task = dyn SourceTask;
 
 /// The one table of all source tasks.
-pub(super) static TABLE: layout::SourceTaskV7 = layout::SourceTaskV7 {
+pub(super) static TABLE: layout::SourceTaskV10 = layout::SourceTaskV10 { base: V7, extension: Some(extension) };
+
+const V7: layout::SourceTaskV7 = layout::SourceTaskV7 {
     base: BASE,
     options: Some(options),
     suspend: Some(suspend),
@@ -28,7 +32,7 @@ pub(super) static TABLE: layout::SourceTaskV7 = layout::SourceTaskV7 {
 };
 
 const BASE: layout::SourceTask = layout::SourceTask {
-    struct_size: size_of::<layout::SourceTaskV7>() as u32,
+    struct_size: size_of::<layout::SourceTaskV10>() as u32,
     reserved: 0,
     start: Some(task::start::<Task>),
     poll: Some(poll),
@@ -108,4 +112,15 @@ unsafe extern "C" fn records_committed(handle: Handle, records: Slice, out: *mut
 unsafe extern "C" fn offsets_flushed(handle: Handle, out: *mut Buffer) -> Status {
     // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || task::<Task>(handle)?.offsets_flushed().map(|()| Vec::new())) }
+}
+
+unsafe extern "C" fn extension(
+    handle: Handle,
+    name: Slice,
+    request: Slice,
+    supported: *mut i32,
+    out: *mut Buffer,
+) -> Status {
+    // SAFETY: this side created the handle, and the other arguments are passed on.
+    unsafe { receive(name, request, supported, out, |name, request| serve::source_task(task::<Task>(handle)?, name, request)) }
 }

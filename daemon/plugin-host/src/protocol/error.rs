@@ -1,6 +1,6 @@
 //! Errors as JSON, and the errors that the process boundary itself causes.
 
-use levada_connector_api::{ConnectorError, ErrorKind, StackTrace};
+use levada_connector_api::{ConnectorError, ErrorKind, Rejection, StackTrace};
 use serde_json::{Value as Json, json};
 use std::{any::Any, error::Error};
 
@@ -72,7 +72,10 @@ pub(crate) fn error_from_json(error: &Json) -> ConnectorError {
         let message = message(cause);
         match kind(cause) {
             Some(kind) => Some(Box::new(ConnectorError { kind, message, source })),
-            None => Some(Box::new(Cause { message, source })),
+            None => match Rejection::of_cause(&message) {
+ Some(rejection) => Some(rejection.into_cause(source)),
+ None => Some(Box::new(Cause { message, source })),
+},
         }
     });
     ConnectorError { kind: kind(error).unwrap_or(ErrorKind::Fatal), message: message(error), source }
@@ -98,6 +101,13 @@ mod tests {
         let java = error_from_json(&json!({ "kind": "data", "message": "bad row", "trace": "X\n\tat y" }));
         assert_eq!((java.kind, java.stack_trace()), (ErrorKind::Data, Some("X\n\tat y")));
         assert_eq!(error_to_json(&java)["trace"], "X\n\tat y");
+    }
+
+    #[test]
+    fn an_error_keeps_its_rejection() {
+        let sent = error_to_json(&ConnectorError::config("no").with_rejection(Rejection::Password));
+
+        assert_eq!(error_from_json(&sent).rejection(), Some(Rejection::Password));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What both ends share: frames, requests in both directions, and the encodings of errors and other payloads.
 
 mod error;
+pub(crate) mod extension;
 mod frame;
 mod message;
 pub(crate) mod payload;

@@ -16,6 +16,8 @@ use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange,
     PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePartition,
     SourceRecord, SourceTask, abi::batch,
+    extension::{Response, open_source_check, open_target_check},
+    verify::{SourceCheck, TargetCheck},
 };
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -52,6 +54,18 @@ impl ConnectorProxy {
         let params =
             json!({ "config": config, "records": limits.records, "bytes": limits.bytes, "timeout_ms": timeout_ms });
         self.object.call("preview", params, data)
+    }
+
+    /// A further instance, which holds a check. A check may outlive the connector that has opened it. Its calls query a
+    /// source or a target, so they have the deadline of a task's calls.
+    fn session(&self, kind: ClassKind) -> Result<Option<Object>> {
+        let host = &self.object.host;
+        if !host.has_extensions {
+            return Ok(None);
+        }
+
+        let params = json!({ "kind": kind, "class": self.info.class });
+        Object::create(host, params, host.process.limits.task_call).map(Some)
     }
 
     /// A request about a configuration. Kafka Connect's interface has no such call, so a JVM is not asked.
@@ -126,6 +140,15 @@ impl SourceConnector for ConnectorProxy {
         self.describe_or_default("declare", config)
     }
 
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {
+        let Some(session) = self.session(ClassKind::Source)? else { return Ok(None) };
+        open_source_check(config, move |name, request| session.extension(name, request))
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.object.extension(name, request)
+    }
+
     fn stop(&mut self) {
         self.object.stop();
     }
@@ -172,6 +195,15 @@ impl SinkConnector for ConnectorProxy {
 
     fn declare(&self, config: &Config) -> Declaration {
         self.describe_or_default("declare", config)
+    }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
+        let Some(session) = self.session(ClassKind::Sink)? else { return Ok(None) };
+        open_target_check(config, move |name, request| session.extension(name, request))
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.object.extension(name, request)
     }
 
     fn stop(&mut self) {

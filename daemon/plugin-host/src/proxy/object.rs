@@ -2,11 +2,11 @@
 
 use crate::{
     host::Host,
-    protocol::{Reply, decode, is_host_failure, millis},
+    protocol::{Reply, decode, extension, is_host_failure, millis},
     spec::{Deadline, TaskSetup},
     supervisor::{Cancellation, Listener, Watched},
 };
-use levada_connector_api::{ConnectorError, Result};
+use levada_connector_api::{ConnectorError, Result, extension::Response};
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -78,6 +78,14 @@ impl Object {
         decode(self.request(method, params)?, method)
     }
 
+    /// An optional call, with the deadline of the object's other calls.
+    pub(super) fn extension(&self, name: &str, request: &[u8]) -> Response {
+        if !self.host.has_extensions {
+            return Ok(None);
+        }
+        extension::send(name, |params| self.call(extension::METHOD, params, request))
+    }
+
     /// Logs the error of a trait method that cannot return one. If the child has ended, the contexts report that.
     pub(super) fn logged<T>(&self, method: &str, outcome: Result<T>) -> Option<T> {
         let log = |error: &ConnectorError| {
@@ -134,6 +142,10 @@ impl TaskObject {
     pub(super) fn notify(&self, method: &'static str, params: Json, data: &[u8]) -> Option<Json> {
         let object = self.0.as_ref().ok()?;
         object.logged(method, object.call(method, params, data)).map(|reply| reply.result)
+    }
+
+    pub(super) fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.0.as_ref().map_or(Ok(None), |object| object.extension(name, request))
     }
 
     /// Stops the task and releases its object, so that a successor never finds the task's locks or files in use.

@@ -3,13 +3,14 @@
 use super::object::TaskObject;
 use crate::{
     java::StageFailure,
-    protocol::{MAX_DATA_BYTES, Message, Reply, error_from_json, payload, unknown_method},
+    protocol::{MAX_DATA_BYTES, Message, Reply, error_from_json, extension, payload, unknown_method},
     supervisor::Listener,
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, Diagnostic, ErrorKind, OutputTopic, Progress, Result, SinkRecord, SinkTask,
     SinkTaskContext, TopicPartition,
-    abi::{batch, json},
+    abi::{batch, json, serve},
+    extension::Response,
 };
 use serde_json::{Value as Json, json};
 use std::{sync::Arc, time::Duration};
@@ -107,6 +108,10 @@ impl SinkTask for SinkProxy {
         self.task.notify("suspend", Json::Null, &[]);
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.task.extension(name, request)
+    }
+
     fn stop(&mut self) {
         self.task.stop();
     }
@@ -168,6 +173,9 @@ impl Listener for Context {
             "stop_table" => {
                 let error = error_from_json(&message.params["error"]);
                 runtime.stop_table(&take_partition(message)?, message.take("offset")?, error)
+            }
+            extension::METHOD => {
+                return extension::receive(message, |name, request| serve::sink_context(&**runtime, name, request));
             }
             "take_commit_demand" => return Ok(Reply::of(runtime.take_commit_demand())),
             "pause" => runtime.pause(&json::to_topic_partitions(&message.params["partitions"])?),

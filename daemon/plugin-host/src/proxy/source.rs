@@ -2,13 +2,14 @@
 
 use super::object::TaskObject;
 use crate::{
-    protocol::{HOST, MAX_DATA_BYTES, Message, Reply, is_host_failure, millis, payload, unknown_method},
+    protocol::{HOST, MAX_DATA_BYTES, Message, Reply, extension, is_host_failure, millis, payload, unknown_method},
     supervisor::{Listener, Process, Watched},
 };
 use levada_connector_api::{
     BackupStatus, Config, ConnectorError, Diagnostic, Progress, RecordMetadata, Result, SourceBatch, SourceOffset,
     SourcePartition, SourceTask, SourceTaskContext, TaskSignal, TransactionEnd,
-    abi::{batch, json},
+    abi::{batch, json, serve},
+    extension::Response,
 };
 use serde_json::{Value as Json, json};
 use std::{
@@ -22,13 +23,15 @@ const SIGNAL_CHECK_TIME: Duration = Duration::from_secs(1);
 pub(super) struct SourceProxy {
     task: TaskObject,
     version: String,
+    /// Whether the task may be offered a record of its last poll back.
+    rejects_records: bool,
     /// The transaction boundaries of the last poll.
     transaction_ends: Vec<TransactionEnd>,
 }
 
 impl SourceProxy {
     pub(super) fn new(task: TaskObject) -> Self {
-        Self { task, version: String::new(), transaction_ends: Vec::new() }
+        Self { task, version: String::new(), rejects_records: false, transaction_ends: Vec::new() }
     }
 }
 
@@ -41,6 +44,7 @@ impl SourceTask for SourceProxy {
         let cancellation = object.cancelled_when(move || context.cancelled());
         let result = object.start(Arc::new(listener), Some(cancellation), params)?;
         result["version"].as_str().unwrap_or_default().clone_into(&mut self.version);
+        self.rejects_records = result["rejects_records"] == true;
         Ok(())
     }
 
@@ -77,13 +81,17 @@ impl SourceTask for SourceProxy {
         self.task.get()?.request("offsets_flushed", Json::Null).map(drop)
     }
 
-    /// The child keeps each task on one thread.
+    /// The child keeps each task on one thread. But a movable task is polled ahead, so it could not reject a record.
     fn is_movable(&self) -> bool {
-        true
+        !self.rejects_records
     }
 
     fn suspend(&mut self) -> Option<Duration> {
         self.task.notify("suspend", Json::Null, &[])?.as_u64().map(Duration::from_millis)
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.task.extension(name, request)
     }
 
     fn stop(&mut self) {
@@ -151,6 +159,9 @@ impl Listener for Context {
             "max_record_bytes" => Reply::of(runtime.max_record_bytes(&message.take::<String>("topic")?)),
             "backup_status" => Reply::of(runtime.backup_status()?.map(BackupStatus::to_json)),
             "unresolved_value" => Reply::of(runtime.unresolved_value(&message.take::<String>("key")?)),
+            extension::METHOD => {
+                extension::receive(message, |name, request| serve::source_context(&**runtime, name, request))?
+            }
             _ => return Err(unknown_method(message)),
         })
     }

@@ -1,11 +1,12 @@
 //! The contexts that connectors and tasks get in the child: each method is a message to the node.
 
-use crate::protocol::{Peer, decode, error_to_json, millis, payload};
+use crate::protocol::{Peer, decode, error_to_json, extension, millis, payload};
 use levada_connector_api::{
     BackupStatus, ConnectorContext, ConnectorError, Diagnostic, OutputRecord, OutputTopic, Problem, Progress, Result,
     SignalCheck, SignalTopic, SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext,
     TaskSignal, TopicPartition,
     abi::{batch, json},
+    extension::{Response, calls::SetDiagnostics},
 };
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -24,6 +25,7 @@ pub(super) struct Link {
     pub(super) object: u32,
     pub(super) is_cancelled: AtomicBool,
     pub(super) defines_transactions: AtomicBool,
+    pub(super) gets_acknowledgements: AtomicBool,
     pub(super) signal_check: Mutex<Option<SignalCheck>>,
 }
 
@@ -34,6 +36,7 @@ impl Link {
             object,
             is_cancelled: AtomicBool::new(false),
             defines_transactions: AtomicBool::new(false),
+            gets_acknowledgements: AtomicBool::new(false),
             signal_check: Mutex::new(None),
         })
     }
@@ -70,7 +73,13 @@ impl Link {
         self.notify("progress", json!({ "progress": progress.bounded().to_json() }));
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        extension::send(name, |params| self.peer.call(self.object, extension::METHOD, params, request))
+    }
+
     fn set_problems(&self, problems: Vec<Diagnostic>) {
+        let unsent = SetDiagnostics::send_if_long(problems, |name, request| self.extension(name, request));
+        let Some(problems) = unsent else { return };
         self.notify("problems", json!({ "problems": Diagnostic::to_problems_json(&Diagnostic::bounded(problems)) }));
     }
 }
@@ -128,7 +137,9 @@ impl SourceTaskContext for TaskContext {
     }
 
     fn request_acknowledged(&self) -> bool {
-        self.link.is_granted("tell_acknowledged")
+        let is_granted = self.link.is_granted("tell_acknowledged");
+        self.link.gets_acknowledgements.store(is_granted, Ordering::Release);
+        is_granted
     }
 
     fn request_record_metadata(&self) -> bool {
@@ -155,6 +166,10 @@ impl SourceTaskContext for TaskContext {
 
     fn set_problems(&self, problems: Vec<Problem>) {
         self.link.set_problems(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.link.extension(name, request)
     }
 
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
@@ -274,6 +289,10 @@ impl SinkTaskContext for TaskContext {
 
     fn set_problems(&self, problems: Vec<Problem>) {
         self.link.set_problems(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        self.link.extension(name, request)
     }
 
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {

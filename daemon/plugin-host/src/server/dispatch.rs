@@ -135,7 +135,7 @@ impl Server {
             Load::Java { .. } => return Err(ConnectorError::fatal("this host cannot run Java plugins")),
         };
         self.plugins.get_or_init(|| plugins);
-        Ok(json!({ "protocol": VERSION }).into())
+        Ok(json!({ "protocol": VERSION, "extensions": true }).into())
     }
 
     fn link(&self, object: u32) -> Option<Arc<Link>> {

@@ -6,13 +6,14 @@ use super::{
 };
 use crate::{
     description::ClassKind,
-    protocol::{Message, Reply, decode, millis, payload, unknown_method},
+    protocol::{Message, Reply, decode, extension, millis, payload, unknown_method},
 };
 use levada_connector_api::{
     ConnectorContext, ConnectorError, ExactlyOnceSupport, PreviewLimits, Result, SinkConnector, SinkTask, SourceBatch,
     SourceConnector, SourceTask,
     abi::{
         batch, json,
+        serve::{self, Session},
         stage::{RawStage, StageRequest},
     },
 };
@@ -20,8 +21,8 @@ use serde_json::{Value as Json, json};
 use std::sync::{Arc, atomic::Ordering};
 
 pub(super) enum Object {
-    Source(Box<dyn SourceConnector>),
-    Sink(Box<dyn SinkConnector>),
+    Source(Box<dyn SourceConnector>, Session),
+    Sink(Box<dyn SinkConnector>, Session),
     SourceTask(Box<dyn SourceTask>),
     SinkTask(Box<dyn SinkTask>),
     Stage(Box<dyn RawStage>),
@@ -36,8 +37,8 @@ impl Object {
         }
         let class: String = request.take("class")?;
         match (kind, &plugins.connector(&class)?.1) {
-            (ClassKind::Source, NewConnector::Source(new)) => new().map(Self::Source),
-            (ClassKind::Sink, NewConnector::Sink(new)) => new().map(Self::Sink),
+            (ClassKind::Source, NewConnector::Source(new)) => Ok(Self::Source(new()?, Session::default())),
+            (ClassKind::Sink, NewConnector::Sink(new)) => Ok(Self::Sink(new()?, Session::default())),
             _ => Err(ConnectorError::fatal(format!("{class} has changed its kind; {}", reload_remedy()))),
         }
     }
@@ -45,17 +46,27 @@ impl Object {
     /// Serves `task`.
     pub(super) fn create_task(&self, request: &Message) -> Result<Self> {
         match self {
-            Self::Source(connector) => Ok(Self::SourceTask(connector.task())),
-            Self::Sink(connector) => Ok(Self::SinkTask(connector.task())),
+            Self::Source(connector, _) => Ok(Self::SourceTask(connector.task())),
+            Self::Sink(connector, _) => Ok(Self::SinkTask(connector.task())),
             _ => Err(unknown_method(request)),
         }
     }
 
     /// Serves the other requests.
     pub(super) fn call(&mut self, link: &Arc<Link>, request: &mut Message) -> Result<Reply> {
+        if request.method == extension::METHOD {
+            return extension::receive(request, |name, message| match self {
+                Self::Source(connector, session) => serve::source(&**connector, session, name, message),
+                Self::Sink(connector, session) => serve::sink(&**connector, session, name, message),
+                Self::SourceTask(task) => serve::source_task(&mut **task, name, message),
+                Self::SinkTask(task) => serve::sink_task(&mut **task, name, message),
+                Self::Stage(_) => Ok(None),
+            });
+        }
+
         match self {
-            Self::Source(connector) => source(&mut **connector, link, request),
-            Self::Sink(connector) => sink(&mut **connector, link, request),
+            Self::Source(connector, _) => source(&mut **connector, link, request),
+            Self::Sink(connector, _) => sink(&mut **connector, link, request),
             Self::SourceTask(task) => source_task(&mut **task, link, request),
             Self::SinkTask(task) => sink_task(&mut **task, link, request),
             Self::Stage(stage) if request.method == "apply" => {
@@ -124,7 +135,8 @@ fn source_task(task: &mut dyn SourceTask, link: &Arc<Link>, request: &mut Messag
     match request.method.as_str() {
         "start" => {
             task.start(task_context(link, request)?, request.take("config")?)?;
-            return Ok(json!({ "version": task.version() }).into());
+            let rejects_records = link.gets_acknowledgements.load(Ordering::Acquire) && !task.is_movable();
+            return Ok(json!({ "version": task.version(), "rejects_records": rejects_records }).into());
         }
         "poll" => {
             let data = task.poll_encoded(request.take_millis("max_wait_ms")?)?;
