@@ -11,7 +11,7 @@ use super::{
 use crate::admin::{self, NewRecord, Start};
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use levada_env::time::Duration;
-use levada_transforms::Condition;
+use levada_expressions::Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -56,6 +56,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_connector_sql::sink::target", "levada_connector_sql::sink::task"),
     ("levada_converters", "levada_daemon::connect::converter"),
     ("levada_daemon::node::provenance", "levada_daemon::node::last_run"),
+    ("levada_expressions", "levada_transforms::expression"),
     ("levada_iceberg::storage::objects", "levada_iceberg::storage::s3"),
     ("levada_java", "levada_daemon::connect::transform"),
     ("levada_rest", "levada_daemon::rest"),

@@ -17,11 +17,9 @@ mod class;
 mod confluent;
 mod debezium;
 mod effects;
-mod expression;
 mod field_path;
 mod iceberg;
 pub mod predicate;
-mod record;
 mod schemas;
 #[cfg(test)]
 mod testing;
@@ -37,10 +35,9 @@ pub use catalog::{classes, find};
 pub use chained::Chained;
 pub use class::{Class, below};
 pub use effects::{Effects, effects, hiding_keys};
-pub use expression::{Condition, ExpressionError, RecordView};
-pub(crate) use record::{ConnectRecord, Part};
 
 use levada_connector_api::{ConnectorConfig, Projection, Result, config::KeyError};
+use levada_expressions::{ConnectRecord, Part};
 use std::sync::Arc;
 use unavailable::Placeholder;
 

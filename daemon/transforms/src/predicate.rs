@@ -4,9 +4,9 @@
 
 use crate::{
     ConnectRecord, cel,
-    expression::{Dialect, Expression, Kind},
     unavailable,
 };
+use levada_expressions::{Dialect, Expression, Kind};
 use levada_connector_api::{Config, ConfigDef, ConfigEnum, ConnectorConfig, ConnectorError, Result};
 use levada_java_compat::regex::JavaRegex;
 

@@ -1,6 +1,7 @@
 //! Caches the schemas that transforms derive, so that records with the same schema share one result.
 
 use levada_connector_api::{ConnectorError, Field, Result, Schema, SchemaType, Value};
+pub(super) use levada_expressions::logical_schema as logical;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Weak},
@@ -132,11 +133,6 @@ pub(super) fn primitive_schema(value: &Value) -> Option<Arc<Schema>> {
         Value::Array(_) | Value::Map(_) | Value::Struct(_) => return None,
     };
     Some(Arc::new(Schema { optional: value.is_null(), ..Schema::new(kind) }))
-}
-
-/// A schema of a logical type, version 1 as all of Connect's own.
-pub(super) fn logical(kind: SchemaType, name: &str, optional: bool) -> Schema {
-    Schema { version: Some(1), optional, ..Schema::new(kind).named(name) }
 }
 
 /// Fails if a required field is null.

@@ -5,16 +5,13 @@
 
 use crate::{ConnectRecord, Part, values::member};
 use levada_connector_api::{Config, ConnectorError, Header, Result, Schema, SchemaType, Str, Value};
+pub(crate) use levada_expressions::unavailable::{REMEDY, is_blank, listed};
 pub(crate) use levada_formats::unavailable::Placeholder;
-use levada_formats::unavailable::{HEADER, listed_fields};
+use levada_formats::unavailable::HEADER;
 use std::sync::Arc;
 
 /// The key of a connector that its transforms and predicates inherit.
 const KEY: &str = "unavailable.value.placeholder";
-
-/// The end of each error about an unavailable value.
-pub(crate) const REMEDY: &str = "the source did not receive it, because the update did not change this large (TOAST) \
-    value; set REPLICA IDENTITY FULL on the table, or use the source's reselect post-processor";
 
 /// The keys of a transform or predicate, with the placeholder of its connector.
 pub(crate) fn inherit(mut own: Config, connector: &Config) -> Config {
@@ -31,16 +28,6 @@ pub(crate) fn placeholder(config: &Config) -> Arc<Placeholder> {
 pub(crate) fn needed(name: &str) -> ConnectorError {
     let what = if name.is_empty() { "the value".to_owned() } else { format!("field {name}") };
     ConnectorError::data(format!("the transform needs {what}, but {REMEDY}"))
-}
-
-/// The fields that the record's header lists as unavailable.
-pub(crate) fn listed<R: ConnectRecord>(record: &R) -> Vec<&str> {
-    listed_fields(record.headers())
-}
-
-/// Whether a value could stand in for a listed field.
-pub(crate) fn is_blank(value: &Value) -> bool {
-    value.is_null() || matches!(value, Value::Array(items) if items.is_empty())
 }
 
 /// Fails if the field at `path` in the record's value is unavailable.

@@ -1,7 +1,8 @@
 //! Helpers for reading values: map entries by name, struct fields, and type errors.
 
-use super::record::{ConnectRecord, Part};
 use levada_connector_api::{ConnectorError, Field, Result, Schema, Struct, Value};
+pub(super) use levada_expressions::is_name;
+use levada_expressions::{ConnectRecord, Part};
 use std::sync::Arc;
 
 /// The value for a name in a map with string keys.
@@ -33,11 +34,6 @@ pub(super) fn put(map: &mut Vec<(Value, Value)>, name: &str, value: Value) {
         Some((_, known)) => *known = value,
         None => map.push((Value::string(name), value)),
     }
-}
-
-/// Whether a map's key is this name.
-pub(super) fn is_name(key: &Value, name: &str) -> bool {
-    matches!(key, Value::String(key) if *key == *name)
 }
 
 /// A field's value. With `replace`, a null is replaced by the field's default.

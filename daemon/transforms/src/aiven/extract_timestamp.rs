@@ -1,6 +1,7 @@
 //! `ExtractTimestamp`: takes the record's timestamp from a field.
 
-use crate::{ConnectRecord, Part, Plugin, expression::epoch_millis, values::member};
+use crate::{ConnectRecord, Part, Plugin, values::member};
+use levada_expressions::epoch_millis;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, Value, config::KeyError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]

@@ -3,9 +3,9 @@
 use super::{NullHandling, compile, record_error};
 use crate::{
     ConnectRecord, Part, Plugin,
-    expression::{Dialect, Expression, Kind},
     unavailable::Placeholder,
 };
+use levada_expressions::{Dialect, Expression, Kind};
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
 use std::sync::Arc;
 

@@ -3,10 +3,10 @@
 use super::{NullHandling, compile, record_error};
 use crate::{
     ConnectRecord, Part, Plugin,
-    expression::{Dialect, Expression, Kind},
     topics::TopicNames,
     unavailable::Placeholder,
 };
+use levada_expressions::{Dialect, Expression, Kind};
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
 use std::sync::Arc;
 

@@ -6,11 +6,11 @@
 use super::{compile, record_error};
 use crate::{
     ConnectRecord, Part, Plugin, below,
-    expression::{Dialect, Expression, declared_schema},
     schemas::{SchemaCache, set_field},
     unavailable::{self, Placeholder},
     values::{Taken, put, put_struct, take},
 };
+use levada_expressions::{Dialect, Expression, declared_schema};
 use levada_connector_api::{
     ConfigDef, ConnectorConfig, ConnectorError, Result, Schema, SchemaType, Value,
     config::{ConfigErrors, Importance, Key, KeyError, Reader, Type},

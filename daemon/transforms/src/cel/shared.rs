@@ -1,6 +1,6 @@
 //! What all transforms with an expression share: its errors under their key, and the handling of tombstones.
 
-use crate::expression::{Dialect, Expression, ExpressionError, Kind};
+use levada_expressions::{Dialect, Expression, ExpressionError, Kind};
 use levada_connector_api::{ConfigEnum, ConnectorError, config::KeyError};
 
 /// `null.handling.mode`: what happens to a tombstone.

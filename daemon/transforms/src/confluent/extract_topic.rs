@@ -1,6 +1,7 @@
 //! `ExtractTopic`: takes the topic from the key, the value, one of their fields, or a header.
 
-use crate::{ConnectRecord, Part, Plugin, expression::JsonPath, topics::TopicExtractor, values::member};
+use crate::{ConnectRecord, Part, Plugin, topics::TopicExtractor, values::member};
+use levada_expressions::JsonPath;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, Result, Value, config::KeyError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]

@@ -1,6 +1,7 @@
 //! `Filter`: keeps or drops the records that a JSONPath matches.
 
-use crate::{ConnectRecord, Part, Plugin, expression::JsonPath, unavailable::Placeholder};
+use crate::{ConnectRecord, Part, Plugin, unavailable::Placeholder};
+use levada_expressions::JsonPath;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
 use std::sync::Arc;
 

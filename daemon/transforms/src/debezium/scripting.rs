@@ -3,9 +3,9 @@
 use crate::{
     ConnectRecord, Part, Plugin,
     cel::{CelFilter, CelRoute, NullHandling},
-    expression::Dialect,
     unavailable::Placeholder,
 };
+use levada_expressions::Dialect;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
 use levada_java_compat::regex::JavaRegex;
 use std::sync::Arc;

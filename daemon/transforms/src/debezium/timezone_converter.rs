@@ -5,8 +5,8 @@
 use super::envelope::{envelope, envelope_mut, nested, string, struct_mut};
 use crate::{
     ConnectRecord, Part, Plugin,
-    expression::{offset_seconds, time_zone},
 };
+use levada_expressions::{offset_seconds, time_zone};
 use chrono::{DateTime, FixedOffset, Timelike};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use levada_connector_api::{ConnectorConfig, Field, Result, Value, config::KeyError};

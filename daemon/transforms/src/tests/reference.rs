@@ -1,6 +1,7 @@
 //! The reference lists every class with its keys, and every function of the expression language.
 
-use crate::{classes, expression::function_names, predicate};
+use crate::{classes, predicate};
+use levada_expressions::function_names;
 use levada_connector_api::ConfigDef;
 use std::{collections::BTreeMap, fmt::Write, fs, path::PathBuf};
 

@@ -3,7 +3,7 @@
 use super::part::Format;
 use crate::admin::AdminError;
 use levada_env::time::Duration;
-use levada_transforms::Condition;
+use levada_expressions::Condition;
 use std::fmt;
 
 /// Where a page starts, and its direction.

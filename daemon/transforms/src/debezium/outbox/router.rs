@@ -7,11 +7,11 @@ use super::{
 use crate::{
     ConnectRecord, Part, Plugin,
     debezium::envelope::{envelope, nested, string},
-    expression::epoch_millis,
     schemas::{SchemaCache, add_field},
     topics::{Rename, TopicNames},
     values::get,
 };
+use levada_expressions::epoch_millis;
 use levada_connector_api::{
     ConnectorError, Field, Header, Result, Schema, SchemaType, Str, Struct, Value, config::KeyError,
 };

@@ -1,7 +1,7 @@
 //! The subset of JSONPath that Confluent's transforms are configured with: a path of names and indexes, and then optionally one
 //! predicate, as in `$.items[?(@.price > 10 && @.sku =~ /A.*/)]`.
 
-use super::{
+use crate::{
     compile::{MAX_NESTING, MAX_SOURCE_BYTES},
     decimal::Decimal,
     error::{ExpressionError, Fault, Position},
@@ -10,7 +10,8 @@ use super::{
     tree::Binary,
     val::Val,
 };
-use crate::{ConnectRecord, Part, unavailable::Placeholder};
+use crate::{ConnectRecord, Part};
+use levada_formats::unavailable::Placeholder;
 use levada_java_compat::regex::JavaRegex;
 use std::sync::Arc;
 
@@ -37,14 +38,16 @@ enum Predicate {
     In(Operand, Vec<Val<'static>>),
 }
 
+/// A compiled path, with an optional predicate.
 #[derive(Debug)]
-pub(crate) struct JsonPath {
+pub struct JsonPath {
     steps: Steps,
     predicate: Option<Predicate>,
 }
 
 impl JsonPath {
-    pub(crate) fn compile(source: &str) -> Result<Self, ExpressionError> {
+    /// Compiles a path such as `$.items[?(@.price > 10)]`.
+    pub fn compile(source: &str) -> Result<Self, ExpressionError> {
         if source.len() > MAX_SOURCE_BYTES {
             return Err(Fault::TooLong.at(Position::START));
         }
@@ -55,13 +58,13 @@ impl JsonPath {
     }
 
     /// The names of a path that consists of nothing else.
-    pub(crate) fn names(&self) -> Option<Vec<String>> {
+    pub fn names(&self) -> Option<Vec<String>> {
         let name = |step: &Val<'_>| if let Val::String(name) = step { Some(name.to_string()) } else { None };
         self.steps.iter().map(name).collect::<Option<_>>().filter(|_| self.predicate.is_none())
     }
 
     /// Whether the predicate is true for the value at the path, or for an element of it. `None` if that value is missing or null.
-    pub(crate) fn matches<R: ConnectRecord>(
+    pub fn matches<R: ConnectRecord>(
         &self,
         record: &R,
         part: Part,
@@ -159,7 +162,7 @@ impl Predicate {
             }
             Self::Matches(operand, regex) => {
                 let text =
-                    operand.value(root, item, context)?.as_ref().and_then(super::functions::to_string).transpose()?;
+                    operand.value(root, item, context)?.as_ref().and_then(crate::functions::to_string).transpose()?;
                 text.map_or(Ok(false), |text| regex.matches(&text)).map_err(|_| Fault::TooManySteps)?
             }
             Self::In(operand, candidates) => {

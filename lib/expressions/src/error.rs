@@ -1,20 +1,20 @@
 //! Errors of compilation and evaluation. They name types and positions, never a record's values (invariant 12).
 
-use super::{compile, decimal, eval};
+use crate::{compile, decimal, eval};
 use crate::unavailable::REMEDY;
 
 /// The type name of a value that the CDC source did not receive.
-pub(super) const UNAVAILABLE: &str = "unavailable";
+pub(crate) const UNAVAILABLE: &str = "unavailable";
 
 /// A place in the source of an expression, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) line: usize,
-    pub(super) column: usize,
+pub(crate) struct Position {
+    pub(crate) line: usize,
+    pub(crate) column: usize,
 }
 
 impl Position {
-    pub(super) const START: Self = Self { line: 1, column: 1 };
+    pub(crate) const START: Self = Self { line: 1, column: 1 };
 }
 
 /// Why an expression does not compile, or has no result for a record.
@@ -39,13 +39,13 @@ impl ExpressionError {
     }
 
     /// Whether the expression needs a value that the CDC source did not receive.
-    pub(crate) fn is_unavailable(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         self.0.1 == Fault::Unavailable
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     #[error("{0}")]
     Syntax(String),
     #[error("the expression is longer than {} bytes; split it across several transforms", compile::MAX_SOURCE_BYTES)]
@@ -111,17 +111,17 @@ fn remedy(has_null: bool) -> &'static str {
 
 impl Fault {
     #[cold]
-    pub(super) fn at(self, position: Position) -> ExpressionError {
+    pub(crate) fn at(self, position: Position) -> ExpressionError {
         ExpressionError(Box::new((position, self)))
     }
 
     #[cold]
-    pub(super) fn result(expected: &'static str, found: &'static str) -> Self {
+    pub(crate) fn result(expected: &'static str, found: &'static str) -> Self {
         if found == UNAVAILABLE { Self::Unavailable } else { Self::Result { expected, found } }
     }
 
     #[cold]
-    pub(super) fn types<'a>(operation: &str, types: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn types<'a>(operation: &str, types: impl IntoIterator<Item = &'a str>) -> Self {
         let types = Vec::from_iter(types);
         if types.contains(&UNAVAILABLE) {
             return Self::Unavailable;

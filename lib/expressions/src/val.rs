@@ -1,13 +1,12 @@
 //! Values during evaluation. Lists and maps of the record are borrowed, and an element is converted when it is read.
 
-use super::{
+use crate::{
     decimal::Decimal,
     error::{Fault, UNAVAILABLE},
     eval::{Context, Dialect},
     kind::Kind,
     operators, time,
 };
-use crate::values::is_name;
 use chrono::TimeDelta;
 use levada_connector_api::{Field, Header, Schema, Struct, Value};
 use levada_formats::time_type::Encoding;
@@ -16,14 +15,14 @@ use serde_json::Value as Json;
 use std::{borrow::Cow, sync::Arc};
 
 /// Bytes of a string that cost one step.
-pub(super) const BYTES_PER_STEP: usize = 64;
+pub(crate) const BYTES_PER_STEP: usize = 64;
 /// Entries that a search by name compares for one step.
 const ENTRIES_PER_STEP: usize = 8;
 /// Steps for a decimal that needs big integers.
 const LARGE_DECIMAL_STEPS: usize = 200;
 
 #[derive(Clone, Debug)]
-pub(super) enum Val<'a> {
+pub(crate) enum Val<'a> {
     Null,
     Bool(bool),
     Int(i64),
@@ -43,7 +42,7 @@ pub(super) enum Val<'a> {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum List<'a> {
+pub(crate) enum List<'a> {
     /// A Connect array, with the schema of its elements.
     Connect(&'a [Value], Option<&'a Schema>),
     Json(&'a [Json]),
@@ -51,7 +50,7 @@ pub(super) enum List<'a> {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Map<'a> {
+pub(crate) enum Map<'a> {
     Struct(&'a Struct),
     /// A Connect map, with its schema.
     Connect(&'a [(Value, Value)], Option<&'a Schema>),
@@ -61,8 +60,14 @@ pub(super) enum Map<'a> {
     Built(Arc<[(Val<'a>, Val<'a>)]>),
 }
 
+/// Whether a map's key is this name.
+#[inline]
+pub fn is_name(key: &Value, name: &str) -> bool {
+    matches!(key, Value::String(key) if *key == *name)
+}
+
 /// Milliseconds since the epoch, if the value is a finite timestamp or date of Connect or Debezium.
-pub(crate) fn epoch_millis(value: &Value, schema: &Schema) -> Option<i64> {
+pub fn epoch_millis(value: &Value, schema: &Schema) -> Option<i64> {
     match Val::from_connect(value, Some(schema), Dialect::Cel) {
         Ok(Val::Timestamp(timestamp)) => time::timestamp_in(timestamp, Encoding::MILLIS).ok(),
         _ => None,
@@ -70,31 +75,31 @@ pub(crate) fn epoch_millis(value: &Value, schema: &Schema) -> Option<i64> {
 }
 
 impl<'a> Val<'a> {
-    pub(super) fn str(text: &'a str) -> Self {
+    pub(crate) fn str(text: &'a str) -> Self {
         Self::String(Cow::Borrowed(text))
     }
 
-    pub(super) fn string(text: String) -> Self {
+    pub(crate) fn string(text: String) -> Self {
         Self::String(Cow::Owned(text))
     }
 
-    pub(super) fn list(items: Vec<Self>) -> Self {
+    pub(crate) fn list(items: Vec<Self>) -> Self {
         Self::List(List::Built(items.into()))
     }
 
-    pub(super) fn optional(value: Option<Self>) -> Self {
+    pub(crate) fn optional(value: Option<Self>) -> Self {
         Self::Optional(value.map(Arc::new))
     }
 
     /// The value of an optional, which is null if it has none. Other values are unchanged.
-    pub(super) fn unwrapped(self) -> Self {
+    pub(crate) fn unwrapped(self) -> Self {
         match self {
             Self::Optional(value) => value.map_or(Self::Null, Arc::unwrap_or_clone),
             other => other,
         }
     }
 
-    pub(super) fn from_connect(value: &'a Value, schema: Option<&'a Schema>, dialect: Dialect) -> Result<Self, Fault> {
+    pub(crate) fn from_connect(value: &'a Value, schema: Option<&'a Schema>, dialect: Dialect) -> Result<Self, Fault> {
         let logical = || schema.and_then(Kind::logical);
         // Debezium's scripts see times as the numbers and strings that encode them.
         let time_kind = || logical().filter(|_| dialect == Dialect::Cel);
@@ -173,7 +178,7 @@ impl<'a> Val<'a> {
     }
 
     /// Converts a JSON value. A number that is not an integer becomes the exact decimal with the same digits.
-    pub(super) fn from_json(json: &'a Json) -> Result<Self, Fault> {
+    pub(crate) fn from_json(json: &'a Json) -> Result<Self, Fault> {
         Ok(match json {
             Json::Null => Self::Null,
             Json::Bool(flag) => Self::Bool(*flag),
@@ -188,7 +193,7 @@ impl<'a> Val<'a> {
     }
 
     /// The same value without copying a string.
-    pub(super) fn borrowed(&self) -> Val<'_> {
+    pub(crate) fn borrowed(&self) -> Val<'_> {
         match self {
             Self::String(text) => Val::str(text),
             Self::Bytes(bytes) => Val::Bytes(Cow::Borrowed(bytes)),
@@ -197,7 +202,7 @@ impl<'a> Val<'a> {
     }
 
     /// An owned copy of a value that has no parts.
-    pub(super) fn to_constant(&self) -> Option<Val<'static>> {
+    pub(crate) fn to_constant(&self) -> Option<Val<'static>> {
         Some(match self {
             Self::Null => Val::Null,
             Self::Bool(flag) => Val::Bool(*flag),
@@ -214,7 +219,7 @@ impl<'a> Val<'a> {
     }
 
     /// The cost of producing the value, in steps. It also covers one traversal of the value.
-    pub(super) fn steps(&self) -> usize {
+    pub(crate) fn steps(&self) -> usize {
         match self {
             Self::String(text) => 1 + text.len() / BYTES_PER_STEP,
             Self::Bytes(bytes) => 1 + bytes.len() / BYTES_PER_STEP,
@@ -224,7 +229,7 @@ impl<'a> Val<'a> {
     }
 
     /// A number of any type as a decimal.
-    pub(super) fn to_decimal(&self) -> Option<Result<Decimal, Fault>> {
+    pub(crate) fn to_decimal(&self) -> Option<Result<Decimal, Fault>> {
         match self {
             Self::Int(number) => Some(Ok(Decimal::from(*number))),
             Self::Double(number) => Some(Decimal::from_double(*number)),
@@ -233,7 +238,7 @@ impl<'a> Val<'a> {
         }
     }
 
-    pub(super) fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
             Self::Bool(_) => "bool",
@@ -254,7 +259,7 @@ impl<'a> Val<'a> {
 }
 
 impl<'a> List<'a> {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Connect(items, _) => items.len(),
             Self::Json(items) => items.len(),
@@ -262,7 +267,7 @@ impl<'a> List<'a> {
         }
     }
 
-    pub(super) fn get(&self, index: usize, context: &mut Context) -> Result<Val<'a>, Fault> {
+    pub(crate) fn get(&self, index: usize, context: &mut Context) -> Result<Val<'a>, Fault> {
         let item = match self {
             Self::Connect(items, schema) => items.get(index).map(|item| Val::from_element(item, *schema, context)),
             Self::Json(items) => items.get(index).map(Val::from_json),
@@ -271,13 +276,13 @@ impl<'a> List<'a> {
         context.charged(item.ok_or(Fault::NoEntry)??)
     }
 
-    pub(super) fn to_vec(&self, context: &mut Context) -> Result<Vec<Val<'a>>, Fault> {
+    pub(crate) fn to_vec(&self, context: &mut Context) -> Result<Vec<Val<'a>>, Fault> {
         (0..self.len()).map(|index| self.get(index, context)).collect()
     }
 }
 
 impl<'a> Map<'a> {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Struct(fields) => fields.values.len(),
             Self::Connect(entries, _) => entries.len(),
@@ -289,7 +294,7 @@ impl<'a> Map<'a> {
     }
 
     /// The value of a name. Of several headers with one name, the last counts.
-    pub(super) fn field(&self, name: &str, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
+    pub(crate) fn field(&self, name: &str, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
         context.charge(self.len() / ENTRIES_PER_STEP * (1 + name.len() / BYTES_PER_STEP))?;
         let dialect = context.dialect;
         match self {
@@ -319,7 +324,7 @@ impl<'a> Map<'a> {
         .transpose()
     }
 
-    pub(super) fn get(&self, key: &Val<'_>, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
+    pub(crate) fn get(&self, key: &Val<'_>, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
         match key {
             Val::String(name) => return self.field(name, context),
             Val::Unavailable(_) => return Err(Fault::Unavailable),
@@ -333,7 +338,7 @@ impl<'a> Map<'a> {
         Ok(None)
     }
 
-    pub(super) fn entries(&self, context: &mut Context) -> Result<Vec<(Val<'a>, Val<'a>)>, Fault> {
+    pub(crate) fn entries(&self, context: &mut Context) -> Result<Vec<(Val<'a>, Val<'a>)>, Fault> {
         let dialect = context.dialect;
         let charged =
             |context: &mut Context, key: Val<'a>, value: Val<'a>| Ok((context.charged(key)?, context.charged(value)?));

@@ -1,28 +1,36 @@
 //! The CEL type that a Connect schema stands for, and the schemas of declared types.
 
-use super::decimal::MAX_DIGITS;
-use crate::schemas::logical as logical_schema;
+use crate::decimal::MAX_DIGITS;
 use levada_connector_api::{Schema, SchemaType, logical};
 use levada_formats::time_type::{Encoding, Origin, TimeType};
 
+/// The type of a value in an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
+    /// `bool`.
     Bool,
+    /// `int`.
     Int,
+    /// `double`.
     Double,
-    /// With its scale, unless each value has its own.
+    /// A decimal with its scale, unless each value has its own.
     Decimal(Option<i32>),
+    /// `string`.
     String,
+    /// `bytes`.
     Bytes,
+    /// A timestamp or a date.
     Timestamp(Encoding),
-    /// Also a time of day, as the time since midnight.
+    /// A duration, or a time of day as the time since midnight.
     Duration(Encoding),
+    /// `list`.
     List,
+    /// A map or a struct.
     Map,
 }
 
 impl Kind {
-    pub(super) fn of(schema: &Schema) -> Self {
+    pub(crate) fn of(schema: &Schema) -> Self {
         Self::logical(schema).unwrap_or(match schema.kind {
             SchemaType::Boolean => Self::Bool,
             SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 | SchemaType::Int64 => Self::Int,
@@ -35,7 +43,7 @@ impl Kind {
     }
 
     /// The kind of a logical type of Connect or Debezium.
-    pub(super) fn logical(schema: &Schema) -> Option<Self> {
+    pub(crate) fn logical(schema: &Schema) -> Option<Self> {
         Some(match schema.name.as_deref()? {
             logical::DECIMAL => Self::Decimal(Some(schema.scale()?)),
             "io.debezium.data.VariableScaleDecimal" => Self::Decimal(None),
@@ -57,7 +65,7 @@ impl Kind {
         })
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Bool => "bool",
             Self::Int => "int",
@@ -73,18 +81,23 @@ impl Kind {
     }
 }
 
-pub(super) fn decimal_schema(scale: i32) -> Schema {
+/// A schema of a logical type, version 1 as all of Connect's own.
+pub fn logical_schema(kind: SchemaType, name: &str, optional: bool) -> Schema {
+    Schema { version: Some(1), optional, ..Schema::new(kind).named(name) }
+}
+
+pub(crate) fn decimal_schema(scale: i32) -> Schema {
     let mut schema = logical_schema(SchemaType::Bytes, logical::DECIMAL, true);
     schema.parameters.insert("scale".to_owned(), scale.to_string());
     schema
 }
 
-pub(super) fn timestamp_schema() -> Schema {
+pub(crate) fn timestamp_schema() -> Schema {
     logical_schema(SchemaType::Int64, logical::TIMESTAMP, true)
 }
 
 /// The optional schema of a declared type, such as `int32` or `decimal(2)`.
-pub(crate) fn declared_schema(name: &str) -> Option<Schema> {
+pub fn declared_schema(name: &str) -> Option<Schema> {
     let kind = match name {
         "boolean" => SchemaType::Boolean,
         "int8" => SchemaType::Int8,

@@ -1,6 +1,6 @@
 //! The functions on strings: CEL's standard ones, and its extensions for strings and Base64. Positions count characters.
 
-use super::{
+use crate::{
     error::Fault,
     eval::{Context, Dialect},
     functions::Outcome,
@@ -13,7 +13,7 @@ use base64::{
 };
 use std::borrow::Cow;
 
-pub(super) fn strings<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+pub(crate) fn strings<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
     let (text, rest) = match arguments {
         [Val::String(text), rest @ ..] => (&**text, rest),
         [Val::Type(name), rest @ ..] => (*name, rest),
@@ -90,7 +90,7 @@ fn quoted(text: &str) -> String {
     quoted + "\""
 }
 
-pub(super) fn join<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+pub(crate) fn join<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
     let (list, separator) = match arguments {
         [Val::List(list)] => (list, ""),
         [Val::List(list), Val::String(separator)] => (list, &**separator),
@@ -105,7 +105,7 @@ pub(super) fn join<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) ->
     Ok(Some(Val::string(parts.join(separator))))
 }
 
-pub(super) fn base64<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+pub(crate) fn base64<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
     Ok(Some(match (name, arguments) {
         ("base64.encode", [Val::Bytes(bytes)]) => Val::string(BASE64_STANDARD.encode(bytes)),
         ("base64.decode", [Val::String(text)]) => {

@@ -1,21 +1,20 @@
 //! Derives the schema of an expression's result from the schemas of a record, never from its values, so that all records of one
 //! schema get the same result schema.
 
-use super::{
+use crate::{
     decimal::Decimal,
     error::{ExpressionError, Fault},
     functions::Returns,
-    kind::{Kind, decimal_schema, timestamp_schema},
+    kind::{Kind, decimal_schema, logical_schema, timestamp_schema},
     tree::{Binary, Binding, LoopKind, Node, Op, Variable},
     val::{List, Val},
 };
-use crate::schemas::logical;
 use levada_connector_api::{Schema, SchemaType};
 use levada_formats::time_type::Encoding;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-pub(super) enum Type {
+pub(crate) enum Type {
     Known(Arc<Schema>),
     /// A double literal, with the scale that it has as an operand of a decimal.
     DoubleLiteral(i32),
@@ -36,7 +35,7 @@ fn plain(kind: SchemaType) -> Type {
 }
 
 fn duration() -> Type {
-    known(logical(SchemaType::Int64, "io.debezium.time.MicroDuration", true))
+    known(logical_schema(SchemaType::Int64, "io.debezium.time.MicroDuration", true))
 }
 
 fn decimal(scale: Option<i32>) -> Type {
@@ -48,7 +47,7 @@ fn list_of(element: &Type) -> Type {
 }
 
 impl Type {
-    pub(super) fn kind(&self) -> Option<Kind> {
+    pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
             Self::Known(schema) => Some(Kind::of(schema)),
             Self::DoubleLiteral(_) => Some(Kind::Double),
@@ -74,7 +73,7 @@ impl Type {
 
     /// The schema for a field of this type. That is the field's `current` schema if it can hold the type, and otherwise
     /// a new optional schema.
-    pub(super) fn field_schema(&self, current: Option<&Arc<Schema>>) -> Option<Arc<Schema>> {
+    pub(crate) fn field_schema(&self, current: Option<&Arc<Schema>>) -> Option<Arc<Schema>> {
         let holds = |current: &&Arc<Schema>| match (Kind::of(current), self.kind()) {
             (Kind::Decimal(None), Some(Kind::Int | Kind::Double | Kind::Decimal(_))) => true,
             (Kind::Decimal(Some(scale)), Some(_)) => self.scale().is_some_and(|needed| needed <= scale),
@@ -110,18 +109,18 @@ impl Type {
     }
 }
 
-pub(super) fn infer(node: &Node, key: Option<&Arc<Schema>>, value: Option<&Arc<Schema>>) -> Type {
+pub(crate) fn infer(node: &Node, key: Option<&Arc<Schema>>, value: Option<&Arc<Schema>>) -> Type {
     Inference { key, value, locals: Vec::new(), missing: None }.infer(node)
 }
 
-pub(super) fn missing_field(node: &Node, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Option<ExpressionError> {
+pub(crate) fn missing_field(node: &Node, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Option<ExpressionError> {
     let mut inference = Inference { key, value: Some(value), locals: Vec::new(), missing: None };
     inference.infer(node);
     inference.missing
 }
 
 /// Whether the schemas determine the types of all `nodes`, which lie inside the macros of `bindings`.
-pub(super) fn are_known(
+pub(crate) fn are_known(
     nodes: &[&Node],
     bindings: &[Binding<'_>],
     key: Option<&Arc<Schema>>,

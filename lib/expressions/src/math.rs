@@ -1,10 +1,10 @@
 //! CEL's math extension. A function on doubles also takes integers and decimals, and keeps them exact.
 
-use super::{decimal::Decimal, error::Fault, eval::Context, functions::Outcome, operators::numeric_order, val::Val};
+use crate::{decimal::Decimal, error::Fault, eval::Context, functions::Outcome, operators::numeric_order, val::Val};
 use std::cmp::Ordering;
 
 /// `math.greatest` and `math.least`, of several numbers or of one list.
-pub(super) fn extreme<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+pub(crate) fn extreme<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
     let numbers = if let [Val::List(list)] = arguments { list.to_vec(context)? } else { arguments.to_vec() };
     if let Some(other) = numbers.iter().find(|it| !matches!(it, Val::Int(_) | Val::Double(_) | Val::Decimal(_))) {
         return Err(Fault::types(name, [other.type_name()]));
@@ -19,7 +19,7 @@ pub(super) fn extreme<'a>(name: &str, arguments: &[Val<'a>], context: &mut Conte
 }
 
 /// The functions of one number.
-pub(super) fn of_number<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+pub(crate) fn of_number<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
     Ok(Some(match (name, arguments) {
         (_, [Val::Double(number)]) => of_double(name, *number),
         ("math.isFinite" | "math.isNaN" | "math.isInf", [Val::Int(_) | Val::Decimal(_)]) => {
@@ -67,7 +67,7 @@ fn of_decimal(name: &str, number: &Decimal) -> Result<Decimal, Fault> {
 }
 
 /// The functions on the bits of integers. Both shifts fill with zeros.
-pub(super) fn bits<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+pub(crate) fn bits<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
     Ok(Some(Val::Int(match (name, arguments) {
         ("math.bitNot", [Val::Int(number)]) => !number,
         ("math.bitAnd", [Val::Int(left), Val::Int(right)]) => left & right,

@@ -20,19 +20,21 @@ mod kind;
 mod math;
 mod operators;
 mod output;
+mod record;
 mod strings;
 #[cfg(test)]
 mod tests;
 mod time;
 mod tree;
+pub mod unavailable;
 mod val;
 
 pub use condition::{Condition, RecordView};
 pub use error::ExpressionError;
-pub(crate) use eval::{Dialect, Expression};
-#[cfg(test)]
-pub(crate) use functions::function_names;
-pub(crate) use json_path::JsonPath;
-pub(crate) use kind::{Kind, declared_schema};
-pub(crate) use time::{offset_seconds, time_zone};
-pub(crate) use val::epoch_millis;
+pub use eval::{Dialect, Expression};
+pub use functions::function_names;
+pub use json_path::JsonPath;
+pub use kind::{Kind, declared_schema, logical_schema};
+pub use record::{ConnectRecord, Part};
+pub use time::{offset_seconds, time_zone};
+pub use val::{epoch_millis, is_name};

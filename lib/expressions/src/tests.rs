@@ -1,6 +1,6 @@
 //! The language as users see it: results, errors with their positions, and limits.
 
-use super::{Condition, ExpressionError, RecordView, decimal::Decimal};
+use crate::{Condition, ExpressionError, RecordView, decimal::Decimal};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 

@@ -1,6 +1,6 @@
 //! From source to [`Node`]s: parsing, name resolution, constant folding, and the limits on an expression's size.
 
-use super::{
+use crate::{
     decimal::Decimal,
     error::{ExpressionError, Fault, Position},
     eval::{self, Dialect},
@@ -14,9 +14,9 @@ use cel::{
 };
 use std::borrow::Cow;
 
-pub(super) const MAX_SOURCE_BYTES: usize = 8192;
+pub(crate) const MAX_SOURCE_BYTES: usize = 8192;
 /// Levels of brackets, and operators in one chain.
-pub(super) const MAX_NESTING: u16 = 32;
+pub(crate) const MAX_NESTING: u16 = 32;
 /// The maximum depth of the tree, to which both brackets and operator chains add. This bounds the stack that evaluation
 /// needs.
 const MAX_TREE_DEPTH: usize = 2 * MAX_NESTING as usize;
@@ -34,7 +34,7 @@ const NAMESPACES: [&str; 5] = ["base64", "cel", "math", "optional", "strings"];
 
 type Compiled<T = Node> = Result<T, ExpressionError>;
 
-pub(super) fn compile(source: &str, dialect: Dialect) -> Compiled {
+pub(crate) fn compile(source: &str, dialect: Dialect) -> Compiled {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(Fault::TooLong.at(Position::START));
     }
@@ -363,7 +363,7 @@ fn fold(node: Node, dialect: Dialect) -> Compiled {
     };
     // Do not fold a large result. It is computed during evaluation instead, where its size counts against the step
     // limit.
-    let folded = folded.filter(|value| value.steps() <= MAX_SOURCE_BYTES / super::val::BYTES_PER_STEP);
+    let folded = folded.filter(|value| value.steps() <= MAX_SOURCE_BYTES / crate::val::BYTES_PER_STEP);
     Ok(match folded {
         Some(value) => Node { op: Op::Constant(value), position: node.position },
         None => node,

@@ -1,6 +1,6 @@
 //! Converts the result of an expression to a Connect value.
 
-use super::{
+use crate::{
     decimal::Decimal,
     error::Fault,
     eval::{Context, MAX_VALUE_DEPTH},
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The value in the encoding of `schema`. A decimal is rounded to the schema's scale and a time to its unit; any other value that
 /// does not fit is an error.
-pub(super) fn to_connect(
+pub(crate) fn to_connect(
     value: &Val<'_>,
     schema: Option<&Arc<Schema>>,
     context: &mut Context,

@@ -1,15 +1,15 @@
 //! The compiled form of an expression: names are resolved, and constants and regular expressions are ready.
 
-use super::{error::Position, functions::Function, val::Val};
+use crate::{error::Position, functions::Function, val::Val};
 
 #[derive(Clone, Debug)]
-pub(super) struct Node {
-    pub(super) op: Op,
-    pub(super) position: Position,
+pub(crate) struct Node {
+    pub(crate) op: Op,
+    pub(crate) position: Position,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Op {
+pub(crate) enum Op {
     Constant(Val<'static>),
     Variable(Variable),
     /// The variable of an enclosing macro, counted from the outermost.
@@ -38,7 +38,7 @@ pub(super) enum Op {
 
 impl Node {
     /// The nodes directly below this one.
-    pub(super) fn operands(&self) -> Vec<&Self> {
+    pub(crate) fn operands(&self) -> Vec<&Self> {
         match &self.op {
             Op::Constant(_) | Op::Variable(_) | Op::Local(_) => Vec::new(),
             Op::Field(only, _) | Op::Has(only, _) | Op::Not(only) | Op::Matches(only, ..) | Op::IfPresent(only) => {
@@ -57,7 +57,7 @@ impl Node {
     }
 
     /// Whether the node is a variable, or a path of constant names below one, such as `value.after['a']`.
-    pub(super) fn is_path(&self) -> bool {
+    pub(crate) fn is_path(&self) -> bool {
         match &self.op {
             Op::Variable(_) => true,
             Op::Field(parent, _) => parent.is_path(),
@@ -70,7 +70,7 @@ impl Node {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BindKind {
+pub(crate) enum BindKind {
     /// `cel.bind`.
     Value,
     /// `optMap`.
@@ -81,14 +81,14 @@ pub(super) enum BindKind {
 
 /// Where the variable of a macro gets its values.
 #[derive(Clone, Copy)]
-pub(super) enum Binding<'a> {
+pub(crate) enum Binding<'a> {
     /// The elements of a list, or the keys of a map.
     Elements(&'a Node),
     Value(&'a Node),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Variable {
+pub(crate) enum Variable {
     Key,
     Value,
     Headers,
@@ -98,7 +98,7 @@ pub(super) enum Variable {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Binary {
+pub(crate) enum Binary {
     Add,
     Subtract,
     Multiply,
@@ -117,7 +117,7 @@ pub(super) enum Binary {
 }
 
 impl Binary {
-    pub(super) fn symbol(self) -> &'static str {
+    pub(crate) fn symbol(self) -> &'static str {
         match self {
             Self::Add => "+",
             Self::Subtract => "-",
@@ -139,16 +139,16 @@ impl Binary {
 
 /// A macro over the elements of a list or the keys of a map.
 #[derive(Clone, Debug)]
-pub(super) struct Loop {
-    pub(super) kind: LoopKind,
-    pub(super) range: Node,
-    pub(super) condition: Option<Node>,
+pub(crate) struct Loop {
+    pub(crate) kind: LoopKind,
+    pub(crate) range: Node,
+    pub(crate) condition: Option<Node>,
     /// What `map` yields for an element.
-    pub(super) result: Option<Node>,
+    pub(crate) result: Option<Node>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LoopKind {
+pub(crate) enum LoopKind {
     All,
     Exists,
     ExistsOne,

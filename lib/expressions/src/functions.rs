@@ -1,6 +1,6 @@
 //! The functions that expressions can call: CEL's standard ones, its extensions, and those for decimals.
 
-use super::{
+use crate::{
     decimal::Decimal,
     error::Fault,
     eval::Context,
@@ -16,7 +16,7 @@ use std::{borrow::Cow, ops::RangeInclusive};
 
 /// The type of a function's result, for deriving schemas.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Returns {
+pub(crate) enum Returns {
     Bool,
     Int,
     Double,
@@ -41,21 +41,21 @@ pub(super) enum Returns {
 }
 
 /// `Ok(None)` if the function does not apply to the types of the arguments.
-pub(super) type Outcome<'a> = Result<Option<Val<'a>>, Fault>;
+pub(crate) type Outcome<'a> = Result<Option<Val<'a>>, Fault>;
 type Body = for<'a> fn(&str, &[Val<'a>], &mut Context) -> Outcome<'a>;
 
 #[derive(Debug)]
-pub(super) struct Function {
-    pub(super) name: &'static str,
+pub(crate) struct Function {
+    pub(crate) name: &'static str,
     /// The number of arguments, including a receiver.
-    pub(super) arguments: RangeInclusive<usize>,
-    pub(super) returns: Returns,
-    pub(super) usage: &'static str,
+    pub(crate) arguments: RangeInclusive<usize>,
+    pub(crate) returns: Returns,
+    pub(crate) usage: &'static str,
     body: Body,
 }
 
 impl Function {
-    pub(super) fn call<'a>(&self, arguments: &[Val<'a>], context: &mut Context) -> Result<Val<'a>, Fault> {
+    pub(crate) fn call<'a>(&self, arguments: &[Val<'a>], context: &mut Context) -> Result<Val<'a>, Fault> {
         (self.body)(self.name, arguments, context)?
             .ok_or_else(|| Fault::types(self.name, arguments.iter().map(Val::type_name)))
     }
@@ -71,7 +71,7 @@ const fn function(
     Function { name, arguments, returns, usage, body }
 }
 
-pub(super) static NEGATE: Function = function("-", 1..=1, Returns::Argument, "-x", numbers);
+pub(crate) static NEGATE: Function = function("-", 1..=1, Returns::Argument, "-x", numbers);
 
 static FUNCTIONS: &[Function] = &[
     function("size", 1..=1, Returns::Int, "size(x)", size),
@@ -142,12 +142,12 @@ static FUNCTIONS: &[Function] = &[
     function("getMilliseconds", 1..=2, Returns::Int, "t.getMilliseconds([zone])", time_part),
 ];
 
-#[cfg(test)]
-pub(crate) fn function_names() -> impl Iterator<Item = &'static str> {
+/// The names of all functions, which the reference must describe.
+pub fn function_names() -> impl Iterator<Item = &'static str> {
     FUNCTIONS.iter().map(|function| function.name)
 }
 
-pub(super) fn find(name: &str) -> Option<&'static Function> {
+pub(crate) fn find(name: &str) -> Option<&'static Function> {
     FUNCTIONS.iter().find(|function| function.name == name)
 }
 
@@ -203,7 +203,7 @@ fn optionals<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<
 }
 
 /// What `string()` returns; `None` for null, lists, maps and optionals.
-pub(super) fn to_string<'a>(value: &Val<'a>) -> Option<Result<Cow<'a, str>, Fault>> {
+pub(crate) fn to_string<'a>(value: &Val<'a>) -> Option<Result<Cow<'a, str>, Fault>> {
     let text = match value {
         Val::String(text) => return Some(Ok(text.clone())),
         Val::Bool(flag) => Ok(flag.to_string()),

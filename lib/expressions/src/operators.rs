@@ -1,7 +1,7 @@
 //! Binary operators. Numbers of different types mix: a decimal operand makes the result an exact decimal, and otherwise a
 //! double makes it a double.
 
-use super::{
+use crate::{
     error::Fault,
     eval::{Context, Dialect, MAX_VALUE_DEPTH},
     functions, time,
@@ -14,7 +14,7 @@ use std::{borrow::Cow, cmp::Ordering};
 /// Steps for a decimal division, which always uses big integers.
 const DIVISION_STEPS: usize = 50;
 
-pub(super) fn apply<'a>(
+pub(crate) fn apply<'a>(
     binary: Binary,
     left: &Val<'a>,
     right: &Val<'a>,
@@ -56,7 +56,7 @@ pub(super) fn apply<'a>(
 }
 
 /// As with `has`, null counts as absent.
-pub(super) fn optional_index<'a>(container: &Val<'a>, key: &Val<'_>, context: &mut Context) -> Result<Val<'a>, Fault> {
+pub(crate) fn optional_index<'a>(container: &Val<'a>, key: &Val<'_>, context: &mut Context) -> Result<Val<'a>, Fault> {
     let found = match (container.clone().unwrapped(), key) {
         (Val::Null, _) => None,
         (Val::Map(map), key) => map.get(key, context)?,
@@ -71,7 +71,7 @@ pub(super) fn optional_index<'a>(container: &Val<'a>, key: &Val<'_>, context: &m
 
 /// For `==`, `!=` and `in`: the types that the operator compares, if values of them are never equal. The first element
 /// stands for a list.
-pub(super) fn unequal_types(
+pub(crate) fn unequal_types(
     binary: Binary,
     left: &Val<'_>,
     right: &Val<'_>,
@@ -111,7 +111,7 @@ fn is_coerced(left: &Val<'_>, right: &Val<'_>) -> bool {
 }
 
 /// Whether a list has an element or a map has a key; `None` for other types.
-pub(super) fn contains(container: &Val<'_>, item: &Val<'_>, context: &mut Context) -> Result<Option<bool>, Fault> {
+pub(crate) fn contains(container: &Val<'_>, item: &Val<'_>, context: &mut Context) -> Result<Option<bool>, Fault> {
     match container {
         Val::List(list) => {
             for index in 0..list.len() {
@@ -164,7 +164,7 @@ fn compare(left: &Val<'_>, right: &Val<'_>) -> Comparison {
 }
 
 /// The order of two numbers, unless one is NaN or not a number.
-pub(super) fn numeric_order(left: &Val<'_>, right: &Val<'_>) -> Option<Ordering> {
+pub(crate) fn numeric_order(left: &Val<'_>, right: &Val<'_>) -> Option<Ordering> {
     compare(left, right).order()
 }
 
@@ -182,7 +182,7 @@ fn compare_null(left: &Val<'_>, right: &Val<'_>, dialect: Dialect) -> Option<Com
 }
 
 /// Values of different types are unequal, except for numbers.
-pub(super) fn equal(left: &Val<'_>, right: &Val<'_>, context: &mut Context, depth: usize) -> Result<bool, Fault> {
+pub(crate) fn equal(left: &Val<'_>, right: &Val<'_>, context: &mut Context, depth: usize) -> Result<bool, Fault> {
     if depth > MAX_VALUE_DEPTH {
         return Err(Fault::ValueTooDeep);
     }

@@ -1,6 +1,6 @@
 //! `format` of CEL's string extension: `'%s costs %.2f'.format([value.name, value.price])`.
 
-use super::{
+use crate::{
     decimal::Decimal,
     error::Fault,
     eval::{Context, MAX_VALUE_DEPTH},
@@ -11,7 +11,7 @@ use super::{
 const DEFAULT_PRECISION: u8 = 6;
 const INVALID_CLAUSE: Fault = Fault::Invalid("format; use %s, %d, %f, %.2f, %e, %b, %o, %x, %X or %%");
 
-pub(super) fn format<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
+pub(crate) fn format<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
     let [Val::String(pattern), Val::List(list)] = arguments else { return Ok(None) };
     let (mut rest, mut output, mut index) = (&**pattern, String::new(), 0);
     while let Some((text, clause)) = rest.split_once('%') {

@@ -1,6 +1,6 @@
 //! A compiled [`Expression`], and its evaluation over one record within a budget of steps.
 
-use super::{
+use crate::{
     compile,
     condition::RecordView,
     error::{ExpressionError, Fault, Position},
@@ -10,12 +10,9 @@ use super::{
     tree::{Binary, BindKind, Binding, Loop, LoopKind, Node, Op, Variable},
     val::{List, Map, Val},
 };
-use crate::{
-    ConnectRecord, Part,
-    unavailable::{self, Placeholder},
-};
+use crate::{ConnectRecord, Part, unavailable};
 use levada_connector_api::{Header, Schema, Value};
-use levada_formats::time_type::Encoding;
+use levada_formats::{time_type::Encoding, unavailable::Placeholder};
 use std::{
     borrow::Cow,
     cell::Cell,
@@ -23,9 +20,9 @@ use std::{
 };
 
 /// The budget of one evaluation. An operation, an element of a list and 64 bytes of a string each take one step.
-pub(super) const MAX_STEPS: usize = 1_000_000;
+pub(crate) const MAX_STEPS: usize = 1_000_000;
 /// Levels of a value that a comparison or a copy descends.
-pub(super) const MAX_VALUE_DEPTH: usize = 100;
+pub(crate) const MAX_VALUE_DEPTH: usize = 100;
 /// Steps for deriving the types of two operands.
 const INFERENCE_STEPS: usize = 100;
 
@@ -34,45 +31,48 @@ type Evaluated<T> = Result<T, ExpressionError>;
 /// The language that an expression is written in. A script is accepted if it parses as CEL and uses only constructs
 /// that have the same meaning in CEL. The script language's rules for null and for string concatenation still apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub enum Dialect {
+    /// The Common Expression Language.
     Cel,
+    /// A Groovy script of Debezium's transforms.
     Groovy,
+    /// A JavaScript script of Debezium's transforms.
     JavaScript,
 }
 
 /// The state of one evaluation that operators and functions need.
-pub(super) struct Context {
-    pub(super) dialect: Dialect,
+pub(crate) struct Context {
+    pub(crate) dialect: Dialect,
     /// Whether a number with more digits than a double was read. The record's sink then accepts such a result too.
-    pub(super) has_long_numbers: Cell<bool>,
+    pub(crate) has_long_numbers: Cell<bool>,
     steps: usize,
     /// How the record marks its unavailable values: with a placeholder, and by their names.
     unavailable: Option<(Arc<Placeholder>, Vec<String>)>,
 }
 
 impl Context {
-    pub(super) fn new(dialect: Dialect) -> Self {
+    pub(crate) fn new(dialect: Dialect) -> Self {
         Self { dialect, has_long_numbers: Cell::new(false), steps: 0, unavailable: None }
     }
 
-    pub(super) fn of<R: ConnectRecord>(record: &R, dialect: Dialect, placeholder: &Arc<Placeholder>) -> Self {
+    pub(crate) fn of<R: ConnectRecord>(record: &R, dialect: Dialect, placeholder: &Arc<Placeholder>) -> Self {
         let listed = unavailable::listed(record).into_iter().map(str::to_owned).collect();
         Self { unavailable: Some((Arc::clone(placeholder), listed)), ..Self::new(dialect) }
     }
 
     /// Whether a field stands in for a value that the CDC source did not receive.
-    pub(super) fn is_unavailable(&self, name: &str, value: &Value) -> bool {
+    pub(crate) fn is_unavailable(&self, name: &str, value: &Value) -> bool {
         self.unavailable.as_ref().is_some_and(|(placeholder, listed)| {
             placeholder.is(value) || (listed.iter().any(|listed| listed == name) && unavailable::is_blank(value))
         })
     }
 
-    pub(super) fn charge(&mut self, steps: usize) -> Result<(), Fault> {
+    pub(crate) fn charge(&mut self, steps: usize) -> Result<(), Fault> {
         self.steps = self.steps.saturating_add(steps);
         if self.steps > MAX_STEPS { Err(Fault::TooManySteps) } else { Ok(()) }
     }
 
-    pub(super) fn charged<'a>(&mut self, value: Val<'a>) -> Result<Val<'a>, Fault> {
+    pub(crate) fn charged<'a>(&mut self, value: Val<'a>) -> Result<Val<'a>, Fault> {
         self.charge(value.steps()).map(|()| value)
     }
 }
@@ -103,8 +103,9 @@ struct Evaluator<'a> {
     reported: Option<&'a Mutex<Vec<String>>>,
 }
 
+/// A compiled expression.
 #[derive(Clone, Debug)]
-pub(crate) struct Expression {
+pub struct Expression {
     root: Node,
     dialect: Dialect,
     placeholder: Arc<Placeholder>,
@@ -114,7 +115,7 @@ pub(crate) struct Expression {
 
 impl Expression {
     /// Compiles an expression. If its type is known without a record, it must be `expected`.
-    pub(crate) fn compile(source: &str, dialect: Dialect, expected: Option<Kind>) -> Evaluated<Self> {
+    pub fn compile(source: &str, dialect: Dialect, expected: Option<Kind>) -> Evaluated<Self> {
         let root = compile::compile(source, dialect)?;
         if let (Some(expected), Some(found)) = (expected, infer::infer(&root, None, None).kind())
             && expected != found
@@ -124,18 +125,19 @@ impl Expression {
         Ok(Self { root, dialect, placeholder: Arc::default(), reported: Arc::default() })
     }
 
-    pub(crate) fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+    /// Sets the text by which the connector's records mark an unavailable value.
+    pub fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
         self.placeholder = Arc::clone(placeholder);
     }
 
     /// Whether the result is a string for any record.
-    pub(crate) fn is_string(&self) -> bool {
+    pub fn is_string(&self) -> bool {
         infer::infer(&self.root, None, None).kind() == Some(Kind::String)
     }
 
     /// Whether everything that the expression may read from the record is unavailable, or is the same in all events of
     /// a row.
-    pub(crate) fn reads_only_unavailable<R: ConnectRecord>(&self, record: &R) -> bool {
+    pub fn reads_only_unavailable<R: ConnectRecord>(&self, record: &R) -> bool {
         let (mut evaluator, mut pending) = (Evaluator::of(record, self), vec![&self.root]);
         while let Some(node) = pending.pop() {
             let is_unchanged = match &node.op {
@@ -160,17 +162,18 @@ impl Expression {
         true
     }
 
-    pub(crate) fn test<R: ConnectRecord>(&self, record: &R) -> Evaluated<bool> {
+    /// The result, which must be a boolean.
+    pub fn test<R: ConnectRecord>(&self, record: &R) -> Evaluated<bool> {
         Evaluator::of(record, self).boolean(&self.root)
     }
 
-    pub(super) fn test_view(&self, view: &RecordView<'_>) -> Evaluated<bool> {
+    pub(crate) fn test_view(&self, view: &RecordView<'_>) -> Evaluated<bool> {
         let RecordView { topic, partition, timestamp, .. } = *view;
         Evaluator { topic, partition, timestamp, ..Evaluator::new(Parts::Json(view), self.dialect) }.boolean(&self.root)
     }
 
     /// The result, which must be a string or null.
-    pub(crate) fn string<'a, R: ConnectRecord>(&'a self, record: &'a R) -> Evaluated<Option<Cow<'a, str>>> {
+    pub fn string<'a, R: ConnectRecord>(&'a self, record: &'a R) -> Evaluated<Option<Cow<'a, str>>> {
         match Evaluator::of(record, self).eval(&self.root)?.unwrapped() {
             Val::Null => Ok(None),
             Val::Type(name) => Ok(Some(Cow::Borrowed(name))),
@@ -180,14 +183,14 @@ impl Expression {
     }
 
     /// The result as a value of `schema`, or as a value without a schema.
-    pub(crate) fn value<R: ConnectRecord>(&self, record: &R, schema: Option<&Arc<Schema>>) -> Evaluated<Value> {
+    pub fn value<R: ConnectRecord>(&self, record: &R, schema: Option<&Arc<Schema>>) -> Evaluated<Value> {
         let mut evaluator = Evaluator::of(record, self);
         let result = evaluator.eval(&self.root)?;
         output::to_connect(&result, schema, &mut evaluator.context, 0).map_err(|fault| fault.at(self.root.position))
     }
 
     /// The result as a value without a schema, after conversion to a declared type.
-    pub(crate) fn schemaless_value<R: ConnectRecord>(&self, record: &R, declared: &Arc<Schema>) -> Evaluated<Value> {
+    pub fn schemaless_value<R: ConnectRecord>(&self, record: &R, declared: &Arc<Schema>) -> Evaluated<Value> {
         let mut evaluator = Evaluator::of(record, self);
         let result = evaluator.eval(&self.root)?;
         let context = &mut evaluator.context;
@@ -202,7 +205,7 @@ impl Expression {
 
     /// The schema of a field that holds the results for all records of these schemas, if it can be derived. A field that is
     /// replaced keeps its `current` schema if the results fit it.
-    pub(crate) fn schema(
+    pub fn schema(
         &self,
         key: Option<&Arc<Schema>>,
         value: &Arc<Schema>,
@@ -215,13 +218,13 @@ impl Expression {
     }
 
     /// The first field that the result depends on and the schemas lack, even if `has` guards it.
-    pub(crate) fn missing_field(&self, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Option<ExpressionError> {
+    pub fn missing_field(&self, key: Option<&Arc<Schema>>, value: &Arc<Schema>) -> Option<ExpressionError> {
         infer::missing_field(&self.root, key, value)
     }
 }
 
 /// The value of a node that reads no variable, unless it is a list or a map.
-pub(super) fn constant(node: &Node, dialect: Dialect) -> Evaluated<Option<Val<'static>>> {
+pub(crate) fn constant(node: &Node, dialect: Dialect) -> Evaluated<Option<Val<'static>>> {
     Ok(Evaluator::new(Parts::None, dialect).eval(node)?.to_constant())
 }
 

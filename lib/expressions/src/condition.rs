@@ -1,6 +1,6 @@
 //! Conditions over records that are already decoded to JSON, for the CLI and the record search.
 
-use super::{Dialect, Expression, ExpressionError, Kind};
+use crate::{Dialect, Expression, ExpressionError, Kind};
 use serde_json::Value as Json;
 
 /// A record as a [`Condition`] sees it.

@@ -1,12 +1,12 @@
 //! Exact decimal arithmetic, without allocation while the unscaled value fits 64 bits.
 
-use super::error::Fault;
+use crate::error::Fault;
 use levada_java_compat::decimal as java;
 use num_bigint::{BigInt, Sign};
 use std::{cmp::Ordering, fmt, sync::Arc};
 
 /// The bound on digits and on the scale, which is also the largest precision that PostgreSQL lets a column declare.
-pub(super) const MAX_DIGITS: u32 = 1000;
+pub(crate) const MAX_DIGITS: u32 = 1000;
 /// Bits that hold [`MAX_DIGITS`] digits.
 const MAX_BITS: u64 = 3322;
 /// Decimal places that a quotient has beyond those of its dividend.
@@ -20,7 +20,7 @@ enum Unscaled {
 
 /// `unscaled` × 10^-`scale`.
 #[derive(Clone, Debug)]
-pub(super) struct Decimal {
+pub(crate) struct Decimal {
     unscaled: Unscaled,
     scale: i32,
 }
@@ -55,7 +55,7 @@ impl Decimal {
     }
 
     /// From Connect's form: big-endian two's complement.
-    pub(super) fn from_bytes(bytes: &[u8], scale: i32) -> Result<Self, Fault> {
+    pub(crate) fn from_bytes(bytes: &[u8], scale: i32) -> Result<Self, Fault> {
         match bytes {
             [] => Err(Fault::Invalid("decimal")),
             [first, rest @ ..] if rest.len() < 8 => {
@@ -67,7 +67,7 @@ impl Decimal {
         }
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self, Fault> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Fault> {
         if text.len() > 2 * MAX_DIGITS as usize {
             return Err(Fault::DecimalTooLarge);
         }
@@ -76,32 +76,32 @@ impl Decimal {
     }
 
     /// The shortest decimal that identifies the double, so that the literal `1.19` is exactly 1.19.
-    pub(super) fn from_double(number: f64) -> Result<Self, Fault> {
+    pub(crate) fn from_double(number: f64) -> Result<Self, Fault> {
         Self::parse(&number.to_string())
     }
 
-    pub(super) fn scale(&self) -> i32 {
+    pub(crate) fn scale(&self) -> i32 {
         self.scale
     }
 
     /// Whether operations on it allocate.
-    pub(super) fn is_large(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         matches!(self.unscaled, Unscaled::Big(_)) || self.scale.unsigned_abs() > 18
     }
 
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         match &self.unscaled {
             Unscaled::Small(small) => java::unscaled_from_i128(i128::from(*small)),
             Unscaled::Big(big) => big.to_signed_bytes_be(),
         }
     }
 
-    pub(super) fn to_double(&self) -> f64 {
+    pub(crate) fn to_double(&self) -> f64 {
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 
     /// The integer part.
-    pub(super) fn to_int(&self) -> Option<i64> {
+    pub(crate) fn to_int(&self) -> Option<i64> {
         let scale = self.scale.max(0);
         i64::try_from(self.big_at(scale) / power_of_ten(scale.unsigned_abs())).ok()
     }
@@ -125,7 +125,7 @@ impl Decimal {
         matches!(self.unscaled, Unscaled::Small(0))
     }
 
-    pub(super) fn compare(&self, other: &Self) -> Ordering {
+    pub(crate) fn compare(&self, other: &Self) -> Ordering {
         let scale = self.scale.max(other.scale);
         match (self.small_at(scale), other.small_at(scale)) {
             (Some(left), Some(right)) => left.cmp(&right),
@@ -147,22 +147,22 @@ impl Decimal {
         }
     }
 
-    pub(super) fn plus(&self, other: &Self) -> Result<Self, Fault> {
+    pub(crate) fn plus(&self, other: &Self) -> Result<Self, Fault> {
         self.aligned(other, i64::checked_add, |left, right| left + right)
     }
 
-    pub(super) fn minus(&self, other: &Self) -> Result<Self, Fault> {
+    pub(crate) fn minus(&self, other: &Self) -> Result<Self, Fault> {
         self.aligned(other, i64::checked_sub, |left, right| left - right)
     }
 
-    pub(super) fn remainder(&self, other: &Self) -> Result<Self, Fault> {
+    pub(crate) fn remainder(&self, other: &Self) -> Result<Self, Fault> {
         if other.is_zero() {
             return Err(Fault::DivisionByZero);
         }
         self.aligned(other, i64::checked_rem, |left, right| left % right)
     }
 
-    pub(super) fn times(&self, other: &Self) -> Result<Self, Fault> {
+    pub(crate) fn times(&self, other: &Self) -> Result<Self, Fault> {
         let scale = self.scale + other.scale;
         match self.small_at(self.scale).zip(other.small_at(other.scale)).and_then(|(a, b)| a.checked_mul(b)) {
             Some(product) => Self::new(Unscaled::Small(product), scale),
@@ -171,7 +171,7 @@ impl Decimal {
     }
 
     /// The quotient, rounded to [`DIVISION_PLACES`] more places than `self` has, without the trailing zeros among those.
-    pub(super) fn divided_by(&self, other: &Self) -> Result<Self, Fault> {
+    pub(crate) fn divided_by(&self, other: &Self) -> Result<Self, Fault> {
         if other.is_zero() {
             return Err(Fault::DivisionByZero);
         }
@@ -186,7 +186,7 @@ impl Decimal {
     }
 
     /// The number at `scale`, with halves rounded away from zero.
-    pub(super) fn rounded(&self, scale: i32) -> Result<Self, Fault> {
+    pub(crate) fn rounded(&self, scale: i32) -> Result<Self, Fault> {
         if scale.unsigned_abs() > MAX_DIGITS {
             return Err(Fault::DecimalTooLarge);
         }

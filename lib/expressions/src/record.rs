@@ -1,4 +1,4 @@
-//! A source or sink record as transforms and predicates see it.
+//! A source or sink record as expressions, transforms and predicates see it.
 
 use levada_connector_api::{Headers, Schema, SinkRecord, SourceRecord, Value};
 use std::sync::Arc;
@@ -61,18 +61,22 @@ pub trait ConnectRecord: Clone + Send + 'static {
 
 macro_rules! halves {
     () => {
+        #[inline]
         fn headers(&self) -> &Headers {
             &self.headers
         }
 
+        #[inline]
         fn headers_mut(&mut self) -> &mut Headers {
             &mut self.headers
         }
 
+        #[inline]
         fn topic(&self) -> &Arc<str> {
             &self.topic
         }
 
+        #[inline]
         fn part(&self, part: Part) -> (&Option<Arc<Schema>>, &Value) {
             match part {
                 Part::Key => (&self.key_schema, &self.key),
@@ -80,6 +84,7 @@ macro_rules! halves {
             }
         }
 
+        #[inline]
         fn part_mut(&mut self, part: Part) -> (&mut Option<Arc<Schema>>, &mut Value) {
             match part {
                 Part::Key => (&mut self.key_schema, &mut self.key),
@@ -92,26 +97,32 @@ macro_rules! halves {
 impl ConnectRecord for SourceRecord {
     halves!();
 
+    #[inline]
     fn set_topic(&mut self, topic: Arc<str>) {
         self.topic = topic;
     }
 
+    #[inline]
     fn partition(&self) -> Option<i32> {
         self.partition
     }
 
+    #[inline]
     fn offset(&self) -> Option<i64> {
         None
     }
 
+    #[inline]
     fn timestamp(&self) -> Option<i64> {
         self.timestamp
     }
 
+    #[inline]
     fn set_partition(&mut self, partition: Option<i32>) {
         self.partition = partition;
     }
 
+    #[inline]
     fn set_timestamp(&mut self, timestamp: Option<i64>) {
         self.timestamp = timestamp;
     }
@@ -120,6 +131,7 @@ impl ConnectRecord for SourceRecord {
 impl ConnectRecord for SinkRecord {
     halves!();
 
+    #[inline]
     fn set_topic(&mut self, topic: Arc<str>) {
         if topic != self.topic {
             let read_from = std::mem::replace(&mut self.topic, topic);
@@ -127,20 +139,25 @@ impl ConnectRecord for SinkRecord {
         }
     }
 
+    #[inline]
     fn partition(&self) -> Option<i32> {
         Some(self.partition)
     }
 
+    #[inline]
     fn offset(&self) -> Option<i64> {
         Some(self.offset)
     }
 
+    #[inline]
     fn timestamp(&self) -> Option<i64> {
         Some(self.timestamp).filter(|timestamp| *timestamp >= 0)
     }
 
+    #[inline]
     fn set_partition(&mut self, _: Option<i32>) {}
 
+    #[inline]
     fn set_timestamp(&mut self, timestamp: Option<i64>) {
         self.timestamp = timestamp.unwrap_or(-1);
     }
