@@ -41,6 +41,12 @@ pub struct Declaration {
     /// What it keeps on a server, and still needs while it is stopped, such as `replication slot shop`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub server_objects: Vec<String>,
+    /// If a source captures the changes of a database as Debezium's events, the name that begins its topics, without the delimiter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cdc_prefix: Option<String>,
+    /// If a sink replaces or deletes rows by a key, the fields of the value that form it. An empty list stands for the record's key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upsert_key: Option<Vec<String>>,
     /// What it does with the rows of tables.
     pub rows: RowHandling,
 }

@@ -10,6 +10,7 @@ import sys
 import threading
 from typing import Any, NoReturn
 
+from . import _changes
 from ._channel import Channel, Message
 from ._tasks import TASK_COUNT, SinkTask, SourceTask, Task, TransformTask
 from .config import keys_of
@@ -130,12 +131,18 @@ class _Host:
         raise LookupError(f"the plugin has no class {request.params['class']}; run `levada plugins reload`")
 
 
+def _has_presets(plugin: type[Plugin]) -> bool:
+    """A sink may give the key another meaning."""
+    return issubclass(plugin, Sink) and all(key.name != _changes.PRESET.name for key in keys_of(plugin).values())
+
+
 def _describe(plugin: type[Plugin]) -> dict[str, Any]:
+    keys = [*keys_of(plugin).values(), *([_changes.PRESET] if _has_presets(plugin) else [])]
     return {
         "class": plugin.name,
         "kind": next(name for base, name in _KINDS.items() if issubclass(plugin, base)),
         "version": str(plugin.version),
-        "config": [key.describe() for key in keys_of(plugin).values()],
+        "config": [key.describe() for key in keys],
     }
 
 
@@ -165,15 +172,21 @@ class _Connector:
     def on_exactly_once_support(self, request: Message) -> bool:
         return issubclass(self._plugin, Source) and self._plugin.exactly_once
 
+    def on_preset_defaults(self, request: Message) -> Any:
+        return _changes.preset_defaults(request.params["config"]) if _has_presets(self._plugin) else {}
+
+    def on_declare(self, request: Message) -> Any:
+        try:
+            return self._plugin(request.params["config"]).declaration()
+        except ConfigError:
+            # Validation reports it.
+            return {}
+
     def _no(self, request: Message) -> bool:
         return False
-
-    def _empty(self, request: Message) -> Any:
-        return {}
 
     def _ignore(self, request: Message) -> None:
         pass
 
     on_alter_offsets = on_can_define_transaction_boundaries = _no
-    on_preset_defaults = on_declare = _empty
     on_create = on_preview = on_stop = on_release = _ignore

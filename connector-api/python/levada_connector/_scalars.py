@@ -104,6 +104,10 @@ def _time(unit: timedelta) -> tuple[Conversion, Conversion]:
     return (lambda value: _without_zone(datetime.combine(_EPOCH, value)) // unit, to_python)
 
 
+def scaled(unscaled: bytes, scale: int) -> Decimal:
+    return _EXACT.scaleb(int.from_bytes(unscaled, signed=True), -scale)
+
+
 def _decimal(scale: int) -> tuple[Conversion, Conversion]:
     def to_base(value: Decimal | int) -> bytes:
         shifted = _EXACT.scaleb(value, scale)
@@ -113,7 +117,7 @@ def _decimal(scale: int) -> tuple[Conversion, Conversion]:
         # The shortest form, as in Java: a key's bytes decide its partition.
         return unscaled.to_bytes(max(unscaled, ~unscaled).bit_length() // 8 + 1, signed=True)
 
-    return (to_base, lambda data: _EXACT.scaleb(int.from_bytes(data, signed=True), -scale))
+    return (to_base, lambda data: scaled(data, scale))
 
 
 _DATE: tuple[Conversion, Conversion] = (

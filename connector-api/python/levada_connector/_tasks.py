@@ -8,7 +8,7 @@ import time
 from collections.abc import Generator
 from typing import Any, Generic, TypeVar
 
-from . import errors
+from . import _changes, errors
 from ._channel import Channel, Message
 from ._decode import BatchReader
 from ._encode import BatchWriter, Inferred, sized, u32
@@ -217,7 +217,9 @@ class SinkTask(Task[Sink]):
 
     def on_put(self, request: Message) -> None:
         if request.data:
-            self.plugin.write(list(BatchReader(request.data).records()))
+            records = list(BatchReader(request.data).records())
+            _changes.convert(records)
+            self.plugin.write(records)
 
     def on_pre_commit(self, request: Message) -> Any:
         self.plugin.flush()

@@ -43,6 +43,13 @@ class Connector(Plugin):
     task_index: int = 0
     task_count: int = 1
 
+    def declaration(self) -> JsonObject:
+        """What the connector does with its configuration, such as `{"upsert_key": ["id"]}`.
+
+        Levada's docs/reference/plugin-abi.md lists the members under Declarations.
+        """
+        return {}
+
 
 class Source(Connector):
     # Set it if a resume from any offset yields exactly the records after that offset.

@@ -68,6 +68,11 @@ impl SinkConnector for IcebergSink {
             || config.get("iceberg.tables.cdc-field").is_some_and(|field| !field.trim().is_empty());
         declared.rows.upserts_events = !is("iceberg.tables.debezium-enabled", "false");
         declared.rows.applies_truncations = true;
+        if declared.rows.upserts_records {
+            let columns = config.get("iceberg.tables.default-id-columns").into_iter().flat_map(|list| list.split(','));
+            declared.upsert_key =
+                Some(columns.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect());
+        }
 
         declared.exclusive_output = config::exclusive_output(config);
 

@@ -45,24 +45,15 @@ fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
     rest.herder.view().names().into_iter().filter(shares).collect()
 }
 
-/// Determines from the connector configurations in which topics resending an old record would overwrite a newer one.
-/// Reads the keys of the JDBC sinks and of Debezium.
+/// Determines from the connectors' declarations in which topics resending an old record would overwrite a newer one.
 fn key_order(view: &View, sink: &str) -> KeyOrder {
-    let setting = |keys: &[&str]| keys.iter().find_map(|key| view.setting(sink, key)).unwrap_or_default();
-    let is = |keys: &[&str], wanted: &str| setting(keys).trim().eq_ignore_ascii_case(wanted);
-    let only_inserts = ["", "insert", "multi"].iter().any(|mode| is(&["insert.mode"], mode));
-    let mut value_key = Vec::new();
-    if is(&["pk.mode", "primary.key.mode"], "record_value") && !only_inserts {
-        let fields = setting(&["pk.fields", "primary.key.fields"]);
-        value_key.extend(fields.split(',').map(str::trim).filter(|field| !field.is_empty()).map(str::to_owned));
-    }
-    let cdc_source = |name: String| {
-        let prefix = view.setting(&name, "database.hostname").and(view.setting(&name, "topic.prefix"))?;
-        Some(CdcSource { topics: view.topics(&name), name, prefix })
-    };
+    let upsert_key = view.upsert_key(sink);
+    let cdc_source =
+        |name: String| Some(CdcSource { prefix: view.cdc_prefix(&name)?, topics: view.topics(&name), name });
+
     KeyOrder {
-        sink_overwrites: !only_inserts || is(&["delete.enabled"], "true"),
-        value_key,
+        sink_overwrites: upsert_key.is_some(),
+        value_key: upsert_key.unwrap_or_default(),
         cdc_sources: view.names().into_iter().filter_map(cdc_source).collect(),
     }
 }

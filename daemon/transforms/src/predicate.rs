@@ -2,12 +2,9 @@
 //!
 //! [`crate::chain`] creates them for the links that name one, and validation uses their keys.
 
-use crate::{
-    ConnectRecord, cel,
-    unavailable,
-};
-use levada_expressions::{Dialect, Expression, Kind};
+use crate::{ConnectRecord, cel, unavailable};
 use levada_connector_api::{Config, ConfigDef, ConfigEnum, ConnectorConfig, ConnectorError, Result};
+use levada_expressions::{Dialect, Expression, Kind};
 use levada_java_compat::regex::JavaRegex;
 
 /// One predicate.

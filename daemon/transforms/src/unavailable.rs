@@ -6,8 +6,8 @@
 use crate::{ConnectRecord, Part, values::member};
 use levada_connector_api::{Config, ConnectorError, Header, Result, Schema, SchemaType, Str, Value};
 pub(crate) use levada_expressions::unavailable::{REMEDY, is_blank, listed};
-pub(crate) use levada_formats::unavailable::Placeholder;
 use levada_formats::unavailable::HEADER;
+pub(crate) use levada_formats::unavailable::Placeholder;
 use std::sync::Arc;
 
 /// The key of a connector that its transforms and predicates inherit.

@@ -1,7 +1,7 @@
 //! Errors of compilation and evaluation. They name types and positions, never a record's values (invariant 12).
 
-use crate::{compile, decimal, eval};
 use crate::unavailable::REMEDY;
+use crate::{compile, decimal, eval};
 
 /// The type name of a value that the CDC source did not receive.
 pub(crate) const UNAVAILABLE: &str = "unavailable";

@@ -1,5 +1,6 @@
 //! A compiled [`Expression`], and its evaluation over one record within a budget of steps.
 
+use crate::{ConnectRecord, Part, unavailable};
 use crate::{
     compile,
     condition::RecordView,
@@ -10,7 +11,6 @@ use crate::{
     tree::{Binary, BindKind, Binding, Loop, LoopKind, Node, Op, Variable},
     val::{List, Map, Val},
 };
-use crate::{ConnectRecord, Part, unavailable};
 use levada_connector_api::{Header, Schema, Value};
 use levada_formats::{time_type::Encoding, unavailable::Placeholder};
 use std::{

@@ -1,6 +1,7 @@
 //! The subset of JSONPath that Confluent's transforms are configured with: a path of names and indexes, and then optionally one
 //! predicate, as in `$.items[?(@.price > 10 && @.sku =~ /A.*/)]`.
 
+use crate::{ConnectRecord, Part};
 use crate::{
     compile::{MAX_NESTING, MAX_SOURCE_BYTES},
     decimal::Decimal,
@@ -10,7 +11,6 @@ use crate::{
     tree::Binary,
     val::Val,
 };
-use crate::{ConnectRecord, Part};
 use levada_formats::unavailable::Placeholder;
 use levada_java_compat::regex::JavaRegex;
 use std::sync::Arc;

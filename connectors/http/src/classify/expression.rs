@@ -1,9 +1,9 @@
 //! The CEL conditions with which users override how responses are classified.
 
 use levada_connector_api::ConnectorConfig;
+use levada_expressions::{Condition, RecordView};
 use levada_formats::{ReadLimits, json_read};
 use levada_http::{HttpResponse, SettingsError};
-use levada_expressions::{Condition, RecordView};
 use serde_json::{Value as Json, json};
 
 /// The keys of the conditions, in the order in which they are evaluated.

@@ -1,12 +1,19 @@
 //! The body of a request: each record's text between prefix, separators and suffix.
 
-use super::{change_event, config::Settings, ids::EventIds, replacement::Replacement};
+use super::{config::Settings, ids::EventIds, replacement::Replacement};
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
+use jiff::Timestamp;
 use levada_connector_api::{ConnectorError, Result, Schema, SinkRecord, Value};
 use levada_connector_file_sink::json_types::JsonTypes;
+use levada_connector_support::{
+    change_events::Placeholder,
+    plain_event::{PlainEvent, Sent},
+};
 use levada_formats::json_value::{Decimals, JsonStyle, Maps};
-use std::io::Write as _;
+use std::{io::Write as _, sync::LazyLock};
+
+static PLACEHOLDER: LazyLock<Placeholder> = LazyLock::new(Placeholder::default);
 
 /// A body, with the records that could not be written into it.
 pub(super) struct Body {
@@ -62,7 +69,7 @@ fn value(
     let (schema, start) = (record.value_schema.as_deref(), out.len());
     match &record.value {
         _ if settings.sends_changes => {
-            write_json(&change_event::event(original, record, ids.of_event(original))?, None, settings, out)?;
+            write_json(&event(original, record, ids.of_event(original))?, None, settings, out)?;
         }
         _ if settings.json => write_json(&record.value, schema, settings, out)?,
         Value::String(text) => out.extend_from_slice(text.as_bytes()),
@@ -83,6 +90,17 @@ fn value(
         replace(&settings.replacements, start, out)?;
     }
     Ok(())
+}
+
+/// The event of `preset=changes`, as a map in the order of its members. `original` is the record before `native.types`,
+/// which drops the names of columns.
+fn event(original: &SinkRecord, record: &SinkRecord, id: String) -> Result<Value> {
+    let sent = Sent { value: &original.value, headers: &original.headers, placeholder: &PLACEHOLDER };
+    let time = |millis| Timestamp::from_millisecond(millis).map_or(Value::Null, |time| Value::string(time.to_string()));
+    let members = PlainEvent::of(sent, &record.key, &record.value)?.into_members(time);
+
+    let members = [("id", Value::string(id))].into_iter().chain(members);
+    Ok(Value::Map(members.map(|(name, value)| (Value::string(name), value)).collect()))
 }
 
 fn write_json(value: &Value, schema: Option<&Schema>, settings: &Settings, out: &mut Vec<u8>) -> Result<()> {

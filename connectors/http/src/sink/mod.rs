@@ -4,7 +4,6 @@
 //! classifies failures, and [`task`] reports bad records and leaves the backoff to the runtime.
 
 mod body;
-mod change_event;
 mod check;
 mod config;
 mod connector;

@@ -6,13 +6,13 @@
 //! keys.
 
 use super::{
-    change_event,
     config::{NullBehavior, Settings},
     delete::{self, Unnamed},
     reporter::Reports,
     template::Template,
 };
 use levada_connector_api::{ConnectorError, Result, SinkRecord};
+use levada_connector_support::plain_event;
 use reqwest::{Method, Url};
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -44,7 +44,7 @@ impl Request {
     pub(super) fn keep_for_retry(&mut self, records: &[SinkRecord], retry: &HashSet<usize>, rejected: &HashSet<usize>) {
         // A truncation concerns every key.
         let mut sent = self.records.iter().filter_map(|index| records.get(*index));
-        let has_truncation = sent.any(|record| change_event::is_truncation(&record.value));
+        let has_truncation = sent.any(|record| plain_event::is_truncation(&record.value));
 
         let mut keys = HashSet::new();
         self.records.retain(|index| {
@@ -103,11 +103,11 @@ impl Plan {
         let keys_matter = lane_count > 1 || (!one_by_one && (fixed.is_none() || settings.batch.group.is_some()));
         // A truncation concerns every key, so its batch is ordered as if it had only one.
         let has_truncation =
-            settings.sends_changes && records.iter().any(|record| change_event::is_truncation(&record.value));
+            settings.sends_changes && records.iter().any(|record| plain_event::is_truncation(&record.value));
 
         let mut stop = None;
         for (index, record) in records.iter().enumerate() {
-            if settings.sends_changes && change_event::is_metadata(&record.value) {
+            if settings.sends_changes && plain_event::is_metadata(&record.value) {
                 continue;
             }
 

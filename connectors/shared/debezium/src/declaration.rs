@@ -20,6 +20,7 @@ pub fn declare(config: &Config, namespace: &str) -> Declaration {
         return declared;
     };
     let naming = Naming::new(&capture, &events);
+    declared.cdc_prefix = Some(capture.topic_prefix.clone());
     declared.topic_prefixes.push(format!("{}{}", capture.topic_prefix, capture.topic_delimiter));
     let included = config.get("table.include.list").map(|list| list.replace("\\.", ".")).unwrap_or_default();
     let is_literal = |name: &str| name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-'));

@@ -6,6 +6,7 @@ pub mod export;
 pub mod kinds;
 pub mod local_files;
 pub mod ownership;
+pub mod plain_event;
 pub mod plain_json;
 pub mod preview;
 pub mod problems;

@@ -59,8 +59,8 @@ impl View {
         let written = self.topics(source);
         let ResyncTables::One(table) = tables else { return written };
 
-        let prefix = self.setting(source, "topic.prefix").unwrap_or_default();
-        let usual = format!("{}.{table}", prefix.trim());
+        let prefix = self.cdc_prefix(source).unwrap_or_default();
+        let usual = format!("{prefix}.{table}");
         let own = written.iter().find(|topic| *topic == table || **topic == usual).cloned();
         own.map_or(written, |topic| vec![topic])
     }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     health::{Cause, CauseKind, Health},
     kinds::SIGNAL_LOST,
-    pipeline::Profile,
+    pipeline::{Profile, guesses},
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
     sink_task::SinkTaskOptions,
@@ -27,7 +27,7 @@ use crate::{
     task::{TaskHealth, TaskId},
     worker::{RestartPolicy, RunningTask},
 };
-use levada_connector_api::{Config, Diagnostic, Gauge, RowHandling};
+use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Gauge, RowHandling};
 use levada_connector_mirror::{
     name_source,
     reconciler::{ChangeLog, ChangedTable, CopyFreshness},
@@ -378,10 +378,8 @@ impl View {
     /// A source with `preset=mirror` whose tables this sink keeps by key, although it lacks the preset.
     fn unfollowed_mirror(&self, sink: &str) -> Option<String> {
         let own = self.profile(sink).filter(|own| !self.is_mirror(sink) && own.keeps_by_key(None))?;
-        let mut sources = self
-            .names()
-            .into_iter()
-            .filter(|name| self.is_mirror(name) && self.setting(name, "topic.prefix").is_some());
+        let mut sources =
+            self.names().into_iter().filter(|name| self.is_mirror(name) && self.cdc_prefix(name).is_some());
         sources.find(|source| {
             let read = self.topics(sink);
             own.keeps_by_key(self.profile(source).as_deref())
@@ -392,6 +390,30 @@ impl View {
     /// What a connector has last declared.
     pub(super) fn profile(&self, name: &str) -> Option<Arc<Profile>> {
         self.profiles.read().get(name).map(|end| Arc::clone(&end.profile))
+    }
+
+    /// Reads the declaration of a connector's current configuration. Until the connector has been asked, that is a guess.
+    fn declared<T>(&self, name: &str, kind: ConnectorKind, read: impl Fn(&Declaration) -> Option<T>) -> Option<T> {
+        let profile = self.profile(name);
+        let configs = self.config.read();
+        let stored = configs.config(name)?;
+
+        match profile.filter(|profile| profile.is_declared && profile.stored == *stored) {
+            Some(profile) => read(&profile.declaration),
+            None => read(&guesses::complete(Declaration::default(), kind, stored)),
+        }
+    }
+
+    /// The name that begins the topics of a source, if it captures the changes of a database.
+    pub fn cdc_prefix(&self, source: &str) -> Option<String> {
+        self.declared(source, ConnectorKind::Source, |declared| declared.cdc_prefix.clone())
+    }
+
+    /// The fields of the value by which a sink replaces or deletes rows. An empty list stands for the record's key.
+    pub fn upsert_key(&self, sink: &str) -> Option<Vec<String>> {
+        self.declared(sink, ConnectorKind::Sink, |declared| {
+            declared.upsert_key.clone().or_else(|| declared.rows.upserts_records.then(Vec::new))
+        })
     }
 
     /// What a connector does with the rows of tables.
@@ -434,7 +456,7 @@ impl View {
     }
 
     fn cdc_source_of(&self, topic: &str) -> Option<String> {
-        let mut sources = self.names().into_iter().filter(|name| self.setting(name, "topic.prefix").is_some());
+        let mut sources = self.names().into_iter().filter(|name| self.cdc_prefix(name).is_some());
         sources.find(|name| self.topics(name).iter().any(|written| written == topic))
     }
 

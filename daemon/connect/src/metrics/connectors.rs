@@ -130,9 +130,9 @@ pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
             let kind = view.describe(&id.connector).map_or("unknown", |connector| connector.kind);
             tasks::write(kind, id, &metrics, page);
         }
-        if let Some((reported, prefix)) = reported.zip(view.setting(&id.connector, "topic.prefix")) {
+        if let Some((reported, prefix)) = reported.zip(view.cdc_prefix(&id.connector)) {
             let class = view.plugin_of(&id.connector).map(|(plugin, _)| plugin.info.class.clone()).unwrap_or_default();
-            cdc::write(&id.connector, prefix.trim(), &class, &reported, task.state().state.activity, &health, page);
+            cdc::write(&id.connector, &prefix, &class, &reported, task.state().state.activity, &health, page);
         }
     }
 }

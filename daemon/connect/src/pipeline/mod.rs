@@ -8,6 +8,7 @@ mod chain;
 mod change_log;
 mod compare;
 mod converter_keys;
+pub(crate) mod guesses;
 mod hiding;
 mod imported_output;
 mod profile;

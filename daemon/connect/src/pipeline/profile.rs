@@ -1,6 +1,6 @@
 //! Collects what one configuration of a connector writes or expects.
 
-use super::{converter_keys, hiding};
+use super::{converter_keys, guesses, hiding};
 use crate::{
     plugin::{Factory, Origin, Placement, Plugin},
     validate::{self, Converters},
@@ -103,16 +103,6 @@ fn declare(plugin: &Plugin, config: &Config) -> Result<Declaration> {
     })
 }
 
-/// Reads Confluent's or Aiven's key, which all sinks of files use.
-fn file_format(config: &Config) -> Option<FileFormat> {
-    let format = config.get("format.class").or_else(|| config.get("format.output.type"))?;
-    match format.trim().rsplit('.').next()? {
-        "ParquetFormat" | "parquet" => Some(FileFormat::Parquet),
-        "JsonFormat" | "jsonl" => Some(FileFormat::Json),
-        _ => None,
-    }
-}
-
 impl Profile {
     /// Asks the connector for its declaration. This runs plugin code and config providers, so it may block.
     pub fn declared(
@@ -162,22 +152,17 @@ impl Profile {
     /// `config` is `stored` as a task would get it.
     pub(super) fn new(
         kind: ConnectorKind,
-        mut declaration: Declaration,
+        declaration: Declaration,
         options: &WorkerOptions,
         stored: &Config,
         config: &Config,
     ) -> Self {
         let value = |key: &str| config.get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
-        if kind == ConnectorKind::Source && declaration.topics.is_empty() && declaration.topic_prefixes.is_empty() {
-            // Most sources of Kafka Connect name their topics with one of these keys.
-            declaration.topics.extend(["topic", "kafka.topic"].into_iter().filter_map(value));
-            declaration.topic_prefixes.extend(value("topic.prefix"));
-        }
         Self {
             name: stored.get("name").cloned().unwrap_or_else(|| "NAME".to_owned()),
             stored: stored.clone(),
             kind,
-            declaration,
+            declaration: guesses::complete(declaration, kind, config),
             is_declared: true,
             key: Codec::of(config, stored, "key.converter", &options.key_converter),
             value: Codec::of(config, stored, "value.converter", &options.value_converter),
@@ -188,7 +173,7 @@ impl Profile {
                 .or_else(|| value("consumer.override.bootstrap.servers")),
             tolerates_errors: value("errors.tolerance").is_some_and(|tolerance| tolerance.eq_ignore_ascii_case("all")),
             allows_resync: crate::preset::is(config, ChangeLog::AUTOMATIC_KEY, "true"),
-            file_format: file_format(config),
+            file_format: guesses::file_format(config),
             input_files: None,
             example_file: None,
             findings: Vec::new(),

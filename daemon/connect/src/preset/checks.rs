@@ -48,7 +48,7 @@ fn conflicts(preset: Preset, config: &Config) -> Vec<KeyError> {
     let needs_schemas =
         "needs the names and parameters of schemas, which Avro, JSON Schema and JSON with schemas keep; remove the key";
     // A source of changes may feed any consumer, in any format. Only what rebuilds tables depends on schemas.
-    let flattens = !transforms_of(config, "ChangeRows").is_empty();
+    let flattens = ["ChangeRows", "PlainEvents"].iter().any(|class| !transforms_of(config, class).is_empty());
     let typed: &[_] = match preset {
         Preset::Mirror => &["key.converter", "value.converter"],
         _ if flattens => &["value.converter"],

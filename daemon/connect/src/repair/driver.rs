@@ -17,8 +17,7 @@ pub(super) struct Driver {
 impl Driver {
     /// Whether the reconciler has to follow a connector.
     pub(super) fn is_followed(&self, name: &str) -> bool {
-        let is_candidate =
-            self.host.view().setting(name, "topic.prefix").is_some() || self.reconciler.lock().has_run(name);
+        let is_candidate = self.host.view().cdc_prefix(name).is_some() || self.reconciler.lock().has_run(name);
         is_candidate && self.host.owns(name)
     }
 

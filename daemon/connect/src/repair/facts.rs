@@ -54,11 +54,11 @@ pub(super) async fn gather_stored(host: &RepairHost, name: &str) -> Result<Pipel
 
 fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
     let config = host.view().effective_config(name).unwrap_or_default();
-    let prefix = config.get("topic.prefix").filter(|prefix| !host.has_placeholder(prefix));
+    let prefix = host.view().cdc_prefix(name).filter(|prefix| !host.has_placeholder(prefix));
     let facts = host.view().facts(name);
 
     Source {
-        prefix: prefix.map(|prefix| prefix.trim().to_owned()),
+        prefix,
         has_transforms: !levada_transforms::aliases(&config, "transforms").is_empty(),
         is_loaded: host.offsets().tables.is_loaded(name),
         is_taking_snapshot: facts.is_taking_snapshot(),

@@ -174,8 +174,9 @@ mod tests {
     async fn the_step_of_a_dismissal_outlasts_its_client() {
         let bus = MemoryBus::new();
         let (herder, _) = herder_with(&bus, options()).await;
-        let config = [("name", "c"), ("connector.class", "FakeSource"), ("file", "/a"), ("topic.prefix", "shop")];
-        let config = config.into_iter().map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
+        let config = [("name", "c"), ("connector.class", "FakeSource"), ("file", "/a")];
+        let config = config.into_iter().chain([("topic.prefix", "shop"), ("database.hostname", "db")]);
+        let config = config.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
         herder.create("c", &config, None).await.unwrap();
 
         let schemas = for_converters(Arc::new(SchemaRegistry::new(bus, 1)), tokio::runtime::Handle::current());

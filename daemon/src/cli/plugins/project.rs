@@ -23,6 +23,7 @@ macro_rules! python_package {
 const RUST_CRATE: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/connector_api.rs"));
 const PYTHON_PACKAGE: &[(&str, &str)] = python_package!(
     "__init__.py",
+    "_changes.py",
     "_channel.py",
     "_decode.py",
     "_encode.py",

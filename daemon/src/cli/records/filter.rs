@@ -3,10 +3,10 @@
 use super::decode::Operands;
 use crate::cli::{CliError, output::say};
 use bytes::Bytes;
+use levada_expressions::{Condition, RecordView};
 use levada_kafka_wire::records::Record;
 use levada_rest::admin::readable;
 use levada_telemetry::plural::counted;
-use levada_expressions::{Condition, RecordView};
 use serde_json::Value as Json;
 
 /// A compiled condition. It reports the records that it could not evaluate, which do not match.

@@ -1,8 +1,8 @@
 //! `ExtractTimestamp`: takes the record's timestamp from a field.
 
 use crate::{ConnectRecord, Part, Plugin, values::member};
-use levada_expressions::epoch_millis;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, Value, config::KeyError};
+use levada_expressions::epoch_millis;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 enum Resolution {

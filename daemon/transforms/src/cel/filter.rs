@@ -1,12 +1,9 @@
 //! `CelFilter`: keeps the records for which a condition is true.
 
 use super::{NullHandling, compile, record_error};
-use crate::{
-    ConnectRecord, Part, Plugin,
-    unavailable::Placeholder,
-};
-use levada_expressions::{Dialect, Expression, Kind};
+use crate::{ConnectRecord, Part, Plugin, unavailable::Placeholder};
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use levada_expressions::{Dialect, Expression, Kind};
 use std::sync::Arc;
 
 #[derive(Debug, ConnectorConfig)]

@@ -1,13 +1,9 @@
 //! `CelRoute`: sets the topic to the result of an expression.
 
 use super::{NullHandling, compile, record_error};
-use crate::{
-    ConnectRecord, Part, Plugin,
-    topics::TopicNames,
-    unavailable::Placeholder,
-};
-use levada_expressions::{Dialect, Expression, Kind};
+use crate::{ConnectRecord, Part, Plugin, topics::TopicNames, unavailable::Placeholder};
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use levada_expressions::{Dialect, Expression, Kind};
 use std::sync::Arc;
 
 #[derive(Debug, ConnectorConfig)]

@@ -10,11 +10,11 @@ use crate::{
     unavailable::{self, Placeholder},
     values::{Taken, put, put_struct, take},
 };
-use levada_expressions::{Dialect, Expression, declared_schema};
 use levada_connector_api::{
     ConfigDef, ConnectorConfig, ConnectorError, Result, Schema, SchemaType, Value,
     config::{ConfigErrors, Importance, Key, KeyError, Reader, Type},
 };
+use levada_expressions::{Dialect, Expression, declared_schema};
 use std::sync::Arc;
 
 const TYPES: &str =

@@ -1,7 +1,7 @@
 //! What all transforms with an expression share: its errors under their key, and the handling of tombstones.
 
-use levada_expressions::{Dialect, Expression, ExpressionError, Kind};
 use levada_connector_api::{ConfigEnum, ConnectorError, config::KeyError};
+use levada_expressions::{Dialect, Expression, ExpressionError, Kind};
 
 /// `null.handling.mode`: what happens to a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]

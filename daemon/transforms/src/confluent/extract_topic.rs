@@ -1,8 +1,8 @@
 //! `ExtractTopic`: takes the topic from the key, the value, one of their fields, or a header.
 
 use crate::{ConnectRecord, Part, Plugin, topics::TopicExtractor, values::member};
-use levada_expressions::JsonPath;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, Result, Value, config::KeyError};
+use levada_expressions::JsonPath;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 enum FieldFormat {

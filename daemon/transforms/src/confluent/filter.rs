@@ -1,8 +1,8 @@
 //! `Filter`: keeps or drops the records that a JSONPath matches.
 
 use crate::{ConnectRecord, Part, Plugin, unavailable::Placeholder};
-use levada_expressions::JsonPath;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
+use levada_expressions::JsonPath;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]

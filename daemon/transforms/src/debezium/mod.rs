@@ -1,4 +1,4 @@
-//! The transforms that come with Debezium, under their Java names, and Levada's `ChangeRows` for the same events.
+//! The transforms that come with Debezium, under their Java names, and Levada's own for the same events.
 
 mod by_logical_table_router;
 mod change_rows;
@@ -10,6 +10,7 @@ mod header_to_value;
 mod names;
 mod outbox;
 mod partition_routing;
+mod plain_events;
 mod scripting;
 mod timezone_converter;
 
@@ -23,6 +24,7 @@ pub(super) const UNWRAP: &str = "io.debezium.transforms.ExtractNewRecordState";
 pub(super) fn classes() -> Vec<Class> {
     vec![
         Class::whole::<change_rows::ChangeRows>("ChangeRows"),
+        Class::whole::<plain_events::PlainEvents>("PlainEvents"),
         Class::whole::<by_logical_table_router::ByLogicalTableRouter>("io.debezium.transforms.ByLogicalTableRouter"),
         Class::whole::<scripting::ContentBasedRouter>("io.debezium.transforms.ContentBasedRouter"),
         Class::whole::<extract_changed_record_state::ExtractChangedRecordState>(

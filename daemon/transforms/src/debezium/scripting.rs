@@ -5,8 +5,8 @@ use crate::{
     cel::{CelFilter, CelRoute, NullHandling},
     unavailable::Placeholder,
 };
-use levada_expressions::Dialect;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
+use levada_expressions::Dialect;
 use levada_java_compat::regex::JavaRegex;
 use std::sync::Arc;
 

@@ -3,14 +3,12 @@
 //! A value with an offset keeps its instant and gets the zone's offset. A value without one is read as a local time in the zone.
 
 use super::envelope::{envelope, envelope_mut, nested, string, struct_mut};
-use crate::{
-    ConnectRecord, Part, Plugin,
-};
-use levada_expressions::{offset_seconds, time_zone};
+use crate::{ConnectRecord, Part, Plugin};
 use chrono::{DateTime, FixedOffset, Timelike};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use levada_connector_api::{ConnectorConfig, Field, Result, Value, config::KeyError};
 use levada_env::{Clock, RealClock};
+use levada_expressions::{offset_seconds, time_zone};
 use levada_formats::{
     Clock::Utc,
     time_type::{Encoding, Origin, TimeType},

@@ -1,8 +1,8 @@
 //! The reference lists every class with its keys, and every function of the expression language.
 
 use crate::{classes, predicate};
-use levada_expressions::function_names;
 use levada_connector_api::ConfigDef;
+use levada_expressions::function_names;
 use std::{collections::BTreeMap, fmt::Write, fs, path::PathBuf};
 
 /// Set to write the tables instead of comparing them.

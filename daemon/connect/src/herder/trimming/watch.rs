@@ -126,7 +126,7 @@ fn sources(herder: &HerderHandle, is_full: bool) -> Vec<Source> {
         }
 
         // A mirror's sinks read this topic without naming it in their subscription.
-        let cuts = config.get("topic.prefix").map(|prefix| cut_topic(prefix.trim()));
+        let cuts = view.cdc_prefix(&name).map(|prefix| cut_topic(&prefix));
         let topics = view.topics(&name).into_iter().filter(|topic| Some(topic) != cuts.as_ref()).collect();
         Some(Source { name, is_enabled: trimming::is_enabled(&config), topics })
     };

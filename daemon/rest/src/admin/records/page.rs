@@ -15,8 +15,8 @@ use levada_client::{
 };
 use levada_converters::BuiltinRegistry;
 use levada_env::{Instant, time::Duration};
-use levada_kafka_wire::records::{Record, RecordHeader};
 use levada_expressions::{Condition, ExpressionError, RecordView};
+use levada_kafka_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
 use tokio::sync::Semaphore;

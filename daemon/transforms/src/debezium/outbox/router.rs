@@ -11,10 +11,10 @@ use crate::{
     topics::{Rename, TopicNames},
     values::get,
 };
-use levada_expressions::epoch_millis;
 use levada_connector_api::{
     ConnectorError, Field, Header, Result, Schema, SchemaType, Str, Struct, Value, config::KeyError,
 };
+use levada_expressions::epoch_millis;
 use std::sync::Arc;
 
 /// The inputs that determine the schema of an event's envelope, besides the table: the payload's schema, the route and

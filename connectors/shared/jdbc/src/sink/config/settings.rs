@@ -178,6 +178,14 @@ impl Settings {
         self.mirror.is_some() && self.evolve && self.native && self.url.backend == Backend::Postgres
     }
 
+    /// The fields of the value by which rows are replaced or deleted. An empty list stands for the record's key.
+    pub(crate) fn upsert_key(&self) -> Option<Vec<String>> {
+        if self.insert_mode == InsertMode::Insert {
+            return self.delete.then(Vec::new);
+        }
+        Some(if self.pk_mode == PkMode::RecordValue { self.pk_fields.clone() } else { Vec::new() })
+    }
+
     /// Splits the name of a table that `key` gives.
     pub fn table_name(&self, text: &str, key: &str) -> Result<TableName, String> {
         naming::parse(text, self.names, self.url.database_for(self.user.as_deref()), key)
