@@ -1,0 +1,99 @@
+"""Python sinks with `preset=changes`: the values that they get, and the guide's cache."""
+import contextlib
+import json
+import pickle
+import shutil
+import sqlite3
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from uuid import UUID
+
+import pytest
+
+import levada
+import postgres
+from change_files import eventually
+from test_changes import source
+from test_cli import Cli
+from test_plugin_projects import Node
+from test_python_plugins import PLUGINS
+
+CHANGES = {"preset": "changes", "topics.regex": "shop[.].*"}
+ID = UUID("0e37df36-f698-11e6-8dd4-cb9ced3df976")
+
+
+@pytest.fixture(scope="module")
+def plugin_path(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("plugins")
+    for name, program in [("probe", PLUGINS / "probe.py"), ("cache", levada.ROOT / "examples/python-plugin/cache.py")]:
+        Cli(tmp_path_factory.mktemp("home")).run("plugins", "new", folder / name)
+        shutil.copy(program, folder / name / "main.py")
+    return folder
+
+
+@pytest.fixture
+def node(daemons, plugin_path, tmp_path):
+    return Node(daemons(plugin_path=plugin_path), tmp_path / "home")
+
+
+@pytest.fixture
+def server():
+    with postgres.temporary_server(fsync="off") as running:
+        yield running
+
+
+def test_a_change_has_ordinary_values_and_the_names_of_the_columns(node, server, scratch):
+    def changes():
+        lines = (scratch / "out").read_text().split("\n")[:-1] if (scratch / "out").exists() else []
+        return [pickle.loads(bytes.fromhex(line))[1] for line in lines]
+
+    server.sql(f"""
+        CREATE TABLE t ("order id" uuid PRIMARY KEY, price numeric(8, 2), rate numeric, rates numeric[], day date, at timestamptz,
+                        local timestamp, clock time, took interval, doc jsonb, raw bytea, note text DEFAULT 'x');
+        INSERT INTO t VALUES ('{ID}', 19.99, 0.123456789012345678901234567890, '{{1.5,NULL}}', '2026-01-05', '2026-01-05 10:30:00.123456+01',
+                              '2026-01-05 09:30:00.123456', '09:30:00.5', '90 minutes', '{{"a": [1.10]}}', '\\x00ff', NULL)""")
+    node.create("shop", "PostgresSource", source(server))
+    node.create("out", "Pickle", CHANGES | {"file": scratch / "out"})
+    eventually(lambda: len(changes()), 1, node.worker)
+
+    row = {"order id": ID, "price": Decimal("19.99"), "rate": Decimal("0.123456789012345678901234567890"), "rates": [Decimal("1.5"), None],
+           "day": date(2026, 1, 5), "at": datetime(2026, 1, 5, 9, 30, 0, 123456, UTC), "local": datetime(2026, 1, 5, 9, 30, 0, 123456),
+           "clock": time(9, 30, 0, 500000), "took": timedelta(minutes=90), "doc": {"a": [Decimal("1.10")]}, "raw": b"\0\xff", "note": None}
+    first = changes()[0]
+    assert abs(first.pop("commit_time") - datetime.now(UTC)) < timedelta(hours=1)
+    assert first == {"database": "postgres", "schema": "public", "table": "t", "op": "snapshot", "key": {"order id": ID}, "row": row,
+                     "before": None}
+
+    # The source sends a column as text from the first value that its type cannot hold.
+    server.sql("UPDATE t SET price = 'NaN'; UPDATE t SET price = 19.99; DELETE FROM t; TRUNCATE t")
+    eventually(lambda: [change["op"] for change in changes()], ["snapshot", "update", "update", "delete", "truncate"], node.worker)
+
+    _, odd, usual, deleted, truncated = changes()
+    assert odd["row"]["price"].is_nan()
+    assert usual["row"] == row
+    assert deleted["key"] == {"order id": ID}
+    assert (truncated["key"], truncated["row"]) == (None, None)
+
+
+def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch):
+    def cached():
+        with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(scratch / "cache.db")) as db:
+            return sorted((json.loads(row) for row, in db.execute("SELECT row FROM cache")), key=lambda row: row["id"])
+
+    def check_after(statements):
+        server.sql(statements)
+        eventually(cached, json.loads(server.sql("SELECT coalesce(jsonb_agg(t ORDER BY id), '[]') FROM t")), node.worker)
+
+    server.sql("CREATE TABLE t (id int PRIMARY KEY, n int, body text); ALTER TABLE t ALTER body SET STORAGE EXTERNAL")
+    server.sql("INSERT INTO t SELECT id, 0, repeat(id::text, 5000) FROM generate_series(1, 5) id")
+    node.create("shop", "PostgresSource", source(server))
+    node.create("cache", "example.Cache", CHANGES | {"file": scratch / "cache.db"})
+    check_after("UPDATE t SET n = 1 WHERE id < 3; DELETE FROM t WHERE id = 4; UPDATE t SET id = 9 WHERE id = 5")
+
+    node.daemon.kill9()
+    server.sql("UPDATE t SET n = NULL WHERE id = 1")
+    node.daemon.start()
+    check_after("INSERT INTO t VALUES (6, 6, 'six')")
+    check_after("TRUNCATE t; INSERT INTO t VALUES (7, 7, 'seven')")
+
+    eventually(lambda: node.worker.get("/v1/connectors/cache/health").body["state"], "HEALTHY", node.worker)
