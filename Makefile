@@ -5,7 +5,7 @@ PYTEST = target/test-venv/bin/pytest
 PART = scripts/part.sh
 BESIDE = scripts/beside.sh
 RELEASE = cargo build --release --locked -p levada
-FOREIGN_BUILD = scripts/cargo-dev.sh build -p levada -p levada-connector-api -p levada-connector-postgres-plugin -p levada-streams --bins --examples
+FOREIGN_BUILD = scripts/cargo-dev.sh build -p levada -p levada-connector-api $(PLUGINS:%=-p levada-connector-%-plugin) -p levada-streams --bins --examples
 DENY = cargo deny --locked check --hide-inclusion-graph bans licenses sources
 .DEFAULT_GOAL := help
 LONG_PARTS = $(addprefix test-long-,api seeds rust mysql s3 foreign soak placements platforms)
@@ -162,7 +162,7 @@ bench: PROFILE ?= release
 bench: ## speed and memory, side by side with Apache Kafka and Connect; PROFILE=dist as packaged, or profiling
 	@scripts/setup-test-tools.sh bench
 	@scripts/java-host.sh
-	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench
+	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench -p levada-connector-file-plugin -p levada-connector-postgres-plugin
 	@LEVADA_BIN=$${LEVADA_BIN:-$(CURDIR)/target/$(PROFILE)/levada} target/test-venv/bin/python bench/run.py $(ARGS)
 
 package: ## a Debian package, a tar archive and their checksums in target/package, with LTO and OpenSSL compiled in

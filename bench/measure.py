@@ -1,4 +1,5 @@
 """What every bench needs: daemons, the Apache peer, processes' CPU and memory, and one way to print a figure."""
+import contextlib
 import json
 import os
 import pathlib
@@ -27,6 +28,27 @@ def cpu_seconds(*pids):
         fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
         total += (int(fields[11]) + int(fields[12])) / TICKS
     return total
+
+
+def with_children(pid: int) -> list[int]:
+    """A process and its running children, such as a node's plugin processes."""
+    children = []
+    for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            if int(stat.read_text().rsplit(")", 1)[1].split()[1]) == pid:
+                children.append(int(stat.parent.name))
+    return [pid, *children]
+
+
+def family_usage(pid: int) -> tuple[float, float]:
+    """The CPU seconds of a process and all children that it has had, and the peak memory in MB of those that still run."""
+    while True:
+        # A child that ends meanwhile moves its time to its parent.
+        with contextlib.suppress(OSError):
+            pids = with_children(pid)
+            fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+            return cpu_seconds(*pids) + (int(fields[13]) + int(fields[14])) / TICKS, memory_mb("VmHWM", *pids)
+        os.kill(pid, 0)
 
 
 def memory_mb(field, *pids):

@@ -1,14 +1,15 @@
 """The main job: a PostgreSQL table -> topic -> Parquet files, with preset=changes and with ExtractNewRecordState, and the mirror into Iceberg.
 
 The references are a direct copy without a log, and Debezium on Apache Connect, which only fills a topic. The clock runs from the first POST
-until the target has every row. CPU is that of the node, the two JVMs or the copying process; the database's is not included.
+until the target has every row. CPU is that of the node and its plugin processes, the two JVMs or the copying process; the database's is not included.
 
-With LEVADA_EARLIER_BIN, that binary also runs the job with preset=changes, in turns with the current one."""
+With LEVADA_EARLIER_BIN, that binary also runs the job with preset=changes, in turns with the current one and with its libraries."""
 import argparse
 import dataclasses
 import json
 import os
 import pathlib
+import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -24,6 +25,7 @@ from measure import (
     connect,
     cpu_seconds,
     daemon,
+    family_usage,
     figure,
     fresh,
     levada,
@@ -111,9 +113,13 @@ class Job:
     sink: dict[str, str] = dataclasses.field(default_factory=dict)
     target: type[Target] = ParquetFiles
     binary: pathlib.Path = levada.BINARY
+    # With `process` or `dylib`, the node has no built-in connectors, and runs the libraries that lie beside its binary.
+    placement: str | None = None
 
 
 JOBS = [Job("Levada, preset=changes", {"preset": "changes"}, target=ChangeFiles),
+        Job("Levada, preset=changes, libraries", {"preset": "changes"}, target=ChangeFiles, placement="process"),
+        Job("Levada, preset=changes, libraries as dylib", {"preset": "changes"}, target=ChangeFiles, placement="dylib"),
         Job("Levada, defaults"), Job("Levada, Avro", AVRO), Job("Levada, mirror into Iceberg", {"preset": "mirror"}, target=IcebergTables),
         Job("Levada, lz4", source={"producer.override.compression.type": "lz4"}),
         Job("Levada, not compressed", source={"producer.override.compression.type": "none"})]
@@ -162,21 +168,33 @@ def log_bytes(directory: pathlib.Path) -> int:
     return sum(segment.stat().st_size for segment in directory.glob("bench.shop.*/*.log"))
 
 
+def start_node(job: Job) -> Any:
+    if job.placement is None:
+        return daemon("pipeline-levada", binary=job.binary)
+
+    libraries = fresh("pipeline-libraries")
+    for name in ("file", "postgres"):
+        shutil.copy(job.binary.with_name(f"liblevada_connector_{name}.so"), libraries)
+    settings = ["connector.builtin.enable=false", f"plugin.placement={job.placement}"]
+    return daemon("pipeline-levada", *settings, binary=job.binary, plugin_path=libraries)
+
+
 @contextmanager
 def running(server: Any, job: Job, shape: Shape) -> Iterator[tuple[Result, Target, Any]]:
     """Copies the tables on a new node, and leaves the connectors running."""
     rows, target = shape.rows // shape.tables * shape.tables, job.target()
     source = new_source(server) | {"topic.creation.default.partitions": str(shape.partitions)} | job.both | job.source
     sink = {"topics": ",".join(f"bench.shop.t{table}" for table in range(shape.tables))} | target.sink(shape) | job.both | job.sink
-    node = daemon("pipeline-levada", binary=job.binary)
+    node = start_node(job)
     try:
         worker = connect.Connect(node.rest_url)
-        before, start = cpu_seconds(node.pid), time.monotonic()
+        (before, _), start = family_usage(node.pid), time.monotonic()
         for name, config in (("source", source), ("sink", sink)):
             postgres_bench.expect(worker.create(name, config), 201)
         wait(target, rows, worker)
-        seconds, cpu = time.monotonic() - start, cpu_seconds(node.pid) - before
-        yield Result(rows / seconds, cpu / rows * 1e6, log_bytes(node.data_dir / "log") / rows, memory_mb("VmHWM", node.pid)), target, worker
+        seconds = time.monotonic() - start
+        cpu, memory = family_usage(node.pid)
+        yield Result(rows / seconds, (cpu - before) / rows * 1e6, log_bytes(node.data_dir / "log") / rows, memory), target, worker
     finally:
         node.stop()
 
@@ -242,13 +260,15 @@ def report(who: str, rows: int, results: list[Result], direct: list[Result]) -> 
 def compare_with_earlier(server: Any, binary: pathlib.Path, shape: Shape, direct: list[Result]) -> None:
     """The binaries alternate, so that a slow phase of the machine affects both."""
     jobs = [dataclasses.replace(JOBS[0], name="earlier binary, preset=changes", binary=binary),
-            dataclasses.replace(JOBS[0], name="current binary, preset=changes")]
+            dataclasses.replace(JOBS[0], name="current binary, preset=changes"),
+            dataclasses.replace(JOBS[1], name="current libraries, preset=changes")]
     rounds = [[on_levada(server, job, shape) for job in jobs] for _ in direct]
 
     for index, job in enumerate(jobs):
         report(job.name, shape.rows, [results[index] for results in rounds], direct)
-    figure("pipeline", what="CPU against the earlier binary",
-           ratio=median([current.cpu_s_per_million / earlier.cpu_s_per_million for earlier, current in rounds]))
+    for index, what in ((1, "CPU against the earlier binary"), (2, "CPU of the libraries against the earlier binary")):
+        ratios = [results[index].cpu_s_per_million / results[0].cpu_s_per_million for results in rounds]
+        figure("pipeline", what=what, ratio=median(ratios))
 
 
 def lake(server: Any, tables: int, commits: int) -> None:

@@ -5,6 +5,7 @@ use crate::{
     config::{SourceConfig, preset_defaults, rejected_when_changed},
     doctor,
     offset::Position,
+    registration::MirrorSource,
     server_objects::{PUBLICATION, SLOT},
     source_class::{ALIASES, CLASS},
     table_schema::StoredSchema,
@@ -13,8 +14,9 @@ use crate::{
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
     ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
-    verify::SourceCheck,
+    extension::Response, verify::SourceCheck,
 };
+use levada_connector_mirror::setup::remote;
 
 /// Debezium's PostgreSQL connector.
 #[derive(Debug, Default)]
@@ -65,6 +67,10 @@ impl SourceConnector for PostgresSource {
         declared.server_objects.push(doctor::slot_object(&SLOT.name_in(config)));
         declared.server_objects.push(doctor::publication_object(&PUBLICATION.name_in(config), database));
         declared
+    }
+
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        remote::serve(&MirrorSource, name, request)
     }
 
     fn task(&self) -> Box<dyn SourceTask> {

@@ -1,6 +1,6 @@
 //! Derives typed state from what was written for users. Pure.
 //!
-//! Plugins and older workers publish no [`TaskState`], so it is recovered here from their progress and their reports. No
+//! Older workers and most plugins publish no [`TaskState`], so it is recovered here from their progress and their reports. No
 //! other code reads the text of a phase. The strings in this file are those of earlier releases, and must not change.
 
 use levada_connector_api::{

@@ -25,8 +25,7 @@ pub struct Host {
     /// The log level that was last sent to the child.
     log_level: Mutex<&'static str>,
     runs_inline_stages: bool,
-    /// Whether the child serves the request `extension`. The Java host and the Python package do not.
-    pub(crate) has_extensions: bool,
+    has_extensions: bool,
     /// The Java plugins that were last sent to the child.
     plugins: Mutex<Arc<[JavaPlugin]>>,
 }
@@ -71,6 +70,11 @@ impl Host {
     /// Whether the child's tasks accept [`crate::InlineStages`]. The Java hosts of earlier releases do not.
     pub fn runs_inline_stages(&self) -> bool {
         self.runs_inline_stages
+    }
+
+    /// Whether the child serves the request `extension`. The Java host and the Python package do not.
+    pub fn has_extensions(&self) -> bool {
+        self.has_extensions
     }
 
     /// Lets a JVM load classes from these plugins. Does nothing for other children.

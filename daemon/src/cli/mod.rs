@@ -103,8 +103,6 @@ impl From<LoadError> for CliError {
 
 /// Runs the command line and returns the process's exit code. `--version` prints `version`.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, version: &'static str) -> ExitCode {
-    crate::catalogue::install();
-
     match completions::respond() {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,
@@ -114,6 +112,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, version: &'static str
         Ok(cli) => cli,
         Err(error) => return help::report(&error),
     };
+    // A node's catalogue depends on its settings.
+    if !matches!(cli.command, Command::Serve(_)) {
+        crate::catalogue::install();
+    }
+
     let served =
         matches!(cli.command, Command::Serve(_)) || matches!(&cli.command, Command::Mirror(mirror) if mirror.serve);
     let outcome = match cli.command {

@@ -111,7 +111,7 @@ impl NodeFiles {
 
     /// The paths in one key's value, each with its policy.
     fn paths(&self, plugin: &Plugin, key: &str, value: &str) -> Vec<(&FilePolicy, PathBuf)> {
-        let is_own = plugin.built_in_namesake().is_some_and(|built_in| built_in.info.config_def.key(key).is_some());
+        let is_own = plugin.own_form().is_some_and(|own| own.info.config_def.key(key).is_some());
         let is_workers = key.contains(".converter.") || key.contains(".override.");
         let is_tls = |name: &str| TLS_ENDINGS.iter().any(|end| name.ends_with(end));
         let declared = plugin.info.config_def.key(key).filter(|key| key.group.as_deref() == Some(DATA_GROUP));

@@ -210,7 +210,7 @@ impl Node {
         let is_rehearsal = recovered::rehearsal(&image).is_some();
         if !is_rehearsal {
             herder.schedule_verifications(registry.clone());
-            herder.watch_slots(MIRROR_DATABASES.sources.iter().filter_map(|database| database.slot()).collect());
+            herder.watch_slots(plugins::databases(&settings).sources.iter().filter_map(|database| database.slot()).collect());
         }
         let repairs = Repairs::start(herder.clone(), registry, admin.groups.clone(), !is_rehearsal);
         herder.watch_pipelines();
@@ -229,7 +229,7 @@ impl Node {
             repairs,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),
-            mirrors: Arc::new(levada_rest::mirrors::Mirrors::new(levada_rest::router, MIRROR_DATABASES)),
+            mirrors: Arc::new(levada_rest::mirrors::Mirrors::new(levada_rest::router, plugins::databases(&settings))),
             schemas,
             converters,
             logs,

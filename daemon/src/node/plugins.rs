@@ -17,10 +17,14 @@ pub(super) const CACHE_FILE: &str = "java-plugins.json";
 /// Loads the plugin registry at startup. If a library hangs while loading, the process restarts without it. So call
 /// this before any step that the restart would have to undo.
 pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry, NodeError> {
-    crate::catalogue::install();
-
     let mut built_in = Registry::default();
-    builtin(&mut built_in);
+    if settings.get(keys::worker::CONNECTOR_BUILTIN_ENABLE) {
+        crate::catalogue::install();
+        builtin(&mut built_in);
+    } else {
+        crate::catalogue::install_without_connectors();
+    }
+
     let data_dir = PathBuf::from(settings.get(keys::node::DATA_DIR));
     let allows_metadata = settings.get(keys::worker::AWS_INSTANCE_METADATA);
     levada_connector_support::use_data_directory(data_dir.clone());
@@ -134,8 +138,12 @@ pub(crate) fn builtin(registry: &mut Registry) {
     let (sources, sinks) = (sources.chain(levada_connector_s3::sources()), sinks.chain(levada_connector_s3::sinks()));
     for make in sources {
         let (info, factory) = (make().info(), Factory::Source(Arc::new(move || Ok(make()))));
-        let limit = if info.class == "WebhookSource" { webhook_library_limit } else { jdbc_library_limit };
-        registry.add(Plugin::built_in(info, factory).with_library_limit(limit));
+        let plugin = Plugin::built_in(info, factory);
+        registry.add(if plugin.info.class == "WebhookSource" {
+            plugin.with_older_library_limit(webhook_library_limit)
+        } else {
+            plugin.with_library_limit(jdbc_library_limit)
+        });
     }
     // Nodes ran Debezium's jars under these class names before they were built in.
     #[cfg(feature = "mysql")]
@@ -156,9 +164,9 @@ fn jdbc_library_limit(config: &Config) -> Option<&'static str> {
         .then_some("the library needs a connection.url that starts with jdbc:postgresql:")
 }
 
-/// A library cannot take back a record that the worker fails to convert. An explicit placement accepts that.
+/// An older library cannot take back a record that the worker fails to convert. An explicit placement accepts that.
 fn webhook_library_limit(config: &Config) -> Option<&'static str> {
-    (!config.contains_key("plugin.placement")).then_some("only that class can reject one request instead of failing")
+    (!config.contains_key("plugin.placement")).then_some("that library is too old to reject one request instead of failing")
 }
 
 /// The databases that `levada mirror` can use in this build.
@@ -178,7 +186,13 @@ pub const MIRROR_DATABASES: mirrors::Databases = mirrors::Databases {
         &levada_connector_iceberg::MirrorTarget,
     ],
     is_partial: !cfg!(all(feature = "iceberg", feature = "mysql", feature = "postgres", feature = "sql")),
+    plugins: None,
 };
+
+/// The databases of this node's built-in connectors.
+pub(super) fn databases(settings: &Settings) -> mirrors::Databases {
+    if settings.get(keys::worker::CONNECTOR_BUILTIN_ENABLE) { MIRROR_DATABASES } else { mirrors::Databases::default() }
+}
 
 #[cfg(test)]
 mod tests {

@@ -94,6 +94,7 @@ fn bad_libraries_are_reported_with_their_reason_and_good_ones_with_their_classes
         kind: kind.into(),
         version: "1.0".into(),
         is_first_party: false,
+        abilities: rest[1].report.as_ref().unwrap()[0].abilities.clone(),
     };
     let good = |first: &str| Ok(vec![class(first, "source"), class("c.Lines", "sink")]);
     assert_eq!(rest[0], Scanned { path: at("j-chatty.so"), report: good("c.Never") });

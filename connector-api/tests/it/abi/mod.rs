@@ -8,6 +8,7 @@ mod rejected;
 mod rust_connector;
 mod shims;
 mod transforms;
+mod v10;
 mod v7;
 mod v8;
 mod v9;

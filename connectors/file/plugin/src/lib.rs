@@ -1,4 +1,3 @@
-//! The file connectors as a library for `plugin.path`. The daemon has the same code built in; this form is used to test
-//! the plugin interface.
+//! The file connectors as a library for `plugin.path`.
 
 levada_connector_support::export_catalog!(file::sources => [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10], file::sinks => [0, 1, 2]);

@@ -2,6 +2,7 @@
 //!
 //! Only the surveys, [`SourceSlot::observe`] and [`SourceSlot::release`] do I/O, and they block.
 
+use serde::{Deserialize, Serialize};
 use super::{
     survey::{DatabaseIdentity, SourceSurvey, SourceTable, TargetSurvey},
     url::{self, Parser},
@@ -58,7 +59,8 @@ pub trait SourceDatabase: Endpoint {
 }
 
 /// The state of a slot, as it is found without its source's task.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SlotObservation {
     /// The slot's name.
     pub name: String,
@@ -109,7 +111,7 @@ pub trait SourceSlot: Sync {
 }
 
 /// Something that a source keeps on its server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerObject {
     /// What it is.
     pub kind: ServerObjectKind,
@@ -122,7 +124,8 @@ pub struct ServerObject {
 }
 
 /// The kinds of [`ServerObject`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum ServerObjectKind {
     /// A replication slot.
     Slot,
@@ -131,7 +134,8 @@ pub enum ServerObjectKind {
 }
 
 /// Whose a [`ServerObject`] is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Ownership {
     /// It was recorded as created for this source, or has the name that its preset derives. Only such an object is droppable.
     Own,

@@ -2,5 +2,6 @@
 
 pub mod database;
 pub mod mysql_url;
+pub mod remote;
 pub mod survey;
 pub mod url;

@@ -1,5 +1,6 @@
 //! What `levada mirror` learns about a source and a target before it creates their connectors.
 
+use serde::{Deserialize, Serialize};
 use crate::format::description::Description;
 use levada_connector_api::Diagnostic;
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ pub fn counting_rows(table: &str) -> String {
 pub const MYSQL_INSTANCE: &str = "CONCAT_WS(':', @@hostname, @@port, @@datadir, @@server_id)";
 
 /// Identifies a database, whatever address it is reached by.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DatabaseIdentity {
     /// The system identifier, which standbys and restored backups share. It is `None` if the role may not read it.
     pub system: Option<String>,
@@ -41,7 +43,8 @@ impl DatabaseIdentity {
 }
 
 /// A table that a source's configuration selects.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SourceTable {
     /// Its schema.
     pub schema: String,
@@ -60,7 +63,8 @@ pub struct SourceTable {
 }
 
 /// The database of a source.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SourceSurvey {
     /// Which database it is.
     pub identity: DatabaseIdentity,

@@ -5,9 +5,10 @@
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange, PlannedWrite,
     PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord, SourceTask,
-    TopicPartition,
+    KindTable, TopicPartition,
     inventory::{FileFilter, Inventory, RecordOrigin},
-    verify::Written,
+    extension::{Extension, Response, calls::{KindRules, Kinds}, respond},
+    verify::{SourceCheck, TargetCheck, Written},
 };
 use std::marker::PhantomData;
 
@@ -17,6 +18,12 @@ pub trait Catalog {
     fn source(index: usize) -> Box<dyn SourceConnector>;
     /// Creates the sink with this index.
     fn sink(index: usize) -> Box<dyn SinkConnector>;
+    /// The kinds of report of all of them.
+    fn kinds() -> &'static KindTable;
+}
+
+fn kinds<C: Catalog>(request: &[u8]) -> Response {
+    respond(request, |Kinds {}| Ok(KindRules::of(C::kinds())))
 }
 
 /// Source number `INDEX` of a catalog.
@@ -38,7 +45,7 @@ impl<C: Catalog, const INDEX: usize> Default for Sink<C, INDEX> {
 }
 
 #[warn(clippy::missing_trait_methods, reason = "a method that is not forwarded silently loses its implementation")]
-impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
+impl<C: Catalog, const INDEX: usize> SourceConnector for Source<C, INDEX> {
     fn info(&self) -> ConnectorInfo {
         self.0.info()
     }
@@ -71,14 +78,12 @@ impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
         self.0.preview(config, limits)
     }
 
-    /// A library is called through the C interface, which has no calls for a verification.
-    fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::SourceCheck>>> {
-        Ok(None)
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {
+        self.0.verifier(config)
     }
 
-    /// The worker asks the library's built-in twin instead.
-    fn input_files(&self, _config: &Config) -> Option<FileFilter> {
-        None
+    fn input_files(&self, config: &Config) -> Option<FileFilter> {
+        self.0.input_files(config)
     }
 
     fn preset_defaults(&self, config: &Config) -> Config {
@@ -93,13 +98,17 @@ impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
         self.0.declare(config)
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        if name == Kinds::NAME { kinds::<C>(request) } else { self.0.extension(name, request) }
+    }
+
     fn stop(&mut self) {
         self.0.stop();
     }
 }
 
 #[warn(clippy::missing_trait_methods, reason = "a method that is not forwarded silently loses its implementation")]
-impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
+impl<C: Catalog, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
     fn info(&self) -> ConnectorInfo {
         self.0.info()
     }
@@ -129,29 +138,24 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
         self.0.preview(config, records, limits)
     }
 
-    /// A library is called through the C interface, which has no calls for a verification.
-    fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
-        Ok(None)
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
+        self.0.verifier(config)
     }
 
-    /// The worker asks the library's built-in twin instead.
-    fn inventory(&self, _config: &Config, _committed: &[Committed]) -> Result<Option<Inventory>> {
-        Ok(None)
+    fn inventory(&self, config: &Config, committed: &[Committed]) -> Result<Option<Inventory>> {
+        self.0.inventory(config, committed)
     }
 
-    /// As [`Self::inventory`].
-    fn folders(&self, _config: &Config, _origins: &[RecordOrigin]) -> Result<Vec<Option<String>>> {
-        Ok(Vec::new())
+    fn folders(&self, config: &Config, origins: &[RecordOrigin]) -> Result<Vec<Option<String>>> {
+        self.0.folders(config, origins)
     }
 
-    /// As [`Self::inventory`].
-    fn example_file(&self, _config: &Config, _topic: &str) -> Option<String> {
-        None
+    fn example_file(&self, config: &Config, topic: &str) -> Option<String> {
+        self.0.example_file(config, topic)
     }
 
-    /// The C interface lacks this call too.
-    fn written_offsets(&self, _config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
-        Ok(None)
+    fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
+        self.0.written_offsets(config)
     }
 
     fn preset_defaults(&self, config: &Config) -> Config {
@@ -166,6 +170,10 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
         self.0.declare(config)
     }
 
+    fn extension(&self, name: &str, request: &[u8]) -> Response {
+        if name == Kinds::NAME { kinds::<C>(request) } else { self.0.extension(name, request) }
+    }
+
     fn stop(&mut self) {
         self.0.stop();
     }
@@ -174,16 +182,20 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
 /// Makes a `cdylib` crate the library of the listed entries of two lists of constructors.
 #[macro_export]
 macro_rules! export_catalog {
-    ($sources:path => [$($source:literal),+], $sinks:path => [$($sink:literal),+] $(,)?) => {
+    ($connectors:ident::sources => [$($source:literal),+], $sinks:path => [$($sink:literal),+] $(,)?) => {
         struct Exported;
 
         impl $crate::export::Catalog for Exported {
             fn source(index: usize) -> Box<dyn levada_connector_api::SourceConnector> {
-                $sources().swap_remove(index)()
+                $connectors::sources().swap_remove(index)()
             }
 
             fn sink(index: usize) -> Box<dyn levada_connector_api::SinkConnector> {
                 $sinks().swap_remove(index)()
+            }
+
+            fn kinds() -> &'static levada_connector_api::KindTable {
+                &$connectors::kinds::TABLE
             }
         }
 

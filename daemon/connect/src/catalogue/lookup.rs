@@ -2,7 +2,8 @@
 
 use super::api_kinds;
 use crate::kinds;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Impact, KindSpec, KindTable};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Impact, KindSpec, KindTable, extension::calls::KindRules};
+use parking_lot::RwLock;
 use std::{
     collections::HashMap,
     sync::{LazyLock, OnceLock},
@@ -12,6 +13,12 @@ use std::{
 static INSTALLED: OnceLock<Catalogue> = OnceLock::new();
 /// Serves a program that installs no tables, such as a unit test.
 static WORKER_ONLY: LazyLock<Catalogue> = LazyLock::new(|| Catalogue::join(&[]));
+
+/// The kinds that only libraries declare. They stay when a library is removed, because its reports may be stored.
+static OF_LIBRARIES: LazyLock<RwLock<HashMap<String, &'static KindSpec>>> = LazyLock::new(RwLock::default);
+
+/// The limit on those kinds (invariant 9).
+const MAX_LIBRARY_KINDS: usize = 4096;
 
 #[derive(Default)]
 struct Catalogue {
@@ -51,14 +58,28 @@ pub fn install(connectors: &[&'static KindTable]) {
     INSTALLED.get_or_init(|| Catalogue::join(connectors));
 }
 
+/// Adds the kinds that a library declares. The first declaration of a name counts, so a built-in kind keeps its rules.
+pub fn add_from_library<'a>(kinds: impl IntoIterator<Item = &'a KindRules>) {
+    let mut known = OF_LIBRARIES.write();
+    for rules in kinds {
+        let name = rules.kind.name();
+        let is_new = !known.contains_key(name) && !Catalogue::current().specs.contains_key(name);
+        if is_new && known.len() < MAX_LIBRARY_KINDS {
+            let spec = KindSpec::new(rules.kind.clone(), rules.ends, rules.is_notable, "");
+            known.insert(name.to_owned(), Box::leak(Box::new(spec)));
+        }
+    }
+}
+
 /// Each table once, beginning with the worker's own.
 pub fn tables() -> &'static [&'static KindTable] {
     &Catalogue::current().tables
 }
 
-/// The rules of a kind. `None` for one that only a plugin or a later release knows.
+/// The rules of a kind. `None` for one that a plugin has not declared, or that only a later release knows.
 pub fn spec(kind: &DiagnosticKind) -> Option<&'static KindSpec> {
-    Catalogue::current().specs.get(kind.name()).copied()
+    let built_in = Catalogue::current().specs.get(kind.name()).copied();
+    built_in.or_else(|| OF_LIBRARIES.read().get(kind.name()).copied())
 }
 
 /// What ends a report. Observed damage lies in the past, so it is stored whatever its kind is (invariant 17).

@@ -1,9 +1,9 @@
-//! Runs a built-in connector's function outside its tasks.
+//! Runs a connector's function outside its tasks.
 
 use super::{error::HerderError, handle::HerderHandle};
 use crate::{
     config_provider::Resolved,
-    plugin::{Factory, Lifetime, Placement},
+    plugin::{Factory, Lifetime},
 };
 use levada_connector_api::{Config, ConnectorError};
 use levada_telemetry::secrets::{self, Masks};
@@ -21,6 +21,7 @@ impl HerderHandle {
         let (providers, policy, mut stored) =
             (self.options.providers.clone(), self.options.policy.clone(), stored.clone());
         stored.extend(self.redaction_state(&stored).await?);
+        let calls = self.worker.calls().in_placement(plugin.placement);
         let body = move || {
             let config = match providers.resolve(&stored) {
                 Ok(resolved) => resolved.config,
@@ -30,20 +31,21 @@ impl HerderHandle {
             let outcome = policy.admit(&plugin, &stored, config).and_then(|effective| call(&effective.config));
             Ok(outcome.map_err(|error| HerderError::Plugin(masks.masked(&error.message).into_owned())))
         };
-        let outcome = self.worker.calls().call("inspect", body).await;
+        let outcome = calls.call("inspect", body).await;
         outcome.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))?
     }
 
-    /// Runs connector code with the configuration that its tasks would get. `None` unless it is compiled into the node.
-    pub(super) async fn call_built_in<T: Send + 'static>(
+    /// Runs connector code with the configuration that its tasks would get. `None` if it lacks the extension calls.
+    pub(super) async fn call_connector<T: Send + 'static>(
         &self,
         name: &str,
         read: impl FnOnce(&Factory, &Config, &Resolved) -> Result<Option<T>, ConnectorError> + Send + 'static,
     ) -> Result<Option<T>, HerderError> {
         let stored = self.view.config_of(name)?;
         let plugin = self.view.registry().for_checks(&stored).ok();
-        let Some(plugin) = plugin.filter(|plugin| plugin.placement == Placement::Static) else { return Ok(None) };
+        let Some(plugin) = plugin.filter(|plugin| plugin.has_extensions()) else { return Ok(None) };
 
+        let calls = self.worker.calls().in_placement(plugin.placement);
         let options = self.options.clone();
         let run = move || {
             let resolved =
@@ -52,7 +54,7 @@ impl HerderHandle {
             let admitted = options.policy.admit(&plugin, &stored, resolved.config.clone())?;
             read(&plugin.factory, &admitted.config, &resolved)
         };
-        let outcome = self.worker.calls().call("check", run).await;
+        let outcome = calls.call("check", run).await;
         outcome.map_err(|failure| HerderError::Plugin(secrets::masked(failure.text()).into_owned()))
     }
 }

@@ -50,7 +50,7 @@ impl RestoreCheck {
                 Factory::Sink(create) => create()?.written_offsets(config),
                 Factory::Source(_) => Ok(None),
             };
-            let Some(mut written) = self.herder.call_built_in(name, read).await? else {
+            let Some(mut written) = self.herder.call_connector(name, read).await? else {
                 return Ok(Divergence::Unknown);
             };
             // Other connectors may share the directory.
@@ -85,6 +85,6 @@ impl RestoreCheck {
             let Some(mut check) = create()?.verifier(config)? else { return Ok(None) };
             Ok(Some(check.lost_position(&offsets)?.map_or(Divergence::None, Divergence::PositionGone)))
         };
-        Ok(self.herder.call_built_in(name, read).await?.unwrap_or(Divergence::Unknown))
+        Ok(self.herder.call_connector(name, read).await?.unwrap_or(Divergence::Unknown))
     }
 }

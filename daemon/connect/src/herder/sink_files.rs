@@ -134,7 +134,7 @@ impl Target {
             let Some(inventory) = sink.inventory(config, &committed)? else { return Ok(None) };
             Ok(Some(with_placeholders(inventory, sink.folders(config, &origins)?, resolved)))
         };
-        let Some((inventory, paths)) = herder.call_built_in(name, read).await? else { return Ok(None) };
+        let Some((inventory, paths)) = herder.call_connector(name, read).await? else { return Ok(None) };
 
         let mut stored: BTreeMap<_, _> = inventory.topics.into_iter().map(|one| (one.topic.clone(), one)).collect();
         let mut paths = paths.into_iter();

@@ -106,7 +106,7 @@ impl View {
 }
 
 impl HerderHandle {
-    /// Starts to watch the slots of these kinds, until the herder stops.
+    /// Starts to watch the slots of these kinds and those of libraries, until the herder stops.
     pub fn watch_slots(&self, kinds: Vec<&'static dyn SourceSlot>) {
         let herder = self.clone();
         tokio::spawn(async move {
@@ -127,7 +127,10 @@ impl HerderHandle {
 
         for name in view.names().into_iter().filter(|name| view.watches_slot(name)) {
             let Ok(stored) = view.config_of(&name) else { continue };
-            let kind = kinds.iter().find(|kind| kind.is_kept_by(&stored));
+            let kind = match view.registry().library_database(&stored) {
+                Some(database) => database.slot().filter(|kind| kind.is_kept_by(&stored)),
+                None => kinds.iter().copied().find(|kind| kind.is_kept_by(&stored)),
+            };
             let facts = kind.map(|_| view.facts(&name)).filter(|facts| !facts.is_working());
             let (Some(kind), Some(facts)) = (kind, facts) else {
                 self.write_findings(&name, Vec::from_iter(view.statuses.notes.slots.change(&name, None))).await;
@@ -141,7 +144,7 @@ impl HerderHandle {
                 if view.has_wrong_password(&name, &facts) {
                     watch.record(Check::RejectedPassword, Instant::now());
                 } else {
-                    checks.push(self.check_slot(name.clone(), *kind, stored));
+                    checks.push(self.check_slot(name.clone(), kind, stored));
                 }
             }
             watches.insert(name, watch);

@@ -61,8 +61,8 @@ fn unusable(error: impl std::fmt::Display) -> ConnectorError {
 impl Connector {
     fn not_verifiable(&self) -> ConnectorError {
         unusable(format!(
-            "connector {} ({}) does not support verification in its placement. The built-in CDC sources and the built-in \
-             JDBC, Iceberg, directory and S3 sinks do, with plugin.placement=static",
+            "connector {} ({}) does not support verification. Levada's CDC sources and its JDBC, Iceberg, directory \
+             and S3 sinks do",
             self.name, self.plugin.info.class
         ))
     }

@@ -2,12 +2,12 @@
 
 use super::{converter_keys, guesses, hiding};
 use crate::{
-    plugin::{Factory, Origin, Placement, Plugin},
+    plugin::{Factory, Placement, Plugin, Queries},
     validate::{self, Converters},
     worker::{ConverterDefaults, WorkerOptions, converter_of},
 };
 use levada_connector_api::{
-    Config, ConnectorKind, Declaration, Diagnostic, Preset, Remedy, Result, RowHandling, Setting, inventory::FileFilter,
+    Config, ConnectorKind, Declaration, Diagnostic, Preset, Remedy, Result, RowHandling, Setting, extension::{Extension, calls::InputFiles}, inventory::FileFilter,
 };
 use levada_connector_mirror::reconciler::{ChangeLog, FileFormat};
 use levada_converters::Encoding;
@@ -94,13 +94,51 @@ pub struct Profile {
     pub(super) findings: Vec<Diagnostic>,
 }
 
-fn declare(plugin: &Plugin, config: &Config) -> Result<Declaration> {
-    Ok(match &plugin.factory {
-        // Kafka Connect's interface has no such call, so no JVM is started for it.
-        _ if plugin.placement == Placement::Java => Declaration::default(),
-        Factory::Source(create) => create()?.declare(config),
-        Factory::Sink(create) => create()?.declare(config),
-    })
+/// What a connector says about one configuration.
+#[derive(Default)]
+struct Statement {
+    declaration: Declaration,
+    input_files: Option<FileFilter>,
+    example_file: Option<String>,
+}
+
+impl Statement {
+    fn of(plugin: &Plugin, config: &Config) -> Result<Self> {
+        // Kafka Connect's interface has no such calls, so no JVM is started for them.
+        if plugin.placement == Placement::Java {
+            return Ok(Self::default());
+        }
+
+        match &plugin.factory {
+            Factory::Source(create) => {
+                let source = create()?;
+                let input_files = if plugin.placement == Placement::Static {
+                    source.input_files(config)
+                } else {
+                    // A filter cannot leave its library, so the library is asked about each name.
+                    let request = InputFiles { config: config.clone(), names: Vec::new() };
+                    let reads_files = request.call(|name, request| source.extension(name, request))?.flatten();
+                    reads_files.map(|_| Queries::new(plugin.factory.clone()).into_file_filter(request.config))
+                };
+                Ok(Self { declaration: source.declare(config), input_files, example_file: None })
+            }
+            Factory::Sink(create) => {
+                let sink = create()?;
+                let example_file = sink.example_file(config, ANY_TOPIC);
+                Ok(Self { declaration: sink.declare(config), input_files: None, example_file })
+            }
+        }
+    }
+
+    /// A jar or an older library treats rows like the built-in connector of its class, and has the same objects and files.
+    fn complete_with(&mut self, built_in: Self) {
+        if self.declaration.rows == RowHandling::default() {
+            self.declaration.rows = built_in.declaration.rows;
+        }
+        self.declaration.server_objects.extend(built_in.declaration.server_objects);
+        self.input_files = built_in.input_files;
+        self.example_file = built_in.example_file;
+    }
 }
 
 impl Profile {
@@ -114,28 +152,17 @@ impl Profile {
         let resolved = options.providers.resolve(stored).map_or_else(|_| stored.clone(), |resolved| resolved.config);
         let _masks = Masks::of_config(&plugin.info.config_def, &resolved).scoped();
         let config = options.policy.admit(plugin, stored, resolved)?.config;
-        let mut declaration = declare(plugin, &config)?;
-        // A jar or an older library treats rows like the built-in connector of its class, and needs the same objects.
-        if plugin.origin != Origin::Static
-            && let Some(namesake) = plugin.built_in_namesake()
-        {
-            let built_in = declare(namesake, &config)?;
-            if declaration.rows == RowHandling::default() {
-                declaration.rows = built_in.rows;
-            }
-            declaration.server_objects.extend(built_in.server_objects);
+
+        let mut statement = Statement::of(plugin, &config)?;
+        if let Some(namesake) = plugin.built_in_namesake().filter(|_| !plugin.has_extensions()) {
+            statement.complete_with(Statement::of(namesake, &config)?);
         }
 
+        let Statement { declaration, input_files, example_file } = statement;
         let mut profile =
             Self::new(plugin.info.kind, declaration, options, stored, &config).with_key_findings(plugin, converters);
         profile.findings.extend(converter_keys::findings(options, &config));
-
-        match plugin.built_in_namesake().map(|built_in| &built_in.factory) {
-            Some(Factory::Source(create)) => profile.input_files = create()?.input_files(&config),
-            Some(Factory::Sink(create)) => profile.example_file = create()?.example_file(&config, ANY_TOPIC),
-            None => {}
-        }
-        Ok(profile)
+        Ok(Self { input_files, example_file, ..profile })
     }
 
     /// The profile of a connector that cannot be asked. Its converters are unknown, because its preset may choose them.

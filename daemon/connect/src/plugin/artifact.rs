@@ -4,8 +4,10 @@ use super::{
     java::{self, Java},
     placement,
     processes::Processes,
+    report::ScannedClass,
 };
 use levada_connector_api::{Config, Result};
+use levada_connector_mirror::setup::remote::{DatabaseTraits, RemoteDatabase};
 use levada_env::FileIdentity;
 use levada_plugin_host::{Deadline, Host, HostSpec, Limits, Load, Program, Validation};
 use serde::{Deserialize, Serialize};
@@ -13,7 +15,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 /// The hidden command that hosts libraries and built-in connectors.
@@ -96,7 +98,20 @@ pub(super) struct Artifact {
     pub(super) program: Option<Program>,
     /// Whether it is a library of Levada's own connectors, whose offsets and targets the built-in classes understand.
     pub(super) is_first_party: bool,
+    /// Whether it is a library or program that has the call `extension`.
+    pub(super) has_extensions: bool,
+    /// The databases of a library's sources.
+    pub(super) databases: Vec<LibraryDatabase>,
     pub(super) processes: Arc<Processes>,
+}
+
+/// The database of one source class of a library.
+#[derive(Debug)]
+pub(super) struct LibraryDatabase {
+    pub(super) class: String,
+    pub(super) traits: DatabaseTraits,
+    /// Created at its first use.
+    pub(super) proxy: OnceLock<&'static RemoteDatabase>,
 }
 
 /// Starts the processes of one artifact for one connector.
@@ -109,7 +124,21 @@ pub(super) struct Launcher {
 
 impl Artifact {
     pub(super) fn new(origin: Origin, revision: Revision, processes: &Arc<Processes>) -> Self {
-        Self { origin, revision, jvm: None, program: None, is_first_party: false, processes: Arc::clone(processes) }
+        Self { origin, revision, jvm: None, program: None, is_first_party: false, has_extensions: false, databases: Vec::new(), processes: Arc::clone(processes) }
+    }
+
+    /// Adds what the scan of a library has found.
+    pub(super) fn with_classes(self, classes: &[ScannedClass]) -> Self {
+        let database = |scanned: &ScannedClass| {
+            let traits = scanned.abilities.database.clone()?;
+            Some(LibraryDatabase { class: scanned.class.clone(), traits, proxy: OnceLock::new() })
+        };
+        Self {
+            is_first_party: classes.iter().any(|class| class.is_first_party),
+            has_extensions: classes.iter().any(|class| class.abilities.has_extensions),
+            databases: classes.iter().filter_map(database).collect(),
+            ..self
+        }
     }
 
     /// The launcher for the connector with this configuration.

@@ -3,14 +3,16 @@
 use super::{
     Origin, Placement,
     artifact::{Artifact, Launcher, Lifetime},
+    queries::Queries,
     version::{self, BUILT_IN_VERSIONS},
 };
 use levada_connector_api::{
     Config, ConnectorError, ConnectorInfo, ConnectorKind, Diagnostic, Preset, SinkConnector, SourceConnector,
     config::Rule,
 };
+use levada_connector_mirror::setup::{database::SourceDatabase, remote::RemoteDatabase};
 use levada_plugin_host::{TaskSetup, Validation};
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{fmt, path::{Path, PathBuf}, sync::Arc};
 
 /// Creates connectors of one class.
 #[derive(Clone)]
@@ -65,6 +67,8 @@ pub struct Plugin {
     pub(super) yields_to_jars: bool,
     /// See [`Self::with_library_limit`].
     pub(super) library_limit: fn(&Config) -> Option<&'static str>,
+    /// See [`Self::with_older_library_limit`].
+    pub(super) older_library_limit: fn(&Config) -> Option<&'static str>,
     /// The library that is the default for the class of this built-in connector.
     pub(super) replaced_by: Option<PathBuf>,
 }
@@ -84,6 +88,7 @@ impl Plugin {
             namesake: None,
             yields_to_jars: false,
             library_limit: |_| None,
+            older_library_limit: |_| None,
             replaced_by: None,
         }
     }
@@ -100,6 +105,21 @@ impl Plugin {
     #[must_use]
     pub fn with_library_limit(self, library_limit: fn(&Config) -> Option<&'static str>) -> Self {
         Self { library_limit, ..self }
+    }
+
+    /// Like [`Self::with_library_limit`], for what only a library without the extension calls lacks.
+    #[must_use]
+    pub fn with_older_library_limit(self, older_library_limit: fn(&Config) -> Option<&'static str>) -> Self {
+        Self { older_library_limit, ..self }
+    }
+
+    /// This plugin as the namesake of `successor`, which has replaced it.
+    pub(super) fn replaced_with(&self, successor: &Self) -> Self {
+        let mut replaced = Self { replaced_by: successor.origin.path().map(Path::to_owned), ..self.clone() };
+        if successor.has_extensions() {
+            replaced.older_library_limit = |_| None;
+        }
+        replaced
     }
 
     /// The versions that select this plugin, newest first. Only Levada's own classes have more than one.
@@ -125,6 +145,21 @@ impl Plugin {
         if self.artifact.as_ref()?.is_first_party { self.namesake.as_ref() } else { None }
     }
 
+    /// Whether it has the extension calls: it is built in, or in a library or program that serves them.
+    pub(crate) fn has_extensions(&self) -> bool {
+        self.origin == Origin::Static || self.artifact.as_ref().is_some_and(|artifact| artifact.has_extensions)
+    }
+
+    /// The database of a library's source, if it has one.
+    pub(super) fn database(self: &Arc<Self>) -> Option<&'static dyn SourceDatabase> {
+        let database = self.artifact.as_ref()?.databases.iter().find(|database| database.class == self.info.class)?;
+        let create = || {
+            let factory = self.placed(&Config::new(), Lifetime::Request).factory.clone();
+            RemoteDatabase::leak(database.traits.clone(), Box::new(Queries::new(factory)))
+        };
+        Some(*database.proxy.get_or_init(create))
+    }
+
     /// Why `config` needs this built-in connector, and not its library.
     pub(super) fn why_needed(&self, config: &Config) -> Option<&'static str> {
         if Preset::Mirror.is_selected(config) {
@@ -132,7 +167,7 @@ impl Plugin {
         } else if Placement::requested(config) == Some(Placement::Static) {
             Some("it has plugin.placement=static")
         } else {
-            (self.library_limit)(config)
+            (self.library_limit)(config).or_else(|| (self.older_library_limit)(config))
         }
     }
 
@@ -165,6 +200,7 @@ impl Plugin {
             namesake: None,
             yields_to_jars: false,
             library_limit: |_| None,
+            older_library_limit: |_| None,
             replaced_by: None,
         }
     }
@@ -239,6 +275,13 @@ impl Plugin {
     pub fn is_called(&self, name: &str) -> bool {
         std::iter::once(&self.info.class).chain(&self.info.aliases).any(|class| is_name_of(class, name))
             || self.namesake.as_ref().is_some_and(|other| other.is_called(name))
+    }
+
+    /// The form of this class whose keys have the meaning that Levada gives them: this plugin if it is built in or in
+    /// one of Levada's own libraries, or else its built-in namesake.
+    pub fn own_form(&self) -> Option<&Self> {
+        let is_own_library = self.artifact.as_ref().is_some_and(|artifact| artifact.is_first_party);
+        if is_own_library || self.origin == Origin::Static { Some(self) } else { self.namesake.as_ref()?.own_form() }
     }
 
     /// The built-in connector with the same class, if any. A library or jar that reuses a built-in class reads the same

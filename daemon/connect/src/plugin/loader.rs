@@ -164,10 +164,9 @@ impl Loader {
             Ok(classes) => classes,
             Err(reason) => return failed(reason, Vec::new()),
         };
-        let artifact = Artifact {
-            is_first_party: classes.iter().any(|class| class.is_first_party),
-            ..Artifact::new(origin.clone(), revision.unwrap_or_default(), &self.processes)
-        };
+        let artifact = Artifact::new(origin.clone(), revision.unwrap_or_default(), &self.processes).with_classes(&classes);
+        crate::catalogue::add_from_library(classes.iter().flat_map(|class| &class.abilities.kinds));
+
         let reason = match self.settings.placement {
             Placement::Static => format!(
                 "it has {}, but worker.plugin.placement=static runs no libraries: remove the setting, or set plugin.placement=dylib",

@@ -5,6 +5,7 @@
 //! never changes: a reload creates another. Creating a connector runs plugin code and may start a process, so call [`Factory`]
 //! through [`PluginCalls`], never on the herder.
 
+mod abilities;
 mod artifact;
 mod bundle;
 mod calls;
@@ -22,10 +23,12 @@ mod manifest;
 pub(crate) mod placement;
 mod processes;
 mod programs;
+mod queries;
 mod registry;
 mod report;
 pub(crate) mod version;
 
+pub use abilities::Abilities;
 pub(crate) use artifact::Lifetime;
 pub use artifact::Origin;
 pub use calls::{Failure, PluginCalls};
@@ -40,6 +43,7 @@ pub use java::{JavaSettings, host_files};
 pub use loader::{LoadError, Loader, PluginSettings};
 pub use placement::{MIN_MEMORY_BYTES, Placement};
 pub use processes::{ProcessSettings, wait_for_jvms};
+pub(crate) use queries::Queries;
 pub(crate) use registry::VERSION_KEY;
 pub use registry::{NotFound, Registry, SkippedFile, Superseded};
 pub use report::ScannedClass;

@@ -109,8 +109,10 @@ impl Scan {
 
         // An interpreter may import packages for as long as it may at a connector's start.
         let deadline = Deadline { key: "plugin.call.timeout.ms", time: self.settings.processes.call_timeout };
-        let artifact = Artifact { program: Some(program), ..Artifact::new(origin, revision, &self.processes) };
-        let description = artifact.spawn_for_scan(deadline)?.describe()?;
+        let mut artifact = Artifact { program: Some(program), ..Artifact::new(origin, revision, &self.processes) };
+        let host = artifact.spawn_for_scan(deadline)?;
+        artifact.has_extensions = host.has_extensions();
+        let description = host.describe()?;
         Ok(Arc::new(Bundle::described(artifact, &description)))
     }
 

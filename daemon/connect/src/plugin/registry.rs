@@ -6,6 +6,7 @@ use super::{
 };
 use levada_connector_api::{Config, ConnectorKind};
 use levada_plugin_host::JavaPlugin;
+use levada_connector_mirror::setup::database::SourceDatabase;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -137,8 +138,7 @@ impl Registry {
         if let Some(index) = self.plugins.iter().position(|known| known.info.class == plugin.info.class) {
             let known = self.plugins.remove(index);
             self.supersede(&known, &plugin.origin);
-            let replaced_by = plugin.origin.path().map(Path::to_owned);
-            plugin.namesake = Some(Arc::new(Plugin { replaced_by, ..Plugin::clone(&known) }));
+            plugin.namesake = Some(Arc::new(known.replaced_with(&plugin)));
         }
         self.list(Arc::new(plugin));
     }
@@ -323,11 +323,16 @@ impl Registry {
         Some(found).filter(|found| !may_be_in_jar || found.is_chosen_over_jars(config))
     }
 
-    /// The plugin that reads a connector's source or target for a verification. Those calls do not cross the plugin
-    /// interface, so the built-in class makes them for one of Levada's own libraries.
+    /// The plugin that reads a connector's source or target outside its tasks. An older version of one of Levada's own
+    /// libraries lacks those calls, so the built-in class makes them.
     pub(crate) fn for_checks(&self, config: &Config) -> Result<Arc<Plugin>, NotFound> {
         let plugin = self.placed(config, Lifetime::Request)?;
-        Ok(plugin.built_in_twin().cloned().unwrap_or(plugin))
+        Ok(plugin.built_in_twin().filter(|_| !plugin.has_extensions()).cloned().unwrap_or(plugin))
+    }
+
+    /// The database of the source with this configuration, if its class is in a library that describes one.
+    pub fn library_database(&self, config: &Config) -> Option<&'static dyn SourceDatabase> {
+        self.lookup(config)?.database()
     }
 
     /// The plugin of the connector with this configuration, ready to create instances in the connector's placement.

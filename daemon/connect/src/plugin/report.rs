@@ -3,6 +3,7 @@
 //! The child is the hidden command `levada plugin-scan FILE`. Loading runs the library's constructors, which may crash,
 //! hang or exit. The report is one marked line, because a constructor may also print.
 
+use super::abilities::Abilities;
 use levada_connector_api::{
     ConnectorKind,
     abi::host::{Library, load, load_transforms},
@@ -31,6 +32,8 @@ pub struct ScannedClass {
     pub version: String,
     /// Whether its library is one of those that `make plugins` builds.
     pub is_first_party: bool,
+    /// What it offers through extension calls.
+    pub abilities: Abilities,
 }
 
 /// The library's classes, or why it is not a plugin library.
@@ -51,12 +54,19 @@ fn classes(library: &Library) -> Value {
     library
         .connectors
         .iter()
-        .map(|connector| {
+        .zip(Abilities::of_classes(library))
+        .map(|(connector, abilities)| {
             let kind = match connector.info.kind {
                 ConnectorKind::Source => "source",
                 ConnectorKind::Sink => "sink",
             };
-            json!({ "class": connector.info.class, "kind": kind, "version": connector.info.version, "library": library.name })
+            json!({
+                "class": connector.info.class,
+                "kind": kind,
+                "version": connector.info.version,
+                "library": library.name,
+                "abilities": abilities,
+            })
         })
         .collect()
 }
@@ -76,6 +86,7 @@ pub(super) fn read(output: &[u8]) -> Option<Report> {
             kind: text(&value["kind"])?,
             version: text(&value["version"])?,
             is_first_party: FIRST_PARTY.iter().any(|name| value["library"] == *name),
+            abilities: serde_json::from_value(value["abilities"].clone()).unwrap_or_default(),
         })
     };
     report["connectors"].as_array()?.iter().map(class).collect::<Option<_>>().map(Ok)
@@ -89,7 +100,7 @@ mod tests {
     fn finds_the_report_among_the_output_of_constructors() {
         let report = json!({ "connectors": [{ "class": "c", "kind": "sink", "version": "1" }] });
         let output = format!("hello{MARK}no\nworld\n{MARK}{report}\nbye");
-        let class = ScannedClass { class: "c".into(), kind: "sink".into(), version: "1".into(), is_first_party: false };
+        let class = ScannedClass { class: "c".into(), kind: "sink".into(), version: "1".into(), is_first_party: false, abilities: Abilities::default() };
         assert_eq!(read(output.as_bytes()), Some(Ok(vec![class])));
         assert_eq!(read(b"\nlevada-plugin-scan {\"refused\":\"why\"}\n"), Some(Err("why".into())));
         for nothing in ["", "hello", "levada-plugin-scan {", "levada-plugin-scan {\"connectors\":[{}]}"] {

@@ -89,7 +89,7 @@ fn conflicts(preset: Preset, config: &Config) -> Vec<KeyError> {
 /// The explicit keys that give up a guarantee of the preset. Runs no plugin code.
 pub(crate) fn warnings(plugin: &Plugin, stored: &Config) -> Vec<String> {
     // Only its own code knows whether another plugin has the preset.
-    let has_presets = plugin.built_in_namesake().is_some_and(|own| own.info.config_def.key(Preset::KEY).is_some());
+    let has_presets = plugin.own_form().is_some_and(|own| own.info.config_def.key(Preset::KEY).is_some());
     let Some(preset) = Preset::of(stored).filter(|_| has_presets) else { return Vec::new() };
     let repeats = "so after a crash a table without a key can have duplicated rows";
     let skips = "so rejected records are missing from the copy";

@@ -23,7 +23,7 @@ pub(super) struct Published(Mutex<Parts>);
 
 #[derive(Debug, Default)]
 struct Parts {
-    /// `None` for a plugin, and for any other task that publishes no state.
+    /// `None` for a task that publishes no state.
     own: Option<TaskState>,
     reported: Implied,
     /// The tables that the runner has stopped.

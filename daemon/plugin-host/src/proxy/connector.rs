@@ -60,7 +60,7 @@ impl ConnectorProxy {
     /// source or a target, so they have the deadline of a task's calls.
     fn session(&self, kind: ClassKind) -> Result<Option<Object>> {
         let host = &self.object.host;
-        if !host.has_extensions {
+        if !host.has_extensions() {
             return Ok(None);
         }
 

@@ -80,7 +80,7 @@ impl Object {
 
     /// An optional call, with the deadline of the object's other calls.
     pub(super) fn extension(&self, name: &str, request: &[u8]) -> Response {
-        if !self.host.has_extensions {
+        if !self.host.has_extensions() {
             return Ok(None);
         }
         extension::send(name, |params| self.call(extension::METHOD, params, request))

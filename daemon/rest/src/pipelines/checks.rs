@@ -91,7 +91,7 @@ pub(super) fn other_connectors(rest: &RestState, connector: &str) -> Vec<Config>
 
 /// The error if a source and another connector would disturb each other on their server.
 pub(super) fn sharing_error(rest: &RestState, connector: &str, source: &Config) -> Option<MirrorFinding> {
-    let slot = rest.mirrors.databases.slot(source)?;
+    let slot = rest.databases().slot(source)?;
     Some(finding(SOURCE, slot.sharing_conflict(source, &other_connectors(rest, connector))?))
 }
 

@@ -2,12 +2,14 @@
 
 use crate::{RestState, error::RestError};
 use axum::Router;
+use levada_connect::plugin::Registry;
 use levada_connector_api::Config;
 use levada_connector_mirror::setup::{
     database::{Endpoint, SourceDatabase, SourceSlot, TargetDatabase},
     url::{InvalidMirror, Parser, Result},
 };
 use levada_env::Instant;
+use std::sync::Arc;
 use tokio::sync::Mutex;
 
 const UNSUPPORTED: &str = "this build has no connector for it; run `make build`, and use target/release/levada";
@@ -16,7 +18,8 @@ const UNSUPPORTED: &str = "this build has no connector for it; run `make build`,
 pub struct Mirrors {
     /// Builds the routes through which a pipeline's connectors are managed.
     pub(super) router: fn(RestState) -> Router,
-    pub(crate) databases: Databases,
+    /// The built-in ones. Routes use [`RestState::databases`].
+    databases: Databases,
     /// Held while a pipeline is created, edited or removed.
     pub(super) changing: Mutex<()>,
     /// The sources that this worker has deleted and whose slots remain, each with the time of the slot's last check. Only these
@@ -31,43 +34,53 @@ impl Mirrors {
     }
 }
 
-/// The databases that mirrors can use in this build.
-#[derive(Clone, Copy, Debug, Default)]
+impl RestState {
+    /// The built-in databases, and those of the libraries that are installed now.
+    pub(crate) fn databases(&self) -> Databases {
+        Databases { plugins: Some(self.herder.view().registry()), ..self.mirrors.databases.clone() }
+    }
+}
+
+/// The databases that pipelines and mirrors can use.
+#[derive(Clone, Debug, Default)]
 pub struct Databases {
-    /// Those that they can read.
+    /// The built-in ones that they can read.
     pub sources: &'static [&'static dyn SourceDatabase],
-    /// Those that they can write.
+    /// The built-in ones that they can write.
     pub targets: &'static [&'static dyn TargetDatabase],
     /// Whether the build omits some databases.
     pub is_partial: bool,
+    /// The plugins, in which a pipeline's source may bring its own database.
+    pub plugins: Option<Arc<Registry>>,
 }
 
 impl Databases {
     /// The database of a source's configuration.
-    pub(crate) fn source(self, config: &Config) -> Result<&'static dyn SourceDatabase> {
-        let found = self.sources.iter().find(|source| source.address(config).is_some());
-        found.copied().ok_or_else(|| InvalidMirror::new("source", UNSUPPORTED))
+    pub(crate) fn source(&self, config: &Config) -> Result<&'static dyn SourceDatabase> {
+        let of_library = self.plugins.as_ref().and_then(|plugins| plugins.library_database(config));
+        let found = of_library.or_else(|| self.sources.iter().copied().find(|source| source.address(config).is_some()));
+        found.ok_or_else(|| InvalidMirror::new("source", UNSUPPORTED))
     }
 
     /// What a source keeps on its server, if anything.
-    pub(super) fn slot(self, config: &Config) -> Option<&'static dyn SourceSlot> {
+    pub(super) fn slot(&self, config: &Config) -> Option<&'static dyn SourceSlot> {
         self.source(config).ok()?.slot()
     }
 
     /// The database of a sink's configuration.
-    pub(super) fn target(self, config: &Config) -> Result<&'static dyn TargetDatabase> {
+    pub(super) fn target(&self, config: &Config) -> Result<&'static dyn TargetDatabase> {
         let found = self.targets.iter().find(|target| target.address(config).is_some());
         found.copied().ok_or_else(|| InvalidMirror::new("target", UNSUPPORTED))
     }
 
     /// The address in a connector's configuration, without credentials and parameters. Users may have edited the configuration.
-    pub(super) fn address(self, config: &Config) -> String {
-        let source = self.sources.iter().find_map(|source| source.address(config));
+    pub(super) fn address(&self, config: &Config) -> String {
+        let source = self.source(config).ok().and_then(|source| source.address(config));
         source.or_else(|| self.targets.iter().find_map(|target| target.address(config))).unwrap_or_default()
     }
 
     /// Rejects a security setting that the connector on this side would ignore.
-    pub(super) fn check_security(self, side: &'static str, config: &Config) -> Result<()> {
+    pub(super) fn check_security(&self, side: &'static str, config: &Config) -> Result<()> {
         let ignored = match self.source(config) {
             Ok(source) => source.ignored_security(config),
             Err(_) => self.target(config).ok().and_then(|target| target.ignored_security(config)),
@@ -76,7 +89,7 @@ impl Databases {
     }
 
     /// The sinks' keys that name the copies.
-    pub(super) fn naming_keys(self) -> impl Iterator<Item = &'static str> {
+    pub(super) fn naming_keys(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.targets.iter().flat_map(|target| target.naming_keys()).copied()
     }
 }

@@ -93,9 +93,9 @@ impl Edit {
         required_patterns: Vec<String>,
         is_conditional: bool,
     ) -> Result<Self> {
-        let databases = rest.mirrors.databases;
+        let databases = rest.databases();
         let mut change =
-            |member: &Member| Change::new(member, patches.remove(&member.name).unwrap_or_default(), databases);
+            |member: &Member| Change::new(member, patches.remove(&member.name).unwrap_or_default(), databases.clone());
         let source = change(members.existing_source()?);
         let sinks = members.sinks.iter().map(change).collect();
         if let Some(unknown) = patches.keys().next() {
@@ -142,7 +142,7 @@ impl Edit {
 
     /// Runs the checks, and changes nothing.
     pub(super) async fn examine(&self, rest: &RestState) -> Result<PipelineEditPlan> {
-        let databases = rest.mirrors.databases;
+        let databases = rest.databases();
         let mut plan = PipelineEditPlan {
             name: self.members.name.clone(),
             revision: revision::of(&self.members),
@@ -208,7 +208,7 @@ impl Edit {
         // The old selection is surveyed with the new credentials, because the old ones may have expired.
         let mut connection = self.source.patch.clone();
         connection.retain(|key, _| !settings::selects(key));
-        let origin = rest.mirrors.databases.source(&self.source.after)?;
+        let origin = rest.databases().source(&self.source.after)?;
         let before = survey(rest, &settings::apply(self.source.before.clone(), &connection)).await?;
         let after = survey(rest, &self.source.after).await?;
 
@@ -325,8 +325,8 @@ pub(super) fn password_key(rest: &RestState, config: &Config) -> Option<String> 
 }
 
 async fn survey(rest: &RestState, config: &Config) -> Result<SourceSurvey> {
-    let origin = rest.mirrors.databases.source(config).map_err(|_| {
-        RestError::bad_request("only a pipeline with a built-in CDC source has tables and columns to select")
+    let origin = rest.databases().source(config).map_err(|_| {
+        RestError::bad_request("only a pipeline with one of Levada's CDC sources has tables and columns to select")
     })?;
     Ok(rest.herder.inspect(config, move |config| origin.survey(config)).await?)
 }
@@ -354,7 +354,7 @@ async fn check_target(
     added: &BTreeSet<String>,
     read: &BTreeSet<String>,
 ) -> Result<Vec<MirrorFinding>> {
-    let (destination, tables) = (rest.mirrors.databases.target(&sink.after)?, source.tables.clone());
+    let (destination, tables) = (rest.databases().target(&sink.after)?, source.tables.clone());
     let target = rest.herder.inspect(&sink.after, move |config| destination.survey(config, &tables)).await?;
     let (mut found, pairs) = (checks::target_errors(source, &target, true), source.tables.iter().zip(&target.tables));
     for (_, copy) in pairs.clone().filter(|(table, copy)| copy.rows > 0 && added.contains(&qualified(table))) {

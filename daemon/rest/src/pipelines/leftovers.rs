@@ -46,9 +46,8 @@ pub(crate) async fn of_connector(State(rest): State<RestState>, params: Params) 
     let config = rest.herder.view().describe(name).ok_or_else(|| not_found(name))?.config;
     let others = other_connectors(&rest, name);
 
-    let slots = rest.mirrors.databases.sources.iter().filter_map(|source| source.slot());
-    let notes = slots.filter_map(|slot| slot.after_deletion(&config, &others));
-    Ok(Json(ConnectorLeftovers { leftovers: notes.map(|note| problem(&note)).collect() }))
+    let note = rest.databases().slot(&config).and_then(|slot| slot.after_deletion(&config, &others));
+    Ok(Json(ConnectorLeftovers { leftovers: note.iter().map(problem).collect() }))
 }
 
 /// A connector as it was before its deletion.
@@ -114,7 +113,7 @@ impl Deletion {
 
 /// The keys that name a source's slot, if it leaves one.
 fn slot_keys(rest: &RestState, config: &Config) -> Option<Config> {
-    let slot = rest.mirrors.databases.slot(config)?;
+    let slot = rest.databases().slot(config)?;
     slot.after_deletion(config, &[])?;
 
     let mut keys = config.clone();
@@ -126,13 +125,13 @@ fn slot_keys(rest: &RestState, config: &Config) -> Option<Config> {
 fn objects(rest: &RestState, keys: &Config, connectors: &[Config]) -> Vec<ServerObject> {
     let mirror =
         keys.get("name").and_then(|name| name.strip_suffix("-source")).filter(|_| Preset::Mirror.is_selected(keys));
-    rest.mirrors.databases.slot(keys).map(|slot| slot.objects(mirror, keys, connectors)).unwrap_or_default()
+    rest.databases().slot(keys).map(|slot| slot.objects(mirror, keys, connectors)).unwrap_or_default()
 }
 
 /// Whether one of the `connectors` has taken over the slot that `keys` name. Shards and environments often have the same names
 /// on different servers, so only a connector with the same address counts.
 fn is_adopted(rest: &RestState, keys: &Config, connectors: &[Config]) -> bool {
-    let address = |config: &Config| rest.mirrors.databases.address(config);
+    let address = |config: &Config| rest.databases().address(config);
     let neighbors: Vec<_> = connectors.iter().filter(|other| address(other) == address(keys)).cloned().collect();
 
     let objects = objects(rest, keys, &neighbors);
@@ -164,7 +163,7 @@ async fn is_dropped(rest: &RestState, keys: &Config) -> bool {
             })
         },
     );
-    let Some((config, slot)) = due.zip(rest.mirrors.databases.slot(keys)) else { return false };
+    let Some((config, slot)) = due.zip(rest.databases().slot(keys)) else { return false };
 
     let observed = time::timeout(TIMEOUT, rest.herder.inspect(&config, move |config| slot.observe(config))).await;
 

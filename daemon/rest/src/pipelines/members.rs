@@ -44,7 +44,7 @@ impl Members {
         let revisions =
             view.names().into_iter().filter_map(|name| Some((name.clone(), view.revision(&name)?))).collect();
 
-        let is_cdc = |config: &Config| rest.mirrors.databases.source(config).is_ok();
+        let is_cdc = |config: &Config| rest.databases().source(config).is_ok();
         derive(&view.wiring().into(), &revisions, &is_cdc)
     }
 

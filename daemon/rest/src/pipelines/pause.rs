@@ -58,7 +58,7 @@ pub(super) async fn consequences(rest: &RestState, members: &Members, sinks: &[S
         ));
     }
 
-    let databases = rest.mirrors.databases;
+    let databases = rest.databases();
     let source = members
         .source
         .as_ref()

@@ -112,7 +112,7 @@ pub(crate) async fn settings(
     let with_password = members.connectors().filter(|member| edit::password_key(&rest, &member.config).is_some());
     let mut settings = PipelineSettings {
         name: members.name.clone(),
-        has_tables: rest.mirrors.databases.source(source).is_ok(),
+        has_tables: rest.databases().source(source).is_ok(),
         passwords: with_password.map(|member| member.name.clone()).collect(),
         ..PipelineSettings::default()
     };

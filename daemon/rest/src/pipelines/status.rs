@@ -147,7 +147,7 @@ async fn observe(rest: &RestState, api: &Api, members: &Members, existing: &BTre
     let shown = |member: &Member| connector(rest, members, member, healths().find(|health| health.name == member.name));
     let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
     let is_retired = members.mirror.as_ref().is_some_and(|mirror| view.facts(&mirror.sink()).is_retired());
-    let slot = members.source.as_ref().and_then(|source| rest.mirrors.databases.slot(&source.config));
+    let slot = members.source.as_ref().and_then(|source| rest.databases().slot(&source.config));
     let gauge = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
 
     let pipeline = Pipeline {
@@ -186,7 +186,7 @@ fn add_sink_facts(
     let verdicts = rest.herder.stored_verification(&sink.name).into_iter().flat_map(|report| report.tables);
 
     facts.is_running = is_running(rest, &members.source_name()) && is_running(rest, &sink.name);
-    facts.name_format = rest.mirrors.databases.naming_keys().find_map(|key| view.setting(&sink.name, key));
+    facts.name_format = rest.databases().naming_keys().find_map(|key| view.setting(&sink.name, key));
     facts.sink_causes = causes_of(sink).map(|cause| cause.diagnostic.clone()).collect();
     facts.sink_faults = view.facts(&sink.name).faults;
     facts.lags = lags(rest, &sink.name).unwrap_or_default();
@@ -266,7 +266,7 @@ fn connector(
 
 /// The database, bucket or directory of a connector, without credentials.
 pub(super) fn address(rest: &RestState, config: &Config) -> String {
-    let database = Some(rest.mirrors.databases.address(config)).filter(|address| !address.is_empty());
+    let database = Some(rest.databases().address(config)).filter(|address| !address.is_empty());
     let bucket = || config.get("s3.bucket.name").map(|bucket| format!("s3://{}", bucket.trim()));
     let path =
         || ["path", "file", "input.path"].iter().find_map(|key| config.get(*key)).map(|path| for_display(path.trim()));

@@ -267,6 +267,8 @@ keys! {
     FILE_ALLOWED_PATHS: List = "file.allowed.paths", Kind::List;
     /// Connector classes that may not run, by any name that connector.class accepts.
     CONNECTOR_CLASSES_DISABLED: List = "connector.classes.disabled", Kind::List;
+    /// With false, the node has only the connectors of plugin.path, and no mirrors.
+    CONNECTOR_BUILTIN_ENABLE: bool = "connector.builtin.enable", Kind::Boolean, default "true";
     /// Maximum tasks.max of a connector.
     TASKS_MAX_LIMIT: i64 = "tasks.max.limit", Kind::Integer(1, 100_000), default "1000";
 }

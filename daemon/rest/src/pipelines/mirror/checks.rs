@@ -33,7 +33,7 @@ pub(super) fn planned(table: &SourceTable) -> PlannedTable {
 
 /// Runs all checks, and changes no database. A new mirror's definition gets the keys that depend on its server.
 pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Result<MirrorPlan> {
-    let databases = rest.mirrors.databases;
+    let databases = rest.databases();
     let (origin, destination) = (databases.source(&definition.source)?, databases.target(&definition.sink)?);
     let (name, mut plan) = (&definition.name, definition.plan());
     let (source_name, sink_name) = (name.source(), name.sink());

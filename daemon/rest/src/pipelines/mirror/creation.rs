@@ -13,7 +13,7 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 /// Creates a mirror that has passed the checks. After a failure, neither connector exists.
 pub(super) async fn create(rest: &RestState, api: &Api, definition: &Definition) -> Result<()> {
-    if let Some(target) = rest.mirrors.databases.target(&definition.sink)?.cutover() {
+    if let Some(target) = rest.databases().target(&definition.sink)?.cutover() {
         let sink = definition.name.sink();
         if rest.herder.inspect(&definition.sink, move |config| target.retirement(config, &sink)).await?.is_some() {
             return Err(RestError::bad_request(

@@ -49,7 +49,7 @@ pub(crate) async fn create(
     JsonBody(body): JsonBody,
 ) -> Result<(StatusCode, HeaderMap, Json<MirrorPlan>)> {
     let request: MirrorRequest = body::typed(body)?;
-    let mut definition = Definition::new(&request, rest.mirrors.databases)?;
+    let mut definition = Definition::new(&request, rest.databases())?;
     if request.dry_run {
         return Ok((
             StatusCode::OK,
@@ -209,7 +209,7 @@ pub(crate) async fn get(
 /// `GET /v1/mirrors/{mirror}/source`. It asks the database, so it also has the slot's size while the source is not running.
 pub(crate) async fn source(State(rest): State<RestState>, params: Params) -> Result<Json<MirrorSource>> {
     let config = members(&rest, &params)?.existing_source()?.config.clone();
-    let origin = rest.mirrors.databases.source(&config)?;
+    let origin = rest.databases().source(&config)?;
     let survey = rest.herder.inspect(&config, move |config| origin.survey(config)).await?;
     Ok(Json(MirrorSource {
         slot_bytes: survey.slot_bytes,

@@ -123,7 +123,7 @@ impl Facts {
         self.targets =
             members.sinks.iter().map(|sink| (sink.name.clone(), status::address(rest, &sink.config))).collect();
 
-        let databases = rest.mirrors.databases;
+        let databases = rest.databases();
         let mirror = members.mirror.as_ref().map(MirrorName::as_str);
         let Some(source) = &members.source else {
             let slots = databases.sources.iter().filter_map(|source| source.slot());
@@ -168,7 +168,7 @@ async fn written_topics(
     );
 
     let mut table_topics = BTreeSet::new();
-    if rest.mirrors.databases.source(&source.config).is_ok() {
+    if rest.databases().source(&source.config).is_ok() {
         written.extend(source.config.get("topic.prefix").map(|prefix| cut_topic(prefix.trim())));
 
         // The offsets have the names from before the transforms.

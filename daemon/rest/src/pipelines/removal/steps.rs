@@ -133,7 +133,7 @@ async fn stop(rest: &RestState, api: &Api, members: &Members, terms: Terms) -> R
 /// Drops what the source keeps on its server.
 async fn release(rest: &RestState, members: &Members, plan: &mut Plan) -> Result<()> {
     let Some(source) = members.source.as_ref().filter(|_| !plan.droppable.is_empty()) else { return Ok(()) };
-    let Some(slot) = rest.mirrors.databases.slot(&source.config) else { return Ok(()) };
+    let Some(slot) = rest.databases().slot(&source.config) else { return Ok(()) };
 
     let objects = plan.droppable.clone();
     let released = rest.herder.inspect(&source.config, move |config| slot.release(config, &objects)).await;

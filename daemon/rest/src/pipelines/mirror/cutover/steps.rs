@@ -45,7 +45,7 @@ fn require_none(obstacles: impl IntoIterator<Item = String>) -> Result<()> {
 impl Steps {
     pub(in crate::pipelines::mirror) fn new(rest: RestState, api: Api, name: MirrorName) -> Result<Self> {
         let (source, sink) = Members::of_mirror(&rest, &name)?.mirror_configs()?;
-        let databases = rest.mirrors.databases;
+        let databases = rest.databases();
         let Some((from, to)) = databases.source(&source)?.cutover().zip(databases.target(&sink)?.cutover()) else {
             return Err(RestError::bad_request(format!(
                 "mirror {name} cannot be cut over: that needs a PostgreSQL target"
@@ -102,7 +102,7 @@ impl Steps {
             "The mirror keeps reading the source, and reports later writes there. To release the source, run";
         Ok(CutoverResult {
             name: self.name.to_string(),
-            target: self.rest.mirrors.databases.address(&self.target.1),
+            target: self.rest.databases().address(&self.target.1),
             retired_ms: retirement.at_ms,
             was_retired,
             sequences: retirement.sequences,

@@ -1,0 +1,62 @@
+//! What a library's connector offers through extension calls. The scan asks for it once, so that the worker knows it
+//! without running plugin code.
+
+use levada_connector_api::{
+    ConnectorKind, Result,
+    abi::host::{Library, LibraryConnector},
+    extension::{
+        Extension,
+        calls::{KindRules, Kinds},
+    },
+};
+use levada_connector_mirror::setup::remote::{DatabaseTraits, Describe};
+use serde::{Deserialize, Serialize};
+
+/// The first minor version of the C interface with the call `extension`.
+const EXTENSIONS_MINOR: u16 = 10;
+
+/// What one connector class of a library offers. The default is that of an older library.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Abilities {
+    pub(super) has_extensions: bool,
+    /// Its kinds of report, without those of the library's earlier classes.
+    pub(super) kinds: Vec<KindRules>,
+    /// The database of a source that has one.
+    pub(super) database: Option<DatabaseTraits>,
+}
+
+impl Abilities {
+    /// Asks each class of a library. This runs its code, so call it only in a process that may crash.
+    pub(super) fn of_classes(library: &Library) -> Vec<Self> {
+        let has_extensions = library.abi.1 >= EXTENSIONS_MINOR;
+        let mut known_kinds = Vec::new();
+
+        let mut all = Vec::new();
+        for connector in &library.connectors {
+            // A class that cannot be created reports that when it is used.
+            let offered = has_extensions.then(|| Self::ask(connector).ok()).flatten();
+            let mut own = Self { has_extensions, ..offered.unwrap_or_default() };
+
+            own.kinds.retain(|rules| !known_kinds.contains(rules));
+            known_kinds.extend_from_slice(&own.kinds);
+            all.push(own);
+        }
+        all
+    }
+
+    fn ask(connector: &LibraryConnector) -> Result<Self> {
+        let (kinds, database) = match connector.info.kind {
+            ConnectorKind::Source => {
+                let source = connector.source()?;
+                let send = |name: &str, request: &[u8]| source.extension(name, request);
+                (Kinds {}.call(send)?, Describe {}.call(send)?)
+            }
+            ConnectorKind::Sink => {
+                let sink = connector.sink()?;
+                (Kinds {}.call(|name, request| sink.extension(name, request))?, None)
+            }
+        };
+        Ok(Self { has_extensions: true, kinds: kinds.unwrap_or_default(), database })
+    }
+}

@@ -1,0 +1,197 @@
+"""A node without built-in connectors runs the README's pipeline from the file, HTTP, PostgreSQL and S3 libraries."""
+import json
+import os
+import pathlib
+import shutil
+from typing import Any
+
+import duckdb
+import pytest
+
+import connect
+import levada
+import postgres
+from change_files import current_rows, download, eventually
+from http_mocks import Request, Response, serve
+from test_changes import FILES, create, pg, source  # noqa: F401
+from test_changes_edges import cli
+from test_changes_verify import DIFFERENT, EQUAL, counts, verify
+from test_s3 import bucket, store  # noqa: F401
+from test_webhooks import Receiver
+from waiting import kinds, wait_for_health
+
+NAMES = ("file", "http", "postgres", "s3")
+ORDERS = "shop.public.orders"
+# More rows than one page of a verification's scan has.
+TABLES = """CREATE TABLE orders (id int PRIMARY KEY, item text);
+            INSERT INTO orders SELECT g, 'item ' || g FROM generate_series(1, 3000) g"""
+
+
+@pytest.fixture(scope="module")
+def libraries(tmp_path_factory: pytest.TempPathFactory) -> Any:
+    """The four libraries: those in LEVADA_TEST_LIBRARIES, or the copies that Cargo builds for the tests."""
+    if given := os.environ.get("LEVADA_TEST_LIBRARIES"):
+        yield pathlib.Path(given)
+        return
+
+    directory = tmp_path_factory.mktemp("libraries")
+    for name in NAMES:
+        shutil.copy(levada.ROOT / f"target/debug/examples/lib{name}_plugin.so", directory)
+    yield directory
+    shutil.rmtree(directory)
+
+
+@pytest.fixture(params=["process", pytest.param("dylib", marks=pytest.mark.long)])
+def node(request: pytest.FixtureRequest, daemons: Any, libraries: pathlib.Path) -> levada.Daemon:
+    settings = ["connector.builtin.enable=false", f"plugin.placement={request.param}"]
+    started: levada.Daemon = daemons(settings, plugin_path=libraries)
+
+    catalog = connect.Connect(started.rest_url).get("/v1/plugins").body
+    assert catalog["refused"] == []
+    assert {plugin["placement"] for plugin in catalog["plugins"]} == {request.param}
+    return started
+
+
+def on_server(server: postgres.Server) -> list[str]:
+    return server.sql("SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication").split()
+
+
+def test_the_libraries_run_the_whole_job(node: levada.Daemon, pg: postgres.Server, store: Any, bucket: str,  # noqa: F811
+                                         tmp_path: pathlib.Path) -> None:
+    lake = node.directory / "lake"
+    delivered: list[bytes] = []
+
+    def respond(request: Request) -> Response:
+        delivered.append(request.body)
+        return 200, {}, {}
+
+    def expect_orders(columns: str) -> None:
+        text = f"concat_ws('|', {columns})"
+        expected = [(row,) for row in pg.sql(f"SELECT {text} FROM orders ORDER BY id").splitlines()]
+        eventually(lambda: current_rows(lake / ORDERS, text), expected, worker)
+        eventually(lambda: current_rows(download(store, bucket, tmp_path / "objects") / ORDERS, text), expected, worker)
+
+    pg.sql(f"{TABLES}; CREATE TABLE notes (id int PRIMARY KEY, note text)")
+    s3 = {"connector.class": "S3Sink", "s3.bucket.name": bucket, "store.url": store.meta.endpoint_url,
+          "aws.access.key.id": "key", "aws.secret.access.key": "secret"}
+
+    with serve(respond) as url:
+        hook = {"connector.class": "http-sink", "preset": "changes", "topics": "shop.public.notes", "http.api.url": url}
+        worker = create(node, shop=source(pg), lake=FILES | {"path": "lake"}, objects=FILES | s3, hook=hook)
+        expect_orders("id, item")
+
+        pg.sql("UPDATE orders SET item = NULL WHERE id < 50; DELETE FROM orders WHERE id % 100 = 0")
+        node.kill9()
+        pg.sql("INSERT INTO orders VALUES (100, 'again'); INSERT INTO notes VALUES (1, 'after the crash')")
+        node.start()
+        expect_orders("id, item")
+        eventually(lambda: any(b"after the crash" in body for body in delivered), True, worker)
+
+        # No event carries the default, so the worker has to compare the table and repair it.
+        pg.sql("ALTER TABLE orders ADD rating int DEFAULT 7")
+        expect_orders("id, item, rating")
+
+        # A file in the place of its folder stops one table, and no other.
+        (lake / "shop.public.blocked").touch()
+        pg.sql("CREATE TABLE blocked (id int PRIMARY KEY); INSERT INTO blocked VALUES (1)")
+        wait_for_health(worker, "lake", "DEGRADED", where=lambda health: "table_stopped" in kinds(health))
+        pg.sql("INSERT INTO orders VALUES (5000, 'meanwhile', 1)")
+        expect_orders("id, item, rating")
+
+        (lake / "shop.public.blocked").unlink()
+        assert cli(node, "connectors", "restart", "lake").returncode == 0
+        eventually(lambda: current_rows(lake / "shop.public.blocked", "id"), [(1,)], worker)
+
+        for sink in ("lake", "objects"):
+            assert counts(verify(node, EQUAL, sink=sink)) == {"blocked": 1, "notes": 1, "orders": 2972}
+        for name in ("shop", "lake", "objects", "hook"):
+            wait_for_health(worker, name)
+
+    views = cli(node, "pipelines", "sql", "shop", "--sink", "lake")
+    assert views.returncode == 0, views.stderr
+    with duckdb.connect() as sql:
+        sql.execute(views.stdout)
+        assert sql.execute("SELECT count(*), sum(rating) FROM orders").fetchall() == [(2972, 2971 * 7 + 1)]
+
+    shown = worker.get("/v1/pipelines/shop").body
+    assert (shown["kind"], sorted(sink["name"] for sink in shown["sinks"])) == ("database", ["hook", "lake", "objects"])
+
+    assert on_server(pg) == ["levada_changes_shop"] * 2
+    eventually(lambda: worker.get("/v1/pipelines/shop/removal").body["unread_records"], 0, worker)
+    removal = worker.call("DELETE", "/v1/pipelines/shop")
+    assert removal.status == 200, removal
+    assert (on_server(pg), worker.get("/connectors").body, worker.get("/v1/leftovers").body) == ([], [], [])
+
+
+@pytest.mark.long
+def test_a_library_finds_and_repairs_the_rows_of_a_removed_file(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql(TABLES)
+    folder = node.directory / "lake" / ORDERS
+    worker = create(node, shop=source(pg), lake=FILES | {"path": "lake"})
+    eventually(lambda: len(current_rows(folder, "id") or []), 3000, worker)
+
+    first = set(folder.iterdir())
+    pg.sql("UPDATE orders SET item = 'new' WHERE id = 1; UPDATE orders SET id = 4000 WHERE id = 2")
+    verify(node, EQUAL)
+    for path in set(folder.iterdir()) - first:
+        path.unlink()
+
+    differences = verify(node, DIFFERENT, "--show-values")["orders"]["rows"]
+    assert {(row["kind"], row["key"]["id"]) for row in differences} == {("missing", "4000"), ("extra", "2"), ("different", "1")}
+
+    verify(node, EQUAL, "--repair", "--max-deletes", "1")
+    assert current_rows(folder, "id, item")[:2] == [(1, "new"), (3, "item 3")]
+
+
+@pytest.mark.long
+def test_a_library_verifies_a_copy_in_a_database(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql(TABLES)
+    pg.sql("CREATE DATABASE copy")
+    sink = {"connector.class": "PostgresSink", "topics": ORDERS, "connection.username": "postgres",
+            "connection.url": f"jdbc:postgresql://127.0.0.1:{pg.port}/copy", "insert.mode": "upsert",
+            "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic", "preset": "changes"}
+    worker = create(node, shop=source(pg))
+    created = worker.create("copy", sink)
+    assert created.status == 201, created
+    eventually(lambda: pg.sql("SELECT count(*) FROM shop_public_orders", "copy", check=False), "3000", worker)
+
+    pg.sql("DELETE FROM shop_public_orders WHERE id = 7", "copy")
+    [table] = verify(node, DIFFERENT, sink="copy").values()
+    assert [row["kind"] for row in table["rows"]] == ["missing"]
+
+    verify(node, EQUAL, "--repair", sink="copy")
+    assert pg.sql("SELECT item FROM shop_public_orders WHERE id = 7", "copy") == "item 7"
+
+
+@pytest.mark.long
+def test_a_library_lists_tables_and_has_its_slot_watched(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql(TABLES)
+    worker = create(node, shop=source(pg))
+    assert [table["table"] for table in worker.call("POST", "/v1/drafts/tables", source(pg)).body] == ["public.orders"]
+    eventually(lambda: bool(worker.get("/connectors/shop/offsets").body["offsets"]), True, worker)
+
+    worker.put("/connectors/shop/stop")
+    worker.wait_for_states("shop", "STOPPED")
+    eventually(lambda: pg.sql("SELECT count(*) FROM pg_replication_slots WHERE active"), "0", worker)
+    pg.sql("SELECT pg_drop_replication_slot('levada_changes_shop')")
+
+    eventually(lambda: "levada_changes_shop" in json.dumps(worker.get("/v1/connectors/shop/health").body["problems"]), True, worker)
+
+
+@pytest.mark.long
+def test_a_sink_that_would_feed_its_source_is_rejected(node: levada.Daemon, scratch: pathlib.Path) -> None:
+    worker = create(node, inbox={"connector.class": "DirectorySource", "preset": "import", "input.path": str(scratch), "topic": "rows"})
+    sink = {"connector.class": "DirectorySink", "preset": "import", "topics": "rows"}
+
+    assert "would be imported again" in worker.create("loop", sink | {"path": str(scratch / "out")}).text
+    assert worker.create("apart", sink | {"path": "lake"}).status == 201
+
+
+def test_a_webhook_rejects_only_the_request_that_fails_a_transform(node: levada.Daemon) -> None:
+    receiver = Receiver(node, "hook")
+    receiver.start({"transforms": "big", "transforms.big.type": "CelFilter", "transforms.big.condition": "value.n * 2 > 2"})
+
+    statuses = [receiver.post(body, {}).status_code for body in ('{"n": 5}', '{"n": "five"}', '{"n": 6}')]
+
+    assert statuses == [200, 422, 200]
+    assert receiver.values() == [{"n": 5}, {"n": 6}]
