@@ -39,7 +39,7 @@ struct CelConfig {
 }
 
 fn check_condition(source: &str) -> Result<(), String> {
-    crate::Condition::compile(source).map(drop).map_err(|error| error.to_string())
+    levada_expressions::Condition::compile(source).map(drop).map_err(|error| error.to_string())
 }
 
 /// Keys of `HasHeaderKey`.
