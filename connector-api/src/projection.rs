@@ -1,7 +1,7 @@
 //! The parts of its records that a sink reads.
 
-use serde::{Deserialize, Serialize};
 use crate::{Schema, SchemaType};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The parts of a record that are read. The runtime need not decode the others, and may pass null in their place.

@@ -1,9 +1,9 @@
 //! Sinks, which write topics to external systems.
 
 use crate::{
-    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind, OffsetChange,
-    OutputRecord, OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
-    TaskState, TopicPartition,
+    Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind,
+    OffsetChange, OutputRecord, OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result,
+    SinkRecord, TaskState, TopicPartition,
     extension::{Extension, Response, calls},
     inventory::{Inventory, RecordOrigin},
     verify::Written,

@@ -3,7 +3,10 @@
 use crate::{
     BackupStatus, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind,
     ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset,
-    SourcePartition, SourceRecord, TaskState, extension::{Extension, Response, calls}, inventory::FileFilter, packed::PackedBatch,
+    SourcePartition, SourceRecord, TaskState,
+    extension::{Extension, Response, calls},
+    inventory::FileFilter,
+    packed::PackedBatch,
 };
 use std::{sync::Arc, time::Duration};
 

@@ -21,7 +21,10 @@ pub(crate) fn install() {
 
 /// For a node whose connectors are all libraries, which bring their own kinds. The worker reads those of the shared crates.
 pub(crate) fn install_without_connectors() {
-    levada_connect::catalogue::install(&[&levada_connector_jdbc::kinds::TABLE, &levada_connector_support::kinds::TABLE]);
+    levada_connect::catalogue::install(&[
+        &levada_connector_jdbc::kinds::TABLE,
+        &levada_connector_support::kinds::TABLE,
+    ]);
 }
 
 #[cfg(test)]

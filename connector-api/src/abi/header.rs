@@ -18,12 +18,25 @@ pub fn structs() -> Vec<StructDescription> {
         Buffer::describe(),
         layout::Log::describe(),
         layout::SignalCheck::describe(),
-        extended(SourceContext::describe(), [layout::SourceContextV7::describe(), layout::SourceContextV9::describe(), layout::SourceContextV10::describe()]),
-        extended(SinkContext::describe(), [layout::SinkContextV7::describe(), layout::SinkContextV9::describe(), layout::SinkContextV10::describe()]),
+        extended(
+            SourceContext::describe(),
+            [
+                layout::SourceContextV7::describe(),
+                layout::SourceContextV9::describe(),
+                layout::SourceContextV10::describe(),
+            ],
+        ),
+        extended(
+            SinkContext::describe(),
+            [layout::SinkContextV7::describe(), layout::SinkContextV9::describe(), layout::SinkContextV10::describe()],
+        ),
         extended(SourceTask::describe(), [layout::SourceTaskV7::describe(), layout::SourceTaskV10::describe()]),
         extended(SinkTask::describe(), [layout::SinkTaskV7::describe(), layout::SinkTaskV10::describe()]),
         extended(ConnectorContext::describe(), [layout::ConnectorContextV7::describe()]),
-        extended(Connector::describe(), [layout::ConnectorV7::describe(), layout::ConnectorV8::describe(), layout::ConnectorV10::describe()]),
+        extended(
+            Connector::describe(),
+            [layout::ConnectorV7::describe(), layout::ConnectorV8::describe(), layout::ConnectorV10::describe()],
+        ),
         PluginEntry::describe(),
         extended(layout::Transform::describe(), [layout::TransformV9::describe()]),
         layout::TransformsEntry::describe(),

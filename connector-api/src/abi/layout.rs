@@ -14,9 +14,9 @@ use std::ffi::c_void;
 pub use v7::{
     ConnectorContextV7, ConnectorV7, Log, SignalCheck, SinkContextV7, SinkTaskV7, SourceContextV7, SourceTaskV7,
 };
-pub use v10::{ConnectorV10, SinkContextV10, SinkTaskV10, SourceContextV10, SourceTaskV10};
 pub use v8::ConnectorV8;
 pub use v9::{SinkContextV9, SourceContextV9, TransformV9};
+pub use v10::{ConnectorV10, SinkContextV10, SinkTaskV10, SourceContextV10, SourceTaskV10};
 
 /// The first eight bytes of the entry: `LEVADA` and two bytes that do not occur in text.
 pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");

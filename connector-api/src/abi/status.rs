@@ -86,9 +86,9 @@ pub(super) fn error_of(status: Status, text: &[u8]) -> ConnectorError {
         let cause: Box<dyn std::error::Error + Send + Sync> = match first.filter(|_| at + 1 == last) {
             Some(kind) => Box::new(ConnectorError { kind, message: text, source }),
             None => match Rejection::of_cause(&text) {
- Some(rejection) => rejection.into_cause(source),
- None => Box::new(Cause { text, source }),
- },
+                Some(rejection) => rejection.into_cause(source),
+                None => Box::new(Cause { text, source }),
+            },
         };
         Some(cause)
     });

@@ -1,7 +1,7 @@
 //! The declaration of a crate's kinds of diagnostics: what ends each, and its paragraph in the manual.
 
-use serde::{Deserialize, Serialize};
 use super::kind::DiagnosticKind;
+use serde::{Deserialize, Serialize};
 
 /// What ends a report. The worker keeps a [stored](Self::is_stored) report over restarts, and users can dismiss it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

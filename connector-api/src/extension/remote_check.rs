@@ -179,7 +179,8 @@ impl SourceCheck for RemoteCheck {
     }
 
     fn reread(&mut self, table: &str, keys: &[Vec<String>]) -> Result<Vec<Vec<SourceRecord>>> {
-        let (counts, data) = self.call_with_data(&calls::Reread { table: table.to_owned(), keys: keys.to_vec() }, &[])?;
+        let (counts, data) =
+            self.call_with_data(&calls::Reread { table: table.to_owned(), keys: keys.to_vec() }, &[])?;
         let mut events = batch_codec::read_source(data)?.records.into_iter();
 
         let total = counts.iter().try_fold(0_usize, |total, count| total.checked_add(*count));

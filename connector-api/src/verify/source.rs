@@ -1,8 +1,8 @@
 //! What a verification needs from a CDC source.
 
-use serde::{Deserialize, Serialize};
 use super::{Column, Row, Symptom};
 use crate::{ConnectorError, Result, Setting, SourceOffset, SourcePartition, SourceRecord};
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 /// The header of the events that a repair produces.

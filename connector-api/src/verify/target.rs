@@ -1,8 +1,8 @@
 //! What a verification needs from a sink.
 
-use serde::{Deserialize, Serialize};
 use super::{Column, Row, Symptom};
 use crate::{Result, SinkRecord};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// A target table, and the columns that some records write.

@@ -62,7 +62,9 @@ pub(crate) async fn secrets(State(rest): State<RestState>, JsonBody(body): JsonB
 pub(crate) async fn tables(State(rest): State<RestState>, JsonBody(body): JsonBody) -> Result<Json<Vec<DraftTable>>> {
     let config = without_nulls(&config_of(&rest, body)?);
     let database = rest.databases().source(&config).map_err(|_| {
-        RestError::bad_request("Only one of Levada's CDC sources lists tables; check connector.class and database.hostname")
+        RestError::bad_request(
+            "Only one of Levada's CDC sources lists tables; check connector.class and database.hostname",
+        )
     })?;
 
     let survey = rest.herder.inspect(&config, move |config| database.survey(config)).await;

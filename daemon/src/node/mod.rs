@@ -210,7 +210,9 @@ impl Node {
         let is_rehearsal = recovered::rehearsal(&image).is_some();
         if !is_rehearsal {
             herder.schedule_verifications(registry.clone());
-            herder.watch_slots(plugins::databases(&settings).sources.iter().filter_map(|database| database.slot()).collect());
+            herder.watch_slots(
+                plugins::databases(&settings).sources.iter().filter_map(|database| database.slot()).collect(),
+            );
         }
         let repairs = Repairs::start(herder.clone(), registry, admin.groups.clone(), !is_rehearsal);
         herder.watch_pipelines();

@@ -166,7 +166,8 @@ fn jdbc_library_limit(config: &Config) -> Option<&'static str> {
 
 /// An older library cannot take back a record that the worker fails to convert. An explicit placement accepts that.
 fn webhook_library_limit(config: &Config) -> Option<&'static str> {
-    (!config.contains_key("plugin.placement")).then_some("that library is too old to reject one request instead of failing")
+    (!config.contains_key("plugin.placement"))
+        .then_some("that library is too old to reject one request instead of failing")
 }
 
 /// The databases that `levada mirror` can use in this build.

@@ -8,9 +8,12 @@ use crate::{
         batch,
         extension_call::receive,
         guard::guard,
-        serve::{self, Session},
         json::{self, v7},
-        layout::{self, Buffer, Connector, ConnectorV7, ConnectorV8, ConnectorV10, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
+        layout::{
+            self, Buffer, Connector, ConnectorV7, ConnectorV8, ConnectorV10, Handle, KIND_SINK, KIND_SOURCE, Slice,
+            Status,
+        },
+        serve::{self, Session},
     },
 };
 use bytes::Bytes;
@@ -362,7 +365,8 @@ preview!(preview_sink, SinkConnector, |connector, config, limits, records| {
 impl<C: SourceConnector + Default + 'static> Export<OfSource> for C {
     const CONNECTOR: &'static Connector = &source_base::<C>(size_of::<Connector>());
     const TABLE: *const Connector = ptr::from_ref::<ConnectorV10>(&const { source_table::<C, false>() }).cast();
-    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV10>(&const { source_table::<C, true>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector =
+        ptr::from_ref::<ConnectorV10>(&const { source_table::<C, true>() }).cast();
 }
 
 const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV10 {
@@ -373,7 +377,8 @@ const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>()
         transaction_boundaries: Some(transaction_boundaries::<C>),
         preview: Some(preview_source::<C>),
     };
-    let base = ConnectorV8 { base, preset_defaults: Some(source::preset_defaults::<C>), declare: Some(source::declare::<C>) };
+    let base =
+        ConnectorV8 { base, preset_defaults: Some(source::preset_defaults::<C>), declare: Some(source::declare::<C>) };
     ConnectorV10 { base, extension: Some(source::extension::<C>) }
 }
 
@@ -411,7 +416,8 @@ const fn sink_table<C: SinkConnector + Default, const FORWARDS_LOGS: bool>() -> 
         transaction_boundaries: None,
         preview: Some(preview_sink::<C>),
     };
-    let base = ConnectorV8 { base, preset_defaults: Some(sink::preset_defaults::<C>), declare: Some(sink::declare::<C>) };
+    let base =
+        ConnectorV8 { base, preset_defaults: Some(sink::preset_defaults::<C>), declare: Some(sink::declare::<C>) };
     ConnectorV10 { base, extension: Some(sink::extension::<C>) }
 }
 

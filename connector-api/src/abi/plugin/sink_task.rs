@@ -7,9 +7,9 @@ use crate::{
         batch,
         extension_call::receive,
         guard::guard,
-        serve,
         json::{self, v7::TaskOptions},
         layout::{self, Buffer, Handle, Slice, Status},
+        serve,
     },
 };
 type Task = dyn SinkTask;
@@ -117,5 +117,7 @@ unsafe extern "C" fn extension(
     out: *mut Buffer,
 ) -> Status {
     // SAFETY: this side created the handle, and the other arguments are passed on.
-    unsafe { receive(name, request, supported, out, |name, request| serve::sink_task(task::<Task>(handle)?, name, request)) }
+    unsafe {
+        receive(name, request, supported, out, |name, request| serve::sink_task(task::<Task>(handle)?, name, request))
+    }
 }

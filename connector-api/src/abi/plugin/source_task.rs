@@ -6,12 +6,12 @@ use crate::{
     abi::{
         extension_call::receive,
         guard::guard,
-        serve,
         json::{
             self,
             v7::{self, TaskOptions},
         },
         layout::{self, Buffer, Handle, Slice, Status},
+        serve,
     },
 };
 use std::{sync::Arc, time::Duration};
@@ -122,5 +122,7 @@ unsafe extern "C" fn extension(
     out: *mut Buffer,
 ) -> Status {
     // SAFETY: this side created the handle, and the other arguments are passed on.
-    unsafe { receive(name, request, supported, out, |name, request| serve::source_task(task::<Task>(handle)?, name, request)) }
+    unsafe {
+        receive(name, request, supported, out, |name, request| serve::source_task(task::<Task>(handle)?, name, request))
+    }
 }

@@ -85,9 +85,12 @@ macro_rules! context_calls {
                 $context.set_diagnostics(all.into_bounded());
                 Ok(())
             }),
-            WithdrawDiagnostic::NAME => respond($request, |WithdrawDiagnostic { kind, series }| {
-                Ok($context.withdraw_diagnostic(&kind, &series))
-            }),
+            WithdrawDiagnostic::NAME => {
+                respond(
+                    $request,
+                    |WithdrawDiagnostic { kind, series }| Ok($context.withdraw_diagnostic(&kind, &series)),
+                )
+            }
             _ => Ok(None),
         }
     };

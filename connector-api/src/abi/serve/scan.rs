@@ -35,7 +35,8 @@ struct Canceller(Arc<Rows>);
 
 /// The rows that the scan has read and the worker has not taken.
 pub(super) struct Rows {
-    max_rows: usize,
+    /// The rows of a full page.
+    capacity: usize,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -56,8 +57,8 @@ impl<T: Send + 'static> Scan<T> {
         page_rows: usize,
         read: impl FnOnce(&mut T, &Rows) -> Result<()> + Send + 'static,
     ) -> Result<Self> {
-        let max_rows = page_rows.clamp(1, MAX_PAGE_ROWS);
-        let rows = Arc::new(Rows { max_rows, state: Mutex::default(), changed: Condvar::new() });
+        let capacity = page_rows.clamp(1, MAX_PAGE_ROWS);
+        let rows = Arc::new(Rows { capacity, state: Mutex::default(), changed: Condvar::new() });
 
         let own = Arc::clone(&rows);
         let run = move || {
@@ -141,7 +142,7 @@ impl Rows {
     }
 
     fn is_full(&self, state: &State) -> bool {
-        state.page.rows >= self.max_rows || state.data.len() >= MAX_PAGE_BYTES
+        state.page.rows >= self.capacity || state.data.len() >= MAX_PAGE_BYTES
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -52,14 +52,17 @@ impl Session {
         match (name, &mut self.0) {
             (ScanSource::NAME, _) => respond(request, |ScanSource { table, page_rows }| {
                 self.begin_scan(page_rows, move |check, rows| match check {
-                    Check::Source(check) => check.scan(&table, page_rows, &mut |event, row| rows.add_event(event, &row)),
+                    Check::Source(check) => {
+                        check.scan(&table, page_rows, &mut |event, row| rows.add_event(event, &row))
+                    }
                     Check::Target(_) => Err(out_of_order()),
                 })
             }),
             (ScanTarget::NAME, _) => respond(request, |ScanTarget { layout, page_rows, changes }| {
                 self.begin_scan(page_rows, move |check, rows| match check {
                     Check::Target(check) if changes => {
-                        check.scan_changes(&layout, page_rows, &mut |position, change| rows.add_change(position, change))
+                        check
+                            .scan_changes(&layout, page_rows, &mut |position, change| rows.add_change(position, change))
                     }
                     Check::Target(check) => check.scan(&layout, page_rows, &mut |row| rows.add_row(row)),
                     Check::Source(_) => Err(out_of_order()),
@@ -158,7 +161,9 @@ fn encode_effects(effects: &[(usize, Effect)]) -> (Projected, Vec<u8>) {
             Effect::Write(layout, _) => EffectHead::Write(index_of(layout)),
             Effect::Delete(layout, _) => EffectHead::Delete(index_of(layout)),
             Effect::Truncate(table) => EffectHead::Truncate(table.clone()),
-            Effect::Rejected(layout, reason) => EffectHead::Rejected(layout.as_ref().map(&mut index_of), reason.clone()),
+            Effect::Rejected(layout, reason) => {
+                EffectHead::Rejected(layout.as_ref().map(&mut index_of), reason.clone())
+            }
             Effect::NotVerifiable(table, reason) => EffectHead::NotVerifiable(table.clone(), reason.clone()),
         };
         heads.push((*record, head));

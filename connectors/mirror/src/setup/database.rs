@@ -2,13 +2,13 @@
 //!
 //! Only the surveys, [`SourceSlot::observe`] and [`SourceSlot::release`] do I/O, and they block.
 
-use serde::{Deserialize, Serialize};
 use super::{
     survey::{DatabaseIdentity, SourceSurvey, SourceTable, TargetSurvey},
     url::{self, Parser},
 };
 use crate::cutover::{CutoverSource, CutoverTarget};
 use levada_connector_api::{Config, Diagnostic, Gauge, Result, SourceOffset};
+use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
 /// The kind under which a source's verification returns a geometry as four bytes of SRID and well-known binary, in hexadecimal digits.

@@ -1,8 +1,8 @@
 //! What `levada mirror` learns about a source and a target before it creates their connectors.
 
-use serde::{Deserialize, Serialize};
 use crate::format::description::Description;
 use levada_connector_api::Diagnostic;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub use crate::format::JDBC_STATE_TABLES;

@@ -3,11 +3,15 @@
 //! The C interface needs one `Default` type for each class, whereas these crates have one type with several dialects.
 
 use levada_connector_api::{
-    Committed, Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange, PlannedWrite,
-    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord, SourceTask,
-    KindTable, TopicPartition,
+    Committed, Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, KindTable, OffsetChange,
+    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord,
+    SourceTask, TopicPartition,
+    extension::{
+        Extension, Response,
+        calls::{KindRules, Kinds},
+        respond,
+    },
     inventory::{FileFilter, Inventory, RecordOrigin},
-    extension::{Extension, Response, calls::{KindRules, Kinds}, respond},
     verify::{SourceCheck, TargetCheck, Written},
 };
 use std::marker::PhantomData;

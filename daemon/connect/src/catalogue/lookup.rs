@@ -2,7 +2,9 @@
 
 use super::api_kinds;
 use crate::kinds;
-use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Impact, KindSpec, KindTable, extension::calls::KindRules};
+use levada_connector_api::{
+    Diagnostic, DiagnosticKind, Ends, Impact, KindSpec, KindTable, extension::calls::KindRules,
+};
 use parking_lot::RwLock;
 use std::{
     collections::HashMap,

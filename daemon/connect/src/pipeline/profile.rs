@@ -7,7 +7,9 @@ use crate::{
     worker::{ConverterDefaults, WorkerOptions, converter_of},
 };
 use levada_connector_api::{
-    Config, ConnectorKind, Declaration, Diagnostic, Preset, Remedy, Result, RowHandling, Setting, extension::{Extension, calls::InputFiles}, inventory::FileFilter,
+    Config, ConnectorKind, Declaration, Diagnostic, Preset, Remedy, Result, RowHandling, Setting,
+    extension::{Extension, calls::InputFiles},
+    inventory::FileFilter,
 };
 use levada_connector_mirror::reconciler::{ChangeLog, FileFormat};
 use levada_converters::Encoding;

@@ -124,7 +124,16 @@ pub(super) struct Launcher {
 
 impl Artifact {
     pub(super) fn new(origin: Origin, revision: Revision, processes: &Arc<Processes>) -> Self {
-        Self { origin, revision, jvm: None, program: None, is_first_party: false, has_extensions: false, databases: Vec::new(), processes: Arc::clone(processes) }
+        Self {
+            origin,
+            revision,
+            jvm: None,
+            program: None,
+            is_first_party: false,
+            has_extensions: false,
+            databases: Vec::new(),
+            processes: Arc::clone(processes),
+        }
     }
 
     /// Adds what the scan of a library has found.

@@ -12,7 +12,11 @@ use levada_connector_api::{
 };
 use levada_connector_mirror::setup::{database::SourceDatabase, remote::RemoteDatabase};
 use levada_plugin_host::{TaskSetup, Validation};
-use std::{fmt, path::{Path, PathBuf}, sync::Arc};
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// Creates connectors of one class.
 #[derive(Clone)]

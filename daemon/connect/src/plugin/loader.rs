@@ -164,7 +164,8 @@ impl Loader {
             Ok(classes) => classes,
             Err(reason) => return failed(reason, Vec::new()),
         };
-        let artifact = Artifact::new(origin.clone(), revision.unwrap_or_default(), &self.processes).with_classes(&classes);
+        let artifact =
+            Artifact::new(origin.clone(), revision.unwrap_or_default(), &self.processes).with_classes(&classes);
         crate::catalogue::add_from_library(classes.iter().flat_map(|class| &class.abilities.kinds));
 
         let reason = match self.settings.placement {

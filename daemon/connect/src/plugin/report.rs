@@ -100,7 +100,13 @@ mod tests {
     fn finds_the_report_among_the_output_of_constructors() {
         let report = json!({ "connectors": [{ "class": "c", "kind": "sink", "version": "1" }] });
         let output = format!("hello{MARK}no\nworld\n{MARK}{report}\nbye");
-        let class = ScannedClass { class: "c".into(), kind: "sink".into(), version: "1".into(), is_first_party: false, abilities: Abilities::default() };
+        let class = ScannedClass {
+            class: "c".into(),
+            kind: "sink".into(),
+            version: "1".into(),
+            is_first_party: false,
+            abilities: Abilities::default(),
+        };
         assert_eq!(read(output.as_bytes()), Some(Ok(vec![class])));
         assert_eq!(read(b"\nlevada-plugin-scan {\"refused\":\"why\"}\n"), Some(Err("why".into())));
         for nothing in ["", "hello", "levada-plugin-scan {", "levada-plugin-scan {\"connectors\":[{}]}"] {

@@ -175,8 +175,7 @@ impl ConnectWorker {
     /// Names the cluster to Levada's own sinks and CDC presets. Other plugins may reject or forward unknown keys.
     async fn add_cluster(&self, launch: &mut TaskLaunch) -> Result<(), Failure> {
         let plugin = &launch.plugin;
-        let is_own =
-            plugin.own_form().is_some() || plugin.info.aliases.iter().any(|name| name.starts_with("levada."));
+        let is_own = plugin.own_form().is_some() || plugin.info.aliases.iter().any(|name| name.starts_with("levada."));
         let has_preset = Preset::Mirror.is_selected(&launch.config) || Preset::Changes.is_selected(&launch.config);
         let has_target = plugin.info.kind == ConnectorKind::Sink || has_preset;
         if !is_own || !has_target || plugin.placement == Placement::Java {

@@ -73,9 +73,9 @@ pub(crate) fn error_from_json(error: &Json) -> ConnectorError {
         match kind(cause) {
             Some(kind) => Some(Box::new(ConnectorError { kind, message, source })),
             None => match Rejection::of_cause(&message) {
- Some(rejection) => Some(rejection.into_cause(source)),
- None => Some(Box::new(Cause { message, source })),
-},
+                Some(rejection) => Some(rejection.into_cause(source)),
+                None => Some(Box::new(Cause { message, source })),
+            },
         }
     });
     ConnectorError { kind: kind(error).unwrap_or(ErrorKind::Fatal), message: message(error), source }

@@ -15,7 +15,8 @@ use crate::{
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange,
     PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePartition,
-    SourceRecord, SourceTask, abi::batch,
+    SourceRecord, SourceTask,
+    abi::batch,
     extension::{Response, open_source_check, open_target_check},
     verify::{SourceCheck, TargetCheck},
 };

@@ -23,7 +23,11 @@ unsafe extern "C" fn source_extension(
     out: *mut Buffer,
 ) -> Status {
     // SAFETY: this side created the handle, and the other arguments are passed on.
-    unsafe { receive(name, request, supported, out, |name, request| serve::source_context(source_context(handle)?, name, request)) }
+    unsafe {
+        receive(name, request, supported, out, |name, request| {
+            serve::source_context(source_context(handle)?, name, request)
+        })
+    }
 }
 
 unsafe extern "C" fn sink_extension(
@@ -34,5 +38,9 @@ unsafe extern "C" fn sink_extension(
     out: *mut Buffer,
 ) -> Status {
     // SAFETY: this side created the handle, and the other arguments are passed on.
-    unsafe { receive(name, request, supported, out, |name, request| serve::sink_context(sink_context(handle)?, name, request)) }
+    unsafe {
+        receive(name, request, supported, out, |name, request| {
+            serve::sink_context(sink_context(handle)?, name, request)
+        })
+    }
 }

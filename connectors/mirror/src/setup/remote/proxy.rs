@@ -140,7 +140,8 @@ impl SourceSlot for RemoteDatabase {
     }
 
     fn sharing_conflict(&self, config: &Config, others: &[Config]) -> Option<Diagnostic> {
-        let conflict = self.query(&calls::SharingConflict { config: config.clone(), others: self.without_secrets(others) });
+        let conflict =
+            self.query(&calls::SharingConflict { config: config.clone(), others: self.without_secrets(others) });
         conflict.unwrap_or_else(|error| {
             Some(Diagnostic::stalled(format!("its library could not compare it with the other sources: {error}")))
         })
