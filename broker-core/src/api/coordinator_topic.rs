@@ -144,6 +144,10 @@ impl ImageListener for OffsetsListener {
     }
 }
 
+fn is_only_broker(image: &MetadataImage, node_id: i32) -> bool {
+    image.brokers.keys().all(|broker| *broker == node_id)
+}
+
 fn unavailable(error: ReplicaError) -> LogFault {
     match error {
         ReplicaError::NotLeader => LogFault::NotLeader,
@@ -171,12 +175,16 @@ impl CoordinatorLog for CoordinatorTopic {
             Some(topic) => {
                 topic.partition(partition).filter(|led| led.leader == self.node_id).map(|led| led.leader_epoch)
             }
-            None => image.brokers.keys().all(|broker| *broker == self.node_id).then_some(0),
+            None => is_only_broker(&image, self.node_id).then_some(0),
         }
     }
 
     fn is_current(&self) -> bool {
         self.replicas.holds_lease()
+    }
+
+    fn is_only_broker(&self) -> bool {
+        is_only_broker(&self.quorum.image(), self.node_id)
     }
 
     fn create(&self) -> BoxFuture<'_, Result<i32, LogFault>> {

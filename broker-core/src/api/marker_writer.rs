@@ -15,7 +15,7 @@ use super::peers::Peers;
 use levada_broker_coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
 use levada_broker_coordinator::runtime::TransactionalProducer;
 use levada_broker_coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
-use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions, Producer};
+use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions, Producer, Unmarked};
 use levada_broker_log::{AppendOrigin, FrameReservation, LogError, LossKind};
 use levada_broker_quorum::{BoxFuture, MetadataQuorum};
 use levada_broker_replica::{AppendRules, Partition, ReplicaError, ReplicaManager, TopicRef};
@@ -85,12 +85,12 @@ impl PartitionMarkers {
         leaders.into_iter().collect()
     }
 
-    async fn write_at(self, broker: i32, marker: Marker, partitions: Partitions) -> Partitions {
+    async fn write_at(self, broker: i32, marker: Marker, partitions: Partitions) -> Unmarked {
         if broker < 0 {
-            return partitions;
+            return Unmarked { failed: partitions, ..Unmarked::default() };
         }
         if broker == self.0.node_id {
-            return missing(self.write_here(marker, partitions).await);
+            return unmarked(self.write_here(marker, partitions).await);
         }
         let request = WriteTxnMarkersRequest { markers: vec![wire_marker(marker, &partitions)] };
         match self.0.peers.ask(broker, request).await {
@@ -103,30 +103,30 @@ impl PartitionMarkers {
                     };
                     topic.partitions.into_iter().map(code).collect::<Vec<_>>()
                 });
-                missing(codes.collect())
+                unmarked(codes.collect())
             }
             Err(error) => {
                 tracing::debug!(broker, error = error.to_string(), "markers of a transaction did not arrive");
-                partitions
+                Unmarked { failed: partitions, ..Unmarked::default() }
             }
         }
     }
 }
 
-/// The partitions that still need the marker.
-fn missing(written: Vec<(String, i32, ErrorCode)>) -> Partitions {
-    let mut left = Partitions::new();
+fn unmarked(written: Vec<(String, i32, ErrorCode)>) -> Unmarked {
+    let mut unmarked = Unmarked::default();
     for (topic, index, code) in written {
-        match code {
-            ErrorCode::None => {}
-            // A later transaction of the producer has started there, so this one has already ended.
+        let partitions = match code {
+            ErrorCode::None => continue,
             ErrorCode::InvalidProducerEpoch => {
-                tracing::warn!(topic, partition = index, "a marker came after a later transaction of its producer");
+                tracing::info!(topic, partition = index, "a marker came after a later transaction of its producer");
+                &mut unmarked.continued
             }
-            _ => _ = left.entry(topic).or_default().insert(index),
-        }
+            _ => &mut unmarked.failed,
+        };
+        partitions.entry(topic).or_default().insert(index);
     }
-    left
+    unmarked
 }
 
 fn wire_marker(marker: Marker, partitions: &Partitions) -> WritableTxnMarker {
@@ -152,12 +152,25 @@ impl Leaders {
         // The marker has the epoch of the next transaction. If that transaction is already open, the marker is a late
         // duplicate and must not end it (KIP-1228).
         if marker.version >= EPOCH_PER_TRANSACTION && producer.epoch < i16::MAX {
-            let partition = self.replicas.partition(TopicRef::Name(topic), index).await;
-            if partition.is_ok_and(|partition| partition.log().has_transaction(producer.id, producer.epoch)) {
-                return ErrorCode::InvalidProducerEpoch;
+            match self.has_begun(producer, topic, index).await {
+                Ok(false) => {}
+                Ok(true) => return ErrorCode::InvalidProducerEpoch,
+                Err(error) => return error.error_code(),
             }
         }
         self.end(producer, end, topic, index).await.err().unwrap_or(ErrorCode::None)
+    }
+
+    /// Whether the producer has a transaction of this epoch in a partition. If not, none begins without the coordinator.
+    async fn has_begun(&self, producer: TransactionalProducer, topic: &str, index: i32) -> Result<bool, ReplicaError> {
+        let partition = self.replicas.partition(TopicRef::Name(topic), index).await?;
+        let log = partition.log();
+
+        // The usual case needs no disk thread. The next transaction cannot begin before this marker ends the open one.
+        if log.has_earlier_transaction(producer.id, producer.epoch) {
+            return Ok(false);
+        }
+        Ok(log.has_transaction(producer.id, producer.epoch) || log.seal_transaction(producer.id, producer.epoch).await?)
     }
 
     async fn end(
@@ -206,18 +219,19 @@ impl Leaders {
 }
 
 impl MarkerWriter for PartitionMarkers {
-    fn write(&self, marker: Marker, partitions: Partitions) -> BoxFuture<'static, Partitions> {
+    fn write(&self, marker: Marker, partitions: Partitions) -> BoxFuture<'static, Unmarked> {
         let markers = self.clone();
         Box::pin(async move {
             let mut writes = JoinSet::new();
             for (broker, partitions) in markers.by_leader(partitions) {
                 writes.spawn(markers.clone().write_at(broker, marker, partitions));
             }
-            let mut left = Partitions::new();
-            for (topic, indexes) in writes.join_all().await.into_iter().flatten() {
-                left.entry(topic).or_default().extend(indexes);
+
+            let mut unmarked = Unmarked::default();
+            for of_broker in writes.join_all().await {
+                unmarked.merge(of_broker);
             }
-            left
+            unmarked
         })
     }
 }

@@ -35,6 +35,11 @@ pub trait CoordinatorLog: Send + Sync + 'static {
         true
     }
 
+    /// Whether the cluster has no other broker, which could become the coordinator. Must not block.
+    fn is_only_broker(&self) -> bool {
+        false
+    }
+
     /// Creates the topic unless it exists, and returns its partition count.
     fn create(&self) -> BoxFuture<'_, Result<i32, LogFault>>;
 

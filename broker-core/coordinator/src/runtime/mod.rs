@@ -86,7 +86,7 @@ pub(crate) enum ReplayError {
 pub(crate) struct Runtime<S: Service> {
     /// The clock, randomness and disk.
     pub env: Env,
-    log: Arc<dyn CoordinatorLog>,
+    pub log: Arc<dyn CoordinatorLog>,
     /// How long a request waits for its partition to load before it gets a retriable error.
     load_wait: Duration,
     /// One for each partition of the topic.

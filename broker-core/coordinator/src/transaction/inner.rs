@@ -47,9 +47,11 @@ pub(super) struct Entry {
     pub id: String,
     /// The durable state.
     pub transaction: Transaction,
-    /// The successor of an ending `transaction` whose markers are all written. It follows from the log and the markers, so the next
-    /// change may start from it before it is durable.
-    pub completed: Option<Transaction>,
+    /// The successor of an ending `transaction` whose markers are all written: its completion, or the next transaction. It
+    /// follows from the log and the partitions, so the next change may start from it before it is durable.
+    pub unwritten: Option<Transaction>,
+    /// Whether a later state than `transaction` may be in the log. A write that has failed can still become durable.
+    pub may_be_superseded: bool,
     /// Whether the producer waits to begin its next transaction.
     pub next: NextTransaction,
     /// A write is in flight. No other change is decided until it ends.
@@ -69,7 +71,8 @@ impl Entry {
         Self {
             id: id.to_owned(),
             transaction,
-            completed: None,
+            unwritten: None,
+            may_be_superseded: false,
             next: NextTransaction::default(),
             is_writing: false,
             deadline: None,
@@ -81,7 +84,12 @@ impl Entry {
 
     /// The state that requests see.
     pub(super) fn current(&self) -> &Transaction {
-        self.completed.as_ref().unwrap_or(&self.transaction)
+        self.unwritten.as_ref().unwrap_or(&self.transaction)
+    }
+
+    /// Whether the log already has all that a recovery needs to know of the `next` state.
+    fn implies(&self, next: &Transaction) -> bool {
+        self.unwritten.is_some() && !self.may_be_superseded && self.transaction.reveals(next)
     }
 }
 
@@ -211,6 +219,13 @@ impl Inner {
         entry.next = next;
         match decided {
             Ok(Step::Respond(response)) => Ok(Outcome::Done(response)),
+            // With several brokers, a deposed coordinator could admit records that its successor has not found (invariant 6).
+            Ok(Step::Write(next, response)) if entry.implies(&next) && self.runtime.log.is_only_broker() => {
+                entry.unwritten = Some(next);
+                entry.next = NextTransaction::NotWaiting;
+                self.rearm(entry);
+                Ok(Outcome::Done(response))
+            }
             Ok(Step::Write(next, response)) => {
                 let (reply, done) = oneshot::channel();
                 self.write(entry, Some(next), Some(reply))?;
@@ -231,6 +246,7 @@ impl Inner {
         assert!(!entry.is_writing, "invariant 6: two decisions about {} at once", entry.id);
         let record = encode(&entry.id, next.as_ref()).map_err(|_| TransactionError::RecordRejected)?;
         entry.is_writing = true;
+        entry.may_be_superseded = true;
         let write = TransitionWrite { id: entry.id.clone(), next, record, reply };
         enqueue(self, &self.shard_of(&entry.id), Box::new(write));
         Ok(())
@@ -283,14 +299,14 @@ impl Inner {
 
     /// Sets the timer of an open transaction.
     pub(crate) fn rearm(&self, entry: &mut Entry) {
-        let transaction = &entry.transaction;
-        if transaction.state != TransactionState::Ongoing {
+        let &Transaction { state, started_ms, timeout_ms, .. } = entry.current();
+        if state != TransactionState::Ongoing {
             entry.deadline = None;
             return;
         }
         let deadline = *entry.deadline.get_or_insert_with(|| {
-            let passed = self.wall_ms().saturating_sub(transaction.started_ms).max(0);
-            let left = i64::from(transaction.timeout_ms).saturating_sub(passed).max(0);
+            let passed = self.wall_ms().saturating_sub(started_ms).max(0);
+            let left = i64::from(timeout_ms).saturating_sub(passed).max(0);
             self.now() + Duration::from_millis(left as u64)
         });
         if entry.armed != Some(deadline) {

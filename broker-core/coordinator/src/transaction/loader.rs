@@ -78,7 +78,7 @@ impl Service for Inner {
                 // The write in flight determines whether the timeout still applies.
                 return;
             }
-            if let Some(next) = entry.transaction.timed_out(self.wall_ms()) {
+            if let Some(next) = entry.current().timed_out(self.wall_ms()) {
                 tracing::info!(
                     transactional_id = id,
                     timeout_ms = next.timeout_ms,

@@ -23,35 +23,59 @@ pub struct Marker {
     pub version: i16,
 }
 
+/// The partitions that did not get a marker.
+#[derive(Debug, Default)]
+pub struct Unmarked {
+    /// The write has failed there, and has to be repeated.
+    pub failed: Partitions,
+    /// A later transaction of the producer has begun there, so this one has already ended.
+    pub continued: Partitions,
+}
+
+impl Unmarked {
+    /// Adds the results of other partitions.
+    pub fn merge(&mut self, other: Self) {
+        for (all, more) in [(&mut self.failed, other.failed), (&mut self.continued, other.continued)] {
+            for (topic, indexes) in more {
+                all.entry(topic).or_default().extend(indexes);
+            }
+        }
+    }
+}
+
 /// Writes markers into the partitions of a transaction, wherever their leaders are. The layer that knows partitions and other nodes implements
 /// it.
 pub trait MarkerWriter: Send + Sync + 'static {
-    /// Writes the marker to all `partitions` and waits until it is committed there. Returns the partitions that failed,
-    /// which the caller retries. Deleted partitions count as done.
-    fn write(&self, marker: Marker, partitions: Partitions) -> BoxFuture<'static, Partitions>;
+    /// Writes the marker to all `partitions` and waits until it is committed there. Deleted partitions count as done.
+    fn write(&self, marker: Marker, partitions: Partitions) -> BoxFuture<'static, Unmarked>;
 }
 
-/// Writes the marker of a decided transaction to all its partitions, and retries until each has it. Returns false if
-/// `is_current` fails first: the next coordinator then writes the markers again.
+/// Writes the marker of a decided transaction to all its partitions, and retries until each has it. Returns the
+/// [continued](Unmarked::continued) ones, or `None` if `is_current` fails first: the next coordinator then writes the markers again.
 pub(super) async fn write_markers(
     writer: &dyn MarkerWriter,
     id: &str,
     decided: &Transaction,
     coordinator_epoch: i32,
     is_current: impl Fn() -> bool,
-) -> bool {
+) -> Option<Partitions> {
     let marker = Marker {
         producer: decided.producer,
         commits: decided.state == TransactionState::PrepareCommit,
         coordinator_epoch,
         version: decided.version.min(EPOCH_PER_TRANSACTION),
     };
-    let (mut left, mut retries) = (decided.partitions.clone(), 0);
-    while !left.is_empty() {
-        left = writer.write(marker, left).await;
+    let mut unmarked = Unmarked { failed: decided.partitions.clone(), ..Unmarked::default() };
+    let mut retries = 0;
+
+    while !unmarked.failed.is_empty() {
+        let attempt = writer.write(marker, std::mem::take(&mut unmarked.failed)).await;
+        unmarked.merge(attempt);
         if !is_current() {
-            return false;
+            return None;
         }
+
+        let left = &unmarked.failed;
         if !left.is_empty() {
             if BACKOFF.delay(retries) == MAX_BACKOFF {
                 tracing::warn!(transactional_id = id, partitions = ?left, "markers of a transaction can't be written yet");
@@ -60,5 +84,5 @@ pub(super) async fn write_markers(
             retries = retries.saturating_add(1);
         }
     }
-    true
+    Some(unmarked.continued)
 }

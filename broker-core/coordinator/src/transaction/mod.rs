@@ -23,7 +23,7 @@ pub use coordinator::{TransactionCoordinator, WeakTransactionCoordinator};
 pub use error::TransactionError;
 pub use machine::Producer;
 pub use machine::{Partitions, Transaction, TransactionState};
-pub use markers::{Marker, MarkerWriter};
+pub use markers::{Marker, MarkerWriter, Unmarked};
 pub use options::TransactionOptions;
 pub use outcomes::{Outcome, Outcomes};
 

@@ -39,6 +39,7 @@ impl Outcomes {
         let epochs = i32::from(known.producer.epoch) - i32::from(producer.epoch);
         match known.state {
             TransactionState::PrepareCommit if is_listed && epochs == bump => Outcome::Commit,
+            TransactionState::PrepareCommit if is_listed && epochs == 0 && known.may_be_continued() => Outcome::Abort,
             TransactionState::Ongoing if is_listed && epochs == 0 => Outcome::Abort,
             TransactionState::PrepareAbort if is_listed && (0..=1).contains(&epochs) => Outcome::Abort,
             _ => Outcome::Unknown,

@@ -21,12 +21,12 @@ use levada_broker_config::BrokerConfig;
 struct StalledMarkers(mpsc::UnboundedSender<Marker>, Arc<Semaphore>);
 
 impl MarkerWriter for StalledMarkers {
-    fn write(&self, marker: Marker, _partitions: Partitions) -> BoxFuture<'static, Partitions> {
+    fn write(&self, marker: Marker, _partitions: Partitions) -> BoxFuture<'static, Unmarked> {
         self.0.send(marker).unwrap();
         let permits = self.1.clone();
         Box::pin(async move {
             permits.acquire().await.unwrap().forget();
-            Partitions::new()
+            Unmarked::default()
         })
     }
 }

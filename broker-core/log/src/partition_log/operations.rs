@@ -84,6 +84,17 @@ impl PartitionLog {
         self.run(IoClass::Maintenance, |parts| parts.writer.known_producers()).await
     }
 
+    /// Rejects the queued batches that would begin a transaction of the producer, and then returns whether one of this
+    /// `epoch` has begun. Unlike [`Self::has_transaction`], it misses no batch that is being written.
+    pub async fn seal_transaction(&self, producer_id: i64, epoch: i16) -> Result<bool, LogError> {
+        let seal = move |parts: &Components| {
+            let _writer = parts.writer.lock();
+            parts.transactions.guards.void(producer_id);
+            parts.transactions.is_open(producer_id, epoch)
+        };
+        self.run(IoClass::Append { lane: self.log_dir().lane }, seal).await
+    }
+
     /// Reports the transaction that `producer` has or had open, if any, because its outcome is uncertain (invariant 6).
     pub async fn report_transaction(&self, kind: LossKind, producer: KnownProducer) -> Result<(), LogError> {
         let Some(from) = producer.transaction_start else { return Ok(()) };

@@ -1,6 +1,7 @@
 //! Transactional producers on one broker that crashes at any step, while requests are delayed and duplicated. A
 //! transaction's records and offsets become visible atomically (invariant 6), and every acknowledged commit is visible.
 
+mod continuation;
 mod lost_markers;
 
 use std::collections::{BTreeMap, BTreeSet};

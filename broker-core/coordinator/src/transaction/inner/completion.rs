@@ -10,29 +10,32 @@ use crate::transaction::markers::{BACKOFF, write_markers};
 use crate::transaction::{Transaction, TransactionError};
 
 /// How long the completed state stays unwritten. A producer that begins its next transaction meanwhile saves that write; after a crash
-/// meanwhile, the markers are written again.
-const COMPLETION_DELAY: Duration = Duration::from_millis(100);
+/// meanwhile, the markers are written again. It is longer than the commit intervals that the guides recommend.
+const COMPLETION_DELAY: Duration = Duration::from_secs(2);
 
 /// Writes the markers of a decided transaction, then lets the transactional id start its next transaction. Stops when
 /// another broker becomes the coordinator, since that broker writes the markers again.
 pub(super) async fn finish(inner: Arc<Inner>, id: String, decided: Transaction, coordinator_epoch: i32) {
     let is_current =
         || inner.runtime.is_active() && inner.with_entry(&id, |entry| entry.transaction == decided) == Some(true);
-    if !write_markers(&*inner.markers, &id, &decided, coordinator_epoch, &is_current).await {
+    let Some(continued) = write_markers(&*inner.markers, &id, &decided, coordinator_epoch, &is_current).await else {
         return;
-    }
+    };
+
     inner.with_entry(&id, |entry| {
         if entry.transaction == decided {
-            entry.completed = decided.completed(inner.wall_ms());
+            entry.unwritten = decided.after_markers(continued, inner.wall_ms());
+            inner.rearm(entry);
             entry.changes.send_replace(());
         }
     });
+
     sleep(COMPLETION_DELAY).await;
     let mut retries = 0;
     while is_current() {
         let (reply, done) = oneshot::channel();
         let written = inner.with_entry(&id, |entry| {
-            let next = entry.completed.clone().filter(|_| !entry.is_writing);
+            let next = entry.unwritten.clone().filter(|_| !entry.is_writing);
             next.map_or(Err(TransactionError::Concurrent), |next| inner.write(entry, Some(next), Some(reply)))
         });
         if written == Some(Ok(())) && matches!(done.await, Ok(Ok(()))) {

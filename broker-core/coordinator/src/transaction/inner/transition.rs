@@ -43,7 +43,8 @@ impl Write<Inner> for TransitionWrite {
                     if next.state == TransactionState::Ongoing {
                         entry.next = NextTransaction::NotWaiting;
                     }
-                    (entry.transaction, entry.completed) = (next, None);
+                    (entry.transaction, entry.unwritten) = (next, None);
+                    entry.may_be_superseded = false;
                     inner.follow_up(entry);
                 }
                 (Ok(()), None) => inner.remove(entry),
