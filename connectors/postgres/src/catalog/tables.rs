@@ -10,7 +10,7 @@ pub(super) const HAS_NO_NULLS: &str = "(a.attnotnull AND NOT EXISTS (SELECT FROM
      AND nn.contype = 'n' AND NOT nn.convalidated AND a.attnum = ANY (nn.conkey)))";
 
 /// A column as the catalog has it now.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CatalogColumn {
     /// Name.
     pub name: String,
@@ -35,7 +35,7 @@ pub(crate) struct CatalogColumn {
 }
 
 /// A table as the catalog has it now.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TableInfo {
     /// Its OID.
     pub oid: u32,
@@ -66,7 +66,7 @@ pub(crate) struct TableInfo {
 }
 
 /// The rows and columns of a table that a publication sends; `None` is all of them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PublishedPart {
     /// The row filter, as SQL.
     pub rows: Option<String>,
@@ -85,6 +85,11 @@ impl PublishedPart {
 }
 
 impl TableInfo {
+    /// Whether the two differ at most in their sizes.
+    pub(crate) fn has_definition_of(&self, other: &Self) -> bool {
+        *other == Self { pages: other.pages, rows: other.rows, ..self.clone() }
+    }
+
     /// The key columns of events, unless `message.key.columns` overrides them: the primary key, or the replica
     /// identity's index if that is another one, because deletes then carry only that index's columns.
     pub(crate) fn key(&self) -> &[String] {

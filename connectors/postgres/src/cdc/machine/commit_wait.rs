@@ -39,6 +39,11 @@ impl CommitWait {
         }
     }
 
+    /// Whether the last attempt was deferred.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.since.is_some()
+    }
+
     /// Withdraws the report of a read that is no longer attempted, because it was cancelled or its table dropped.
     pub(super) fn expire(&mut self, capture: &mut Capture, now: Now) {
         if self.reported_at.is_some_and(|at| now.elapsed > at + LONG_WAIT) {

@@ -86,9 +86,9 @@ impl PendingCommits {
         self.inherited.is_empty()
     }
 
-    /// Whether every later snapshot sees all commits that consumers may have seen.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.streamed.is_empty() && self.inherited.is_empty()
+    /// Whether an earlier stream may have delivered a commit that the last snapshot did not see.
+    pub(crate) fn any_inherited(&self) -> bool {
+        !self.inherited.is_empty()
     }
 
     /// Whether this stream has delivered a commit that the last snapshot did not see.

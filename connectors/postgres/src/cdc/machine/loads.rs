@@ -16,7 +16,7 @@ use super::{
     members::Member,
     output::Notice,
     oversized,
-    part::{OpenedTable, Part, PartPlan, PartRequest, Parts, Selection, open_parts},
+    part::{FurtherPart, OpenedTable, Part, PartPlan, PartRequest, Parts, Selection, open_parts},
     ranges::Heap,
     table_load::{Stage, TableLoad, key_columns},
     transactions::Transaction,
@@ -157,9 +157,13 @@ impl Loads {
             Some(Load::Begun(progress)) => TableLoad::new(&plan, Stage::Begun, Some(Division::new(Some(progress), 0))),
             _ => TableLoad::new(&plan, Stage::Opened, Some(Division::new(None, 0))),
         });
-        plan.selection = load.next_selection(&capture.config, &plan.source, heaps, &open_parts(parts, purpose(oid)));
+        let open = open_parts(parts, purpose(oid));
+        plan.selection = load.next_selection(&capture.config, &plan.source, heaps.clone(), &open);
 
         let plan = Arc::new(plan);
+        let is_reusable = is_divisible && !heaps.is_empty() && capture.planner.is_reusable(&plan.source.info);
+        load.template = is_reusable.then(|| (Arc::clone(&plan), heaps));
+
         let id = parts.begin(Part::new(&plan));
         parts.hold_until(id, plan.point.until);
         if is_divisible {
@@ -169,6 +173,40 @@ impl Loads {
         load.first_part.get_or_insert_with(|| (id, Arc::clone(&plan)));
         self.report(capture);
         (id, plan)
+    }
+
+    /// Begins a part at `moment` without opening its table, if the load has a template. `xids` are the pending commits.
+    pub(super) fn begin_further_part(
+        &mut self,
+        capture: &Capture,
+        parts: &mut Parts,
+        oid: u32,
+        xids: &[u32],
+        moment: Moment,
+    ) -> Option<(PartId, FurtherPart)> {
+        let load = self.running.get_mut(&oid)?;
+        let (template, heaps) = load.template.clone()?;
+
+        // The stream may have shown that it is an excluded table under another name (invariant 16).
+        let id = &template.source.info.id;
+        if !capture.planner.filters().table_with_id(oid, &id.schema, &id.name) {
+            return None;
+        }
+
+        let open = open_parts(parts, purpose(oid));
+        let selection = load.next_selection(&capture.config, &template.source, heaps.clone(), &open);
+        let plan = Arc::new(template.further(selection, moment));
+
+        let id = parts.begin(Part::new(&plan));
+        parts.keep_together(id);
+        Some((id, FurtherPart { plan, heaps, xids: xids.to_vec() }))
+    }
+
+    /// Makes the stream open a load's next part, because a further part has not found what it assumed.
+    pub(super) fn forget_template(&mut self, oid: u32) {
+        if let Some(load) = self.running.get_mut(&oid) {
+            load.template = None;
+        }
     }
 
     /// Called before a change in the `open` transaction is sent. Begins its table's load, if the change has to follow

@@ -88,7 +88,7 @@ pub(crate) use incomplete::{ReselectRequest, Reselected, TableValues, WantedValu
 pub(crate) use members::Member;
 pub(crate) use now::{Now, WallTime};
 pub(crate) use output::{BATCH_BYTES, Delivery, Due, Notice, ROW_OVERHEAD};
-pub(crate) use part::{Arrival, OpenedTable, Opening, PartCommand, PartPlan, PartRequest, Selection};
+pub(crate) use part::{Arrival, FurtherPart, OpenedTable, Opening, PartCommand, PartPlan, PartRequest, Selection};
 pub(crate) use planner::{Planner, Reload};
 pub(crate) use ranges::{Heap, Job, RANGE_VERSION, Range, TablePlan};
 pub(crate) use repair::{emit_repair, take_absence};

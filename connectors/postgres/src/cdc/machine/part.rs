@@ -1,7 +1,8 @@
 //! One part of a read beside the stream, as the machine and the shell exchange it.
 //!
 //! The stream waits while a part is opened, so the machine knows its snapshot before the next change. The rows are then read in
-//! the background.
+//! the background. A load's further parts are also opened there: they assume that their table is as the last part has found it,
+//! and that their snapshots see none of the changes which follow.
 
 use super::{
     commits::DatabaseSnapshot,
@@ -58,6 +59,45 @@ pub(crate) enum Opening {
     Waits(String),
 }
 
+impl Opening {
+    /// Whether the part's snapshot misses one of these commits. Its rows would then be older than events that were sent.
+    pub(super) fn misses_any(&self, xids: &[u32]) -> bool {
+        let opened = match self {
+            Self::Named(table) => &table.0,
+            Self::Mirrored(table) => &table.0,
+            Self::Member(table) => &table.0,
+            Self::Gone | Self::Waits(_) => return false,
+        };
+        !sees_all(&opened.point, xids)
+    }
+}
+
+fn sees_all(point: &ReadPoint, xids: &[u32]) -> bool {
+    let snapshot = DatabaseSnapshot::parse(&point.snapshot);
+    xids.iter().all(|xid| snapshot.as_ref().is_some_and(|snapshot| snapshot.sees(*xid)))
+}
+
+/// A part that was planned before its snapshot.
+#[derive(Debug)]
+pub(crate) struct FurtherPart {
+    pub plan: Arc<PartPlan>,
+    /// The heaps that the plan assumes.
+    pub(super) heaps: Vec<Heap>,
+    /// The streamed commits that the snapshot has to see.
+    pub(super) xids: Vec<u32>,
+}
+
+impl FurtherPart {
+    /// Whether the plan is right for a transaction that has found this.
+    pub(crate) fn fits(&self, opened: &OpenedTable, heaps: &[Heap]) -> bool {
+        let place = |heap: &Heap| (heap.file, heap.partition.clone());
+
+        opened.info.has_definition_of(&self.plan.source.info)
+            && heaps.iter().map(place).eq(self.heaps.iter().map(place))
+            && sees_all(&opened.point, &self.xids)
+    }
+}
+
 /// A table as the transaction of a part sees it.
 #[derive(Debug)]
 pub(crate) struct OpenedTable {
@@ -90,6 +130,7 @@ pub(crate) struct PartPlan {
     pub source: TablePlan,
     pub selection: Selection,
     pub(super) purpose: Purpose,
+    /// For a [`FurtherPart`], that of the part which it follows.
     pub(super) point: ReadPoint,
     /// The stream's position when the part was opened.
     pub(super) moment: Moment,
@@ -110,6 +151,19 @@ impl PartPlan {
         let source = TablePlan { info, table, filter: None, query: None, estimate, with_children: false };
         let snapshot = DatabaseSnapshot::parse(&point.snapshot).filter(|_| !is_standby);
         Self { source, selection, purpose, point, moment, precedes_changes: false, snapshot }
+    }
+
+    /// The plan of another part of the same table, whose snapshot is not known.
+    pub(super) fn further(&self, selection: Selection, moment: Moment) -> Self {
+        Self {
+            source: self.source.clone(),
+            selection,
+            purpose: self.purpose,
+            point: self.point.clone(),
+            moment,
+            precedes_changes: self.precedes_changes,
+            snapshot: None,
+        }
     }
 
     /// Whether its rows may lack a change of this table in the `open` transaction.
@@ -159,6 +213,10 @@ pub(crate) enum PartCommand {
     Read(PartId, Arc<PartPlan>),
     /// End that snapshot instead.
     Abandon,
+    /// Open a part and read it, both in the background. Its first [`Arrival`] says whether the plan fits.
+    ReadFurther(PartId, Box<FurtherPart>),
+    /// Make the server flush its WAL, without waiting for that.
+    FlushLog,
     /// Wait briefly for the part's next arrival: `Response::Arrived`, or no response.
     Await(PartId),
     /// Close the part's session.
@@ -168,6 +226,13 @@ pub(crate) enum PartCommand {
 /// What the session of a part reports.
 #[derive(Debug)]
 pub(crate) enum Arrival {
+    /// The plan of a [`FurtherPart`] fits. Its snapshot sees no commit after this position, which the server may not have flushed.
+    Opened {
+        until: u64,
+        is_flushed: bool,
+    },
+    /// That plan does not fit, or the table could not be opened at once. No row was read.
+    Outdated,
     /// Lines for about one batch.
     Rows(Vec<Bytes>),
     /// The last lines, and the key up to which a [`Selection::After`] reads its table, unless no rows are left.
@@ -178,4 +243,11 @@ pub(crate) enum Arrival {
     Failed(Error),
     /// The session was closed, because its rows were not taken.
     Released,
+}
+
+impl Arrival {
+    /// Whether the part's session reports nothing after it.
+    pub(crate) fn is_last(&self) -> bool {
+        !matches!(self, Self::Opened { .. } | Self::Rows(_))
+    }
 }

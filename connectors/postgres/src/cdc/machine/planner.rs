@@ -92,6 +92,12 @@ impl Planner {
         Labels::of(relation, &self.types).any().then_some(Reload::Labels)
     }
 
+    /// Whether a plan for reading a table stays right while the table's own definition does. Masks also depend on other
+    /// tables (invariant 16), and an enum type may get labels.
+    pub(super) fn is_reusable(&self, info: &TableInfo) -> bool {
+        !self.filters().redaction.hides_columns() && self.reload_for(&self.relation_to_read(info)).is_none()
+    }
+
     /// The plan of a table's rows in the stream.
     pub(crate) fn table(&self, relation: &Relation, info: Option<&TableInfo>) -> Table {
         let mut treatments = self.builder.announced_treatments(relation);

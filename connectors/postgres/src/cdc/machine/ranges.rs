@@ -31,7 +31,7 @@ const OFFSET_PAGES: u64 = 1024;
 pub(crate) const RANGE_VERSION: u32 = 140_000;
 
 /// A table to be read, and which of its rows.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TablePlan {
     /// The table in the catalog.
     pub info: TableInfo,

@@ -119,8 +119,8 @@ impl Reads {
         Some(Command::Query(Query::Snapshot))
     }
 
-    /// Does what is due between two transactions, apart from sending rows.
-    pub(super) fn work(&mut self, capture: &mut Capture, commits: &PendingCommits, now: Now) -> Vec<Command> {
+    /// Does what is due between two transactions, apart from sending rows. `moment` is the stream's position.
+    pub(super) fn work(&mut self, capture: &mut Capture, commits: &PendingCommits, moment: Moment, now: Now) -> Vec<Command> {
         self.mirrored.drop_abandoned(capture, &mut self.scheduler.parts);
         self.mirrored.drop_stuck(capture, &mut self.scheduler.parts);
         self.commit_wait.expire(capture, now);
@@ -149,7 +149,7 @@ impl Reads {
         if let Some(purpose) = next
             && self.due.part <= now.elapsed
         {
-            commands.extend(self.attempt_part(capture, commits, purpose));
+            commands.extend(self.attempt_part(capture, commits, purpose, moment, now));
         }
 
         let times = [
@@ -186,16 +186,23 @@ impl Reads {
         self.scheduler.parts.take_cancelled().into_iter().map(|id| Command::Part(PartCommand::Cancel(id))).collect()
     }
 
-    /// Opens a part, after a check that queries see the streamed commits.
-    fn attempt_part(&mut self, capture: &mut Capture, commits: &PendingCommits, purpose: Purpose) -> Vec<Command> {
+    /// Opens a part. Queries nearly always see the streamed commits, so its own snapshot checks that. A separate check
+    /// comes first only after a deferral, or if an earlier stream may have sent a commit.
+    fn attempt_part(&mut self, capture: &mut Capture, commits: &PendingCommits, purpose: Purpose, moment: Moment, now: Now) -> Vec<Command> {
         self.scheduler.attempted(purpose);
 
-        if !commits.is_empty() {
+        if commits.any_inherited() || (commits.any_streamed() && self.commit_wait.is_waiting()) {
             self.attempt = Some(Attempt::Part(purpose));
             return vec![Command::Query(Query::Snapshot)];
         }
-
         self.commit_wait.end(capture);
+
+        if let Purpose::Load(oid) = purpose
+            && let Some((id, part)) = self.loads.begin_further_part(capture, &mut self.scheduler.parts, oid as u32, commits.streamed(), of_load(moment, now))
+        {
+            return vec![Command::Deliver, Command::Part(PartCommand::ReadFurther(id, Box::new(part)))];
+        }
+
         self.open(capture, purpose)
     }
 
@@ -281,11 +288,16 @@ impl Reads {
     pub(super) fn opened(
         &mut self,
         capture: &mut Capture,
+        commits: &PendingCommits,
         opening: Result<Opening>,
         moment: Moment,
         now: Now,
     ) -> Result<Vec<Command>> {
         let Some(Attempt::Part(purpose)) = self.attempt.take() else { return Ok(Vec::new()) };
+        if opening.as_ref().is_ok_and(|opening| opening.misses_any(commits.streamed())) {
+            self.defer(capture, Attempt::Part(purpose), now);
+            return Ok(vec![Command::Part(PartCommand::Abandon)]);
+        }
 
         let mut begun = None;
         let mut awaited = None;
@@ -295,14 +307,7 @@ impl Reads {
             }
             Ok(Opening::Member(table)) if self.loads.note_large_keyless(&table.0, &table.1) => {}
             Ok(Opening::Member(table)) => {
-                let moment = Moment {
-                    micros: now.wall.micros(),
-                    tx_id: None,
-                    origin: None,
-                    mark: SnapshotMark::Snapshot,
-                    ..moment
-                };
-                begun = Some(self.loads.begin_part(capture, &mut self.scheduler.parts, *table, moment));
+                begun = Some(self.loads.begin_part(capture, &mut self.scheduler.parts, *table, of_load(moment, now)));
             }
             Ok(Opening::Named(table)) => match self.chunks.plan(capture, purpose, *table, moment) {
                 Planned::Part(plan) => {
@@ -337,11 +342,23 @@ impl Reads {
     }
 
     /// Takes what the session of a part reports. That may happen within a transaction of the stream.
-    pub(super) fn arrived(&mut self, capture: &mut Capture, id: PartId, arrival: Arrival, now: Now) -> Result<()> {
-        let Some(part) = self.scheduler.parts.part_mut(id) else { return Ok(()) };
+    pub(super) fn arrived(&mut self, capture: &mut Capture, id: PartId, arrival: Arrival, now: Now) -> Result<Option<Command>> {
+        let Some(part) = self.scheduler.parts.part_mut(id) else { return Ok(None) };
         let purpose = part.plan.purpose;
 
         let (lines, is_last) = match arrival {
+            Arrival::Opened { until, is_flushed } => {
+                self.scheduler.parts.hold_until(id, until);
+                self.due.position = now.elapsed;
+                self.due.work = Some(now.elapsed);
+                return Ok((!is_flushed).then_some(Command::Part(PartCommand::FlushLog)));
+            }
+            Arrival::Outdated => {
+                self.loads.forget_template(part.plan.source.info.oid);
+                self.scheduler.parts.failed(id);
+                self.due.work = Some(now.elapsed);
+                return Ok(None);
+            }
             Arrival::Rows(lines) => (lines, false),
             Arrival::End { lines, greatest } => {
                 part.ended(&lines, greatest);
@@ -359,13 +376,13 @@ impl Reads {
                     Purpose::Load(oid) => self.loads.shrink(oid as u32),
                     _ => {}
                 }
-                return Ok(());
+                return Ok(None);
             }
         };
 
         let bytes = lines.iter().map(Bytes::len).sum();
         self.scheduler.parts.received(id, lines, bytes, is_last);
-        Ok(())
+        Ok(None)
     }
 
     /// Keeps an error with its table. Fails if the error concerns the connection instead.
@@ -543,6 +560,11 @@ impl Reads {
             self.scheduler.parts.changed(&key, |part| misses(part) && !(is_kept && is_repair(part)));
         }
     }
+}
+
+/// The moment of a load's rows, whose part begins at the stream's `moment`.
+fn of_load(moment: Moment, now: Now) -> Moment {
+    Moment { micros: now.wall.micros(), tx_id: None, origin: None, mark: SnapshotMark::Snapshot, ..moment }
 }
 
 /// Ends the blocking snapshot. One that fails permanently is abandoned, so that the stream continues.

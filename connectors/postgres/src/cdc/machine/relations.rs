@@ -43,7 +43,7 @@ pub(super) struct WaitingRow {
 #[derive(Debug)]
 struct Lookup {
     relation: Relation,
-    /// The open transaction.
+    /// The open transaction, unless queries are known to see it.
     xid: Option<u32>,
     /// When the first snapshot of step 2 was taken.
     since: Option<Duration>,
@@ -75,8 +75,9 @@ impl Relations {
     }
 
     /// Handles the announcement of a table within transaction `xid`.
-    pub(crate) fn announce(&mut self, capture: &Capture, relation: Relation, xid: Option<u32>) -> Option<Command> {
+    pub(crate) fn announce(&mut self, capture: &Capture, relation: Relation, xid: Option<u32>, commits: &PendingCommits, now: Now) -> Option<Command> {
         let (oid, is_captured) = (relation.oid, capture.planner.captures(&relation));
+        let xid = xid.filter(|xid| !self.is_visible(*xid, commits, now));
         self.lookup = Some(Lookup { relation, xid, since: None, row: None });
         if !is_captured && capture.planner.publishes_roots {
             // Rows from before the publication switched to the root table still carry the partition's name.
@@ -114,14 +115,19 @@ impl Relations {
         commits: &PendingCommits,
         now: Now,
     ) -> Command {
-        let is_visible = self.snapshot.as_ref().zip(xid).is_some_and(|((snapshot, at), xid)| {
-            now.elapsed < *at + SNAPSHOT_LIFETIME
-                && snapshot.sees(xid)
-                && commits.streamed().iter().all(|xid| snapshot.sees(*xid))
-        });
+        let is_visible = xid.is_some_and(|xid| self.is_visible(xid, commits, now));
         let query = if is_visible { Query::Mirror(MirrorQuery::Identify(relation.clone())) } else { Query::Snapshot };
         self.lookup = Some(Lookup { relation, xid, since: None, row: Some(row) });
         Command::Query(query)
+    }
+
+    /// Whether the last snapshot has seen a transaction and all earlier commits, so that step 2 is not needed.
+    fn is_visible(&self, xid: u32, commits: &PendingCommits, now: Now) -> bool {
+        self.snapshot.as_ref().is_some_and(|(snapshot, at)| {
+            now.elapsed < *at + SNAPSHOT_LIFETIME
+                && snapshot.sees(xid)
+                && commits.streamed().iter().all(|xid| snapshot.sees(*xid))
+        })
     }
 
     /// Ends the lookup of a mirrored table, and returns its OID and the row that waited.

@@ -232,7 +232,7 @@ impl Stream {
                 let xid = self.transactions.open.as_ref().map(|open| open.xid);
                 match &mut self.mirror {
                     Some(mirror) => mirror.routes.announce(relation),
-                    None => self.commands.extend(self.relations.announce(capture, relation, xid)),
+                    None => self.commands.extend(self.relations.announce(capture, relation, xid, &self.commits, now)),
                 }
             }
             Message::Logical { transactional: true, lsn, prefix, content } => {
@@ -422,6 +422,11 @@ impl Stream {
 
     fn is_boundary_due(&self) -> bool {
         self.owes_boundary == Some(true) && self.transactions.is_between()
+    }
+
+    /// The moment of the stream's position.
+    fn moment(&self) -> Moment {
+        self.transactions.moment(&self.capture.ledger.log, self.capture.ledger.log.lsn)
     }
 
     fn is_in_transaction(&self) -> bool {
@@ -615,15 +620,18 @@ impl Stream {
             Chore::Joins if between => {
                 self.commands.extend(self.joins.as_mut().and_then(|joins| joins.work(&mut self.capture, now)));
             }
-            Chore::Reads if between => self.commands.extend(self.reads.work(&mut self.capture, &self.commits, now)),
+            Chore::Reads if between => {
+                let moment = self.moment();
+                self.commands.extend(self.reads.work(&mut self.capture, &self.commits, moment, now));
+            }
             _ => {}
         }
     }
 
     /// Takes the result of the last command. The resulting commands precede all others.
     pub(crate) fn handle_response(&mut self, response: Response, now: Now) -> Result<()> {
+        let moment = self.moment();
         let capture = &mut self.capture;
-        let moment = self.transactions.moment(&capture.ledger.log, capture.ledger.log.lsn);
         let commands = match response {
             Response::Parents(parents) => Vec::from_iter(self.relations.parents_listed(capture, parents)),
             Response::Described(info) => {
@@ -643,7 +651,7 @@ impl Stream {
             }
             Response::Opened(opening) => {
                 self.has_read = true;
-                self.reads.opened(capture, opening, moment, now)?
+                self.reads.opened(capture, &self.commits, opening, moment, now)?
             }
             Response::Arrived(id, arrival) => {
                 let lookup = self
@@ -652,8 +660,7 @@ impl Stream {
                     .parts
                     .part_mut(id)
                     .and_then(|part| oversized::lookup_for(capture, &part.plan, &arrival));
-                self.reads.arrived(capture, id, arrival, now)?;
-                Vec::from_iter(lookup)
+                self.reads.arrived(capture, id, arrival, now)?.into_iter().chain(lookup).collect()
             }
             Response::Mirror(response) => return self.mirror_responded(response, now),
             Response::Reselected(read) => {

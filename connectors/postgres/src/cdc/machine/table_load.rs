@@ -41,6 +41,8 @@ pub(super) struct TableLoad {
     /// `None` if the table is read in one part.
     pub division: Option<Division>,
     pub first_part: Option<(PartId, Arc<PartPlan>)>,
+    /// The last part that the stream has waited for, and its table's heaps, while further parts may assume the same.
+    pub template: Option<(Arc<PartPlan>, Vec<Heap>)>,
     pub progress: TableProgress,
     /// The row schema of a part, and the plan that replaces it since a column has needed text.
     textual: Option<(Arc<Schema>, Table)>,
@@ -51,7 +53,7 @@ impl TableLoad {
         let name = plan.source.info.id.to_string();
         let progress = TableProgress { name, estimate: plan.source.estimate, rows: Arc::default() };
 
-        Self { stage, division, first_part: None, progress, textual: None }
+        Self { stage, division, first_part: None, template: None, progress, textual: None }
     }
 
     pub(super) fn rows(&self) -> u64 {

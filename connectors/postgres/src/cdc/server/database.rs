@@ -156,13 +156,15 @@ impl<'a> Database<'a> {
     }
 
     async fn describe_once(&self, relation: &Relation, planner: &mut Planner) -> Result<Option<TableInfo>> {
-        let mut info = catalog::table_info(&self.sql, relation.oid).await?;
+        let observe_names = || catalog::observe_names(&self.sql, planner.filters(), Some(relation.oid));
+        let (mut info, ()) = tokio::try_join!(biased; catalog::table_info(&self.sql, relation.oid), observe_names())?;
+
         let has_generated = info.iter().flat_map(|info| &info.columns).any(|column| column.generated);
         if has_generated && self.config.reads_generated() {
             // The publication's column list decides whether they are read.
             info = self.published_definitions(&[relation.oid]).await?.pop();
+            observe_names().await?;
         }
-        catalog::observe_names(&self.sql, planner.filters(), Some(relation.oid)).await?;
 
         let whole = info.as_ref().map(|info| planner.with_generated(relation.clone(), info));
         self.load_types(whole.as_ref().unwrap_or(relation), planner).await?;
@@ -390,8 +392,8 @@ impl<'a> Database<'a> {
 
 /// The end of the WAL.
 pub(super) struct LogEnd {
-    end: Lsn,
-    is_flushed: bool,
+    pub end: Lsn,
+    pub is_flushed: bool,
 }
 
 impl LogEnd {
@@ -408,11 +410,16 @@ impl LogEnd {
     /// Returns the position, and makes the server flush up to there. The session `sql` must have no open transaction.
     pub(super) async fn flush(self, sql: &Sql) -> Result<Lsn> {
         if !self.is_flushed {
-            // Asynchronous commits are not flushed yet. The end of an empty transaction wakes the WAL writer for all of them.
-            sql.send("the log can't be written out", "SELECT txid_current()").await?;
+            flush_log(sql).await?;
         }
         Ok(self.end)
     }
+}
+
+/// Makes the server flush the asynchronous commits. The session `sql` must have no open transaction.
+pub(crate) async fn flush_log(sql: &Sql) -> Result<()> {
+    // The end of an empty transaction wakes the WAL writer for all of them.
+    sql.send("the log can't be written out", "SELECT txid_current()").await
 }
 
 /// Whether the same query may work in a new session.

@@ -15,12 +15,12 @@ mod target;
 mod writers;
 
 pub(crate) use conditions::{bare, check_plan};
-pub(crate) use database::{Database, set_replica_identities};
+pub(crate) use database::{Database, flush_log, set_replica_identities};
 pub(super) use encoding::{choose_encoding, look_up_characters};
 pub(crate) use enrollment::Enrollment;
 pub(super) use inspect::inspect_server;
 pub(crate) use inspect::{identify, publish, timeline_history};
-pub(crate) use opening::{find_table, open_part};
+pub(crate) use opening::{find_table, open_further_part, open_part};
 pub(crate) use part::{end_part, read_part, repair_statement, row_source};
 pub(crate) use published::{Change, Published};
 pub(crate) use reselect::reselect;

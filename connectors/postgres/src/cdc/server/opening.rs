@@ -2,19 +2,19 @@
 //!
 //! A mirror expects an ordinary table with the name of its copy, and opens it in one round trip. A change log does the same, and
 //! then expects what it has found. Any other table is opened step by step, as is one that has failed, because the server logs
-//! each statement that follows a failed one.
+//! each statement that follows a failed one. A further part of a load needs only its own session, so the stream does not wait for it.
 
 use super::{
     conditions::check_condition,
     database::{Database, LogEnd, snapshot_text},
     part::{NO_ROW_SECURITY, end_part},
-    snapshot::{copy_table, estimate, heaps, known_rows, planned_rows},
+    snapshot::{copy_table, estimate, heaps, known_rows, planned_rows, statement},
     target::Target,
     writers::Writers,
 };
 use crate::{
-    catalog::{self, TableId, TableIdentity, text},
-    cdc::machine::{Heap, OpenedTable, Opening, PartRequest, Planner, RANGE_VERSION},
+    catalog::{self, Publication, TableId, TableIdentity, text},
+    cdc::machine::{Arrival, FurtherPart, Heap, OpenedTable, Opening, PartRequest, Planner, RANGE_VERSION, Selection},
     error::Result,
     net::Sql,
 };
@@ -43,11 +43,10 @@ pub(crate) async fn find_table(
             if waits { Err(Opening::Waits(WRITERS_END.to_owned())) } else { Ok(oid) }
         }
         PartRequest::Member { oid, awaits_writers, .. } => {
-            if awaits_writers && !database.writers.have_ended(&database.sql, oid).await? {
-                return Ok(Err(Opening::Waits(WRITERS_END.to_owned())));
-            }
-            database.writers.forget(oid);
-            Ok(oid)
+            let waits = awaits_writers
+                && database.unusual_members.contains_key(&oid)
+                && !database.writers.have_ended(&database.sql, oid).await?;
+            if waits { Err(Opening::Waits(WRITERS_END.to_owned())) } else { Ok(oid) }
         }
         PartRequest::Named { ref requested, .. } => {
             let captured = database.captured(planner.filters()).await?;
@@ -68,12 +67,43 @@ pub(crate) async fn open_part(
         PartRequest::Mirrored { awaits_writers, .. } => {
             Box::pin(open_mirrored(database, sql, oid, planner, *awaits_writers)).await?
         }
-        PartRequest::Member { name, .. } => Box::pin(open_member(database, sql, oid, planner, name)).await?,
+        PartRequest::Member { name, awaits_writers, .. } => {
+Box::pin(open_member(database, sql, oid, planner, name, *awaits_writers)).await?
+}
         PartRequest::Named { requested, is_first } => {
             Box::pin(open_named(database, sql, oid, planner, requested.filter.as_deref(), *is_first)).await?
         }
     };
     Ok(opening.unwrap_or_else(|| Opening::Waits(MIGRATION_IS_STREAMED.to_owned())))
+}
+
+/// Begins the transaction of a further part, and returns [`Arrival::Opened`] if its plan fits. An error is not reported: the
+/// stream opens the next part itself, and gets any error that lasts.
+pub(crate) async fn open_further_part(sql: &Sql, version: u32, publication: &Publication, part: &FurtherPart) -> Option<Arrival> {
+    let source = &part.plan.source;
+    let (oid, id) = (source.info.oid, source.info.id.clone());
+    let target = Target { oid, id, is_partitioned: source.info.kind == b'p', may_lock: true, is_standby: false };
+    let prepare = async {
+        if let Selection::Pages(ranges) = &part.plan.selection
+            && let Some(first) = ranges.first()
+        {
+            sql.prepare_copy(statement(source, first)).await;
+        }
+    };
+
+    let opened = tokio::join!(
+        biased;
+        lock(sql, &target, false),
+        Box::pin(take_snapshot(sql, version, publication, &target)),
+        pageable_heaps(sql, version, publication, &target),
+        prepare,
+    );
+    match opened {
+        (Ok(true), Ok(Some((opened, log))), Ok(heaps), ()) if part.fits(&opened, &heaps) => {
+            Some(Arrival::Opened { until: log.end.0, is_flushed: log.is_flushed })
+        }
+        _ => None,
+    }
 }
 
 async fn open_named(
@@ -102,24 +132,31 @@ async fn open_member(
     oid: u32,
     planner: &mut Planner,
     name: &str,
+    awaits_writers: bool,
 ) -> Result<Option<Opening>> {
     let ordinary = Target::ordinary(oid, name);
     let expected = database.unusual_members.insert(oid, None).unwrap_or_else(|| ordinary.clone());
 
     let mut member = None;
     if let Some(expected) = expected.filter(|expected| expected.id.to_string() == name) {
-        let (found, locked, described) = tokio::join!(
+        let (writers, found, locked, described) = tokio::join!(
             biased;
+            async { if awaits_writers { Writers::list(sql, oid).await.map(Some) } else { Ok(None) } },
             find(sql, oid),
-            lock(database, sql, &expected),
+            lock(sql, &expected, database.config.preset.is_mirror()),
             Box::pin(describe_member(database, sql, &expected, planner)),
         );
+        if writers?.is_some_and(|open| !database.writers.are_gone_from(oid, &open)) {
+            return Ok(Some(Opening::Waits(WRITERS_END.to_owned())));
+        }
         if found?.as_ref() == Some(&expected) && locked? {
             member = Some((described?, expected));
         } else {
             end_part(sql).await?;
         }
     }
+    database.writers.forget(oid);
+
     if member.is_none()
         && let Some(target) = find_and_lock(database, sql, oid).await?.filter(|target| target.id.to_string() == name)
     {
@@ -148,24 +185,31 @@ async fn describe_member(
     target: &Target,
     planner: &Planner,
 ) -> Result<Option<(OpenedTable, Vec<Heap>)>> {
-    let has_ranges = database.version >= RANGE_VERSION;
-    let (opened, observed, omitted, heaps, planned) = tokio::join!(
+    let (opened, observed, heaps, planned) = tokio::join!(
         biased;
         Box::pin(describe(database, sql, target)),
         catalog::observe_names(sql, planner.filters(), Some(target.oid)),
-        database.publication.omitted_operations(sql),
-        async { if has_ranges { heaps(sql, &target.id, target.is_partitioned).await } else { Ok(Vec::new()) } },
+        pageable_heaps(sql, database.version, &database.publication, target),
         planned_rows(sql, &target.id),
     );
     let Some(mut opened) = opened? else { return Ok(None) };
     observed?;
-
-    // An update may move its row into a finished page, so it has to be streamed. Between partitions, it is an insert.
-    let misses_moves = omitted?.iter().any(|(_, operation)| ["u", "c"].contains(operation));
-    let heaps = if misses_moves { Vec::new() } else { heaps? };
+    let heaps = heaps?;
 
     opened.estimate = known_rows(&opened.info).unwrap_or(planned?);
     Ok(Some((opened, heaps)))
+}
+
+/// The heaps of a member, or none if it may not be read by pages.
+async fn pageable_heaps(sql: &Sql, version: u32, publication: &Publication, target: &Target) -> Result<Vec<Heap>> {
+    if version < RANGE_VERSION {
+        return Ok(Vec::new());
+    }
+    let (omitted, heaps) = tokio::join!(biased; publication.omitted_operations(sql), heaps(sql, &target.id, target.is_partitioned));
+
+    // An update may move its row into a finished page, so it has to be streamed. Between partitions, it is an insert.
+    let misses_moves = omitted?.iter().any(|(_, operation)| ["u", "c"].contains(operation));
+    if misses_moves { Ok(Vec::new()) } else { heaps }
 }
 
 async fn open_mirrored(
@@ -183,7 +227,7 @@ async fn open_mirrored(
             biased;
             async { if awaits_writers { Writers::list(sql, oid).await.map(Some) } else { Ok(None) } },
             find(sql, oid),
-            lock(database, sql, &expected),
+            lock(sql, &expected, true),
             Box::pin(describe_mirrored(database, sql, &expected, planner)),
             sql.prepare_copy(copy_table(&expected.id, &columns)),
         );
@@ -227,8 +271,7 @@ async fn find(sql: &Sql, oid: u32) -> Result<Option<Target>> {
 
 /// Begins the transaction. The lock precedes the snapshot, because a table that is rewritten after a snapshot looks empty to it.
 /// Returns false if no table has the name.
-async fn lock(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<bool> {
-    let is_mirror = database.config.preset.is_mirror();
+async fn lock(sql: &Sql, target: &Target, is_mirror: bool) -> Result<bool> {
     let mut statements =
         vec![format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")];
     statements.extend(is_mirror.then(|| NO_ROW_SECURITY.to_owned()));
@@ -244,21 +287,29 @@ async fn lock(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<boo
 
 async fn find_and_lock(database: &Database<'_>, sql: &Sql, oid: u32) -> Result<Option<Target>> {
     let Some(target) = find(sql, oid).await? else { return Ok(None) };
-    Ok(lock(database, sql, &target).await?.then_some(target))
+    Ok(lock(sql, &target, database.config.preset.is_mirror()).await?.then_some(target))
+}
+
+/// Takes the snapshot, and has the server flush the WAL that it sees.
+async fn describe(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<Option<OpenedTable>> {
+    let Some((opened, log)) = take_snapshot(sql, database.version, &database.publication, target).await? else { return Ok(None) };
+
+    log.flush(&database.sql).await?;
+    Ok(Some(opened))
 }
 
 /// Takes the snapshot. `None` if the table lost its name before the lock.
-async fn describe(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<Option<OpenedTable>> {
+async fn take_snapshot(sql: &Sql, version: u32, publication: &Publication, target: &Target) -> Result<Option<(OpenedTable, LogEnd)>> {
     let oids = [target.oid];
-    let (snapshot, end, mut infos) = tokio::try_join!(
+    let (snapshot, log, mut infos) = tokio::try_join!(
         biased;
-        snapshot_text(sql, database.version, ""),
+        snapshot_text(sql, version, ""),
         LogEnd::read(sql),
-        Box::pin(database.publication.restrict(sql, database.version, &oids, catalog::table_infos(sql, &oids))),
+        Box::pin(publication.restrict(sql, version, &oids, catalog::table_infos(sql, &oids))),
     )?;
-    let point = ReadPoint { snapshot, until: end.flush(&database.sql).await?.0 };
+    let point = ReadPoint { snapshot, until: log.end.0 };
     let info = infos.pop().filter(|info| info.id == target.id);
-    Ok(info.map(|info| OpenedTable { info, estimate: 0, point, is_standby: target.is_standby }))
+    Ok(info.map(|info| (OpenedTable { info, estimate: 0, point, is_standby: target.is_standby }, log)))
 }
 
 async fn describe_mirrored(

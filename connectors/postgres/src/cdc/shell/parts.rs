@@ -2,9 +2,10 @@
 
 use crate::{
     cdc::{
-        machine::{Arrival, Capture, Opening, PartPlan, PartRequest},
+        machine::{Arrival, Capture, FurtherPart, Opening, PartPlan, PartRequest},
         server::{self, Database},
     },
+    config::SourceConfig,
     error::{Error, Result},
     net::Sql,
 };
@@ -42,6 +43,8 @@ pub(super) struct PartSessions {
     opened: Option<Sql>,
     running: BTreeMap<PartId, Running>,
     idle: Rc<RefCell<Vec<(Sql, Instant)>>>,
+    /// The configuration, for the sessions that connect in the background.
+    config: Option<Rc<SourceConfig>>,
 }
 
 impl PartSessions {
@@ -57,9 +60,8 @@ impl PartSessions {
             Ok(oid) => oid,
             Err(obstacle) => return Ok(obstacle),
         };
-        let idle = self.idle.borrow_mut().pop().filter(|(sql, _)| !sql.is_closed());
-        let sql = match idle {
-            Some((sql, _)) => sql,
+        let sql = match self.take_idle() {
+            Some(sql) => sql,
             None => match database.connect().await {
                 Err(error @ Error::Server { .. }) => {
                     return Ok(Opening::Waits(format!("the server accepts a further session: {error}")));
@@ -81,10 +83,42 @@ impl PartSessions {
 
     /// Reads rows in that transaction, in batches of up to `batch_rows`.
     pub(super) fn read(&mut self, id: PartId, plan: Arc<PartPlan>, batch_rows: usize) {
-        let (opened, idle, (sender, arrivals)) = (self.opened.take(), Rc::clone(&self.idle), mpsc::channel(READ_AHEAD));
+        let opened = self.opened.take();
+        self.spawn(id, plan, batch_rows, async |_| opened);
+    }
+
+    /// Opens a further part and reads it, without waiting for the server.
+    pub(super) fn read_further(&mut self, database: &Database<'_>, id: PartId, part: FurtherPart, batch_rows: usize) {
+        let idle = self.take_idle();
+        let config = Rc::clone(self.config.get_or_insert_with(|| Rc::new(database.config.clone())));
+        let (source_server, version, publication) = (database.server.clone(), database.version, database.publication.clone());
+
+        self.spawn(id, Arc::clone(&part.plan), batch_rows, async move |sender| {
+            let open = async {
+                let sql = match idle {
+                    Some(sql) => sql,
+                    None => source_server.connect(&config).await.ok()?,
+                };
+                let opened = server::open_further_part(&sql, version, &publication, &part).await?;
+                Some((sql, opened))
+            };
+
+            let (sql, arrival) = Box::pin(open).await.unzip();
+            sender.send(arrival.unwrap_or(Arrival::Outdated)).await.ok()?;
+            sql
+        });
+    }
+
+    fn take_idle(&self) -> Option<Sql> {
+        self.idle.borrow_mut().pop().map(|(sql, _)| sql).filter(|sql| !sql.is_closed())
+    }
+
+    /// Reads a part in the session that `open` returns, whose transaction has begun.
+    fn spawn(&mut self, id: PartId, plan: Arc<PartPlan>, batch_rows: usize, open: impl AsyncFnOnce(mpsc::Sender<Arrival>) -> Option<Sql> + 'static) {
+        let (idle, (sender, arrivals)) = (Rc::clone(&self.idle), mpsc::channel(READ_AHEAD));
         let max_wait = if plan.source.table.key_schema().is_some() { RELEASE_AFTER } else { KEYLESS_TIMEOUT };
         let task = spawn_local(async move {
-            let Some(sql) = opened else { return };
+            let Some(sql) = open(sender.clone()).await else { return };
             let send =
                 async |lines| sender.send_timeout(Arrival::Rows(lines), max_wait).await.map_err(|_| Error::Stopped);
             let last = match Box::pin(server::read_part(&sql, &plan, batch_rows, send)).await {
@@ -122,7 +156,7 @@ impl PartSessions {
             wanted.iter().find_map(poll).map_or(Poll::Pending, Poll::Ready)
         })
         .await;
-        if !matches!(arrival, Arrival::Rows(_)) {
+        if arrival.is_last() {
             self.cancel(id);
         }
         (id, arrival)

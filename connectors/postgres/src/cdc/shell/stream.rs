@@ -225,6 +225,13 @@ impl Driver<'_> {
                 return Ok(Some(Response::Opened(self.link.keep_alive_during(opening.map(Ok)).await?)));
             }
             PartCommand::Read(id, plan) => self.parts.read(id, plan, self.machine.capture.output.rows_per_block()),
+            PartCommand::ReadFurther(id, part) => {
+                self.parts.read_further(&self.database, id, *part, self.machine.capture.output.rows_per_block());
+            }
+            PartCommand::FlushLog => {
+                self.link.keep_alive_during(self.database.reconnect_if_closed()).await?;
+                self.link.keep_alive_during(server::flush_log(&self.database.sql)).await?;
+            }
             PartCommand::Abandon => self.link.keep_alive_during(Box::pin(self.parts.abandon()).map(Ok)).await?,
             PartCommand::Await(id) => {
                 self.link.reset_silence();

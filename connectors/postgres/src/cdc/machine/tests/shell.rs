@@ -9,7 +9,7 @@ use crate::{
     catalog::{Holder, Revision, SlotState, TableId, TableInfo},
     cdc::machine::{
         Arrival, Capture, Channel, Command, DatabaseSnapshot, Due, Feedback, FullRead, Inspection, Job, Member,
-        MirrorQuery, MirrorResponse, MirrorScan, Now, OpenedTable, Opening, PartCommand, PartPlan, PartRequest,
+        FurtherPart, MirrorQuery, MirrorResponse, MirrorScan, Now, OpenedTable, Opening, PartCommand, PartPlan, PartRequest,
         PendingCommits, PublicationFacts, Query, ReselectRequest, Reselected, Response, Restart, Selection,
         ServerFacts, Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot, SpillCommand, Start, StartCommand,
         Stream, TableValues,
@@ -104,6 +104,8 @@ struct Streaming {
     opened: Option<View>,
     blocking: Option<Box<Reading>>,
     running: BTreeMap<PartId, VecDeque<Arrival>>,
+    /// The running parts that take their snapshots with their first arrivals.
+    unopened: BTreeMap<PartId, FurtherPart>,
 }
 
 enum Phase {
@@ -345,6 +347,12 @@ impl Shell<'_> {
             PartCommand::Read(id, plan) => {
                 streaming.running.insert(id, arrivals(&streaming.opened.take().expect("a transaction"), &plan));
             }
+            PartCommand::ReadFurther(id, part) => {
+                assert!(streaming.running.len() < streaming.machine.capture.sessions(), "there are too many sessions");
+                streaming.running.insert(id, VecDeque::new());
+                streaming.unopened.insert(id, *part);
+            }
+            PartCommand::FlushLog => {}
             PartCommand::Abandon => streaming.opened = None,
             PartCommand::Await(id) => {
                 self.now.elapsed += Duration::from_millis(100);
@@ -360,9 +368,14 @@ impl Shell<'_> {
             self.setup.stalled_steps -= 1;
             return None;
         }
-        let next = streaming.running.get_mut(&id)?.pop_front()?;
+        let waiting = streaming.running.get_mut(&id)?;
+        if let Some(part) = streaming.unopened.remove(&id) {
+            *waiting = self.open_further_part(&part);
+        }
+
+        let next = waiting.pop_front()?;
         let arrival = if std::mem::take(&mut self.setup.releases_part) { Arrival::Released } else { next };
-        if !matches!(arrival, Arrival::Rows(_)) {
+        if arrival.is_last() {
             streaming.running.remove(&id);
         }
         Some(Response::Arrived(id, arrival))
@@ -403,6 +416,7 @@ impl Shell<'_> {
             opened: None,
             blocking: None,
             running: BTreeMap::new(),
+            unopened: BTreeMap::new(),
         }))
     }
 
@@ -491,7 +505,7 @@ impl Shell<'_> {
             Command::FindRecordLimit(_) => {}
             Command::Spill(SpillCommand::Remove(xid)) => drop(streaming.files.remove(&xid).expect("a file")),
             Command::Part(command) => {
-                if matches!(command, PartCommand::Open(_)) {
+                if matches!(command, PartCommand::Open(_) | PartCommand::ReadFurther(..)) {
                     step = Step::OpenPart;
                 }
                 response = self.execute_part(streaming, command);
@@ -568,6 +582,19 @@ impl Shell<'_> {
             response.tables.push(read);
         }
         response
+    }
+
+    fn open_further_part(&self, part: &FurtherPart) -> VecDeque<Arrival> {
+        let (view, oid, until) = (self.server.view(), part.plan.source.info.oid, self.server.lsn);
+        let point = ReadPoint { snapshot: view.snapshot.clone(), until };
+        let opened = OpenedTable { info: view.info(oid), estimate: 0, point, is_standby: false };
+        if self.is_locked || !part.fits(&opened, &view.tables[&oid].heaps()) {
+            return [Arrival::Outdated].into();
+        }
+
+        let mut all = arrivals(&view, &part.plan);
+        all.push_front(Arrival::Opened { until, is_flushed: true });
+        all
     }
 
     fn open_part(&self, capture: &Capture, request: &PartRequest) -> Result<Opening> {
