@@ -23,8 +23,7 @@ impl View {
         let status = status.as_ref();
         let checks = self.pipeline_findings.read().get(name).cloned().unwrap_or_default();
 
-        let mut running = self.running_tasks();
-        running.retain(|(id, _)| *id.connector == *name);
+        let running = self.running_tasks_of(name);
         let tasks: Vec<_> = running.iter().map(|(id, task)| (id.task, task.health())).collect();
         let notes = self.remote_tasks(name, status, &tasks);
 

@@ -83,7 +83,7 @@ impl RepairHost {
 
     /// The last progress of a source's task on this worker, and the wall-clock time of that report.
     pub(crate) fn progress(&self, source: &str) -> Option<(i64, Progress)> {
-        let (_, task) = self.view().running_tasks().into_iter().find(|(id, _)| *id.connector == *source)?;
+        let (_, task) = self.view().running_tasks_of(source).into_iter().next()?;
         task.progress()
     }
 

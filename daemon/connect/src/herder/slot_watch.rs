@@ -126,8 +126,8 @@ impl HerderHandle {
         let mut checks = Vec::new();
 
         for name in view.names().into_iter().filter(|name| view.watches_slot(name)) {
-            let Ok(stored) = view.config_of(&name) else { continue };
-            let kind = kinds.iter().find(|kind| kind.is_kept_by(&stored));
+            let kind_of = |stored: &Config| kinds.iter().find(|kind| kind.is_kept_by(stored));
+            let Some(kind) = view.with_config(&name, kind_of) else { continue };
             let facts = kind.map(|_| view.facts(&name)).filter(|facts| !facts.is_working());
             let (Some(kind), Some(facts)) = (kind, facts) else {
                 self.write_findings(&name, Vec::from_iter(view.statuses.notes.slots.change(&name, None))).await;
@@ -140,7 +140,7 @@ impl HerderHandle {
             if watch.due.is_some_and(|due| due <= Instant::now()) {
                 if view.has_wrong_password(&name, &facts) {
                     watch.record(Check::RejectedPassword, Instant::now());
-                } else {
+                } else if let Ok(stored) = view.config_of(&name) {
                     checks.push(self.check_slot(name.clone(), *kind, stored));
                 }
             }

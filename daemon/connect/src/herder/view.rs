@@ -245,6 +245,13 @@ impl View {
         self.tasks.read().iter().map(|(id, task)| (id.clone(), Arc::clone(task))).collect()
     }
 
+    /// Those of one connector.
+    pub(super) fn running_tasks_of(&self, connector: &str) -> Vec<(TaskId, Arc<dyn RunningTask>)> {
+        let tasks = self.tasks.read();
+        let own = tasks.iter().filter(|(id, _)| *id.connector == *connector);
+        own.map(|(id, task)| (id.clone(), Arc::clone(task))).collect()
+    }
+
     /// Resolves once all earlier reports of this worker's tasks are in the status topic.
     pub async fn flush_reports(&self) {
         self.statuses.flush().await;
@@ -484,6 +491,11 @@ impl View {
     pub(super) fn config_of(&self, name: &str) -> Result<Config, HerderError> {
         let config = self.config.read().config(name).cloned();
         config.ok_or_else(|| HerderError::connector_not_found(name))
+    }
+
+    /// Reads a connector's stored configuration without a copy. `read` runs under the lock of all configurations.
+    pub(super) fn with_config<T>(&self, name: &str, read: impl FnOnce(&Config) -> T) -> Option<T> {
+        self.config.read().config(name).map(read)
     }
 
     /// A snapshot of what the config topic holds for a connector.

@@ -1,6 +1,6 @@
 //! Connects the reconciler with its facts and its executor.
 
-use super::{executor::Executor, facts};
+use super::{executor::Executor, facts::Sinks};
 use crate::herder::RepairHost;
 use levada_connector_mirror::reconciler::Reconciler;
 use parking_lot::Mutex;
@@ -21,20 +21,32 @@ impl Driver {
         is_candidate && self.host.owns(name)
     }
 
-    /// Does everything that a source needs now. It must not be cancelled, because the reconciler would wait for ever
+    /// Does everything that these sources need now. It must not be cancelled, because the reconciler would wait for ever
     /// for the responses that it has taken, and for those of the commands that it has not executed.
-    pub(super) async fn step(&self, source: &str) {
+    pub(super) async fn step(&self, sources: &[String]) {
         let _turn = self.turn.lock().await;
 
+        let mut sinks = None;
+        for source in sources {
+            self.step_one(source, &mut sinks).await;
+        }
+    }
+
+    /// `sinks` has the facts that an earlier source has gathered in this turn, if any.
+    async fn step_one(&self, source: &str, sinks: &mut Option<Sinks>) {
         loop {
             // The facts have to include the effects of whatever has responded.
             let responses = self.executor.inbox.take(source);
-            let pipeline = facts::gather(&self.host, source).await;
+            if !responses.is_empty() {
+                *sinks = None;
+            }
+            let pipeline = sinks.get_or_insert_with(|| Sinks::list(&self.host)).pipeline(&self.host, source).await;
 
             let commands = self.reconciler.lock().step(&pipeline, &responses, self.host.now());
             if !self.executor.execute(source, commands).await {
                 return;
             }
+            *sinks = None;
         }
     }
 

@@ -13,35 +13,62 @@ use levada_connector_mirror::{
     reconciler::{Connector, Halt, Pipeline, Positions, Role, Sink, Source, Subscription, TableRecord},
 };
 use levada_env::{Clock, RealClock};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The sink's key that allows automatic comparisons.
 const COMPARE_KEY: &str = "verify.table.changes";
 
-/// The facts with the tables whose offsets this worker writes. Only the source's owner has those.
-pub(super) async fn gather(host: &RepairHost, name: &str) -> Pipeline {
-    let view = host.view();
-    let mut sink_configs = BTreeMap::new();
-    for sink in view.names() {
-        if view.describe(&sink).is_some_and(|connector| connector.kind == "sink") {
-            sink_configs.extend(view.effective_config(&sink).map(|config| (sink, config)));
+/// The facts of all sinks, as far as they are the same for every source. Several sources can share them, while nothing
+/// but their own steps has an effect.
+pub(super) struct Sinks {
+    /// The sinks of which only the configuration and the positions are read yet.
+    listed: Vec<(String, Config, Option<Positions>)>,
+    described: Vec<(Sink, Option<Arc<Profile>>)>,
+}
+
+impl Sinks {
+    /// Reads the positions, because the evidence needs everything else to be newer.
+    pub(super) fn list(host: &RepairHost) -> Self {
+        let view = host.view();
+        let mut listed = Vec::new();
+
+        for name in view.names() {
+            if view.describe(&name).is_some_and(|connector| connector.kind == "sink")
+                && let Some(config) = view.effective_config(&name)
+            {
+                let positions = host.positions(&name);
+                listed.push((name, config, positions));
+            }
         }
+        Self { listed, described: Vec::new() }
     }
 
-    // The evidence needs everything else to be newer than the positions, and the gaps have to be newer than the refills.
-    let positions: Vec<_> = sink_configs.keys().map(|sink| host.positions(sink)).collect();
-    let repairs = host.log_repairs(name);
+    /// The facts of a source, with the tables whose offsets this worker writes. Only the source's owner has those.
+    pub(super) async fn pipeline(&mut self, host: &RepairHost, name: &str) -> Pipeline {
+        // The gaps have to be newer than the refills.
+        let repairs = host.log_repairs(name);
 
-    let profile = host.profile(name).await;
-    let source = source(host, name, profile.as_deref());
+        let profile = host.profile(name).await;
+        let source = source(host, name, profile.as_deref());
 
-    let mut sinks = Vec::new();
-    for ((sink, config), positions) in sink_configs.into_iter().zip(positions) {
-        sinks.push(self::sink(host, (name, profile.as_deref()), &sink, config, positions).await);
+        for (sink, config, positions) in std::mem::take(&mut self.listed) {
+            self.described.push(describe_sink(host, &sink, config, positions).await);
+        }
+        let of_source = |(sink, own): &(Sink, Option<Arc<Profile>>)| {
+            let mut sink = Sink { role: role(own.as_deref(), profile.as_deref()), ..sink.clone() };
+            sink.connector.reviews = host.statuses().reviews.of(&sink.connector.name, name);
+            sink
+        };
+        let sinks = self.described.iter().map(of_source).collect();
+
+        let records = host.offsets().tables.select(name, |_| true);
+        Pipeline { source, records, sinks, repairs, wall_ms: RealClock.wall_ms() }
     }
+}
 
-    let records = host.offsets().tables.select(name, |_| true);
-    Pipeline { source, records, sinks, repairs, wall_ms: RealClock.wall_ms() }
+/// [`Sinks::pipeline`] with the newest facts of the sinks.
+pub(super) async fn gather(host: &RepairHost, name: &str) -> Pipeline {
+    Sinks::list(host).pipeline(host, name).await
 }
 
 /// The facts with the tables of the stored offsets, which any worker can read.
@@ -66,38 +93,42 @@ fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
         is_reconfiguring: facts.configuration == Configuration::Changing,
         gap: host.progress(name).and_then(|(_, progress)| StreamGap::of(&progress)),
         dismissals: host.view().dismissals(name),
-        connector: connector(host, name, name, profile, facts),
+        connector: Connector { reviews: host.statuses().reviews.of(name, name), ..connector(host, name, profile, facts) },
     }
 }
 
-async fn sink(
+fn role(sink: Option<&Profile>, source: Option<&Profile>) -> Role {
+    match sink {
+        None => Role::Unknown,
+        Some(profile) if profile.keeps_by_key(source) => Role::Keyed,
+        Some(profile) if profile.is_change_log(source) => Role::ChangeLog,
+        Some(_) => Role::Other,
+    }
+}
+
+/// A sink without its role and its reviews, which depend on the source, and its declared profile.
+async fn describe_sink(
     host: &RepairHost,
-    (source, source_profile): (&str, Option<&Profile>),
     name: &str,
     config: Config,
     positions: Option<Positions>,
-) -> Sink {
+) -> (Sink, Option<Arc<Profile>>) {
     let profile = host.profile(name).await.filter(|profile| profile.is_declared);
-    let role = match &profile {
-        None => Role::Unknown,
-        Some(profile) if profile.keeps_by_key(source_profile) => Role::Keyed,
-        Some(profile) if profile.is_change_log(source_profile) => Role::ChangeLog,
-        Some(_) => Role::Other,
-    };
 
-    Sink {
-        role,
+    let sink = Sink {
+        role: Role::Unknown,
         group: SinkTaskOptions::group(name, &config),
         allows_resync: profile.as_ref().is_some_and(|profile| profile.allows_resync),
         has_accepted_target: config.get(ACCEPT_KEY).is_some_and(|value| !value.trim().is_empty()),
         compares: !preset::is(&config, COMPARE_KEY, "false"),
         file_format: profile.as_ref().and_then(|profile| profile.file_format),
         subscription: subscription(host, name, config).await,
-        connector: connector(host, source, name, profile.as_deref(), host.view().facts(name)),
+        connector: connector(host, name, profile.as_deref(), host.view().facts(name)),
         gaps: host.gaps(name),
         dismissals: host.view().dismissals(name),
         positions,
-    }
+    };
+    (sink, profile)
 }
 
 async fn subscription(host: &RepairHost, sink: &str, config: Config) -> Subscription {
@@ -111,7 +142,6 @@ async fn subscription(host: &RepairHost, sink: &str, config: Config) -> Subscrip
 
 fn connector(
     host: &RepairHost,
-    source: &str,
     name: &str,
     profile: Option<&Profile>,
     facts: ConnectorFacts,
@@ -132,6 +162,6 @@ fn connector(
         may_omit_faults: !facts.is_complete,
         faults: facts.faults,
         topics: host.view().topics(name).into_iter().collect(),
-        reviews: host.statuses().reviews.of(name, source),
+        reviews: BTreeMap::new(),
     }
 }

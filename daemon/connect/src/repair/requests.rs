@@ -113,7 +113,7 @@ impl Repairs {
                 let source = source.to_owned();
 
                 // A client that disconnects drops this future, which must not interrupt the step.
-                let _ = tokio::spawn(async move { driver.step(&source).await }).await;
+                let _ = tokio::spawn(async move { driver.step(&[source]).await }).await;
             }
             Ok(tables)
         })

@@ -41,13 +41,15 @@ pub(super) async fn run(driver: Arc<Driver>, is_automatic: bool) {
             return;
         }
 
+        let mut due = Vec::new();
         for source in own {
             let load_at = sources.entry(source.clone()).or_insert_with(Instant::now);
             if is_automatic || driver.reconciler.lock().has_run(&source) {
                 load_tables(&driver, &source, load_at).await;
-                driver.step(&source).await;
+                due.push(source);
             }
         }
+        driver.step(&due).await;
 
         let pause = driver.reconciler.lock().pause(host.now());
         let _ = time::timeout(pause, driver.executor.inbox.wakeup.notified()).await;
