@@ -54,6 +54,10 @@ class Database:
                     time.sleep(max(0, began + count / per_second - time.monotonic()))
         assert client.returncode == 0, "a statement has failed"
 
+    def is_streaming(self) -> bool:
+        """Whether a session reads PostgreSQL's replication slot."""
+        return bool(self.server.sql("SELECT 1 FROM pg_replication_slots WHERE active"))
+
     def cpu_seconds(self) -> float:
         """That of PostgreSQL's processes, including those that have ended."""
         pid = self.server.process.pid
@@ -118,14 +122,14 @@ class Node:
     def wait(self, condition: Callable[[], object], what: str) -> None:
         levada.wait_for(condition, LIMIT, lambda: f"{what}\n{self.daemon.log_tail()}")
 
-    def wait_for_rows(self, rows: int, table: str = "*") -> None:
-        def count() -> int:
-            files = list(self.daemon.directory.glob(f"lake/bench.shop.{table}/*.parquet"))
-            for file in set(files) - self.file_rows.keys():
-                self.file_rows[file] = pyarrow.parquet.read_metadata(file).num_rows
-            return sum(self.file_rows[file] for file in files)
+    def rows(self, table: str = "*") -> int:
+        files = list(self.daemon.directory.glob(f"lake/bench.shop.{table}/*.parquet"))
+        for file in set(files) - self.file_rows.keys():
+            self.file_rows[file] = pyarrow.parquet.read_metadata(file).num_rows
+        return sum(self.file_rows[file] for file in files)
 
-        self.wait(lambda: count() >= rows, f"the files have {rows} rows")
+    def wait_for_rows(self, rows: int) -> None:
+        self.wait(lambda: self.rows() >= rows, f"the files have {rows} rows")
 
     def wait_for_reads(self) -> None:
         def are_done() -> bool:
@@ -137,6 +141,9 @@ class Node:
     def stop_source(self) -> None:
         self.worker.put("/connectors/shop/stop")
         self.worker.wait_for_states("shop", "STOPPED")
+
+    def resume_source(self) -> None:
+        self.worker.put("/connectors/shop/resume")
 
     def usage(self) -> Usage:
         counters = dict(line.split(": ") for line in pathlib.Path(f"/proc/{self.daemon.pid}/io").read_text().splitlines())
@@ -158,7 +165,7 @@ class Node:
     def catch_up(self, rows: int) -> Usage:
         """Resumes the source, until the files have this many rows in all."""
         def work() -> None:
-            self.worker.put("/connectors/shop/resume")
+            self.resume_source()
             self.wait_for_rows(rows)
 
         return self.measure(work)

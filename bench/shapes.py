@@ -1,8 +1,9 @@
 """What a running pipeline costs: a database -> topics -> Parquet files with preset=changes, in the shapes that it spends its life in.
 
 Each shape runs with the last release and then with this build. The release is built from the repository's history, unless
-LEVADA_EARLIER_BIN names its binary."""
+LEVADA_EARLIER_BIN names its binary. A table at the end has the figures of both."""
 import argparse
+import concurrent.futures
 import dataclasses
 import os
 import pathlib
@@ -19,6 +20,10 @@ import releases
 LAST_RELEASE = "abbb2864"
 ROUND_TRIP = 0.020
 TRICKLE_RATE = 20
+# The preset closes its files at this interval, so a measurement of this length has each table's file once.
+FILE_SECONDS = 30
+# The last release needs several minutes for the new tables.
+NEW_TABLES_SECONDS = 60
 COLUMNS = "(id bigint PRIMARY KEY, name text, quantity int, price numeric(12, 2), note text)"
 Figures = dict[str, object]
 
@@ -51,7 +56,7 @@ def insert(key: int, table: str = "{t}") -> str:
 def trickle(run: Run) -> Iterator[Figures]:
     """Twenty transactions a second over 200 tables."""
     tables = run.scaled(200)
-    changes = run.scaled(60) * TRICKLE_RATE
+    changes = run.scaled(FILE_SECONDS) * TRICKLE_RATE
     run.create_tables(tables, insert(1))
     run.start_source()
     run.node.write_files(1)
@@ -61,19 +66,20 @@ def trickle(run: Run) -> Iterator[Figures]:
     def update(count: int, per_second: float) -> None:
         run.database.run((f"UPDATE shop.t{change % tables} SET quantity = quantity + 1" for change in range(count)), per_second)
 
-    for interval in ["default"] if run.is_release else ["default", "1000"]:
-        run.start_source({} if interval == "default" else {"commit.interval.ms": interval})
+    for interval in [None] if run.is_release else [None, "1000"]:
+        run.start_source({"commit.interval.ms": interval} if interval else {})
         # The first change of each table registers its schemas.
-        update(tables, TRICKLE_RATE)
+        update(tables, 5 * TRICKLE_RATE)
+        update(3 * TRICKLE_RATE, TRICKLE_RATE)
 
         used = run.node.measure(lambda: update(changes, TRICKLE_RATE))
-        yield {"commit_interval_ms": interval, "gb_per_day": used.written_bytes / used.seconds * 86_400 / 1e9,
+        yield {"variant": f"{interval} ms" if interval else "default", "gb_per_day": used.written_bytes / used.seconds * 86_400 / 1e9,
                "syncs_per_s": used.syncs / used.seconds, "core_percent": 100 * used.cpu_seconds / used.seconds}
 
 
 def internal(run: Run) -> Iterator[Figures]:
     """Lone changes beside 300 tables, so that each has a commit of its own."""
-    changes = run.scaled(100)
+    changes = run.scaled(50)
     run.create_tables(run.scaled(300))
     run.start_source()
     run.node.wait_for_reads()
@@ -86,7 +92,7 @@ def internal(run: Run) -> Iterator[Figures]:
 def toast(run: Run) -> Iterator[Figures]:
     """A backlog of updates beside 8 KB of unchanged TOAST, over ten tables."""
     tables = 10
-    rows = run.scaled(500)
+    rows = run.scaled(600)
     body = "(SELECT string_agg(md5(g || '.' || part), '') FROM generate_series(1, 250) part)"
     fill = f"INSERT INTO {{t}} SELECT g, 0, {body} FROM generate_series(1, {rows}) g"
     run.create_tables(tables, fill, columns="(id int PRIMARY KEY, views int, body text)")
@@ -97,10 +103,19 @@ def toast(run: Run) -> Iterator[Figures]:
             run.start_source({"database.port": str(port)})
             run.node.wait_for_rows(backlogs * tables * rows)
             run.node.stop_source()
+            run.node.wait(lambda: not run.database.is_streaming(), "the slot is free")
             run.database.run(f"UPDATE shop.t{table} SET views = views + 1 WHERE id = {key + 1}" for key in range(rows) for table in range(tables))
 
-            used = run.node.catch_up((backlogs + 1) * tables * rows)
-            yield {"round_trip_ms": distance_ms, "changes_per_s": round(tables * rows / used.seconds)}
+            # The checks at a task's start take many round trips, however long its backlog is.
+            began = time.monotonic()
+            run.node.resume_source()
+            run.node.wait(run.database.is_streaming, "the source streams")
+            streaming_since = time.monotonic()
+            run.node.wait_for_rows((backlogs + 1) * tables * rows)
+
+            ended = time.monotonic()
+            yield {"variant": f"{distance_ms} ms", "changes_per_s": round(tables * rows / (ended - streaming_since)),
+                   "changes_per_s_with_start": round(tables * rows / (ended - began))}
 
         # The relay waits for its connections to end.
         run.node.stop_source()
@@ -108,7 +123,7 @@ def toast(run: Run) -> Iterator[Figures]:
 
 def backlog(run: Run) -> Iterator[Figures]:
     """The same number of one-row transactions in one table, and then over 100."""
-    rows = run.scaled(1500) * 100
+    rows = run.scaled(1000) * 100
     run.create_tables(100, insert(-1))
     run.start_source()
     run.node.write_files(1)
@@ -135,10 +150,10 @@ def idle(run: Run) -> Iterator[Figures]:
     run.create_tables(1)
     run.start_source()
     run.node.wait_for_reads()
-    time.sleep(10)
+    time.sleep(5)
 
-    # The whole catalog is read once a minute.
-    seconds = run.scaled(120)
+    # This build reads the whole catalog once a minute, and the last release each second.
+    seconds = run.scaled(15 if run.is_release else 60)
     before = run.database.cpu_seconds()
     time.sleep(seconds)
     yield {"server_core_percent": 100 * (run.database.cpu_seconds() - before) / seconds}
@@ -167,23 +182,30 @@ def pages(run: Run) -> Iterator[Figures]:
 
 
 def new_tables(run: Run) -> Iterator[Figures]:
-    """The longest time until a change is in a file, while 3,000 new tables with one row each are found and read."""
+    """The longest time until a change is in a file, while 3,000 new tables with one row each are created, found and read."""
     tables = run.scaled(3000)
     run.database.run([f"CREATE TABLE shop.live {COLUMNS}", insert(0, "shop.live")])
     run.start_source()
     run.node.write_files(1)
     run.node.wait_for_rows(1)
-    run.create_tables(tables, insert(1))
+
+    def tables_read() -> int:
+        return len(list(run.node.daemon.directory.glob("lake/bench.shop.t*")))
 
     delays: list[float] = []
-    while len(list(run.node.daemon.directory.glob("lake/bench.shop.t*"))) < tables:
-        began = time.monotonic()
-        run.database.run([insert(len(delays) + 1, "shop.live")])
-        run.node.wait_for_rows(len(delays) + 2, "live")
-        delays.append(time.monotonic() - began)
-        time.sleep(1)
+    began = time.monotonic()
+    deadline = began + NEW_TABLES_SECONDS
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        creation = pool.submit(run.create_tables, tables, insert(1))
+        while tables_read() < tables and time.monotonic() < deadline:
+            run.database.run([insert(len(delays) + 1, "shop.live")])
+            committed = time.monotonic()
+            run.node.wait(lambda: run.node.rows("live") >= len(delays) + 2 or time.monotonic() > deadline, "the change is in a file")
+            delays.append(time.monotonic() - committed)
+            time.sleep(1)
+        creation.result()
 
-    yield {"changes": len(delays), "longest_delay_s": max(delays, default=0.0)}
+    yield {"longest_delay_s": max(delays, default=0.0), "tables_read": tables_read(), "seconds": time.monotonic() - began}
 
 
 def sessions(run: Run) -> Iterator[Figures]:
@@ -199,7 +221,7 @@ def sessions(run: Run) -> Iterator[Figures]:
             run.node.configure(f"by{count}", run.database.source() | keys)
             run.node.wait_for_rows(reads * rows)
 
-            yield {"sessions": count, "rows_per_s": round(rows / (time.monotonic() - began))}
+            yield {"variant": f"{count} sessions", "rows_per_s": round(rows / (time.monotonic() - began))}
             run.node.worker.put(f"/connectors/by{count}/stop")
 
 
@@ -208,14 +230,30 @@ SHAPES: dict[str, Callable[[Run], Iterator[Figures]]] = {
 ALSO_FOR_MARIADB = ("trickle", "backlog")
 
 
+def print_side_by_side(results: dict[tuple[str, ...], dict[str, object]]) -> None:
+    """`results` has the figures of both builds, by shape, database, variant and name."""
+    print(f"\n{'':<62}{LAST_RELEASE:>10}{'this':>10}")
+    for labels, builds in results.items():
+        values = (builds.get(build, "") for build in ("release", "this"))
+        cells = "".join(f"{value:>10.2f}" if isinstance(value, float) else f"{value!s:>10}" for value in values)
+        print(f"{', '.join(filter(None, labels)):<62}{cells}")
+
+
 def main(options: argparse.Namespace) -> None:
     earlier = os.environ.get("LEVADA_EARLIER_BIN")
     release = pathlib.Path(earlier).resolve() if earlier else releases.binary(LAST_RELEASE, optimized=True)
 
+    results: dict[tuple[str, ...], dict[str, object]] = {}
     for name in options.shapes:
         for kind in ["postgres", "mariadb"] if name in ALSO_FOR_MARIADB else ["postgres"]:
             for build, binary in (("release", release), ("this", levada.BINARY)):
                 with database(kind) as server, node(binary) as started:
                     for figures in SHAPES[name](Run(server, started, build == "release", options.shape_size)):
-                        peak_mb = round(memory_mb("VmHWM", started.daemon.pid))
-                        figure("shapes", shape=name, database=kind, build=build, **figures, peak_mb=peak_mb)
+                        figures["peak_mb"] = round(memory_mb("VmHWM", started.daemon.pid))
+                        figure("shapes", shape=name, database=kind, build=build, **figures)
+
+                        variant = str(figures.pop("variant", ""))
+                        for key, value in figures.items():
+                            results.setdefault((name, kind, variant, key), {})[build] = value
+
+    print_side_by_side(results)

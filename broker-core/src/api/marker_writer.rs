@@ -170,7 +170,8 @@ impl Leaders {
         if log.has_earlier_transaction(producer.id, producer.epoch) {
             return Ok(false);
         }
-        Ok(log.has_transaction(producer.id, producer.epoch) || log.seal_transaction(producer.id, producer.epoch).await?)
+        Ok(log.has_transaction(producer.id, producer.epoch)
+            || log.seal_transaction(producer.id, producer.epoch).await?)
     }
 
     async fn end(

@@ -93,7 +93,10 @@ fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
         is_reconfiguring: facts.configuration == Configuration::Changing,
         gap: host.progress(name).and_then(|(_, progress)| StreamGap::of(&progress)),
         dismissals: host.view().dismissals(name),
-        connector: Connector { reviews: host.statuses().reviews.of(name, name), ..connector(host, name, profile, facts) },
+        connector: Connector {
+            reviews: host.statuses().reviews.of(name, name),
+            ..connector(host, name, profile, facts)
+        },
     }
 }
 
@@ -140,12 +143,7 @@ async fn subscription(host: &RepairHost, sink: &str, config: Config) -> Subscrip
     })
 }
 
-fn connector(
-    host: &RepairHost,
-    name: &str,
-    profile: Option<&Profile>,
-    facts: ConnectorFacts,
-) -> Connector {
+fn connector(host: &RepairHost, name: &str, profile: Option<&Profile>, facts: ConnectorFacts) -> Connector {
     let halt = match facts.run {
         RunState::Paused => Some(Halt::Paused),
         RunState::Stopped => Some(Halt::Stopped),

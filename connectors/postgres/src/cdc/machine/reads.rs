@@ -120,7 +120,13 @@ impl Reads {
     }
 
     /// Does what is due between two transactions, apart from sending rows. `moment` is the stream's position.
-    pub(super) fn work(&mut self, capture: &mut Capture, commits: &PendingCommits, moment: Moment, now: Now) -> Vec<Command> {
+    pub(super) fn work(
+        &mut self,
+        capture: &mut Capture,
+        commits: &PendingCommits,
+        moment: Moment,
+        now: Now,
+    ) -> Vec<Command> {
         self.mirrored.drop_abandoned(capture, &mut self.scheduler.parts);
         self.mirrored.drop_stuck(capture, &mut self.scheduler.parts);
         self.commit_wait.expire(capture, now);
@@ -188,7 +194,14 @@ impl Reads {
 
     /// Opens a part. Queries nearly always see the streamed commits, so its own snapshot checks that. A separate check
     /// comes first only after a deferral, or if an earlier stream may have sent a commit.
-    fn attempt_part(&mut self, capture: &mut Capture, commits: &PendingCommits, purpose: Purpose, moment: Moment, now: Now) -> Vec<Command> {
+    fn attempt_part(
+        &mut self,
+        capture: &mut Capture,
+        commits: &PendingCommits,
+        purpose: Purpose,
+        moment: Moment,
+        now: Now,
+    ) -> Vec<Command> {
         self.scheduler.attempted(purpose);
 
         if commits.any_inherited() || (commits.any_streamed() && self.commit_wait.is_waiting()) {
@@ -198,7 +211,13 @@ impl Reads {
         self.commit_wait.end(capture);
 
         if let Purpose::Load(oid) = purpose
-            && let Some((id, part)) = self.loads.begin_further_part(capture, &mut self.scheduler.parts, oid as u32, commits.streamed(), of_load(moment, now))
+            && let Some((id, part)) = self.loads.begin_further_part(
+                capture,
+                &mut self.scheduler.parts,
+                oid as u32,
+                commits.streamed(),
+                of_load(moment, now),
+            )
         {
             return vec![Command::Deliver, Command::Part(PartCommand::ReadFurther(id, Box::new(part)))];
         }
@@ -342,7 +361,13 @@ impl Reads {
     }
 
     /// Takes what the session of a part reports. That may happen within a transaction of the stream.
-    pub(super) fn arrived(&mut self, capture: &mut Capture, id: PartId, arrival: Arrival, now: Now) -> Result<Option<Command>> {
+    pub(super) fn arrived(
+        &mut self,
+        capture: &mut Capture,
+        id: PartId,
+        arrival: Arrival,
+        now: Now,
+    ) -> Result<Option<Command>> {
         let Some(part) = self.scheduler.parts.part_mut(id) else { return Ok(None) };
         let purpose = part.plan.purpose;
 

@@ -75,7 +75,14 @@ impl Relations {
     }
 
     /// Handles the announcement of a table within transaction `xid`.
-    pub(crate) fn announce(&mut self, capture: &Capture, relation: Relation, xid: Option<u32>, commits: &PendingCommits, now: Now) -> Option<Command> {
+    pub(crate) fn announce(
+        &mut self,
+        capture: &Capture,
+        relation: Relation,
+        xid: Option<u32>,
+        commits: &PendingCommits,
+        now: Now,
+    ) -> Option<Command> {
         let (oid, is_captured) = (relation.oid, capture.planner.captures(&relation));
         let xid = xid.filter(|xid| !self.is_visible(*xid, commits, now));
         self.lookup = Some(Lookup { relation, xid, since: None, row: None });

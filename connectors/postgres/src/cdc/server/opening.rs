@@ -68,8 +68,8 @@ pub(crate) async fn open_part(
             Box::pin(open_mirrored(database, sql, oid, planner, *awaits_writers)).await?
         }
         PartRequest::Member { name, awaits_writers, .. } => {
-Box::pin(open_member(database, sql, oid, planner, name, *awaits_writers)).await?
-}
+            Box::pin(open_member(database, sql, oid, planner, name, *awaits_writers)).await?
+        }
         PartRequest::Named { requested, is_first } => {
             Box::pin(open_named(database, sql, oid, planner, requested.filter.as_deref(), *is_first)).await?
         }
@@ -79,7 +79,12 @@ Box::pin(open_member(database, sql, oid, planner, name, *awaits_writers)).await?
 
 /// Begins the transaction of a further part, and returns [`Arrival::Opened`] if its plan fits. An error is not reported: the
 /// stream opens the next part itself, and gets any error that lasts.
-pub(crate) async fn open_further_part(sql: &Sql, version: u32, publication: &Publication, part: &FurtherPart) -> Option<Arrival> {
+pub(crate) async fn open_further_part(
+    sql: &Sql,
+    version: u32,
+    publication: &Publication,
+    part: &FurtherPart,
+) -> Option<Arrival> {
     let source = &part.plan.source;
     let (oid, id) = (source.info.oid, source.info.id.clone());
     let target = Target { oid, id, is_partitioned: source.info.kind == b'p', may_lock: true, is_standby: false };
@@ -205,7 +210,8 @@ async fn pageable_heaps(sql: &Sql, version: u32, publication: &Publication, targ
     if version < RANGE_VERSION {
         return Ok(Vec::new());
     }
-    let (omitted, heaps) = tokio::join!(biased; publication.omitted_operations(sql), heaps(sql, &target.id, target.is_partitioned));
+    let (omitted, heaps) =
+        tokio::join!(biased; publication.omitted_operations(sql), heaps(sql, &target.id, target.is_partitioned));
 
     // An update may move its row into a finished page, so it has to be streamed. Between partitions, it is an insert.
     let misses_moves = omitted?.iter().any(|(_, operation)| ["u", "c"].contains(operation));
@@ -292,14 +298,21 @@ async fn find_and_lock(database: &Database<'_>, sql: &Sql, oid: u32) -> Result<O
 
 /// Takes the snapshot, and has the server flush the WAL that it sees.
 async fn describe(database: &Database<'_>, sql: &Sql, target: &Target) -> Result<Option<OpenedTable>> {
-    let Some((opened, log)) = take_snapshot(sql, database.version, &database.publication, target).await? else { return Ok(None) };
+    let Some((opened, log)) = take_snapshot(sql, database.version, &database.publication, target).await? else {
+        return Ok(None);
+    };
 
     log.flush(&database.sql).await?;
     Ok(Some(opened))
 }
 
 /// Takes the snapshot. `None` if the table lost its name before the lock.
-async fn take_snapshot(sql: &Sql, version: u32, publication: &Publication, target: &Target) -> Result<Option<(OpenedTable, LogEnd)>> {
+async fn take_snapshot(
+    sql: &Sql,
+    version: u32,
+    publication: &Publication,
+    target: &Target,
+) -> Result<Option<(OpenedTable, LogEnd)>> {
     let oids = [target.oid];
     let (snapshot, log, mut infos) = tokio::try_join!(
         biased;

@@ -91,7 +91,8 @@ impl PartSessions {
     pub(super) fn read_further(&mut self, database: &Database<'_>, id: PartId, part: FurtherPart, batch_rows: usize) {
         let idle = self.take_idle();
         let config = Rc::clone(self.config.get_or_insert_with(|| Rc::new(database.config.clone())));
-        let (source_server, version, publication) = (database.server.clone(), database.version, database.publication.clone());
+        let (source_server, version, publication) =
+            (database.server.clone(), database.version, database.publication.clone());
 
         self.spawn(id, Arc::clone(&part.plan), batch_rows, async move |sender| {
             let open = async {
@@ -114,7 +115,13 @@ impl PartSessions {
     }
 
     /// Reads a part in the session that `open` returns, whose transaction has begun.
-    fn spawn(&mut self, id: PartId, plan: Arc<PartPlan>, batch_rows: usize, open: impl AsyncFnOnce(mpsc::Sender<Arrival>) -> Option<Sql> + 'static) {
+    fn spawn(
+        &mut self,
+        id: PartId,
+        plan: Arc<PartPlan>,
+        batch_rows: usize,
+        open: impl AsyncFnOnce(mpsc::Sender<Arrival>) -> Option<Sql> + 'static,
+    ) {
         let (idle, (sender, arrivals)) = (Rc::clone(&self.idle), mpsc::channel(READ_AHEAD));
         let max_wait = if plan.source.table.key_schema().is_some() { RELEASE_AFTER } else { KEYLESS_TIMEOUT };
         let task = spawn_local(async move {

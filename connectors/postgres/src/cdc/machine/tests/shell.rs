@@ -8,8 +8,8 @@ use super::{
 use crate::{
     catalog::{Holder, Revision, SlotState, TableId, TableInfo},
     cdc::machine::{
-        Arrival, Capture, Channel, Command, DatabaseSnapshot, Due, Feedback, FullRead, Inspection, Job, Member,
-        FurtherPart, MirrorQuery, MirrorResponse, MirrorScan, Now, OpenedTable, Opening, PartCommand, PartPlan, PartRequest,
+        Arrival, Capture, Channel, Command, DatabaseSnapshot, Due, Feedback, FullRead, FurtherPart, Inspection, Job,
+        Member, MirrorQuery, MirrorResponse, MirrorScan, Now, OpenedTable, Opening, PartCommand, PartPlan, PartRequest,
         PendingCommits, PublicationFacts, Query, ReselectRequest, Reselected, Response, Restart, Selection,
         ServerFacts, Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot, SpillCommand, Start, StartCommand,
         Stream, TableValues,
