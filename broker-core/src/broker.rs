@@ -376,6 +376,7 @@ impl Broker {
             server.stopped().await;
         }
         let services = &self.inner.services;
+        services.transactions.write_delayed_states().await;
         services.transactions.stop();
         services.groups.stop();
         if let Some(tier) = &services.tier {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use levada_env::Env;
+use levada_env::time::timeout;
 
 use super::inner::{Entry, Inner};
 use super::machine::{NextTransaction, Partitions, Producer, Step, Transaction};
@@ -64,6 +65,19 @@ impl TransactionCoordinator {
         tokio::spawn(runtime::run_timers(Arc::clone(&self.inner)));
         tokio::spawn(expiry::run(Arc::clone(&self.inner)));
         tokio::spawn(runtime::run_loader(Arc::clone(&self.inner)));
+    }
+
+    /// Waits briefly while the delayed states are written, so that the next start has no markers to repeat.
+    pub async fn write_delayed_states(&self) {
+        let entries: Vec<_> = self.inner.runtime.shards().iter().flat_map(|shard| shard.state.entries()).collect();
+        let write_all = async {
+            for entry in &entries {
+                self.inner.complete_now(entry).await;
+            }
+        };
+
+        // What is left is completed after the next start.
+        let _ = timeout(self.inner.options.completion_wait, write_all).await;
     }
 
     /// Stops the coordinator. New requests are rejected, and queued writes still complete. Missing markers are written

@@ -133,19 +133,45 @@ impl Facts {
              FROM pg_roles WHERE rolname = current_user",
             Provider::SQL
         );
-        let row = sql.row("the role can't be inspected", &query).await?;
+        let (publication, own_slot) = (Publication::new(&config.streaming), Slot::new(&config.streaming));
+
+        // Each start of a task waits for these queries, so those that are independent share a round trip.
+        let of_server = Box::pin(async {
+            tokio::try_join!(
+                biased;
+                sql.row("the role can't be inspected", &query),
+                own_slot.state(sql, version),
+                idle_slots(sql),
+                schemas(sql),
+                catalog::unwritable(sql, config, version),
+                async { if config.enrolls_tables() { unlogged(sql, config, filters).await } else { Ok(Vec::new()) } },
+            )
+        });
+        let of_publication = Box::pin(async {
+            tokio::try_join!(
+                biased;
+                publication.candidates(sql, version),
+                publication.state(sql, version),
+                publication.is_alterable(sql),
+                publication.tables(sql, version),
+                publication.with_row_filter(sql, version),
+                publication.omitted_columns(sql, version),
+                publication.omitted_operations(sql),
+            )
+        });
+        let (of_server, of_publication) = tokio::try_join!(biased; of_server, of_publication)?;
+        let (row, slot, idle_slots, schemas, unwritable, unlogged) = of_server;
+        let (listed, state, owns_publication, published, with_row_filter, mut omitted_columns, omitted_operations) =
+            of_publication;
+
         let row = row.ok_or_else(|| Error::Protocol("no result for the role".to_owned()))?;
         let field = |index| text(&row, index);
         let number = |index| field(index).parse().unwrap_or(0);
         let shown = |index| if field(index) == "t" { Permission::Granted } else { Permission::Doubtful };
-        let publication = Publication::new(&config.streaming);
-        let listed = publication.candidates(sql, version).await?;
         let missing_signals = config.snapshot.source_table().filter(|table| !listed.iter().any(|(_, id)| id == table));
-        let state = publication.state(sql, version).await?;
         let by_root = publication.shows_roots(version, state);
         let partitions = Partitions::load(sql, config, filters, &listed, by_root).await?;
         let tables = tables(sql, listed, filters).await?;
-        let mut omitted_columns = publication.omitted_columns(sql, version).await?;
         omitted_columns
             .retain(|(id, column)| filters.table(&id.schema, &id.name) && filters.column(&id.schema, &id.name, column));
         Ok(Self {
@@ -158,23 +184,23 @@ impl Facts {
             replication: shown(2),
             may_create: field(3) == "t",
             usage: SlotFacts { slots: number(6), max_slots: number(7), senders: number(8), max_senders: number(9) },
-            slot: Slot::new(&config.streaming).state(sql, version).await?,
+            slot,
             has_position: false,
             publication: state,
             partitions,
-            owns_publication: publication.is_alterable(sql).await?,
-            published: publication.tables(sql, version).await?.into_iter().collect(),
-            with_row_filter: publication.with_row_filter(sql, version).await?,
+            owns_publication,
+            published: published.into_iter().collect(),
+            with_row_filter,
             omitted_columns,
-            omitted_operations: publication.omitted_operations(sql).await?,
+            omitted_operations,
             missing_signals,
-            idle_slots: idle_slots(sql).await?,
+            idle_slots,
             endless_log: field(10) == "-1",
-            schemas: schemas(sql).await?,
-            unwritable: catalog::unwritable(sql, config, version).await?,
+            schemas,
+            unwritable,
             keys: KeyFacts::load(sql, filters, &tables.iter().map(|table| &table.id).collect::<Vec<_>>()).await?,
             with_hidden_rows: with_hidden_rows(sql, &tables).await?,
-            unlogged: if config.enrolls_tables() { unlogged(sql, config, filters).await? } else { Vec::new() },
+            unlogged,
             tables,
         })
     }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use levada_env::time::{Duration, sleep};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::Inner;
+use super::{Entry, Inner};
 use crate::transaction::markers::{BACKOFF, write_markers};
 use crate::transaction::{Transaction, TransactionError};
 
@@ -43,5 +44,31 @@ pub(super) async fn finish(inner: Arc<Inner>, id: String, decided: Transaction, 
         }
         sleep(BACKOFF.delay(retries)).await;
         retries = retries.saturating_add(1);
+    }
+}
+
+impl Inner {
+    /// Writes the successor of an ending transaction as soon as its markers are written, in one attempt.
+    pub(in crate::transaction) async fn complete_now(self: &Arc<Self>, entry: &Mutex<Entry>) {
+        let mut has_tried = false;
+        loop {
+            let mut changes = {
+                let mut entry = entry.lock();
+                if entry.is_removed || !entry.transaction.state.is_ending() || (has_tried && !entry.is_writing) {
+                    return;
+                }
+                if let Some(next) = entry.unwritten.clone().filter(|_| !entry.is_writing) {
+                    has_tried = true;
+                    if self.write(&mut entry, Some(next), None).is_err() {
+                        return;
+                    }
+                }
+                entry.changes.subscribe()
+            };
+
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
     }
 }

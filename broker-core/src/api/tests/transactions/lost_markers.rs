@@ -51,7 +51,7 @@ impl World {
     async fn end(&self, producer: Producer, commits: bool) -> Producer {
         let next =
             self.services.transactions.end("a", producer, commits, if self.first_protocol { 0 } else { 2 }).await;
-        sleep(Duration::from_millis(500)).await;
+        self.services.transactions.write_delayed_states().await;
         next.unwrap()
     }
 
