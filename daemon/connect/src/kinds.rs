@@ -13,6 +13,11 @@ levada_connector_api::declare_kinds! {
     /// up, or add space.
     pub(crate) DISK_FULL = "disk_full", MissingData, WithCondition;
 
+    /// The source has `preset=table`, and updates and deletes its rows. The sink has `preset=json`, which only appends,
+    /// so its target keeps outdated rows. This is a cause. Replace the sink with one that has `preset=table` and a new
+    /// table or directory.
+    pub(crate) DELETIONS_IGNORED = "deletions_ignored", WrongData, WithCondition;
+
     /// A key such as `value.converter.schemas.enable` has no effect, because the connector does not set
     /// `value.converter`. The worker's converter then keeps its own settings. Set the converter's class too.
     pub(crate) IGNORED_CONVERTER_KEY = "ignored_converter_key", WrongData, WithCondition;

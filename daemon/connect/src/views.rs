@@ -15,6 +15,8 @@ const WHOLE_VERSION_HINTS: &str = "SET force_download_threshold = 100;\n";
 const PLACEHOLDERS: &str = "-- Replace the placeholders in the paths with their values.\n";
 const GUESSED_TYPES: &str = "\
 -- JSON has no column types, so DuckDB guesses them. It rounds long numbers, and converts strings that look like times or UUIDs.
+";
+const GUESSED_KEYS: &str = "\
 -- Different keys could become equal that way, so these views have records, and not current rows. For those, write Parquet.
 ";
 const NO_TABLES: &str = "-- No table or topic is known yet.\n";
@@ -31,6 +33,8 @@ pub(crate) enum Contents {
     Records,
     /// The changes of this table.
     Changes(LogQuery),
+    /// The rows and deletions of `preset=table`.
+    KeyedRows,
     /// A table's current rows, with its definition if they are known to have its columns.
     Rows(Option<LogQuery>),
 }
@@ -54,6 +58,7 @@ impl TopicFolder {
         let folder = LogFolder { path: self.path.as_ref()?, format, has_data: self.has_data, label };
         Some(match &self.contents {
             Contents::Changes(table) => folder.current_rows(table),
+            Contents::KeyedRows => folder.keyed_rows(),
             Contents::Rows(Some(table)) => folder.mirrored_rows(table),
             Contents::Rows(None) | Contents::Records => folder.all_records(),
         })
@@ -117,7 +122,11 @@ pub struct OmittedTable {
 impl ViewScript {
     pub(crate) fn of(location: String, format: FolderFormat, folders: &[TopicFolder]) -> Self {
         // Guessed types can make different keys equal, which would lose rows.
-        let as_records = |folder: &TopicFolder| TopicFolder { contents: Contents::Records, ..folder.clone() };
+        let as_records = |folder: &TopicFolder| match folder.contents {
+            // No `__key` looks like another type.
+            Contents::KeyedRows => folder.clone(),
+            _ => TopicFolder { contents: Contents::Records, ..folder.clone() },
+        };
         let untyped = has_guessed_types(format).then(|| folders.iter().map(as_records).collect::<Vec<_>>());
         let folders = untyped.as_deref().unwrap_or(folders);
 
@@ -156,11 +165,14 @@ fn header(location: &str, format: FolderFormat, folders: &[TopicFolder]) -> Stri
     let is_bucket = ["s3://", "s3a://", "s3n://"].iter().any(|scheme| location.starts_with(scheme));
     let has_placeholders = folders.iter().filter_map(|folder| folder.path.as_ref()).any(|path| path.contains("${"));
 
+    let has_keyed_rows = folders.iter().any(|folder| matches!(folder.contents, Contents::KeyedRows));
+
     let mut header = INTRODUCTION.to_owned();
     header.extend(has_placeholders.then_some(PLACEHOLDERS));
     header.extend(is_bucket.then_some(BUCKET_ACCESS));
     header.extend((is_bucket && format == FolderFormat::Iceberg).then_some(WHOLE_VERSION_HINTS));
     header.extend(has_guessed_types(format).then_some(GUESSED_TYPES));
+    header.extend((has_guessed_types(format) && !has_keyed_rows).then_some(GUESSED_KEYS));
     header.extend(folders.is_empty().then_some(NO_TABLES));
     header
 }

@@ -1,6 +1,6 @@
 //! Finds the built-in transform classes by name.
 
-use super::{Class, aiven, apache, cel, confluent, debezium, iceberg};
+use super::{Class, aiven, apache, cel, confluent, debezium, iceberg, table_rows::TableRows};
 
 /// Every class, in the order of their names.
 pub fn classes() -> Vec<Class> {
@@ -8,6 +8,7 @@ pub fn classes() -> Vec<Class> {
     all.extend(
         [aiven::classes(), cel::classes(), confluent::classes(), debezium::classes(), iceberg::classes()].concat(),
     );
+    all.push(Class::whole::<TableRows>("TableRows"));
     all.sort_by_key(|class| class.name);
     all
 }

@@ -23,6 +23,7 @@ mod iceberg;
 pub mod predicate;
 mod record;
 mod schemas;
+mod table_rows;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

@@ -17,6 +17,11 @@ pub trait ConnectRecord: Clone + Send + 'static {
     /// Topic.
     fn topic(&self) -> &Arc<str>;
 
+    /// The topic that a sink record was read from.
+    fn original_topic(&self) -> &Arc<str> {
+        self.topic()
+    }
+
     /// Changes the topic. A sink record remembers the one it was read from.
     fn set_topic(&mut self, topic: Arc<str>);
 
@@ -119,6 +124,10 @@ impl ConnectRecord for SourceRecord {
 
 impl ConnectRecord for SinkRecord {
     halves!();
+
+    fn original_topic(&self) -> &Arc<str> {
+        self.original_topic.as_ref().unwrap_or(&self.topic)
+    }
 
     fn set_topic(&mut self, topic: Arc<str>) {
         if topic != self.topic {

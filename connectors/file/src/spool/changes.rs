@@ -1,6 +1,6 @@
 //! Files that change after they were read.
 //!
-//! With `preset=import`, the offset of a file that stays in place has a checksum of its content. So a file that was only
+//! With a preset, the offset of a file that stays in place has a checksum of its content. So a file that was only
 //! touched or copied sends nothing again, and one that has grown sends only its new rows.
 
 use super::directory::InputFile;
@@ -46,6 +46,8 @@ pub(super) struct Comparison {
     pub checksum: u32,
     /// The position after which its records are new.
     pub from: u64,
+    /// Whether it begins with the bytes that were sent.
+    pub has_grown: bool,
     /// Set if records are sent again.
     pub finding: Option<Diagnostic>,
 }
@@ -64,16 +66,17 @@ pub(super) fn compare(file: &InputFile, sent: Sent) -> io::Result<Comparison> {
     handle.read_at(&mut seam, sent.length.saturating_sub(1))?;
     let adds_whole_lines = added == 0 || seam.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
     if sent.place == 0 || (begins_alike && adds_whole_lines) {
-        return Ok(Comparison { checksum, from: sent.place, finding: None });
+        return Ok(Comparison { checksum, from: sent.place, has_grown: false, finding: None });
     }
 
     let finding = if begins_alike { grown(file).observed(file.version()) } else { replaced(file) };
-    Ok(Comparison { checksum, from: 0, finding: Some(finding) })
+    Ok(Comparison { checksum, from: 0, has_grown: begins_alike, finding: Some(finding) })
 }
 
 fn replaced(file: &InputFile) -> Diagnostic {
     let text = format!(
-        "{} has changed since it was imported, and is imported again. The target keeps the earlier rows too",
+        "{} has changed since it was imported, and is imported again. The target keeps the earlier rows too. To have \
+         later versions replace them, use preset=table",
         file.path.display()
     );
     Diagnostic::note(text).with_kind(FILE_CHANGED).with_occurrence(file.version())

@@ -5,9 +5,10 @@ use crate::kinds::IGNORED_SCHEMA;
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, ConnectorError, Diagnostic, Result, config::KeyError};
 use levada_connector_file_sink::partition::Zone;
 use levada_connector_importer::{
-    DateFormats, DetectionKeys, FileFormat, Import, Method, NullFields, Parsing, RawFile, SheetSettings, TableSettings,
-    check_charset, check_dates, preset, read_schema,
+    DateFormats, DetectionKeys, FileFormat, Import, Method, NullFields, OnChange, Parsing, RawFile, SheetSettings,
+    TableSettings, VersionKeys, check_charset, check_dates, preset, read_schema,
 };
+use levada_connector_support::table;
 use levada_formats::{
     ReadLimits,
     csv_read::{CsvReadOptions, Dialect},
@@ -63,7 +64,7 @@ pub(super) struct CommonConfig {
     /// Topic that records are written to.
     #[config(importance = "high", non_empty, required, group = "General")]
     pub topic: String,
-    /// Directory that is watched for files. It must exist, and be writable unless `preset=import` leaves them there.
+    /// Directory that is watched for files. It must exist, and be writable unless a preset leaves them there.
     #[config(key = "input.path", importance = "high", non_empty, required, group = "File System", display = "Folder")]
     pub input_path: String,
     /// Directory that files are moved to once they are read. Needed with `cleanup.policy` MOVE and MOVEBYDATE.
@@ -144,9 +145,10 @@ pub(super) struct DirectoryConfig {
 #[config(rule = import_needs_directories)]
 #[expect(dead_code, reason = "the preset is read before the keys are parsed")]
 pub(super) struct ImportConfig {
-    /// `import` detects the format and the types of each file. It changes these defaults: `cleanup.policy=NONE`,
+    /// `table` detects the format and the types of each file, and replaces the rows of a file that changes. `import` only
+    /// adds rows. Both change these defaults: `cleanup.policy=NONE`,
     /// `halt.on.error=false`, `file.minimum.age.ms=5000`, `input.path.walk.recursively=true` and `batch.size=5000`.
-    #[config(importance = "high", required, one_of("import"), group = "General")]
+    #[config(importance = "high", required, one_of("table", "import"), group = "General")]
     pub preset: String,
     /// Keys of all classes.
     #[config(flatten)]
@@ -161,18 +163,28 @@ pub(super) struct ImportConfig {
     /// Keys that override what is detected.
     #[config(flatten)]
     pub detection: DetectionKeys,
+    /// Keys of `preset=table`.
+    #[config(flatten)]
+    pub versions: VersionKeys,
 }
 
-/// The defaults of `preset=import`.
+/// The defaults of the presets.
 pub(super) fn import_defaults(config: &Config) -> Config {
     let moves = config.get("finished.path").is_some_and(|path| !path.trim().is_empty());
-    let own = [
-        ("cleanup.policy", if moves { "MOVE" } else { "NONE" }),
+    let cleanup = if moves { "MOVE" } else { "NONE" };
+    let mut own = vec![
+        ("cleanup.policy", cleanup),
         ("halt.on.error", "false"),
         ("file.minimum.age.ms", "5000"),
         ("input.path.walk.recursively", "true"),
         ("batch.size", "5000"),
     ];
+
+    // A name that is free again is usually taken by the next delivery.
+    let cleanup = config.get("cleanup.policy").map_or(cleanup, |policy| policy.trim());
+    if table::is_selected(config) && !cleanup.eq_ignore_ascii_case("NONE") {
+        own.push((OnChange::KEY, "add"));
+    }
     preset::defaults(config, &own)
 }
 
@@ -404,6 +416,8 @@ pub(super) struct TaskSettings {
     pub topic: Arc<str>,
     pub directory: DirectorySettings,
     pub method: Method,
+    /// Set under `preset=table`.
+    pub on_change: Option<OnChange>,
     pub halt_on_error: bool,
     pub batch_size: usize,
     pub limits: ReadLimits,
@@ -459,6 +473,7 @@ impl TaskSettings {
                 tasks: number(TASK_COUNT).unwrap_or(1).max(1),
             },
             method,
+            on_change: None,
             halt_on_error: directory.halt_on_error,
             batch_size: usize::try_from(directory.batch_size).unwrap_or(1).max(1),
             limits: ReadLimits::new(directory.max_record_bytes.unsigned_abs() as usize),
@@ -471,7 +486,8 @@ impl TaskSettings {
     pub(crate) fn of_any(config: &Config) -> Result<Self> {
         let typed = ImportConfig::parse(&with_import_defaults(config))?;
         let method = Method::Detected(Arc::new(typed.detection.settings()));
-        Self::with_method(config, typed.common, typed.error_path, &typed.pattern, method)
+        let on_change = typed.versions.on_change(config);
+        Ok(Self { on_change, ..Self::with_method(config, typed.common, typed.error_path, &typed.pattern, method)? })
     }
 
     /// Starts the import of a file.

@@ -5,6 +5,7 @@ use super::{
         CsvConfig, ExcelConfig, ImportConfig, JsonConfig, PlainConfig, TASK_COUNT, TASK_INDEX, TaskSettings,
         TextConfig, ignored_schemas, import_defaults,
     },
+    directory::Cleanup,
     preview::first_records,
     task::SpoolTask,
 };
@@ -14,7 +15,7 @@ use levada_connector_api::{
     config::{ConfigDef, Rule},
     inventory::FileFilter,
 };
-use levada_connector_importer::{TopicColumns, preset};
+use levada_connector_importer::{TopicColumns, Versions, preset};
 
 /// The format of `DirectorySource`.
 const ANY_FORMAT: &str = "";
@@ -123,7 +124,13 @@ impl SourceConnector for SpoolDir {
 
     /// Files are divided by the hash of their names.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
-        let tasks = max_tasks.max(1);
+        // A renamed file takes its rows along, so one task must know all names.
+        let settings = (self.read_config)(&self.config).ok();
+        let follows_renames = settings.is_some_and(|settings| {
+            settings.on_change.is_some() && matches!(settings.directory.cleanup, Cleanup::Keep)
+        });
+        let tasks = if follows_renames { 1 } else { max_tasks.max(1) };
+
         let config = |task: usize| {
             let mut config = self.config.clone();
             config.insert(TASK_INDEX.to_owned(), task.to_string());
@@ -134,7 +141,7 @@ impl SourceConnector for SpoolDir {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        Declaration::default().with_local_path(config.get("input.path"))
+        preset::declaration(config).with_local_path(config.get("input.path"))
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {
@@ -159,7 +166,10 @@ impl SourceConnector for SpoolDir {
 
     fn alter_offsets(&self, _config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         for (partition, offset) in changes {
-            if TopicColumns::is_partition(partition) || partition.contains_key(super::renames::CONTENT) {
+            if TopicColumns::is_partition(partition)
+                || Versions::is_partition(partition)
+                || partition.contains_key(super::renames::CONTENT)
+            {
                 continue;
             }
 

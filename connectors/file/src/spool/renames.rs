@@ -14,12 +14,12 @@ pub(super) const CONTENT: &str = "content";
 /// A larger file is identified by its compressed bytes, so that the poll returns in time.
 const MAX_DECOMPRESSED_BYTES: u64 = 64 << 20;
 
-/// How a file relates to an earlier one with the same content.
+/// How a file relates to an earlier one with the same content, whose name each variant has.
 pub(super) enum Earlier {
     /// It is that file, whose records were sent up to this position.
-    Renamed(u64),
+    Renamed(String, u64),
     /// It may be a new delivery, so it is imported with this finding.
-    Repeated(Box<Diagnostic>),
+    Repeated(String, Box<Diagnostic>),
 }
 
 /// The offsets that this task has emitted, by content. The committed ones may be older.
@@ -71,11 +71,12 @@ fn relate(input: &Path, file: &InputFile, offset: &SourceOffset) -> Option<Earli
     let second = offset.get("second")?.as_i64()?;
     let is_still_there = fs::metadata(input.join(name)).is_ok_and(|found| found.mtime() == second);
     if second == second_of(file) && !is_still_there {
-        return Some(Earlier::Renamed(offset.get("offset")?.as_u64()?));
+        return Some(Earlier::Renamed(name.to_owned(), offset.get("offset")?.as_u64()?));
     }
 
     let text = format!("{} has the same content as {name}, so the target gets those rows twice", file.path.display());
-    Some(Earlier::Repeated(Box::new(Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(file.version()))))
+    let finding = Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(file.version());
+    Some(Earlier::Repeated(name.to_owned(), Box::new(finding)))
 }
 
 /// Compressors keep the time of modification, but some drop its fraction.

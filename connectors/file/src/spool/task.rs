@@ -17,7 +17,11 @@ use levada_connector_api::{
     SourceTask, SourceTaskContext,
     packed::{PackedBatch, PolledRecord},
 };
-use levada_connector_importer::{Import, Method, TopicColumns, findings::Findings, kinds::FILE_REJECTED};
+use levada_connector_importer::{
+    Admission, Arrival, Import, Method, TopicColumns, Versions,
+    findings::Findings,
+    kinds::{FILE_REJECTED, FILE_WAITS},
+};
 use levada_formats::FormatError;
 use serde_json::json;
 use std::{
@@ -52,12 +56,16 @@ struct Running {
     read: BTreeMap<PathBuf, InputFile>,
     /// Unreadable files that stay in place, with the time of their last change. New permissions also count as a fix.
     rejected: BTreeMap<PathBuf, (InputFile, Option<SystemTime>)>,
+    /// Changed files that wait for the user's choice.
+    waiting: BTreeMap<PathBuf, InputFile>,
     checkpoints: Vec<Checkpoint>,
     /// What this task has sent of the files that have a checksum. Their committed offsets may be older.
     sent: BTreeMap<PathBuf, Sent>,
     contents: Contents,
     moved: MovedFiles,
     columns: TopicColumns,
+    /// Set under `preset=table`.
+    versions: Option<Versions>,
     findings: Findings,
     failure: Option<ConnectorError>,
 }
@@ -68,6 +76,8 @@ enum Stage {
     More,
     /// All records were emitted.
     Done,
+    /// It is valid, and none of its records has been emitted yet.
+    Validated,
     /// The file is still being written, and is checked again later.
     Growing,
 }
@@ -86,6 +96,10 @@ struct Current {
     content: Option<String>,
     /// What is reported once the file turns out to be valid.
     resend: Option<Diagnostic>,
+    /// Whether it begins with the bytes that were sent under its name.
+    has_grown: bool,
+    /// Another file that was imported with its content.
+    earlier: Option<Earlier>,
     headers: FileHeaders,
 }
 
@@ -113,6 +127,14 @@ impl SourceTask for SpoolTask {
             context.set_diagnostics(findings.list());
         }
 
+        let versions = settings.on_change.map(|on_change| Versions::load(&context, on_change)).transpose()?;
+        if let Some((name, report)) = versions.as_ref().map(Versions::unfinished).transpose()?.flatten()
+            && !settings.directory.input.join(&name).exists()
+        {
+            findings.add(&*context, &name, report);
+            context.set_diagnostics(findings.list());
+        }
+
         let reports_acknowledgements = context.request_acknowledged();
         self.running = Some(Running {
             context,
@@ -122,11 +144,13 @@ impl SourceTask for SpoolTask {
             found: VecDeque::new(),
             read: BTreeMap::new(),
             rejected: BTreeMap::new(),
+            waiting: BTreeMap::new(),
             checkpoints: Vec::new(),
             sent: BTreeMap::new(),
             contents: Contents::default(),
             moved: MovedFiles::default(),
             columns,
+            versions,
             findings,
             failure: None,
         });
@@ -197,8 +221,19 @@ impl Running {
         let outcome = if current.import.is_checking() {
             self.check(&mut current, deadline)
         } else {
-            self.fill(&mut current, &mut batch)
+            self.fill(&mut current, &mut batch, deadline)
         };
+        let outcome = match outcome {
+            Ok(Stage::Validated) if !self.admit(&mut current)? => return Ok(batch),
+            Ok(Stage::Validated) => self.start_sending(&mut current),
+            other => other,
+        };
+
+        // The rows of a file that is overwritten in place may not be the validated ones. Its next version continues.
+        if self.versions.is_some() && matches!(outcome, Ok(Stage::Growing) | Err(_)) {
+            batch.records.clear();
+        }
+
         match outcome {
             Ok(Stage::More) => self.current = Some(current),
             Ok(stage) => {
@@ -211,6 +246,7 @@ impl Running {
             Err(_) if current.import.is_checking() && !current.file.is_unchanged() => {
                 self.settings.directory.remove_marker(&current.file);
             }
+            Err(_) if self.versions.is_some() && current.import.is_modified() => {}
             Err(reason) => self.reject(&current.file, &reason, current.is_partly_sent || !batch.records.is_empty()),
         }
         Ok(batch)
@@ -222,8 +258,11 @@ impl Running {
             self.review_findings();
 
             // A file that stays in place is read again when it changes.
-            let is_known =
-                |file: &InputFile| self.read.get(&file.path) == Some(file) || self.rejected.contains_key(&file.path);
+            let is_known = |file: &InputFile| {
+                self.read.get(&file.path) == Some(file)
+                    || self.rejected.contains_key(&file.path)
+                    || self.waiting.contains_key(&file.path)
+            };
             let files = self.settings.directory.scan(is_known).map_err(|error| {
                 ConnectorError::retriable(format!(
                     "`input.path` names {}, which can't be read: {error}",
@@ -237,9 +276,7 @@ impl Running {
                 // If the file still exists, the next scan picks up its new state.
                 continue;
             }
-            let mut partition = SourcePartition::new();
-            // Use the path below `input.path`: files with the same name in two directories need separate offsets.
-            partition.insert("fileName".into(), json!(file.relative_name()));
+            let partition = partition_of(&file.relative_name());
             let stored = self.context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
             let (from, done) = stored.as_ref().map_or((0, false), |offset| file.progress(offset));
             if done {
@@ -252,6 +289,9 @@ impl Running {
             match self.open(&file, Arc::new(partition), from, stored.as_ref().and_then(Sent::of)) {
                 Ok(mut current) => {
                     self.recognize(&mut current)?;
+                    if let Some(versions) = &self.versions {
+                        versions.compare(&mut current.import)?;
+                    }
                     self.settings.directory.create_marker(&file);
                     self.current = Some(current);
                 }
@@ -267,13 +307,14 @@ impl Running {
     /// Skips the records of a renamed file, and reports a copy.
     fn recognize(&self, current: &mut Current) -> Result<()> {
         let (Some(content), 0) = (&current.content, current.from) else { return Ok(()) };
-        match self.contents.find(&*self.context, &self.settings.directory.input, &current.file, content)? {
-            Some(Earlier::Renamed(place)) => {
-                current.from = place;
+        current.earlier = self.contents.find(&*self.context, &self.settings.directory.input, &current.file, content)?;
+        match &current.earlier {
+            Some(Earlier::Renamed(_, place)) => {
+                current.from = *place;
                 current.is_partly_sent = true;
                 current.resend = None;
             }
-            Some(Earlier::Repeated(finding)) => current.resend = Some(*finding),
+            Some(Earlier::Repeated(_, finding)) => current.resend = Some(Diagnostic::clone(finding)),
             None => {}
         }
         Ok(())
@@ -288,12 +329,13 @@ impl Running {
         stored: Option<Sent>,
     ) -> levada_formats::Result<Current> {
         let mut import = self.settings.open(file)?;
-        if from > 0 {
+        if from > 0 && self.versions.is_none() {
             import.skip_check();
         }
 
         let mut checksum = None;
         let mut resend = None;
+        let mut has_grown = false;
         let directory = &self.settings.directory;
         if directory.is_import && matches!(directory.cleanup, Cleanup::Keep) {
             let sent = self.sent.get(&file.path).copied().or(stored);
@@ -302,8 +344,10 @@ impl Running {
             from = from.max(comparison.from);
             checksum = Some(comparison.checksum);
             resend = comparison.finding;
+            has_grown = comparison.has_grown;
         } else if self.read.get(&file.path).is_some_and(|earlier| earlier.has_grown_at(&file.path)) {
             resend = Some(changes::grown(file));
+            has_grown = true;
         }
 
         let content = checksum.map(|checksum| content_of(file, checksum, &self.settings)).transpose()?;
@@ -317,6 +361,8 @@ impl Running {
             checksum,
             content,
             resend,
+            has_grown,
+            earlier: None,
             headers,
         })
     }
@@ -329,7 +375,64 @@ impl Running {
         if !current.file.is_unchanged() {
             return Ok(Stage::Growing);
         }
+        Ok(Stage::Validated)
+    }
 
+    /// Compares a valid file with its previous version. Returns false if it waits for the user.
+    fn admit(&mut self, current: &mut Current) -> Result<bool> {
+        let Some(versions) = &mut self.versions else { return Ok(true) };
+        let renamed_from = match &current.earlier {
+            Some(Earlier::Renamed(name, _)) => Some(name.as_str()),
+            _ => None,
+        };
+        let arrival = Arrival {
+            modified_ms: current.file.modified,
+            is_in_place: current.has_grown || matches!(self.settings.directory.cleanup, Cleanup::Keep),
+            has_grown: current.has_grown,
+            renamed_from,
+        };
+
+        let (is_tracked, report) = match versions.admit(&mut current.import, arrival)? {
+            Admission::Accepted { is_tracked, report } => (is_tracked, report),
+            Admission::Waits(report) => {
+                self.checkpoints.extend(versions.checkpoints(&current.import, 0));
+                self.waiting.insert(current.file.path.clone(), current.file.clone());
+                self.report(&current.file, report);
+                return Ok(false);
+            }
+        };
+
+        let duplicates_rows = match &current.earlier {
+            Some(Earlier::Repeated(name, _)) => !versions.has_replaced(name, &current.import)?,
+            _ => !is_tracked,
+        };
+        current.resend.take_if(|_| !duplicates_rows);
+        if is_tracked {
+            current.from = 0;
+            current.is_partly_sent = false;
+        }
+
+        if let Some(name) = renamed_from {
+            self.forget_name(name);
+        }
+        self.read.remove(&current.file.path);
+        if let Some(report) = report {
+            self.report(&current.file, report);
+        }
+        Ok(true)
+    }
+
+    /// Has any file with the former name of a renamed one compared again. It may have waited for the rows that have now
+    /// moved, or be that file after another rename.
+    fn forget_name(&mut self, name: &str) {
+        let path = self.settings.directory.input.join(name);
+        self.waiting.remove(&path);
+        self.read.remove(&path);
+        self.checkpoints.push(restart(Arc::new(partition_of(name))));
+    }
+
+    /// Starts the second pass through a valid file.
+    fn start_sending(&mut self, current: &mut Current) -> levada_formats::Result<Stage> {
         for finding in current.import.rewind(&mut self.columns)?.into_iter().chain(current.resend.take()) {
             self.report(&current.file, finding.with_occurrence(current.file.version()));
         }
@@ -338,7 +441,16 @@ impl Running {
     }
 
     /// Fills a batch.
-    fn fill(&mut self, current: &mut Current, batch: &mut PackedBatch) -> levada_formats::Result<Stage> {
+    fn fill(
+        &mut self,
+        current: &mut Current,
+        batch: &mut PackedBatch,
+        deadline: Instant,
+    ) -> levada_formats::Result<Stage> {
+        if !current.import.skip_sent(deadline)? {
+            return Ok(Stage::More);
+        }
+
         let mut done = false;
         let mut bytes = 0;
         while batch.records.len() < self.settings.batch_size && bytes < BATCH_BYTES {
@@ -351,16 +463,23 @@ impl Running {
             // time.
             bytes += size.memory() + RECORD_OVERHEAD_BYTES;
             let place = current.import.offset();
-            if place > current.from {
+            if current.from == 0 || place > current.from {
                 describe(&mut record, &self.settings, &current.file, || current.headers.at(place));
                 batch.records.push(record);
             }
+        }
+
+        if let Some(versions) = &mut self.versions {
+            if current.import.is_modified() {
+                return Ok(Stage::Growing);
+            }
+            batch.checkpoints.extend(versions.checkpoints(&current.import, batch.records.len()));
         }
         current.is_partly_sent |= !batch.records.is_empty();
 
         let place = current.import.offset().max(current.from);
         if done
-            && current.is_partly_sent
+            && (current.is_partly_sent || current.import.has_rows())
             && let Some(content) = &current.content
         {
             batch.checkpoints.push(self.contents.add(content, &current.file, place, batch.records.len()));
@@ -414,9 +533,7 @@ impl Running {
                 }
                 // Reset the offset, so that a later file with the same name is read from the start, even if it is
                 // identical.
-                let mut start = SourceOffset::new();
-                start.insert("offset".into(), json!(0));
-                self.checkpoints.push(Checkpoint::new(0, Arc::clone(partition), start));
+                self.checkpoints.push(restart(Arc::clone(partition)));
             }
             Err(error) => {
                 let text = format!(
@@ -463,6 +580,7 @@ impl Running {
         while let Some((file, report)) = self.moved.take_grown() {
             self.report(&file, report);
         }
+        self.review_waiting();
 
         let changed = self.rejected.values().filter(|(file, time)| !file.is_unchanged() || file.change_time() != *time);
         let changed: Vec<_> = changed.map(|(file, _)| file.clone()).collect();
@@ -480,6 +598,19 @@ impl Running {
         }
     }
 
+    /// Ends the reports of waiting files that have changed or are gone.
+    fn review_waiting(&mut self) {
+        let changed: Vec<_> = self.waiting.extract_if(.., |_, file| !file.is_unchanged()).collect();
+        for (_, file) in changed {
+            self.forget_findings(|name, report| name == file.relative_name() && report.kind == FILE_WAITS);
+        }
+
+        // Files that did not fit in the list of reports are compared again, so that they appear.
+        if !self.waiting.is_empty() && self.findings.list().iter().all(|report| report.kind != FILE_WAITS) {
+            self.waiting.clear();
+        }
+    }
+
     fn report(&mut self, file: &InputFile, report: Diagnostic) {
         self.findings.add(&*self.context, &file.relative_name(), report);
         self.context.set_diagnostics(self.findings.list());
@@ -492,7 +623,17 @@ impl Running {
     }
 }
 
-/// Adds SpoolDir's headers and timestamp. With `preset=import`, the value names the file instead.
+/// `name` is the path below `input.path`: files with the same name in two directories need separate offsets.
+fn partition_of(name: &str) -> SourcePartition {
+    SourcePartition::from_iter([("fileName".to_owned(), json!(name))])
+}
+
+/// The checkpoint after which a file of this partition is read from its start.
+fn restart(partition: Arc<SourcePartition>) -> Checkpoint {
+    Checkpoint::new(0, partition, SourceOffset::from_iter([("offset".to_owned(), json!(0))]))
+}
+
+/// Adds SpoolDir's headers and timestamp. With a preset, the value names the file instead.
 pub(super) fn describe(
     record: &mut PolledRecord,
     settings: &TaskSettings,

@@ -12,6 +12,7 @@ pub(crate) mod description;
 mod distinct_rows;
 mod event;
 pub mod indexes;
+pub mod keyed_rows;
 pub(crate) mod layout;
 pub(crate) mod migration;
 mod reload;

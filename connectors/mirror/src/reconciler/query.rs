@@ -1,6 +1,6 @@
 //! Generates the DuckDB queries that return a table's rows from a sink's files. Pure.
 
-use crate::{history::History, identity::Column, kinds::QUERY_CHANGED};
+use crate::{format::keyed_rows::FILE_COLUMNS, history::History, identity::Column, kinds::QUERY_CHANGED};
 use levada_connector_api::{Diagnostic, Remedy, SourceOffset};
 use serde::Deserialize;
 use std::{collections::HashMap, fmt, hash::Hasher as _};
@@ -79,6 +79,20 @@ impl LogFolder<'_> {
     /// The query for all records.
     pub fn all_records(self) -> Query {
         self.query(format!("SELECT * FROM {}", self.relation(&["no_records".to_owned()])))
+    }
+
+    /// The query for the current rows in a folder of `preset=table`. Files from before that preset have no `__key`.
+    pub fn keyed_rows(self) -> Query {
+        let added = FILE_COLUMNS.map(str::to_owned);
+        let records = self.relation(&[added.as_slice(), &["no_records".to_owned()]].concat());
+
+        self.query(format!(
+            "SELECT * EXCLUDE ({})
+FROM {}
+QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offset DESC) = 1 AND __op <> 'd')",
+            FILE_COLUMNS.join(", "),
+            with_columns(&records, &added)
+        ))
     }
 
     /// The query for a folder that has the current rows of `table`. It may keep dropped columns too.

@@ -11,7 +11,7 @@ use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, KeyError, Rule, Secret},
 };
-use levada_connector_importer::{DetectionKeys, FileFormat, Method, preset};
+use levada_connector_importer::{DetectionKeys, FileFormat, Method, OnChange, VersionKeys, preset};
 use levada_formats::{Compression, ReadFormat, ReadLimits, text::encoding_named};
 use levada_java_compat::regex::{JavaRegex, Options, PatternList, quote};
 use levada_s3::CustomerKey;
@@ -32,9 +32,10 @@ pub(super) struct ConfluentSourceConfig {
     /// The bucket and its credentials.
     #[config(flatten)]
     pub store: ConfluentStore,
-    /// `import` reads all objects below `topics.dir` into `topic`, and detects the format and the types of each. It sets
+    /// `table` reads all objects below `topics.dir` into `topic`, detects the format and the types of each, and replaces the
+    /// rows of one that is overwritten. `import` only adds rows. Both set
     /// `mode=GENERIC`, `format.class=AutoFormat`, `behavior.on.error=ignore` and `s3.poll.interval.ms=10000`.
-    #[config(one_of("import"), importance = "high", group = "Source")]
+    #[config(one_of("table", "import"), importance = "high", group = "Source")]
     pub preset: Option<String>,
     /// In `GENERIC` mode without `topic.regex.list`, the topic of all objects.
     #[config(importance = "high", group = "Source")]
@@ -51,7 +52,7 @@ pub(super) struct ConfluentSourceConfig {
     pub mode: String,
     /// Format of the objects: `io.confluent.connect.s3.format.json.JsonFormat`, `.avro.AvroFormat`,
     /// `.parquet.ParquetFormat`, `.bytearray.ByteArrayFormat` or `.string.StringFormat`. `mode=GENERIC` also supports
-    /// `CsvFormat`: the header row names the fields, and all values are strings. `AutoFormat` is that of `preset=import`.
+    /// `CsvFormat`: the header row names the fields, and all values are strings. `AutoFormat` is that of the presets.
     #[config(key = "format.class", required, check = rules::source_format, importance = "high", group = "Source")]
     pub format: String,
     /// Top-level directory to read from. In `GENERIC` mode, objects in all directories are read unless this property is
@@ -135,6 +136,9 @@ pub(super) struct ConfluentSourceConfig {
     /// Keys that override what is detected.
     #[config(flatten)]
     pub detection: DetectionKeys,
+    /// Keys of `preset=table`.
+    #[config(flatten)]
+    pub versions: VersionKeys,
 }
 
 /// Keys of `io.aiven.kafka.connect.s3.source.S3SourceConnector`.
@@ -226,6 +230,8 @@ pub(crate) struct SourceSettings {
     pub format: ReadFormat,
     /// Set if each object is validated as a whole before its first record is sent. It then replaces `format`.
     pub import: Option<Method>,
+    /// Set under `preset=table`.
+    pub on_change: Option<OnChange>,
     /// Limits on the size of records.
     pub limits: ReadLimits,
     /// Their compression, where it is known.
@@ -286,7 +292,17 @@ impl SourceSettings {
     pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self, ConfigErrors> {
         let number = |key, default| config.get(key).and_then(|text| text.parse().ok()).unwrap_or(default);
         let mut settings = match dialect {
-            Dialect::Confluent => confluent(&ConfluentSourceConfig::parse(config)?, config.contains_key("topics.dir"))?,
+            Dialect::Confluent => {
+                let keys = ConfluentSourceConfig::parse(config)?;
+                let on_change = keys.versions.on_change(config);
+                let settings = Self { on_change, ..confluent(&keys, config.contains_key("topics.dir"))? };
+
+                if on_change.is_some() && settings.import.is_none() {
+                    let reason = "preset=table validates each object before it replaces rows; remove the key";
+                    return Err(wrong("format.class", &keys.format, reason));
+                }
+                settings
+            }
             Dialect::Aiven => {
                 let config = aiven::renamed(config);
                 aiven(&AivenSourceConfig::parse(&config)?)?
@@ -388,6 +404,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         selection,
         format,
         import,
+        on_change: None,
         compression: None,
         separator,
         since: if restore { 0 } else { config.since },
@@ -434,6 +451,7 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
         object_as_key: matches!(format, ReadFormat::Chunks(_)),
         format,
         import: None,
+        on_change: None,
         compression: config.compression,
         separator: Bytes::from_static(b"\n"),
         since: 0,

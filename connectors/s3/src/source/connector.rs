@@ -6,12 +6,12 @@ use crate::{
     doctor, sink,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, PreviewLimits, Result,
-    SourceConnector, SourceRecord, SourceTask,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, ExactlyOnceSupport, OffsetChange,
+    PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask,
     config::{KeyError, Rule},
     inventory::FileFilter,
 };
-use levada_connector_importer::is_auxiliary;
+use levada_connector_importer::{is_auxiliary, preset};
 use levada_connector_support::preview::poll_task;
 use levada_store::{Access, Listed};
 use std::time::Duration;
@@ -99,6 +99,10 @@ impl SourceConnector for S3Source {
 
     fn preset_defaults(&self, config: &Config) -> Config {
         SourceSettings::preset_defaults(self.dialect, config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        preset::declaration(config)
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {

@@ -86,6 +86,11 @@ impl Discovery {
             (self.unmatched, self.matched) = (None, false);
             self.young.clear();
             self.lanes.values_mut().for_each(|(_, lane)| lane.begin_listing());
+
+            // The list of reports is limited. Objects that did not fit in it are compared again, so that they appear.
+            if !bucket.health.has_wait() {
+                self.lanes.values_mut().for_each(|(_, lane)| lane.retry_waiting());
+            }
         }
         let page = self.next.clone().unwrap_or_else(|| NextPage::After(settings.after.clone()));
         let page = bucket.list(&settings.prefix, &page)?;
@@ -136,6 +141,7 @@ impl Discovery {
             let mut missed_in = 0;
             for (_, lane) in self.lanes.values_mut() {
                 self.more |= lane.end_listing();
+                lane.take_removed_waiting().iter().for_each(|key| bucket.health.end_wait(key));
                 missed = missed.saturating_add(lane.missed);
                 missed_in ^= lane.missed_in;
             }

@@ -3,7 +3,10 @@
 use super::lane::Lane;
 use crate::kinds::REORDERED;
 use levada_connector_api::{Diagnostic, DiagnosticKind, SourceTaskContext};
-use levada_connector_importer::{findings::Findings, kinds::FILE_REJECTED};
+use levada_connector_importer::{
+    findings::Findings,
+    kinds::{FILE_REJECTED, FILE_WAITS},
+};
 use levada_store::Observer;
 use std::{
     collections::BTreeMap,
@@ -91,6 +94,20 @@ impl Health {
         // The worker may have the report of an earlier run.
         let was_stored = self.context.withdraw_diagnostic(&FILE_REJECTED, key);
         was_rejected || was_stored
+    }
+
+    /// Ends the report that an object waits for the user.
+    pub(super) fn end_wait(&self, key: &str) {
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        if problems.objects.remove(|name, report| name == key && report.kind == FILE_WAITS) {
+            self.context.set_diagnostics(problems.list());
+        }
+    }
+
+    /// Whether any object is reported as waiting.
+    pub(super) fn has_wait(&self) -> bool {
+        let problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        problems.objects.list().iter().any(|report| report.kind == FILE_WAITS)
     }
 
     fn set(&self, slot: usize, problem: Option<Diagnostic>) {

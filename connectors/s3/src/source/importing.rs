@@ -7,8 +7,8 @@ use super::{
     local_copy::LocalCopy,
 };
 use crate::config::SourceSettings;
-use levada_connector_api::{ConnectorError, Result, SourceTaskContext, packed::PolledRecord};
-use levada_connector_importer::{Import, Method, RawFile, TopicColumns};
+use levada_connector_api::{Checkpoint, ConnectorError, Result, SourceTaskContext, packed::PolledRecord};
+use levada_connector_importer::{Admission, Arrival, Import, Method, RawFile, TopicColumns, Versions};
 use levada_formats::{FormatError, ValueSize};
 use std::time::Instant;
 
@@ -27,6 +27,15 @@ pub(super) struct Importing {
     to_skip: u64,
 }
 
+/// How far an object is on its way to its first new record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Readiness {
+    Pending,
+    Ready,
+    /// It is a new version that waits for the user's choice.
+    Waits,
+}
+
 fn invalid(settings: &SourceSettings, candidate: &Candidate, error: FormatError) -> ConnectorError {
     unreadable(settings, &candidate.object.key, error, "correct")
 }
@@ -37,15 +46,16 @@ impl Importing {
         Ok(Self { to_skip: current.records, current, candidate, method: method.clone(), copy, import: None })
     }
 
-    /// Works towards the first new record until the deadline. Returns whether it is reached.
+    /// Works towards the first new record until the deadline.
     pub(super) fn prepare(
         &mut self,
         settings: &SourceSettings,
         bucket: &Bucket,
         context: &dyn SourceTaskContext,
         columns: &mut TopicColumns,
+        mut versions: Option<&mut Versions>,
         deadline: Instant,
-    ) -> Result<bool> {
+    ) -> Result<Readiness> {
         let Candidate { object, selected } = &self.candidate;
         let invalid = |error| invalid(settings, &self.candidate, error);
 
@@ -53,19 +63,41 @@ impl Importing {
             && !copy.copy_more(bucket)?
         {
             if Instant::now() >= deadline {
-                return Ok(false);
+                return Ok(Readiness::Pending);
             }
         }
         if let Some(copy) = self.copy.take() {
             let file = RawFile::new(copy.into_file(), &object.key).map_err(invalid)?;
-            self.import = Some(Import::open(file, &self.method, &selected.topic, settings.limits).map_err(invalid)?);
+            let mut import = Import::open(file, &self.method, &selected.topic, settings.limits).map_err(invalid)?;
+            if let Some(versions) = &versions {
+                versions.compare(&mut import)?;
+            }
+            self.import = Some(import);
         }
-        let Some(import) = &mut self.import else { return Ok(false) };
+        let Some(import) = &mut self.import else { return Ok(Readiness::Pending) };
 
         if import.is_checking() {
             if !import.check(deadline, Some(context)).map_err(invalid)? {
-                return Ok(false);
+                return Ok(Readiness::Pending);
             }
+
+            let arrival = Arrival { modified_ms: object.modified, is_in_place: true, ..Arrival::default() };
+            match versions.as_mut().map(|versions| versions.admit(import, arrival)).transpose()? {
+                Some(Admission::Waits(report)) => {
+                    bucket.health.report(&object.key, report);
+                    return Ok(Readiness::Waits);
+                }
+                Some(Admission::Accepted { is_tracked, report }) => {
+                    if is_tracked {
+                        self.to_skip = 0;
+                    }
+                    if let Some(report) = report {
+                        bucket.health.report(&object.key, report);
+                    }
+                }
+                None => {}
+            }
+
             for finding in import.rewind(columns).map_err(invalid)? {
                 bucket.health.report(&object.key, finding.with_occurrence(version(object)));
             }
@@ -74,10 +106,15 @@ impl Importing {
         while self.to_skip > 0 && import.next_record().map_err(invalid)?.is_some() {
             self.to_skip -= 1;
             if self.to_skip.is_multiple_of(1024) && Instant::now() >= deadline {
-                return Ok(false);
+                return Ok(Readiness::Pending);
             }
         }
-        Ok(true)
+        Ok(if import.skip_sent(deadline).map_err(invalid)? { Readiness::Ready } else { Readiness::Pending })
+    }
+
+    /// The checkpoints of `versions` for the records so far, which are the first `after` of their batch.
+    pub(super) fn checkpoints(&self, versions: &mut Versions, after: usize) -> Vec<Checkpoint> {
+        self.import.as_ref().map(|import| versions.checkpoints(import, after)).unwrap_or_default()
     }
 
     /// The next record of a prepared object, with its size; `None` at the end.

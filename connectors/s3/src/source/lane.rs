@@ -81,7 +81,7 @@ pub(super) fn content_hash(object: &Listed, topic: &str) -> Option<u64> {
 struct Finished {
     /// The hash of its ETag. Earlier releases stored none.
     etag: Option<u64>,
-    /// Its [`content_hash`], if `preset=import` has sent its records.
+    /// Its [`content_hash`], if a preset has sent its records.
     content: Option<u64>,
 }
 
@@ -110,6 +110,17 @@ pub(super) struct Lane {
     pub reordered: Option<String>,
     /// The object that is being read.
     pub current: Option<Current>,
+    /// The finished objects that wait for the user's choice, by key.
+    waiting: BTreeMap<String, Wait>,
+}
+
+/// What this run knows about an object that waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Wait {
+    /// Whether it was compared under the current configuration.
+    is_reported: bool,
+    /// Whether the current listing has it.
+    is_listed: bool,
 }
 
 /// The source partition of a lane.
@@ -144,21 +155,44 @@ impl Lane {
 
     pub(super) fn begin_listing(&mut self) {
         self.listed = Checksum::default();
+        self.waiting.values_mut().for_each(|wait| wait.is_listed = false);
+    }
+
+    /// Has a finished object read again by the next run, which may have the user's choice.
+    pub(super) fn hold(&mut self, key: &str) {
+        self.waiting.insert(key.to_owned(), Wait { is_reported: true, is_listed: true });
+    }
+
+    /// Has the waiting objects read again by the next listing.
+    pub(super) fn retry_waiting(&mut self) {
+        self.waiting.values_mut().for_each(|wait| wait.is_reported = false);
+    }
+
+    /// Forgets the waiting objects that a complete listing lacks, and returns their keys.
+    pub(super) fn take_removed_waiting(&mut self) -> Vec<String> {
+        self.waiting.extract_if(.., |_, wait| !wait.is_listed).map(|(key, _)| key).collect()
     }
 
     /// Takes an object of the current listing. Returns `None` if it is finished.
     pub(super) fn observe(&mut self, sort_key: &SortKey, object: &Listed) -> Option<Priority> {
+        let is_retried = self.waiting.get_mut(&object.key).is_some_and(|wait| {
+            wait.is_listed = true;
+            !wait.is_reported
+        });
+
         if self.current.as_ref().is_some_and(|current| current.sort_key == *sort_key && current.etag == object.version)
         {
             return Some(Priority::Resumed);
         }
         if self.covers(sort_key) {
             let is_new = self.expected.is_some() && self.is_newest(object);
-            if is_new || self.surplus.is_some_and(|surplus| surplus == key_hash(&object.key)) {
+            if is_new || is_retried || self.surplus.is_some_and(|surplus| surplus == key_hash(&object.key)) {
                 return Some(Priority::Late);
             }
             self.listed.add(&object.key);
-        } else if self.done.get(sort_key).is_none_or(|done| done.etag.is_some_and(|etag| etag != etag_hash(object))) {
+        } else if is_retried
+            || self.done.get(sort_key).is_none_or(|done| done.etag.is_some_and(|etag| etag != etag_hash(object)))
+        {
             return Some(Priority::Regular);
         }
         if self.expected.is_none() {
@@ -206,6 +240,7 @@ impl Lane {
     /// Marks an object as finished.
     pub(super) fn finish(&mut self, sort_key: SortKey, object: &Listed, content: Option<u64>) {
         self.current = None;
+        self.waiting.remove(&object.key);
         self.note_time(object);
         if self.covers(&sort_key) {
             self.expected.get_or_insert_default().add(&object.key);
@@ -255,6 +290,9 @@ impl Lane {
         if let Some(key) = &self.reordered {
             offset.insert("reordered".to_owned(), json!(key));
         }
+        if !self.waiting.is_empty() {
+            offset.insert("waiting".to_owned(), self.waiting.keys().map(String::as_str).collect());
+        }
         offset
     }
 
@@ -273,6 +311,7 @@ impl Lane {
         let done = offset.get("done").and_then(Json::as_array).into_iter().flatten();
         let finished = |json: &Json| Finished { etag: json[2].as_u64(), content: json[3].as_u64() };
         let checksum = |json: &Json| Some(Checksum { count: json.get(0)?.as_u64()?, hashes: json.get(1)?.as_u64()? });
+        let waiting = offset.get("waiting").and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str);
         let newest = offset.get("newest").and_then(sort_key);
         Self {
             low: offset.get("before").and_then(sort_key),
@@ -284,6 +323,7 @@ impl Lane {
             restored_end_offset: offset.get("endOffset").and_then(Json::as_i64).unwrap_or(0),
             reordered: offset.get("reordered").and_then(Json::as_str).map(str::to_owned),
             current: current(),
+            waiting: waiting.map(|key| (key.to_owned(), Wait::default())).collect(),
             ..Self::default()
         }
     }
@@ -341,6 +381,17 @@ mod tests {
         for _ in 0..2 {
             assert_eq!((restart_and_read(&mut lane, &bucket), lane.missed), (vec![], 2));
         }
+    }
+
+    #[test]
+    fn waiting_objects_are_read_again_after_a_restart_however_old_they_are() {
+        let (mut lane, bucket) = finished();
+        for key in ["key-2", "key-4", "key-598"] {
+            lane.hold(key);
+        }
+
+        assert_eq!((restart_and_read(&mut lane, &bucket), lane.missed), (vec![2, 4, 598], 0));
+        assert_eq!((restart_and_read(&mut lane, &bucket), lane.missed), (vec![], 0));
     }
 
     #[test]

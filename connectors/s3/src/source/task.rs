@@ -4,7 +4,7 @@ use super::{
     bucket::Bucket,
     discovery::{Candidate, Discovery, SETTLE_MS},
     health::Health,
-    importing::Importing,
+    importing::{Importing, Readiness},
     lane::{Current, content_hash, version},
     reading::Reading,
 };
@@ -17,7 +17,7 @@ use levada_connector_api::{
     packed::{PackedBatch, PolledRecord},
 };
 use levada_connector_importer::{
-    Method, TopicColumns,
+    Method, TopicColumns, Versions,
     kinds::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED, FILE_REPEATED},
 };
 use levada_formats::ValueSize;
@@ -45,8 +45,22 @@ struct Running {
     reading: Option<OpenObject>,
     /// By topic.
     columns: HashMap<Arc<str>, TopicColumns>,
+    /// Set under `preset=table`.
+    versions: Option<Versions>,
+    /// The object that the last run has left unfinished, and the report that applies if it is gone.
+    unfinished: Option<(String, Diagnostic)>,
     /// When the bucket is listed again.
     next_listing: Instant,
+}
+
+/// Where filling a batch has stopped.
+enum Progress {
+    /// More records may follow.
+    More,
+    /// The object has ended.
+    Ended,
+    /// The object waits for the user, and sends nothing.
+    Waits,
 }
 
 /// The object that is being read.
@@ -91,6 +105,11 @@ impl SourceTask for S3SourceTask {
         let settings = Arc::new(SourceSettings::read(self.dialect, &config)?);
         let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
         let (discovery, next_listing) = (Discovery::new(self.is_preview), Instant::now());
+
+        let on_change = settings.on_change.filter(|_| !self.is_preview);
+        let versions = on_change.map(|on_change| Versions::load(&context, on_change)).transpose()?;
+        let unfinished = versions.as_ref().map(Versions::unfinished).transpose()?.flatten();
+
         self.running = Some(Running {
             settings,
             context,
@@ -98,6 +117,8 @@ impl SourceTask for S3SourceTask {
             discovery,
             reading: None,
             columns: HashMap::new(),
+            versions,
+            unfinished,
             next_listing,
         });
         Ok(())
@@ -142,6 +163,8 @@ impl SourceTask for S3SourceTask {
 
 impl Running {
     fn poll(&mut self, end: Instant) -> Result<PackedBatch> {
+        self.check_unfinished()?;
+
         loop {
             if self.context.cancelled() {
                 return Ok(PackedBatch::default());
@@ -176,6 +199,17 @@ impl Running {
         }
     }
 
+    /// Reports the object that the last run has left unfinished, if it is gone.
+    fn check_unfinished(&mut self) -> Result<()> {
+        let Some((key, report)) = &self.unfinished else { return Ok(()) };
+        if self.bucket.list_few(key)?.iter().all(|object| object.key != *key) {
+            self.bucket.health.report(key, report.clone());
+        }
+
+        self.unfinished = None;
+        Ok(())
+    }
+
     /// The position at which an object is opened. Reports the records that are duplicated or abandoned by that.
     fn start_of(&mut self, candidate: &Candidate) -> Result<Current> {
         let (_, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
@@ -183,9 +217,12 @@ impl Running {
         let key = &candidate.object.key;
         let health = &self.bucket.health;
         let changed = |text| Diagnostic::note(text).with_kind(FILE_CHANGED).with_occurrence(version(&candidate.object));
+        let is_tracked = |key: &str| self.versions.as_ref().map_or(Ok(false), |versions| versions.knows(key));
+        health.end_wait(key);
 
         if let Some(Current { sort_key: (_, earlier), records: sent @ 1.., .. }) =
             lane.current.take_if(|current| *current != start)
+            && !is_tracked(&earlier)?
         {
             let text = format!(
                 "{earlier} was replaced or removed after its first {sent} records were sent. They stay in the topic, \
@@ -199,8 +236,16 @@ impl Running {
 
         // An object that is ordered by the offset in its name keeps its place, and is read again only if it has changed.
         let is_ordered_by_time = candidate.selected.order == candidate.object.modified;
-        if is_ordered_by_time && !health.end_rejection(key) && lane.remembers(key) {
-            let text = format!("{key} was overwritten, and is imported again. The target keeps any earlier rows too");
+        let is_overwritten = is_ordered_by_time && !health.end_rejection(key) && lane.remembers(key);
+        if is_tracked(key)? {
+            return Ok(start);
+        }
+
+        if is_overwritten {
+            let text = format!(
+                "{key} was overwritten, and is imported again. The target keeps any earlier rows too. To have later \
+                 versions replace them, use preset=table"
+            );
             health.report(key, changed(text));
         } else if lane.has_passed(&start.sort_key) {
             self.context.warn(&format!("{key} is late or was overwritten, so its records follow newer ones"));
@@ -218,16 +263,23 @@ impl Running {
     /// The next records of an object.
     fn read(&mut self, mut reading: OpenObject, end: Instant) -> Result<PackedBatch> {
         let mut batch = PackedBatch::default();
-        let has_ended = self.fill(&mut reading, &mut batch, end);
+        let progress = self.fill(&mut reading, &mut batch, end);
         let (candidate, current) = reading.position();
 
-        let is_broken = match has_ended {
-            Ok(true) => {
+        if let (OpenObject::Imported(importing), Some(versions)) = (&reading, &mut self.versions)
+            && (!batch.records.is_empty() || matches!(progress, Ok(Progress::Ended | Progress::Waits)))
+        {
+            batch.checkpoints.extend(importing.checkpoints(versions, batch.records.len()));
+        }
+
+        let is_broken = match progress {
+            Ok(Progress::Waits) => return self.held(candidate, batch),
+            Ok(Progress::Ended) => {
                 self.check_order(candidate, current.records)?;
                 let content = self.check_content(candidate, current.records)?;
                 return self.finished(candidate, content, batch);
             }
-            Ok(false) => false,
+            Ok(Progress::More) => false,
             // Emit the records that were read first. The object is then reopened at that position.
             Err(error) if !batch.records.is_empty() && !self.skips(&error) => true,
             Err(error) => return self.skip_or_fail(candidate, current.records, error, batch),
@@ -247,8 +299,8 @@ impl Running {
         Ok(batch)
     }
 
-    /// Adds records to a batch. Returns whether the object has ended.
-    fn fill(&mut self, reading: &mut OpenObject, batch: &mut PackedBatch, end: Instant) -> Result<bool> {
+    /// Adds records to a batch.
+    fn fill(&mut self, reading: &mut OpenObject, batch: &mut PackedBatch, end: Instant) -> Result<Progress> {
         if let OpenObject::Imported(importing) = reading {
             let topic = &importing.candidate.selected.topic;
             let columns = match (self.columns.entry(Arc::clone(topic)), &self.settings.import) {
@@ -257,19 +309,22 @@ impl Running {
                 }
                 (entry, _) => entry.or_default(),
             };
-            if !importing.prepare(&self.settings, &self.bucket, &*self.context, columns, end)? {
-                return Ok(false);
+            let versions = self.versions.as_mut();
+            match importing.prepare(&self.settings, &self.bucket, &*self.context, columns, versions, end)? {
+                Readiness::Pending => return Ok(Progress::More),
+                Readiness::Waits => return Ok(Progress::Waits),
+                Readiness::Ready => {}
             }
             batch.checkpoints.extend(columns.take_checkpoint());
         }
 
         let mut bytes = 0;
         while batch.records.len() < self.settings.batch && bytes < BATCH_BYTES {
-            let Some((record, size)) = reading.next(&self.settings)? else { return Ok(true) };
+            let Some((record, size)) = reading.next(&self.settings)? else { return Ok(Progress::Ended) };
             bytes += size_of_val(&record) + size.memory();
             batch.records.push(record);
         }
-        Ok(false)
+        Ok(Progress::More)
     }
 
     fn skips(&self, error: &ConnectorError) -> bool {
@@ -336,6 +391,16 @@ impl Running {
                 .report(key, Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(version(object)));
         }
         Ok(Some(content))
+    }
+
+    /// Like [`Self::finished`], for an object that waits for the user.
+    fn held(&mut self, candidate: &Candidate, mut batch: PackedBatch) -> Result<PackedBatch> {
+        let (partition, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
+        lane.finish(candidate.sort_key(), &candidate.object, None);
+        lane.hold(&candidate.object.key);
+
+        batch.checkpoints.push(Checkpoint::new(0, Arc::clone(partition), lane.offset()).of_its_partition());
+        Ok(batch)
     }
 
     /// Marks an object as finished, and ends `batch` with the checkpoint.

@@ -5,6 +5,7 @@ use crate::{
     input::RawFile,
     item::FileReader,
     reader::FileFormat,
+    versions::{Delivery, Fingerprint, RowHash},
 };
 use levada_connector_api::{Diagnostic, SourceTaskContext, packed::PolledRecord};
 use levada_formats::{FormatError, ReadLimits, Result, ValueSize};
@@ -46,6 +47,10 @@ pub struct Import {
     namer: Option<FileNamer>,
     /// The topic's `max.message.bytes`, looked up on demand.
     topic_limit: OnceCell<Option<usize>>,
+    /// With `preset=table`, what the first pass has found.
+    fingerprint: Option<Fingerprint>,
+    /// With `preset=table`, the progress of the second pass.
+    delivery: Option<Delivery>,
 }
 
 impl Import {
@@ -71,6 +76,8 @@ impl Import {
             is_checking: true,
             namer,
             topic_limit: OnceCell::new(),
+            fingerprint: None,
+            delivery: None,
         })
     }
 
@@ -88,12 +95,7 @@ impl Import {
     pub fn check(&mut self, deadline: Instant, context: Option<&dyn SourceTaskContext>) -> Result<bool> {
         let mut work = 0;
         loop {
-            let size = match &mut self.reader {
-                Reader::Items(_, reader) => reader.check_next()?,
-                Reader::Survey(survey) => survey.add_next()?,
-                Reader::Rows(_) => None,
-            };
-            let Some(size) = size else { return Ok(true) };
+            let Some(size) = self.check_next()? else { return Ok(true) };
             self.check_size(size, context)?;
 
             work += size.memory();
@@ -104,6 +106,22 @@ impl Import {
                 }
             }
         }
+    }
+
+    /// Validates the next record, and returns its size; `None` at the end.
+    fn check_next(&mut self) -> Result<Option<ValueSize>> {
+        Ok(match (&mut self.reader, &mut self.fingerprint) {
+            (Reader::Items(_, reader), None) => reader.check_next()?,
+            (Reader::Items(_, reader), Some(fingerprint)) => reader.next()?.map(|item| {
+                fingerprint.add(RowHash::of_value(&item.value));
+                item.size()
+            }),
+            (Reader::Survey(survey), None) => survey.add_next()?,
+            (Reader::Survey(survey), Some(fingerprint)) => {
+                survey.add_next()?.inspect(|_| fingerprint.add(survey.row_hash()))
+            }
+            (Reader::Rows(_), _) => None,
+        })
     }
 
     /// Rejects a record that is too large for the topic. Producing it would fail the task in the middle of the file.
@@ -152,6 +170,66 @@ impl Import {
 
     /// The next record of the second pass, with its size; `None` at the end.
     pub fn next_record(&mut self) -> Result<Option<(PolledRecord, ValueSize)>> {
+        if let Some(deletion) = self.delivery.as_mut().and_then(|delivery| delivery.next_deletion(&self.topic)) {
+            return Ok(Some((deletion, ValueSize::default())));
+        }
+
+        let Some((record, size)) = self.read_record()? else { return Ok(None) };
+        Ok(Some(match &mut self.delivery {
+            Some(delivery) => (delivery.next_row(record), size),
+            None => (record, size),
+        }))
+    }
+
+    /// With `preset=table`, reads past the rows that were sent before, until the deadline. Returns whether that is done,
+    /// which it must be before [`Self::next_record`].
+    pub fn skip_sent(&mut self, deadline: Instant) -> Result<bool> {
+        let mut work = 0;
+        while self.delivery.as_mut().is_some_and(Delivery::skip_row) {
+            let Some((_, size)) = self.read_record()? else { break };
+
+            work += size.memory();
+            if work >= STRIDE_BYTES && Instant::now() >= deadline {
+                return Ok(false);
+            }
+            work %= STRIDE_BYTES;
+        }
+        Ok(true)
+    }
+
+    /// Whether the records since the last call may differ from the validated ones, because the file was written to.
+    pub fn is_modified(&self) -> bool {
+        self.file.is_modified()
+    }
+
+    /// With `preset=table`, whether the accepted version has any row.
+    pub fn has_rows(&self) -> bool {
+        self.delivery.as_ref().is_some_and(Delivery::has_rows)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.file.name
+    }
+
+    /// Has the first pass add each row to `fingerprint`.
+    pub(crate) fn take_fingerprint(&mut self, fingerprint: Fingerprint) {
+        self.fingerprint = Some(fingerprint);
+    }
+
+    pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
+        self.fingerprint.as_ref()
+    }
+
+    /// Has the second pass send this version.
+    pub(crate) fn deliver(&mut self, delivery: Delivery) {
+        self.delivery = Some(delivery);
+    }
+
+    pub(crate) fn delivery(&self) -> Option<&Delivery> {
+        self.delivery.as_ref()
+    }
+
+    fn read_record(&mut self) -> Result<Option<(PolledRecord, ValueSize)>> {
         match &mut self.reader {
             Reader::Rows(rows) => rows.next_record(),
             Reader::Survey(_) => Err(FormatError::file("its types are not known yet")),

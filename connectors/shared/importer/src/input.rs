@@ -6,6 +6,7 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, BufRead, BufReader, Cursor, Read, Seek},
     path::Path,
+    time::SystemTime,
 };
 
 pub(crate) type Input = Box<dyn Read + Send>;
@@ -23,6 +24,7 @@ pub struct RawFile {
     pub(crate) name: String,
     /// Bytes that are appended later are not read, because they were not validated.
     length: u64,
+    modified: Option<SystemTime>,
     /// The extension that stands for its compression, if it has one.
     codec: String,
 }
@@ -35,9 +37,14 @@ impl RawFile {
 
     /// Takes an open file.
     pub fn new(file: File, name: &str) -> Result<Self> {
-        let length = file.metadata().map_err(failed)?.len();
+        let metadata = file.metadata().map_err(failed)?;
         let codec = Path::new(name).extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
-        Ok(Self { file, name: name.to_owned(), length, codec })
+        Ok(Self { file, name: name.to_owned(), length: metadata.len(), modified: metadata.modified().ok(), codec })
+    }
+
+    /// Whether it has been written to since it was opened. A rename or a removal leaves an open file as it is.
+    pub(crate) fn is_modified(&self) -> bool {
+        self.file.metadata().is_ok_and(|now| now.len() != self.length || now.modified().ok() != self.modified)
     }
 
     /// The length and the CRC-32 of its content, if it is compressed and that content has less than `max_bytes`.

@@ -16,14 +16,14 @@ levada_connector_api::declare_kinds! {
     /// column that is never empty.
     pub(crate) EMPTY_ROWS = "empty_rows", None, AsEvent;
 
-    /// A file has changed after its records were sent, and is sent again. The target keeps the earlier rows too. If the
-    /// file was still being written, a row may be cut, and the report is a cause. Move files in by rename, or raise
-    /// `file.minimum.age.ms`.
+    /// A file has changed after its records were sent, and is sent again. The target keeps the earlier rows too, whereas
+    /// `preset=table` would replace them. If the file was still being written, a row may be cut, and the report is a
+    /// cause. Move files in by rename, or raise `file.minimum.age.ms`.
     pub FILE_CHANGED = "file_changed", WrongData, AtDismissal;
 
-    /// Only the first records of a file were sent, because it was still being written or its remainder cannot be read.
-    /// In a directory, the last row may be cut, and the report is a cause. Deliver the missing rows, and move files in
-    /// by rename.
+    /// Only the first records of a file were sent, because it was still being written, its remainder cannot be read,
+    /// or it was removed or overwritten too early. In a directory, the last row may be cut, and the report is a cause.
+    /// Deliver the missing rows, and move files in by rename.
     pub FILE_PARTLY_SENT = "file_partly_sent", MissingData, AtDismissal;
 
     /// A file cannot be read, and was not imported. In a directory, the report ends when you correct or remove the
@@ -33,6 +33,10 @@ levada_connector_api::declare_kinds! {
     /// A file has the same content as an earlier one, so the target gets those rows twice. Delete the duplicates there,
     /// unless they are a new delivery.
     pub FILE_REPEATED = "file_repeated", WrongData, AtDismissal;
+
+    /// A file has changed and shares no row with its previous version, so it may be a correction or a new delivery. It
+    /// is not imported until you set `file.on.change` to `replace` or `add`, or give it another name. This is a cause.
+    pub FILE_WAITS = "file_waits", MissingData, WithCondition;
 
     /// A file's header adds or lacks columns of the previous file. A renamed column becomes a new column in the target.
     /// Check that the change is intended.

@@ -18,6 +18,7 @@ pub mod preset;
 mod reader;
 mod schema;
 mod table;
+mod versions;
 
 pub use convert::Parsing;
 pub use dates::{DateFormats, InvalidFormat};
@@ -28,3 +29,4 @@ pub use input::RawFile;
 pub use reader::FileFormat;
 pub use schema::read_schema;
 pub use table::{NullFields, TableSettings};
+pub use versions::{Admission, Arrival, OnChange, VersionKeys, Versions};

@@ -11,6 +11,7 @@ pub mod preview;
 pub mod problems;
 mod spill_directory;
 mod storage;
+pub mod table;
 mod typing_rule;
 mod zone;
 

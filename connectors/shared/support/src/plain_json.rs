@@ -1,6 +1,9 @@
 //! What the sinks of plain JSON share: the defaults of `preset=json`, and the findings about inferred columns.
 
-use crate::kinds::{EXTRA_COLUMN, OMITTED_PROPERTY, SECOND_COLUMN};
+use crate::{
+    kinds::{EXTRA_COLUMN, OMITTED_PROPERTY, SECOND_COLUMN},
+    table,
+};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Preset, SinkRecord};
 use levada_formats::{
     Datum,
@@ -24,9 +27,10 @@ const MAX_NAMES: usize = 12;
 /// The kinds of the [`column_findings`].
 pub const COLUMN_KINDS: [DiagnosticKind; 2] = [SECOND_COLUMN, EXTRA_COLUMN];
 
-/// Whether a configuration has `preset=json`.
+/// Whether a configuration has `preset=json`, or `preset=table`, which includes it.
 pub fn is_selected(config: &Config) -> bool {
-    config.get(Preset::KEY).is_some_and(|preset| preset.trim().eq_ignore_ascii_case(PRESET))
+    table::is_selected(config)
+        || config.get(Preset::KEY).is_some_and(|preset| preset.trim().eq_ignore_ascii_case(PRESET))
 }
 
 /// The preset's defaults: those for the worker, and the sink's `own`.

@@ -9,6 +9,7 @@ use crate::{
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, ConnectorKind, Preset};
+use levada_connector_mirror::format::keyed_rows;
 use std::sync::Arc;
 
 /// What a configuration means to this worker.
@@ -54,14 +55,18 @@ impl Draft {
 /// The presets that would fit a connector, the best first.
 fn candidates(connector: &Profile, ends: &[End]) -> Vec<&'static str> {
     if connector.kind == ConnectorKind::Source {
-        return vec![Preset::Changes.name(), "import"];
+        return vec![Preset::Changes.name(), keyed_rows::PRESET];
     }
 
     // Until a sink names its topics, it may be meant for any source.
     if connector.topics.is_empty() && connector.pattern.is_none() {
         let sends_changes =
             |end: &End| end.profile.kind == ConnectorKind::Source && Preset::Changes.is_selected(&end.profile.stored);
-        return if ends.iter().any(sends_changes) { vec![Preset::Changes.name(), "json"] } else { vec!["json"] };
+        return if ends.iter().any(sends_changes) {
+            vec![Preset::Changes.name(), keyed_rows::PRESET]
+        } else {
+            vec![keyed_rows::PRESET]
+        };
     }
 
     // Change events need their source's preset, or none.
@@ -69,7 +74,7 @@ fn candidates(connector: &Profile, ends: &[End]) -> Vec<&'static str> {
     let mut sources = ends.iter().map(|end| &end.profile).filter(|source| names.contains(&source.name));
     match sources.find(|source| source.declaration.writes_delete_events) {
         Some(source) => Vec::from_iter(Preset::of(&source.stored).map(Preset::name)),
-        None => vec!["json"],
+        None => vec![keyed_rows::PRESET],
     }
 }
 

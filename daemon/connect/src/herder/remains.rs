@@ -3,7 +3,7 @@
 use super::{error::HerderError, handle::HerderHandle, view::View};
 use crate::{preset, store::Remains};
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, Preset, SourceOffset};
+use levada_connector_api::{Config, SourceOffset};
 use levada_connector_mirror::reconciler::{LogQuery, TableRecord};
 use levada_env::time::{self, Duration};
 use std::collections::BTreeMap;
@@ -96,7 +96,7 @@ pub(super) async fn note_former_tables(herder: &HerderHandle, name: &str) -> Res
 
 /// The number of offsets that a new import would inherit. It is read before the import can store its own.
 pub(super) async fn inherited_offsets(herder: &HerderHandle, name: &str, config: &Config) -> usize {
-    if !preset::is(config, Preset::KEY, "import") || herder.view.contains(name) {
+    if !preset::imports_files(config) || herder.view.contains(name) {
         return 0;
     }
 

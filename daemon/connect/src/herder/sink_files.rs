@@ -151,7 +151,8 @@ impl Target {
             let has_data = has_data && !has_moved;
 
             let table = tables.get(&topic);
-            let contents = table.map_or(Contents::Records, |table| table.contents.clone());
+            let other = if chain.adds_row_keys { Contents::KeyedRows } else { Contents::Records };
+            let contents = table.map_or(other, |table| table.contents.clone());
             let table = table.map(|table| table.name.clone());
             folders.push((TopicFolder { topic, table, path, has_data, contents }, stored));
         }
@@ -172,7 +173,9 @@ fn forget_mixed_tables(folders: &mut [(TopicFolder, StoredTopic)]) {
     let shared: BTreeSet<_> = paths.filter(|path| !seen.insert(path.clone())).collect();
 
     for (folder, _) in folders {
-        if folder.path.as_ref().is_some_and(|path| shared.contains(path)) {
+        // Each row of `preset=table` belongs to one source, and so to one topic.
+        let is_keyed = matches!(folder.contents, Contents::KeyedRows);
+        if !is_keyed && folder.path.as_ref().is_some_and(|path| shared.contains(path)) {
             folder.contents = Contents::Records;
         }
     }

@@ -2,6 +2,7 @@
 
 use super::profile::Profile;
 use levada_connector_api::{Config, ConnectorKind, Preset};
+use levada_connector_mirror::format::keyed_rows;
 use levada_java_compat::regex::JavaRegex;
 use levada_transforms::aliases;
 
@@ -14,6 +15,8 @@ pub(crate) struct Chain {
     routers: Option<Vec<(JavaRegex, String)>>,
     /// Whether the records are those that the connector's preset alone would give.
     pub(crate) keeps_records: bool,
+    /// Whether the transform of `preset=table` identifies the rows of a sink.
+    pub(crate) adds_row_keys: bool,
 }
 
 impl Chain {
@@ -22,9 +25,11 @@ impl Chain {
         let mut own = aliases(stored, "transforms");
         let mut keeps_preset = true;
 
+        // An empty list turns the preset's transform off.
+        let is_off = own.is_empty() && stored.contains_key("transforms");
+        let adds_row_keys = keyed_rows::is_selected(stored) && !is_off;
+
         if connector.kind == ConnectorKind::Sink && Preset::Changes.is_selected(stored) {
-            // An empty list turns the preset's transform off.
-            let is_off = own.is_empty() && stored.contains_key("transforms");
             let prefix = format!("transforms.{PRESET_ALIAS}.");
             keeps_preset = !is_off && !stored.keys().any(|key| key.starts_with(&prefix));
             own.retain(|alias| *alias != PRESET_ALIAS);
@@ -33,7 +38,7 @@ impl Chain {
         let routers: Vec<_> = own.iter().filter_map(|alias| router(stored, alias)).collect();
         let keeps_records = keeps_preset && routers.len() == own.len();
         let has_no_other = connector.transforms.iter().filter(|link| link.may_route).count() == routers.len();
-        Self { routers: has_no_other.then_some(routers), keeps_records }
+        Self { routers: has_no_other.then_some(routers), keeps_records, adds_row_keys }
     }
 
     /// The name that all records of a topic have after the transforms, if that is known.

@@ -4,8 +4,10 @@ use super::{
     change_log::incomplete_changes,
     profile::{Codec, Profile},
 };
-use crate::kinds::{CONVERTER_MISMATCH, NO_TIMER, TOMBSTONES_FAIL};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Setting};
+use crate::kinds::{CONVERTER_MISMATCH, DELETIONS_IGNORED, NO_TIMER, TOMBSTONES_FAIL};
+use crate::preset;
+use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, Setting};
+use levada_connector_mirror::format::keyed_rows;
 use levada_converters::Compatibility;
 use levada_transforms::Effects;
 
@@ -17,7 +19,7 @@ pub(super) fn pair(
 ) -> impl Iterator<Item = Diagnostic> {
     // What happens to nulls depends on the converter that the user will choose.
     let of_values = mismatch(source, sink).or_else(|| nulls_in_sink(source, sink, nullable?));
-    let all = [of_values, tombstones(source, sink), incomplete_changes(source, sink)];
+    let all = [of_values, tombstones(source, sink), incomplete_changes(source, sink), deletions(source, sink)];
     all.into_iter().flatten().map(|found| found.with_occurrence(&source.name))
 }
 
@@ -46,6 +48,21 @@ fn mismatch(source: &Profile, sink: &Profile) -> Option<Diagnostic> {
     let stops_tables = fit(&first) == Compatibility::Fails && sink.is_change_log(Some(source));
     let report = if stops_tables { Diagnostic::degraded(message) } else { Diagnostic::note(message) };
     Some(report.with_kind(CONVERTER_MISMATCH).with_key(reader.key).with_remedy(sink.remedy("Run", &settings)))
+}
+
+fn deletions(source: &Profile, sink: &Profile) -> Option<Diagnostic> {
+    let deletes = keyed_rows::is_selected(&source.stored) && source.declaration.writes_tombstones;
+    let appends = preset::is(&sink.stored, Preset::KEY, "json") && !sink.keeps_by_key(Some(source));
+    if !deletes || !appends {
+        return None;
+    }
+
+    let message = format!(
+        "source {} updates and deletes its rows, and preset=json only appends, so the target keeps outdated rows. \
+         Replace this sink with one that has preset=table and a new table or directory",
+        source.name
+    );
+    Some(Diagnostic::degraded(message).with_kind(DELETIONS_IGNORED).with_key(Preset::KEY))
 }
 
 fn tombstones(source: &Profile, sink: &Profile) -> Option<Diagnostic> {

@@ -3,6 +3,7 @@
 use super::spellings::modernized;
 use crate::plugin::{Factory, Placement, Plugin};
 use levada_connector_api::{Config, ConnectorKind, Preset, Result};
+use levada_connector_mirror::format::keyed_rows;
 use std::time::Duration;
 
 /// The longest time between offset commits of a task that has no interval of its own.
@@ -39,6 +40,13 @@ pub(crate) fn is_mirror(config: &Config) -> bool {
     Preset::Mirror.is_selected(config)
 }
 
+/// Whether a source's configuration selects the import of a directory, a bucket or a container.
+pub fn imports_files(config: &Config) -> bool {
+    let names_files =
+        |key: &String| key == "input.path" || key.ends_with(".bucket.name") || key.ends_with(".container.name");
+    is(config, Preset::KEY, "import") || (keyed_rows::is_selected(config) && config.keys().any(names_files))
+}
+
 /// Whether `key` has this value, ignoring case and surrounding spaces.
 pub(crate) fn is(config: &Config, key: &str, value: &str) -> bool {
     config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
@@ -70,7 +78,7 @@ pub struct Effective {
 impl Effective {
     /// The configuration from which the worker reads its options for a task.
     pub(crate) fn for_worker(mut self) -> Config {
-        if self.preset.is_none() {
+        if self.preset.is_none() && !keyed_rows::is_selected(&self.config) {
             self.config.shift_remove(Preset::KEY);
         }
         self.config
@@ -88,9 +96,10 @@ impl Presets {
             Factory::Sink(create) => create()?.try_preset_defaults(&config)?,
         };
         let preset = Preset::of(&config).filter(|_| !own.is_empty());
+        let runs_last = keyed_rows::is_selected(&config);
         for (key, value) in own {
             match config.get_mut(&key) {
-                Some(explicit) if key == TRANSFORMS => *explicit = joined_chain(&value, explicit),
+                Some(explicit) if key == TRANSFORMS => *explicit = joined_chain(&value, explicit, runs_last),
                 Some(_) => {}
                 None => _ = config.insert(key, value),
             }
@@ -157,7 +166,7 @@ pub fn supplied_keys(plugin: &Plugin) -> Vec<String> {
         let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
         Presets::default().apply_built_in(own, config).into_keys().filter(|key| key != Preset::KEY)
     };
-    [Preset::Changes.name(), "import"].into_iter().flat_map(supplied).collect()
+    [Preset::Changes.name(), keyed_rows::PRESET].into_iter().flat_map(supplied).collect()
 }
 
 fn aliases(list: &str) -> impl Iterator<Item = &str> {
@@ -165,11 +174,15 @@ fn aliases(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Puts a preset's transforms before the explicit ones, so that adding a transform does not remove them. An explicit list
-/// can give them another place, and an empty one turns them off.
-fn joined_chain(preset: &str, explicit: &str) -> String {
+/// can give them another place, and an empty one turns them off. That of `preset=table` runs last, so that no other
+/// transform changes a row's identity.
+fn joined_chain(preset: &str, explicit: &str, runs_last: bool) -> String {
     let listed: Vec<_> = aliases(explicit).collect();
     let missing = aliases(preset).filter(|alias| !listed.is_empty() && !listed.contains(alias));
-    missing.chain([explicit]).collect::<Vec<_>>().join(",")
+
+    let mut chain: Vec<_> = missing.collect();
+    chain.insert(if runs_last { 0 } else { chain.len() }, explicit);
+    chain.join(",")
 }
 
 /// The key prefixes of the transforms whose class has this simple name.

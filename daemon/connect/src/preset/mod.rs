@@ -10,5 +10,5 @@ mod tests;
 
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
-pub use defaults::{Effective, Presets, supplied_keys};
+pub use defaults::{Effective, Presets, imports_files, supplied_keys};
 pub(crate) use spellings::{modernized, setting};

@@ -8,6 +8,7 @@ use crate::{
 use levada_bus::{NewTopic, ProducerOptions};
 use levada_connector_api::{Config, Preset};
 use levada_connector_mirror::consistency::config as consistency;
+use levada_connector_mirror::format::keyed_rows;
 use levada_java_compat::regex::JavaRegex;
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ impl SourceTaskOptions {
         client_id: String,
     ) -> Result<Self, OptionsError> {
         let preset = Preset::of(config);
-        if preset.is_some() {
+        if preset.is_some() || keyed_rows::is_selected(config) {
             times.offset_flush_interval = times.offset_flush_interval.min(preset::COMMIT_INTERVAL);
         }
         let mut options = Self {

@@ -3,6 +3,7 @@
 use super::{Items, Policy};
 use crate::plugin::{Factory, Plugin};
 use levada_connector_api::{Config, ExactlyOnceSupport, Preset, SourceConnector};
+use levada_connector_mirror::format::keyed_rows;
 
 const SUPPORT: &str = "exactly.once.support";
 const BOUNDARY: &str = "transaction.boundary";
@@ -77,6 +78,10 @@ fn decide(
         (None, _) => Ok(Transactions::Unavailable),
         (Some(SUPPORT), Some(preset)) => Err(format!(
             "{reason}: preset={preset} needs it. Or set {SUPPORT}=requested, and accept duplicated rows in tables without a key."
+        )),
+        (Some(SUPPORT), None) if keyed_rows::is_selected(config) => Err(format!(
+            "{reason}: preset=table needs it. Or set {SUPPORT}=requested, and accept that rows can remain in the table if \
+             their file changes during a crash."
         )),
         (Some(key), _) => Err(format!("{reason}, or remove {key}.")),
     }

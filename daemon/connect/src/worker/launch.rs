@@ -386,8 +386,8 @@ pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaul
     };
 
     // An inference must get every digit. A plugin's transform would not recognize such a long number.
-    let infers =
-        crate::preset::is(config, "schemaless.schema.infer", "true") || crate::preset::is(config, "preset", "json");
+    let infers = crate::preset::is(config, "schemaless.schema.infer", "true")
+        || ["json", "table"].iter().any(|preset| crate::preset::is(config, Preset::KEY, preset));
     let is_json = || levada_converters::full_name(&class) == Some(levada_converters::JsonConverter::CLASS);
     let has_only_builtin_transforms = || {
         levada_transforms::aliases(config, "transforms").iter().all(|alias| {

@@ -168,7 +168,7 @@ pub(super) fn derive(
         let kind = match &source {
             _ if mirror.is_some() => PipelineKind::Mirror,
             Some(source) if is_cdc(&source.config) => PipelineKind::Database,
-            Some(source) if is_import(&source.config) => PipelineKind::Import,
+            Some(source) if levada_connect::preset::imports_files(&source.config) => PipelineKind::Import,
             _ => PipelineKind::Other,
         };
         Members {
@@ -187,10 +187,6 @@ pub(super) fn derive(
     let mut all: Vec<_> = sources.map(pipeline).collect();
     all.sort_by(|one, other| one.name.cmp(&other.name));
     all
-}
-
-fn is_import(config: &Config) -> bool {
-    config.get(Preset::KEY).is_some_and(|preset| preset.trim().eq_ignore_ascii_case("import"))
 }
 
 /// The mirror whose source has this name. Each of its two connectors that exists must have the preset.

@@ -13,7 +13,7 @@ pub enum PipelineKind {
     Mirror,
     /// A database's changes, through a CDC source.
     Database,
-    /// Files, through a source with `preset=import`.
+    /// Files, through a source with `preset=table` or `preset=import`.
     Import,
     /// Anything else.
     #[default]

@@ -8,7 +8,7 @@ use super::{
     text_rows::{TextRow, TextRows},
     topic_columns::TopicColumns,
 };
-use crate::input::RawFile;
+use crate::{input::RawFile, versions::RowHash};
 use levada_connector_api::Diagnostic;
 use levada_formats::{
     FormatError, ReadLimits, Result, ValueSize,
@@ -72,6 +72,12 @@ impl Survey {
             self.totals_line = Some(row.line);
         }
         Ok(Some(row.size()))
+    }
+
+    /// The hashes of the last row.
+    pub(crate) fn row_hash(&self) -> RowHash {
+        let name = |index| self.rows.header.as_ref().map_or("", |header| header.cell(index).text);
+        RowHash::of_cells(self.rows.row.cells().enumerate().map(|(index, cell)| (name(index), cell)))
     }
 
     /// The line of the last row.

@@ -1,6 +1,7 @@
 //! Matches a record's fields with a table's columns, and describes what is missing.
 
 use super::{Settings, field_selection::FieldSelection, naming::TableName};
+use levada_connector_support::table::KEY_COLUMN;
 
 /// Why a name matches no column.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,6 +79,13 @@ impl Columns<'_> {
 
 /// The message for a required field without a default, whose column cannot be added.
 pub fn cannot_add(table: &TableName, column: &str) -> String {
+    if column == KEY_COLUMN {
+        return format!(
+            "table {table} lacks the primary key {column}, by which preset=table updates and deletes rows. Let the sink \
+             create a new table, or set insert.mode=insert to append to this one"
+        );
+    }
+
     format!(
         "table {table} has no column {column}, and its field is required without a default, so that the rows that are \
          there could not have it; add the column yourself"

@@ -121,7 +121,9 @@ impl SinkConnector for JdbcSink {
         declared.hiding_keys = lists.iter().map(|key| (*key).to_owned()).collect();
         // These also describe the Java original, whose other keys may be invalid here.
         let is = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
-        declared.rows.upserts_records = is("insert.mode", "upsert") || is("insert.mode", "update");
+        // `TableRows` gives each change event another key, so such a sink keeps no copy of a captured table.
+        let upserts = is("insert.mode", "upsert") || is("insert.mode", "update");
+        declared.rows.upserts_records = upserts && !is("transforms.table.output", "key");
         declared.rows.skips_deletes = !is("delete.enabled", "true");
         declared.rows.applies_truncations = is("truncate.enabled", "true");
         let Ok(settings) = Settings::read(self.dialect, config) else { return declared };

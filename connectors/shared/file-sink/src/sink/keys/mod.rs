@@ -197,10 +197,12 @@ pub struct LayoutKeys {
 
 /// Keys of Levada's own.
 #[derive(Clone, Debug, ConnectorConfig)]
+#[config(rule = preset::conflicts)]
 pub struct OwnKeys {
     /// `changes` selects the defaults for the topics of a CDC source with the same preset: a row for each change, in Parquet
-    /// files with native types, and a directory for each table. `json` turns plain JSON and imported files into typed
-    /// Parquet files, with a directory for each topic. Explicit keys override a preset's defaults.
+    /// files with native types, and a directory for each table. `table` turns plain JSON and imported files into typed
+    /// Parquet files, with a directory for each topic. Their columns `__key`, `__op` and `__offset` give the current rows.
+    /// `json` does the same without these columns. Explicit keys override a preset's defaults.
     #[config(key = "preset", check = preset::check, importance = "high", group = "Levada")]
     pub preset: Option<String>,
     /// Whether Debezium's and Avro's date, time, decimal, UUID and JSON types are written as the native types of the

@@ -1,8 +1,8 @@
-//! The defaults of `preset=changes` and `preset=json` for sinks of files.
+//! The defaults of the presets `changes`, `table` and `json` for sinks of files.
 
 use super::rules::simple;
-use levada_connector_api::{Config, Preset};
-use levada_connector_support::plain_json;
+use levada_connector_api::{Config, Preset, config::KeyError};
+use levada_connector_support::{plain_json, table};
 
 /// The longest time for which a file stays open. With the commits of both connectors, a change is in a file within a minute.
 pub const MAX_AGE_MS: &str = "30000";
@@ -43,7 +43,8 @@ pub fn defaults(config: &Config, own: &[(&str, &str)]) -> Config {
 /// Like [`defaults`], for a sink whose keys for the format and the layout are in `own`.
 pub fn row_defaults(config: &Config, writes_avro: bool, own: &[(&str, &str)]) -> Config {
     if plain_json::is_selected(config) {
-        return plain_json::defaults(&[&[("native.types", "true")], own].concat());
+        let keyed: &[_] = if table::is_selected(config) { &table::sink_defaults("columns") } else { &[] };
+        return plain_json::defaults(&[&[("native.types", "true")], keyed, own].concat());
     }
     if !Preset::Changes.is_selected(config) {
         return Config::new();
@@ -68,9 +69,19 @@ fn writes_rows_unchanged(config: &Config) -> bool {
 pub(super) fn check(value: &str) -> Result<(), String> {
     if value.is_empty()
         || Preset::parse(value) == Some(Preset::Changes)
-        || value.trim().eq_ignore_ascii_case(plain_json::PRESET)
+        || [table::PRESET, plain_json::PRESET].iter().any(|preset| value.trim().eq_ignore_ascii_case(preset))
     {
         return Ok(());
     }
-    Err("the presets of this sink are changes and json".to_owned())
+    Err("the presets of this sink are changes, table and json".to_owned())
+}
+
+/// The keys that contradict `preset=table`.
+pub(super) fn conflicts(config: &Config) -> Vec<KeyError> {
+    const SCHEMA_FILE: &str = "schemaless.schema.file";
+
+    let file = config.get(SCHEMA_FILE).filter(|file| table::is_selected(config) && !file.trim().is_empty());
+    let reason =
+        "its schema lacks the columns that preset=table adds; remove the key, or set preset=json to append only";
+    Vec::from_iter(file.map(|file| KeyError::invalid(SCHEMA_FILE, file, reason)))
 }

@@ -31,6 +31,8 @@ pub(crate) enum Preset {
     Mirror,
     /// Plain JSON and imported files become typed tables.
     Json,
+    /// As `Json`, with one row for each record of the source.
+    Table,
 }
 
 /// Keys of Levada's own.
@@ -38,7 +40,8 @@ pub(crate) enum Preset {
 pub(crate) struct OwnConfig {
     /// `mirror` keeps each table equal to its source, also through migrations. The source needs the same key. It selects
     /// upserts, deletes, truncation, native types, new tables, evolution and exactly-once delivery; explicit keys win.
-    /// `json` reads plain JSON and imported files, creates and extends typed tables, and writes each record once.
+    /// `table` reads plain JSON and imported files, and creates and extends typed tables. Their primary key is `__key`,
+    /// by which a source with the same preset updates and deletes its rows. `json` does the same, but only appends.
     #[config(key = "preset", default = "none", group = "Levada")]
     pub preset: Preset,
     /// With `preset=mirror`, whether a column that the source has dropped is dropped from a table that the sink created.

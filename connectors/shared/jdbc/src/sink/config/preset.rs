@@ -2,7 +2,7 @@
 
 use super::Dialect;
 use levada_connector_api::{Config, Preset, config::KeyError};
-use levada_connector_support::plain_json;
+use levada_connector_support::{plain_json, table};
 use std::time::Duration;
 
 /// The keys that name tables.
@@ -36,7 +36,7 @@ pub(super) fn has_naming_key(config: &Config) -> bool {
 /// The defaults that a configuration's preset selects.
 pub(crate) fn preset_defaults(dialect: Dialect, config: &Config) -> Config {
     if plain_json::is_selected(config) {
-        return json_defaults(dialect);
+        return json_defaults(dialect, config);
     }
 
     let shared = [
@@ -61,13 +61,28 @@ pub(crate) fn preset_defaults(dialect: Dialect, config: &Config) -> Config {
     defaults.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-fn json_defaults(dialect: Dialect) -> Config {
+/// The defaults of `preset=json`, and of `preset=table`, which includes them.
+fn json_defaults(dialect: Dialect, config: &Config) -> Config {
     let shared = [("exactly.once.mode", "transaction"), ("native.types", "true"), ("nested.values", "jsonb")];
     let own: &[_] = match dialect {
         Dialect::Debezium => &[("schema.evolution", "basic"), ("quote.identifiers", "true")],
         Dialect::Confluent | Dialect::Aiven => &[("auto.create", "true"), ("auto.evolve", "true")],
     };
-    plain_json::defaults(&[&shared, own].concat())
+    let keyed = if table::is_selected(config) { key_defaults(dialect, config) } else { Vec::new() };
+    plain_json::defaults(&[&shared, own, &keyed].concat())
+}
+
+/// Makes `__key` the primary key, unless the configuration says itself how rows are identified.
+fn key_defaults(dialect: Dialect, config: &Config) -> Vec<(&'static str, &'static str)> {
+    let names = dialect.key_names();
+    let keyed = [("insert.mode", "upsert"), (names.pk_mode, "record_key"), (names.pk_fields, table::KEY_COLUMN)];
+
+    let has_own_key =
+        keyed.iter().any(|(key, _)| config.contains_key(*key)) && value(config, names.pk_fields) != table::KEY_COLUMN;
+    if has_own_key {
+        return table::sink_defaults("none").into();
+    }
+    [&table::sink_defaults("key")[..], &keyed, &[("delete.enabled", "true")]].concat()
 }
 
 /// The errors for explicit keys with which the sink could not follow its source.

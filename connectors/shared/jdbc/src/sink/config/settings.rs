@@ -347,7 +347,7 @@ impl Settings {
                 parallel_tables: given.own.parallel_tables as usize,
             }),
             typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
-                .with_preset(given.own.preset == Preset::Json)
+                .with_preset(matches!(given.own.preset, Preset::Json | Preset::Table))
                 .validating(given.own.validate_schema),
         })
     }

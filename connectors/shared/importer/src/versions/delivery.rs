@@ -1,0 +1,93 @@
+//! Sends one accepted version: the deletions of the earlier rows, and then its own rows with their keys. Pure.
+//!
+//! Overwriting the rows in place would save the deletions. But a transform that drops a new row would then leave the old
+//! row with that number in the table.
+
+use super::state::{FileState, Rows};
+use levada_connector_api::{
+    Headers, Schema, SchemaType, SourceRecord, Value,
+    packed::{Part, PolledRecord, RecordTemplate},
+};
+use std::sync::Arc;
+
+/// The progress of a version.
+pub(crate) struct Delivery {
+    pub(super) state: FileState,
+    /// The rows that the second pass has read.
+    read: u64,
+    headers: Headers,
+    key_schema: Arc<Schema>,
+    /// The last template of the reader, and the same with a key.
+    templates: Option<(Arc<RecordTemplate>, Arc<RecordTemplate>)>,
+}
+
+impl Delivery {
+    pub(super) fn new(state: FileState, headers: Headers) -> Self {
+        Self { state, read: 0, headers, key_schema: Arc::new(Schema::new(SchemaType::String)), templates: None }
+    }
+
+    pub(crate) fn has_rows(&self) -> bool {
+        self.state.rows > 0
+    }
+
+    /// Counts the next row as read if it was sent before, and returns whether it was.
+    pub(crate) fn skip_row(&mut self) -> bool {
+        let was_sent = self.read < self.state.sent.count;
+        self.read += u64::from(was_sent);
+        was_sent
+    }
+
+    /// The next tombstone; `None` once all earlier rows are deleted.
+    pub(crate) fn next_deletion(&mut self, topic: &Arc<str>) -> Option<PolledRecord> {
+        let rows = self.state.stale.last_mut()?;
+        let key = last_key(*rows);
+
+        rows.count = rows.count.saturating_sub(1);
+        if rows.count == 0 {
+            self.state.stale.pop();
+        }
+        Some(self.with_key(SourceRecord::new(Arc::clone(topic), Value::Null).into(), &key))
+    }
+
+    /// Gives the next row its key.
+    pub(crate) fn next_row(&mut self, mut record: PolledRecord) -> PolledRecord {
+        self.read += 1;
+        self.state.sent.count = self.read;
+
+        // A JSON file may have `null` as a document, which must not look like a deletion by its source.
+        if let PolledRecord::Plain(plain) = &mut record
+            && plain.value.is_null()
+        {
+            plain.value = Value::Map(Vec::new());
+            plain.value_schema = None;
+        }
+        self.with_key(record, &last_key(self.state.sent))
+    }
+
+    fn with_key(&mut self, record: PolledRecord, key: &str) -> PolledRecord {
+        match record {
+            PolledRecord::Plain(record) => PolledRecord::Plain(SourceRecord {
+                key_schema: Some(Arc::clone(&self.key_schema)),
+                key: Value::string(key),
+                headers: self.headers.clone(),
+                ..record
+            }),
+            PolledRecord::Packed(template, mut row) => {
+                self.templates.take_if(|(last, _)| !Arc::ptr_eq(last, &template));
+                let (_, keyed) = self.templates.get_or_insert_with(|| {
+                    let mut keyed = RecordTemplate::clone(&template).with_key(Part::Cell(row.len()));
+                    keyed.key_schema = Some(Arc::clone(&self.key_schema));
+                    (template, Arc::new(keyed.with_headers(self.headers.clone())))
+                });
+
+                row.push_text(key);
+                PolledRecord::packed(keyed, row)
+            }
+        }
+    }
+}
+
+/// The key of the last of these rows.
+fn last_key(Rows { prefix, count }: Rows) -> String {
+    format!("{prefix:016x}-{count}")
+}

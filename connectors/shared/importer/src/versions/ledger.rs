@@ -1,0 +1,233 @@
+//! Stores the state of each file as a source offset, and reports what a user must decide or has lost.
+
+use super::{
+    Delivery, Fingerprint, OnChange,
+    fingerprint::{SAMPLE_ROWS, hash},
+    state::{Circumstances, Decision, FileState, decide},
+};
+use crate::{
+    Import,
+    kinds::{FILE_PARTLY_SENT, FILE_WAITS},
+};
+use levada_connector_api::{
+    Checkpoint, ConnectorError, Diagnostic, Headers, Remedy, Result, SourceOffset, SourcePartition, SourceTaskContext,
+};
+use levada_connector_support::table::owner_headers;
+use serde_json::{Value as Json, json};
+use std::{collections::HashMap, mem, sync::Arc};
+
+/// The field of a file's partition.
+const ROWS_OF: &str = "rowsOf";
+/// The field of the partition in which a task names the file that it is in the middle of.
+const UNFINISHED_IN: &str = "unfinishedIn";
+
+/// How a valid version came to be under its name.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arrival<'a> {
+    /// Milliseconds since the epoch.
+    pub modified_ms: i64,
+    /// Whether the source has left the previous version under this name.
+    pub is_in_place: bool,
+    /// Whether its bytes begin with those of the previous version.
+    pub has_grown: bool,
+    /// The name under which the same file was imported.
+    pub renamed_from: Option<&'a str>,
+}
+
+/// What becomes of a valid version.
+#[derive(Debug)]
+pub enum Admission {
+    /// Its import sends it.
+    Accepted {
+        /// Whether the import knows which rows were sent. Otherwise the file is new, or was sent without the preset.
+        is_tracked: bool,
+        /// The report of earlier versions whose rows are missing.
+        report: Option<Diagnostic>,
+    },
+    /// It must not be sent until the user has decided.
+    Waits(Diagnostic),
+}
+
+/// What one task has sent of its files.
+pub struct Versions {
+    context: Arc<dyn SourceTaskContext>,
+    on_change: OnChange,
+    headers: Headers,
+    /// The states that this task has emitted. The committed ones may be older.
+    emitted: HashMap<String, FileState>,
+    /// The states that go with the next checkpoint of their batch.
+    pending: Vec<(String, FileState)>,
+    /// The names of the versions that this task has left waiting, by digest.
+    waiting: HashMap<u64, String>,
+    unfinished: Option<String>,
+}
+
+impl Versions {
+    /// Reads which file the task's last run has left unfinished.
+    pub fn load(context: &Arc<dyn SourceTaskContext>, on_change: OnChange) -> Result<Self> {
+        let offset = context.offsets(&[partition(UNFINISHED_IN, context.task())])?.pop().flatten();
+        let unfinished = offset.and_then(|offset| Some(offset.get("file")?.as_str()?.to_owned()));
+
+        Ok(Self {
+            context: Arc::clone(context),
+            on_change,
+            headers: owner_headers(context.connector()),
+            emitted: HashMap::new(),
+            pending: Vec::new(),
+            waiting: HashMap::new(),
+            unfinished,
+        })
+    }
+
+    /// Whether a source partition is one of the ledger's.
+    pub fn is_partition(partition: &SourcePartition) -> bool {
+        partition.contains_key(ROWS_OF) || partition.contains_key(UNFINISHED_IN)
+    }
+
+    /// The file that was interrupted, and the report that applies if it no longer exists.
+    pub fn unfinished(&self) -> Result<Option<(String, Diagnostic)>> {
+        let Some(name) = &self.unfinished else { return Ok(None) };
+        let Some(state) = self.state(name)?.filter(|state| !state.is_complete()) else { return Ok(None) };
+
+        let text = format!(
+            "{name} was removed after an interruption, when {} of its {} rows had been sent. Put it back under that name \
+             to complete it",
+            state.sent.count, state.rows
+        );
+        let report = Diagnostic::degraded(text).with_kind(FILE_PARTLY_SENT).with_series(name);
+        Ok(Some((name.clone(), report.observed(format!("{name}@{}", state.digest)))))
+    }
+
+    /// Whether rows were sent under this name with the preset.
+    pub fn knows(&self, name: &str) -> Result<bool> {
+        Ok(self.state(name)?.is_some())
+    }
+
+    /// Whether the file `other`, which once had the content of this valid file, has had another version since.
+    pub fn has_replaced(&self, other: &str, import: &Import) -> Result<bool> {
+        let Some(found) = import.fingerprint().filter(|_| self.on_change != OnChange::Add) else { return Ok(false) };
+        Ok(self.state(other)?.is_some_and(|state| state.digest != found.digest))
+    }
+
+    /// Has the first pass of an import compare its file with the previous version.
+    pub fn compare(&self, import: &mut Import) -> Result<()> {
+        let previous = self.state(import.name())?.unwrap_or_default();
+        import.take_fingerprint(Fingerprint::after(previous.rows, &previous.sample));
+        Ok(())
+    }
+
+    /// Decides on a file whose first pass has ended.
+    pub fn admit(&mut self, import: &mut Import, arrival: Arrival<'_>) -> Result<Admission> {
+        let name = import.name().to_owned();
+        let found = import.fingerprint().ok_or_else(|| ConnectorError::fatal("the file has not been compared"))?;
+        let previous = self.state(&name)?;
+        let origin = arrival.renamed_from.map(|origin| self.state(origin)).transpose()?.flatten();
+
+        let given = Circumstances {
+            on_change: self.on_change,
+            name_hash: hash(hash(0, self.context.connector().as_bytes()), name.as_bytes()),
+            modified_ms: arrival.modified_ms,
+            is_in_place: arrival.is_in_place,
+            has_grown: arrival.has_grown,
+            origin: origin.as_ref(),
+        };
+        self.pending.clear();
+
+        match decide(previous.as_ref(), found, given) {
+            Decision::Wait(state) => {
+                let report = self.wait_report(&name, &state, found);
+                self.waiting.insert(found.digest, name.clone());
+                self.pending.push((name, state));
+                Ok(Admission::Waits(report))
+            }
+            Decision::Send { state, is_renamed, missed } => {
+                if let Some(other) = self.waiting.remove(&state.digest).filter(|other| *other != name) {
+                    let relieved = self.state(&other)?.map(FileState::without_last_wait);
+                    self.pending.extend(relieved.map(|relieved| (other, relieved)));
+                }
+
+                let released = arrival.renamed_from.zip(origin.as_ref()).filter(|_| is_renamed);
+                self.pending.extend(released.map(|(former, state)| (former.to_owned(), state.released())));
+
+                let report = (missed > 0).then(|| missed_report(&name, missed, state.digest));
+                import.deliver(Delivery::new(state, self.headers.clone()));
+                Ok(Admission::Accepted { is_tracked: previous.is_some() || origin.is_some(), report })
+            }
+        }
+    }
+
+    /// The checkpoints for all that an import has returned. They follow the first `after` records of a batch, and must
+    /// precede the source's own checkpoint for the file.
+    pub fn checkpoints(&mut self, import: &Import, after: usize) -> Vec<Checkpoint> {
+        let mut states = mem::take(&mut self.pending);
+        let mut checkpoints = Vec::new();
+
+        if let Some(Delivery { state, .. }) = import.delivery() {
+            let name = import.name();
+            states.push((name.to_owned(), state.clone()));
+
+            let unfinished = (!state.is_complete()).then(|| name.to_owned());
+            let is_resumed = self.unfinished.as_deref() == Some(name);
+            if unfinished.is_none() && is_resumed {
+                self.context.withdraw_diagnostic(&FILE_PARTLY_SENT, name);
+            }
+            if unfinished.is_some() != is_resumed {
+                let offset = SourceOffset::from_iter([("file".to_owned(), json!(unfinished))]);
+                checkpoints.push(Checkpoint::new(
+                    after,
+                    Arc::new(partition(UNFINISHED_IN, self.context.task())),
+                    offset,
+                ));
+                self.unfinished = unfinished;
+            }
+        }
+
+        for (name, state) in states {
+            // Kafka Connect allows only primitive values in an offset.
+            let offset = SourceOffset::from_iter([("state".to_owned(), json!(json!(state).to_string()))]);
+            checkpoints.push(Checkpoint::new(after, Arc::new(partition(ROWS_OF, name.as_str())), offset));
+            self.emitted.insert(name, state);
+        }
+        checkpoints
+    }
+
+    /// A malformed state counts as absent, which deletes nothing.
+    fn state(&self, name: &str) -> Result<Option<FileState>> {
+        if let Some(state) = self.emitted.get(name) {
+            return Ok(Some(state.clone()));
+        }
+
+        let offset = self.context.offsets(&[partition(ROWS_OF, name)])?.pop().flatten();
+        Ok(offset.and_then(|offset| serde_json::from_str(offset.get("state")?.as_str()?).ok()))
+    }
+
+    fn wait_report(&self, name: &str, previous: &FileState, found: &Fingerprint) -> Diagnostic {
+        let compared = if previous.rows <= SAMPLE_ROWS as u64 || found.rows == 0 || previous.sample.is_empty() {
+            "shares no row with the version that was imported".to_owned()
+        } else {
+            format!("has none of {} sampled rows of the version that was imported", previous.sample.len())
+        };
+        let key = OnChange::KEY;
+        let text = format!(
+            "{name} has changed, and {compared}, so it waits. If it is a correction, set {key}=replace: its {} rows then \
+             replace the earlier {}. If each version has new rows, set {key}=add before it is overwritten again",
+            found.rows, previous.rows
+        );
+
+        let remedy = Remedy::set("To keep the earlier rows, run", self.context.connector(), &[(key, "add")]);
+        let report = Diagnostic::degraded(text).with_kind(FILE_WAITS).with_key(key).with_remedy(remedy);
+        report.with_occurrence(format!("{name}@{}", found.digest))
+    }
+}
+
+fn missed_report(name: &str, versions: u64, digest: u64) -> Diagnostic {
+    let text = format!(
+        "{name} was overwritten before all rows of its earlier versions were sent, so the target lacks rows of {versions} \
+         of them. Deliver those versions again under other names"
+    );
+    Diagnostic::degraded(text).with_kind(FILE_PARTLY_SENT).observed(format!("{name}@{digest}"))
+}
+
+fn partition(field: &str, value: impl Into<Json>) -> SourcePartition {
+    SourcePartition::from_iter([(field.to_owned(), value.into())])
+}

@@ -1,0 +1,17 @@
+//! The versions of files under `preset=table`, which keep a table equal to its folder (invariant 15).
+//!
+//! The first pass through a file takes its `fingerprint`. From that and from what was sent under the file's name, `state`
+//! decides whether the file continues, replaces or adds to the earlier rows. A `delivery` then sends the deletions and
+//! the rows, and the `ledger` stores the progress as source offsets. Nothing is kept for a single row, because its key is
+//! its number in the file.
+
+mod delivery;
+mod fingerprint;
+mod keys;
+mod ledger;
+mod state;
+
+pub(crate) use delivery::Delivery;
+pub(crate) use fingerprint::{Fingerprint, RowHash};
+pub use keys::{OnChange, VersionKeys};
+pub use ledger::{Admission, Arrival, Versions};

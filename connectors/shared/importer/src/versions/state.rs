@@ -1,0 +1,234 @@
+//! What was sent under one file name, and what a new version of the file does to those rows. Pure.
+
+use super::{
+    OnChange,
+    fingerprint::{Fingerprint, combine},
+};
+use serde::{Deserialize, Serialize};
+
+/// Rows whose keys have one prefix, and the numbers from 1 to `count`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Rows {
+    pub prefix: u64,
+    pub count: u64,
+}
+
+/// The last version of a file that was accepted. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct FileState {
+    /// Its rows that were sent.
+    pub sent: Rows,
+    /// The number of all its rows.
+    pub rows: u64,
+    pub digest: u64,
+    /// In ascending order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sample: Vec<u64>,
+    /// The rows of earlier versions that are yet to be deleted. They go first, so no key is in use twice.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stale: Vec<Rows>,
+    /// The later versions that have waited for the user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<Waiting>,
+}
+
+/// Versions that were not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Waiting {
+    /// The digest of the last one.
+    pub digest: u64,
+    pub versions: u64,
+}
+
+/// What is known about a valid version besides its rows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Circumstances<'a> {
+    pub on_change: OnChange,
+    /// A hash of the file's source and name.
+    pub name_hash: u64,
+    pub modified_ms: i64,
+    /// Whether the previous version was still under this name. Otherwise the source has moved it away.
+    pub is_in_place: bool,
+    /// Whether its bytes begin with those of the previous version.
+    pub has_grown: bool,
+    /// The state of its former name, if it was renamed.
+    pub origin: Option<&'a FileState>,
+}
+
+/// What a version does.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// It continues from this state.
+    Send {
+        state: FileState,
+        /// Whether it has taken over the rows of its former name.
+        is_renamed: bool,
+        /// The number of earlier versions that should have added rows, and are gone before all of those were sent.
+        missed: u64,
+    },
+    /// It waits for the user, and this state records that.
+    Wait(FileState),
+}
+
+impl FileState {
+    pub(super) fn is_complete(&self) -> bool {
+        self.stale.is_empty() && self.sent.count >= self.rows
+    }
+
+    /// The state of a name after another has taken over its rows. The next file with that name needs other keys.
+    pub(super) fn released(&self) -> Self {
+        Self { sent: Rows { prefix: combine(self.sent.prefix, self.digest), count: 0 }, ..Self::default() }
+    }
+
+    /// The same state after its last waiting version was imported under another name.
+    pub(super) fn without_last_wait(self) -> Self {
+        let earlier = self.waiting.filter(|waiting| waiting.versions > 1);
+        Self { waiting: earlier.map(|waiting| Waiting { digest: 0, versions: waiting.versions - 1 }), ..self }
+    }
+
+    fn waiting_for(&self, digest: u64) -> Waiting {
+        match self.waiting {
+            Some(waiting) if waiting.digest == digest => waiting,
+            earlier => Waiting { digest, versions: earlier.map_or(0, |earlier| earlier.versions) + 1 },
+        }
+    }
+}
+
+/// Invariant 15: a version deletes only the rows that were sent under its own name.
+pub(super) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: Circumstances<'_>) -> Decision {
+    // The first keys depend only on the name, so a file that is read again after an offset reset overwrites its rows.
+    let unknown = FileState { sent: Rows { prefix: given.name_hash, count: 0 }, ..FileState::default() };
+    let previous = previous.unwrap_or(&unknown);
+    let adds = given.on_change == OnChange::Add;
+
+    let is_new_delivery = adds && !given.is_in_place && previous.is_complete();
+    let continues = found.prefix_digest == Some(previous.digest) && !is_new_delivery;
+    let replaces = !continues && (!adds || given.has_grown);
+
+    let is_unrelated = previous.rows > 0 && !found.shares_row && !given.has_grown;
+    if replaces && is_unrelated && given.on_change == OnChange::Auto {
+        return Decision::Wait(FileState { waiting: Some(previous.waiting_for(found.digest)), ..previous.clone() });
+    }
+
+    let origin = given.origin.filter(|_| !continues);
+    let moved_rows = origin.filter(|origin| origin.digest == found.digest && origin.is_complete());
+    let own_prefix = combine(combine(given.name_hash, given.modified_ms.cast_unsigned()), found.digest);
+    let sent = match moved_rows {
+        Some(origin) => origin.sent,
+        None if continues => previous.sent,
+        None if replaces => Rows { count: 0, ..previous.sent },
+        // The former name has a later version already, which has left these rows in the table.
+        None if origin.is_some() => Rows { prefix: own_prefix, count: found.rows },
+        None => Rows { prefix: own_prefix, count: 0 },
+    };
+
+    let mut stale = previous.stale.clone();
+    stale.extend(Some(previous.sent).filter(|rows| replaces && rows.count > 0));
+
+    let overwritten = if previous.waiting.is_some() { previous.waiting_for(found.digest).versions - 1 } else { 0 };
+    let is_cut_short = !continues && !replaces && previous.sent.count < previous.rows;
+    let missed = if adds { overwritten + u64::from(is_cut_short) } else { 0 };
+
+    // A source that moves its files may see any number of names, and compares none of them.
+    let sample = if adds && !given.is_in_place { Vec::new() } else { found.sample.iter().copied().collect() };
+    let state = FileState { sent, rows: found.rows, digest: found.digest, sample, stale, waiting: None };
+    Decision::Send { state, is_renamed: moved_rows.is_some(), missed }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::versions::RowHash;
+    use levada_connector_api::Value;
+
+    const AUTO: Circumstances = Circumstances {
+        on_change: OnChange::Auto,
+        name_hash: 1,
+        modified_ms: 0,
+        is_in_place: true,
+        has_grown: false,
+        origin: None,
+    };
+    const ADD: Circumstances = Circumstances { on_change: OnChange::Add, ..AUTO };
+
+    fn next(previous: &FileState, rows: impl IntoIterator<Item = i64>, given: Circumstances) -> Decision {
+        let mut found = Fingerprint::after(previous.rows, &previous.sample);
+        for row in rows {
+            found.add(RowHash::of_value(&Value::Int64(row)));
+        }
+        decide(Some(previous), &found, given)
+    }
+
+    fn accepted(decision: Decision) -> FileState {
+        let Decision::Send { state, .. } = decision else { panic!("it waits") };
+        state
+    }
+
+    fn imported(rows: impl IntoIterator<Item = i64>) -> FileState {
+        let state = accepted(next(&FileState::default(), rows, AUTO));
+        FileState { sent: Rows { count: state.rows, ..state.sent }, ..state }
+    }
+
+    #[test]
+    fn a_correction_deletes_the_earlier_rows_and_growth_does_not() {
+        let first = imported(0..1000);
+
+        let corrected = accepted(next(&first, 500..1200, AUTO));
+        let grown = accepted(next(&first, 0..1200, AUTO));
+
+        assert_eq!((corrected.sent.count, corrected.stale), (0, vec![first.sent]));
+        assert_eq!((grown.sent, grown.stale), (first.sent, vec![]));
+    }
+
+    #[test]
+    fn an_interrupted_replacement_keeps_its_deletions() {
+        let interrupted = accepted(next(&imported(0..10), 5..8, AUTO));
+
+        assert_eq!(accepted(next(&interrupted, 5..8, AUTO)), interrupted);
+        assert_eq!(accepted(next(&interrupted, 6..8, AUTO)).stale, interrupted.stale);
+    }
+
+    #[test]
+    fn an_unrelated_or_empty_version_waits_for_either_choice() {
+        let first = imported(0..10);
+        assert!(matches!(next(&first, [], AUTO), Decision::Wait(_)));
+        let Decision::Wait(waiting) = next(&first, 10..20, AUTO) else { panic!("it is sent") };
+
+        let replaced = accepted(next(&waiting, 10..20, Circumstances { on_change: OnChange::Replace, ..AUTO }));
+        let Decision::Send { state: added, missed: 0, .. } = next(&waiting, 10..20, ADD) else { panic!() };
+
+        assert_eq!(replaced.stale, [first.sent]);
+        assert_eq!(added.stale, []);
+        assert_ne!(added.sent.prefix, first.sent.prefix);
+    }
+
+    #[test]
+    fn exports_that_were_overwritten_while_they_waited_are_counted() {
+        let mut state = imported(0..10);
+        for start in [10, 10, 20, 30] {
+            let Decision::Wait(waiting) = next(&state, start..start + 10, AUTO) else { panic!("it is sent") };
+            state = waiting;
+        }
+
+        assert!(matches!(next(&state, 30..40, ADD), Decision::Send { missed: 2, .. }));
+    }
+
+    #[test]
+    fn an_equal_file_is_added_again_only_if_the_first_was_moved_away() {
+        let first = imported(0..10);
+
+        assert!(accepted(next(&first, 0..10, ADD)).is_complete());
+        assert_eq!(accepted(next(&first, 0..10, Circumstances { is_in_place: false, ..ADD })).sent.count, 0);
+    }
+
+    #[test]
+    fn a_file_that_is_renamed_over_another_keeps_its_rows_and_deletes_the_others() {
+        let old = imported(0..10);
+        let new = FileState { sent: Rows { prefix: 9, count: 7 }, ..imported(5..12) };
+
+        let state = accepted(next(&old, 5..12, Circumstances { origin: Some(&new), ..AUTO }));
+
+        assert_eq!((state.sent, state.stale), (new.sent, vec![old.sent]));
+    }
+}

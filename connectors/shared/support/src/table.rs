@@ -1,0 +1,17 @@
+//! What the sources and the sinks of `preset=table` share.
+
+pub use levada_connector_mirror::format::keyed_rows::{KEY_COLUMN, OWNER_HEADER, PRESET, is_selected, owner_headers};
+
+/// Both ends need the same converter for [`OWNER_HEADER`], whatever their workers' default is.
+pub const HEADER_CONVERTER: (&str, &str) =
+    ("header.converter", "org.apache.kafka.connect.storage.SimpleHeaderConverter");
+
+/// A sink's defaults for the transform that identifies rows. `output` is the value of its key with that name.
+pub fn sink_defaults(output: &'static str) -> [(&'static str, &'static str); 4] {
+    [
+        HEADER_CONVERTER,
+        ("transforms", PRESET),
+        ("transforms.table.type", "TableRows"),
+        ("transforms.table.output", output),
+    ]
+}
