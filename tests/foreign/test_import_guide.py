@@ -1,5 +1,5 @@
 """The guide to importing files works as written, apart from its directories and ports."""
-import datetime
+import csv
 import json
 import subprocess
 
@@ -8,6 +8,8 @@ import duckdb
 import connect
 import levada
 import postgres
+from change_files import eventually
+from test_changes_edges import cli
 from test_docs import blocks
 
 PAGE = "docs/guides/importing-files.md"
@@ -20,34 +22,43 @@ def test_two_posts_turn_a_csv_file_into_a_typed_table(daemons, scratch):
     def block(language):
         return blocks(PAGE, language)[0].replace("/srv/", f"{scratch}/").replace("http://127.0.0.1:8083", node.rest_url)
 
-    def health():
-        return str(worker.get("/v1/connectors"))
+    def expect_output(session):
+        """Runs the query of a session in the guide with the pipeline's views."""
+        def output():
+            try:
+                with duckdb.connect() as database:
+                    database.execute(worker.get("/v1/pipelines/orders-in/sql").body.get("sql", ""))
+                    result = database.sql(f"SELECT coalesce(COLUMNS(*)::varchar, 'NULL') AS \"\\0\" FROM ({query})")
+                    return [result.columns, *map(list, result.fetchall())]
+            except duckdb.Error as error:
+                return str(error)
+
+        query, _, shown = session.partition(" -c '")[2].partition("'\n")
+        eventually(output, list(csv.reader(shown.splitlines())), worker)
+
+    def table():
+        rows = server.sql("SELECT (to_jsonb(orders) - '__key')::text FROM orders ORDER BY \"Order\"", check=False)
+        return [json.loads(row) for row in rows.splitlines()]
 
     (scratch / "in").mkdir()
     (scratch / "in/orders.csv").write_text(block("csv"))
     subprocess.run(["bash", "-ec", block("sh")], check=True, capture_output=True, timeout=120)
+    cli(node, "connectors", "set", "orders-lake", "rotate.schedule.interval.ms=300")
+
+    first_query, second_query, choice = blocks(PAGE, "console")
+    expect_output(first_query)
 
     with postgres.temporary_server() as server:
         sink = json.loads(block("json").replace(":5432/", f":{server.port}/"))
         assert worker.create(sink["name"], sink["config"]).status == 201
 
-        def table():
-            return server.sql("SELECT row_to_json(orders)::text FROM orders ORDER BY 1", check=False).splitlines()
-
-        levada.wait_for(lambda: len(table()) == 2, 120, health)
-        assert [list(json.loads(row).values()) for row in table()] == [
-            [1, "01067", 19.9, "2026-01-05", True, "orders.csv"],
-            [2, "10115", 5, None, False, "orders.csv"],
-        ]
+        (scratch / "in/orders.csv").write_text(block("csv").replace(",5,", ",50,"))
+        eventually(table, [
+            {"Order": 1, "Postal code": "01067", "Amount": 19.9, "Shipped": "2026-01-05", "Paid": True, "__file": "orders.csv"},
+            {"Order": 2, "Postal code": "10115", "Amount": 50, "Shipped": None, "Paid": False, "__file": "orders.csv"},
+        ], worker)
         worker.delete(sink["name"])
 
-    def files():
-        return duckdb.sql(block("sql")).fetchall() if list(scratch.glob("lake/orders/*.parquet")) else []
-
-    levada.wait_for(lambda: len(files()) == 2, 120, health)
-    assert duckdb.sql(block("sql")).columns == ["Order", "Postal code", "Amount", "Shipped", "Paid", "__file"]
-    assert files() == [
-        (1, "01067", 19.9, datetime.date(2026, 1, 5), True, "orders.csv"),
-        (2, "10115", 5.0, None, False, "orders.csv"),
-    ]
-    assert (scratch / "in/orders.csv").read_text() == block("csv")
+    expect_output(second_query)
+    cli(node, *choice.split()[2:])
+    levada.wait_for(lambda: worker.get("/connectors/orders-in/config").body.get("file.on.change") == "add", 60, "the key is set")

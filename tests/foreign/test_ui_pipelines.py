@@ -139,6 +139,7 @@ def begin_with_folder(page, directory):
     (directory / "inbox/orders.csv").write_text(ORDERS)
     page.get_by_role("link", name="Folder to files or a table").click()
     fill(page, {"Pipeline name": "orders", "Folder": directory / "inbox"})
+    page.get_by_role("radio", name="New rows").check()
     continue_to(page, "Records")
 
 
@@ -287,6 +288,7 @@ def test_a_folder_of_csv_reaches_parquet_files(empty, node):
     shipped = datetime.date(2026, 1, 5)
     rows = [(1, "01067", 19.9, shipped, "orders.csv"), (2, "10115", 5, None, "orders.csv")]
     wait_for_rows(create(page), rows, "orders")
+    assert connect.Connect(empty.url).get("/connectors/orders/config").body["file.on.change"] == "add"
     expect(empty.open("connector/orders-sink").get_by_label("Files", exact=True)).to_contain_text(".parquet")
 
     empty.open("new-pipeline/folder")
@@ -329,7 +331,7 @@ def test_a_folder_reaches_a_table(empty, node):
     expect(page.get_by_label("Target orders-sink")).to_contain_text("Lag: 0 offsets", timeout=PATIENCE_MS)
     expect(views).to_be_hidden()
     with closing(sqlite3.connect(node.directory / "copy.db")) as copy:
-        assert [row[:3] for row in copy.execute("SELECT * FROM orders")] == [(1, "01067", 19.9), (2, "10115", 5)]
+        assert [row[1:4] for row in copy.execute("SELECT * FROM orders")] == [(1, "01067", 19.9), (2, "10115", 5)]
 
 
 @pytest.mark.long

@@ -8,7 +8,7 @@ const SINK_FORMATS = ["JsonFormat", "AvroFormat", "ParquetFormat", "CsvFormat", 
 const SOURCE_FORMATS = ["json.JsonFormat", "avro.AvroFormat", "parquet.ParquetFormat", "bytearray.ByteArrayFormat", "string.StringFormat"]
   .map(name => `io.confluent.connect.s3.format.${name}`).concat("CsvFormat");
 const PARTITIONERS = ["Default", "Flat", "Field", "TimeBased", "Daily", "Hourly"].map(name => `${name}Partitioner`);
-const STORAGE_CHOICES = { preset: ["changes", "json"], "format.class": SINK_FORMATS, "partitioner.class": PARTITIONERS };
+const STORAGE_CHOICES = { preset: ["changes", "table", "json"], "format.class": SINK_FORMATS, "partitioner.class": PARTITIONERS };
 
 /** The databases share their classes: `connection.url` selects one. */
 const database = (id, system, url, sinks) => [

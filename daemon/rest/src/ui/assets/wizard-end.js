@@ -14,8 +14,18 @@ function keyAdder(names, onAdd) {
   return h("div.setting", {}, h("div.names", {}, "Another key"), select, h("div.help", {}, add));
 }
 
+/** A key whose values need more words than a drop-down list has room for. */
+function questionGroup({ key, title, answers }, draft) {
+  const option = (answer, index) => h("label.option", {},
+    h("input", { type: "radio", name: key, checked: index === 0, onchange: () => draft.change({ [key]: answer.value }) }),
+    h("strong", {}, answer.title), " ", h("span.soft.small", {}, answer.about));
+
+  return h("div.question", { role: "radiogroup", "aria-label": title },
+    h("p", { "aria-hidden": "true" }, title), h("div.options", {}, answers.map(option)));
+}
+
 /** The draft and the fields of one system. `linkKeys` are the keys that the wizard sets itself. */
-async function shortForm(system, linkKeys, signal) {
+async function shortForm(system, linkKeys, questions, signal) {
   const draft = new Draft("", { "connector.class": system.class, ...linkKeys });
   await Promise.all([draft.load(signal), draft.describe()]);
 
@@ -26,7 +36,8 @@ async function shortForm(system, linkKeys, signal) {
     example: system.examples?.[key.name],
     onInput: value => draft.change({ [key.name]: value }),
   });
-  const editable = draft.keys.filter(key => !(key.name in linkKeys) && key.name !== TABLES_KEY);
+  const hasOwnControl = ({ name }) => name === TABLES_KEY || questions.some(({ key }) => key === name);
+  const editable = draft.keys.filter(key => !(key.name in linkKeys) && !hasOwnControl(key));
   const settings = editable.filter(isAsked).map(settingOf);
 
   // One key can change the default of another.
@@ -56,7 +67,8 @@ async function shortForm(system, linkKeys, signal) {
     added.element.scrollIntoView({ block: "nearest" });
   }
 
-  const element = h("div", { onchange }, settings.filter(isMain).map(one => one.element), more);
+  const element = h("div", { onchange },
+    settings.filter(isMain).map(one => one.element), questions.map(question => questionGroup(question, draft)), more);
   return { draft, settings, more, element, offer };
 }
 
@@ -70,9 +82,10 @@ export class End {
   findings = [];
 
   /** `role` is `source` or `sink`, and `linkKeys` returns the keys that follow from the pipeline's name. */
-  constructor({ role, title, systems, linkKeys, life }) {
+  constructor({ role, title, systems, linkKeys, questions = [], life }) {
     this.role = role;
     this.linkKeys = linkKeys;
+    this.questions = questions;
     this.life = life;
 
     const option = (system, index) => h("label.option", {},
@@ -89,7 +102,9 @@ export class End {
 
   #choose(system) {
     this.system = system;
-    if (!this.#forms.has(system)) this.#forms.set(system, shortForm(system, this.linkKeys("new"), this.life.signal));
+    if (!this.#forms.has(system)) {
+      this.#forms.set(system, shortForm(system, this.linkKeys("new"), this.questions, this.life.signal));
+    }
 
     fill(this.#fields, h("p.empty", {}, "Loading…"));
     this.ready = this.#forms.get(system).then(form => {

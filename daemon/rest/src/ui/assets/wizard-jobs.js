@@ -7,10 +7,21 @@ const BUCKET = { title: "S3 bucket", about: "Parquet objects, also in compatible
 /** The databases share a class, and the URL selects one. */
 const sqlTable = (title, url) => ({
   title,
-  about: "Creates the table with the pipeline's name, or adds to it",
+  about: "Creates the table with the pipeline's name, and keeps it up to date",
   class: "io.confluent.connect.jdbc.JdbcSinkConnector",
   examples: { "connection.url": url },
 });
+
+/** An answer without a value leaves the key to the preset. */
+const ON_CHANGE = {
+  key: "file.on.change",
+  title: "What does a file mean that changes under the same name?",
+  answers: [
+    { value: null, title: "Not sure", about: "A correction, but you are asked if no row stays. Files that are moved away always add." },
+    { value: "replace", title: "A correction", about: "Its rows replace those of the earlier version." },
+    { value: "add", title: "New rows", about: "The earlier rows stay, as for a daily export.csv." },
+  ],
+};
 
 export const JOBS = {
   database: {
@@ -43,6 +54,7 @@ export const JOBS = {
     to: "Directory, S3, SQL table",
     href: "#/new-pipeline/folder",
     hasTables: false,
+    sourceQuestions: [ON_CHANGE],
     sources: [
       { title: "Local folder", about: "Files on the node", class: "DirectorySource" },
       { title: "S3 bucket", about: "Objects below a prefix", class: "S3Source" },
@@ -54,8 +66,8 @@ export const JOBS = {
       sqlTable("MySQL or MariaDB", "jdbc:mysql://HOST:3306/DATABASE"),
       sqlTable("SQLite", "jdbc:sqlite:/PATH/TO/FILE.db"),
     ],
-    sourceKeys: name => ({ preset: "import", topic: name }),
-    sinkKeys: name => ({ preset: "json", topics: name }),
+    sourceKeys: name => ({ preset: "table", topic: name }),
+    sinkKeys: name => ({ preset: "table", topics: name }),
   },
 };
 

@@ -19,13 +19,13 @@ export async function show({ main, life, parts: [id] }) {
   }
 
   const { plugins } = await get("/v1/plugins", life.signal);
-  function end(role, title, all, linkKeys) {
+  function end(role, title, all, linkKeys, questions) {
     const systems = all.filter(system => findPlugin(plugins, system.class));
     if (!systems.length) throw new Error(`This build has no ${role} for this job.`);
-    return new End({ role, title, systems, linkKeys, life });
+    return new End({ role, title, systems, linkKeys, questions, life });
   }
 
-  const source = end("source", "Source", job.sources, job.sourceKeys);
+  const source = end("source", "Source", job.sources, job.sourceKeys, job.sourceQuestions);
   const sink = end("sink", "Target", job.targets, job.sinkKeys);
   fill(main, h("div.wizard", {},
     heading(h("a", { href: "#/new-pipeline" }, TITLE), job.title, job.about),

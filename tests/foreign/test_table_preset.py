@@ -1,0 +1,288 @@
+"""With `preset=table`, each target equals its folder or bucket, through corrections and kills."""
+import json
+import os
+import random
+import sqlite3
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import confluent_kafka
+import duckdb
+import pytest
+
+import connect
+import levada
+import mariadb
+import postgres
+from change_files import eventually
+from test_changes_edges import cli
+from test_data_health import problems
+from test_s3 import bucket, store  # noqa: F401
+from waiting import kinds, wait_for_health
+
+Row = tuple[int, float]
+
+SINK = {"preset": "table", "topics": "sales"}
+JDBC = SINK | {"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector"}
+LAKE = SINK | {"connector.class": "DirectorySink", "path": "lake", "rotate.schedule.interval.ms": "300"}
+SELECT = "SELECT id, amount FROM sales"
+SEEDS = [int(os.environ.get("LEVADA_TEST_SEED", "1")), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 5))]
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[postgres.Server]:
+    with postgres.temporary_server(fsync="off") as started:
+        yield started
+
+
+def csv(rows: list[Row]) -> str:
+    return "id,amount\n" + "".join(f"{number},{amount:g}\n" for number, amount in rows)
+
+
+def parsed(text: str) -> list[Row]:
+    pairs = (line.replace("\t", "|").split("|") for line in text.splitlines())
+    return sorted((int(number), float(amount or "nan")) for number, amount in pairs)
+
+
+class Pipeline:
+    """A node whose sinks read the topic `sales`."""
+
+    def __init__(self, daemon: levada.Daemon) -> None:
+        self.daemon = daemon
+        self.worker = connect.Connect(daemon.rest_url)
+        self.readers: dict[str, Callable[[], Any]] = {}
+
+    def create(self, name: str, config: dict[str, str]) -> None:
+        response = self.worker.create(name, config)
+        assert response.status == 201, response
+
+    def folder(self, name: str, **more: str) -> Callable[[str, str], None]:
+        """Creates a source, and returns a function that delivers a file to it."""
+        directory = self.daemon.directory / name
+        directory.mkdir()
+        self.create(name, {"connector.class": "DirectorySource", "preset": "table", "input.path": str(directory), "topic": "sales",
+                           "file.minimum.age.ms": "0", "empty.poll.wait.ms": "50"} | more)
+
+        def deliver(file: str, text: str) -> None:
+            (directory / ".upload").write_text(text)
+            (directory / ".upload").rename(directory / file)
+
+        return deliver
+
+    def bucket(self, name: str, client: Any, bucket_name: str, **more: str) -> Callable[[str, str], None]:
+        self.create(name, {
+            "connector.class": "S3Source", "preset": "table", "topic": "sales", "s3.bucket.name": bucket_name, "s3.poll.interval.ms": "200",
+            "store.url": client.meta.endpoint_url, "aws.access.key.id": "key", "aws.secret.access.key": "secret"} | more)
+        return lambda key, text: client.put_object(Bucket=bucket_name, Key=key, Body=text.encode())
+
+    def sqlite(self, **more: str) -> Path:
+        path = self.daemon.directory / "sales.db"
+
+        def read() -> Any:
+            try:
+                with closing(sqlite3.connect(path)) as database:
+                    return sorted(database.execute(SELECT))
+            except sqlite3.Error as error:
+                return str(error)
+
+        self.create("embedded", JDBC | {"connection.url": f"jdbc:sqlite:{path}"} | more)
+        self.readers["sqlite"] = read
+        return path
+
+    def postgres(self, database: postgres.Server) -> None:
+        database.sql("DROP TABLE IF EXISTS sales, connect_offsets")
+        url = f"jdbc:postgresql://127.0.0.1:{database.port}/postgres"
+        self.create("table", SINK | {"connector.class": "PostgresSink", "connection.url": url, "connection.username": "postgres"})
+        self.readers["postgres"] = lambda: parsed(database.sql(SELECT, check=False))
+
+    def lake(self, **more: str) -> None:
+        def read() -> Any:
+            try:
+                with duckdb.connect() as database:
+                    database.execute(self.worker.get("/v1/connectors/lake/sql").body.get("sql", ""))
+                    return sorted(database.sql(SELECT).fetchall())
+            except duckdb.Error as error:
+                return str(error)
+
+        self.create("lake", LAKE | more)
+        self.readers["lake"] = read
+
+    def expect(self, rows: list[Row]) -> None:
+        for name, read in self.readers.items():
+            eventually(lambda name=name, read=read: (name, read()), (name, sorted(rows)), self.worker)
+
+    def expect_kinds(self, name: str, state: str, *expected: str) -> dict[str, Any]:
+        return wait_for_health(self.worker, name, state, where=lambda health: kinds(health) == list(expected))
+
+    def kill(self) -> None:
+        self.daemon.kill9()
+        self.daemon.start()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_month_of_corrected_files_gives_the_table_of_the_folder(
+    daemons: Any, server: postgres.Server, store: Any, bucket: str, seed: int,  # noqa: F811
+) -> None:
+    rng = random.Random(seed)
+    numbers = iter(range(1, 10**9))
+    pipe = Pipeline(daemons())
+
+    # Both sources use the same names, and write to the same table.
+    deliver = {
+        "folder": pipe.folder("folder", **{"batch.size": "20"}),
+        "bucket": pipe.bucket("bucket", store, bucket, **{"record.batch.max.size": "20"}),
+    }
+    pipe.sqlite()
+    pipe.postgres(server)
+    pipe.lake()
+
+    def new_rows(count: int, day: int) -> list[Row]:
+        # The amounts of the first days happen to be whole.
+        return [(next(numbers), rng.randrange(400) / (1 if day < 3 else 4)) for _ in range(count)]
+
+    def corrected(rows: list[Row], day: int) -> list[Row]:
+        # The first half never changes, so any two versions share rows.
+        middle = (len(rows) + 1) // 2
+        rest = [(number, amount + rng.choice([0, 1.5])) for number, amount in rows[middle:] if rng.random() < 0.8]
+        return rows[:middle] + rng.sample(rest, len(rest)) + new_rows(rng.randrange(3), day)
+
+    files: dict[tuple[str, str], list[Row]] = {}
+    kills = rng.sample(range(4, 31), 3)
+    for day in range(1, 31):
+        for source, put in deliver.items():
+            name = f"day-{day:02}.csv"
+            files[source, name] = new_rows(rng.choice([1, 7, 300]), day)
+            put(name, csv(files[source, name]))
+
+            name = f"day-{rng.randint(1, day):02}.csv"
+            if rng.random() < 0.2:
+                put(name, csv(files[source, name]) + '0,"unfinished\n')
+                time.sleep(0.1)
+            files[source, name] = corrected(files[source, name], day)
+            put(name, csv(files[source, name]))
+
+        time.sleep(rng.random() * 0.2)
+        if day in kills:
+            pipe.kill()
+        if day in (2, 15, 30):
+            pipe.expect([row for rows in files.values() for row in rows])
+
+    (pipe.daemon.directory / "folder/day-01.csv").unlink()
+    store.delete_object(Bucket=bucket, Key="day-01.csv")
+    pipe.kill()
+    for source, put in deliver.items():
+        files[source, "last.csv"] = new_rows(1, 31)
+        put("last.csv", csv(files[source, "last.csv"]))
+
+    pipe.expect([row for rows in files.values() for row in rows])
+    for name in [*deliver, "embedded", "table", "lake"]:
+        pipe.expect_kinds(name, "HEALTHY")
+
+
+@pytest.mark.parametrize(("kind", "choice"), [
+    ("bucket", "add"), ("folder", "replace"),
+    pytest.param("bucket", "replace", marks=pytest.mark.long), pytest.param("folder", "add", marks=pytest.mark.long),
+])
+def test_an_unrelated_version_waits_for_the_choice(daemons: Any, store: Any, bucket: str, kind: str, choice: str) -> None:  # noqa: F811
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in") if kind == "folder" else pipe.bucket("in", store, bucket)
+    pipe.sqlite()
+    put("export.csv", csv([(1, 1), (2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
+
+    put("export.csv", csv([(3, 3)]))
+    pipe.expect_kinds("in", "DEGRADED", "file_waits")
+    pipe.kill()
+    put("other.csv", csv([(4, 4)]))
+    pipe.expect([(1, 1), (2, 2), (4, 4)])
+    assert "levada connectors set in file.on.change=add" in json.dumps(pipe.expect_kinds("in", "DEGRADED", "file_waits"))
+
+    cli(pipe.daemon, "connectors", "set", "in", f"file.on.change={choice}")
+    pipe.expect([(3, 3), (4, 4), *([(1, 1), (2, 2)] if choice == "add" else [])])
+    pipe.expect_kinds("in", "HEALTHY")
+
+
+def test_records_of_other_producers_are_appended_and_filters_leave_no_stale_row(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in")
+    positive = {"transforms": "keep", "transforms.keep.type": "CelFilter", "transforms.keep.condition": "value.amount > 0"}
+    pipe.sqlite(**positive)
+    pipe.lake(**positive)
+    put("a.csv", csv([(1, 1), (2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
+
+    producer = confluent_kafka.Producer({"bootstrap.servers": pipe.daemon.bootstrap})
+    for value in ['{"id": 7, "amount": 7}', '{"id": 8, "amount": 8}', None]:
+        producer.produce("sales", value, key="same")
+    assert producer.flush(60) == 0
+    put("a.csv", csv([(1, 1), (2, -2)]))
+    pipe.expect([(1, 1), (7, 7), (8, 8)])
+
+
+def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in")
+    pipe.sqlite(preset="json")
+    put("a.csv", csv([(1, 1)]))
+    pipe.expect([(1, 1)])
+    pipe.expect_kinds("embedded", "DEGRADED", "deletions_ignored")
+
+    cli(pipe.daemon, "connectors", "set", "embedded", "preset=table")
+    put("b.csv", csv([(2, 2)]))
+    levada.wait_for(lambda: "lacks the primary key __key" in pipe.worker.get("/v1/connectors/embedded/health").text, 60,
+                    lambda: problems(pipe.worker, "embedded"))
+
+    rejected = pipe.worker.create("lake", LAKE | {"schemaless.schema.file": "schema.json"})
+    assert "preset=json" in rejected.text
+
+
+@pytest.mark.long
+def test_mariadb_follows_a_correction(daemons: Any, tmp_path: Path) -> None:
+    database = mariadb.Server(tmp_path / "mariadb")
+    try:
+        database.sql("CREATE DATABASE shop")
+        pipe = Pipeline(daemons())
+        put = pipe.folder("in")
+        pipe.create("table", JDBC | {"connection.url": f"jdbc:mysql://127.0.0.1:{database.port}/shop", "connection.user": "root"})
+        pipe.readers["mariadb"] = lambda: parsed(database.sql(f"USE shop; {SELECT}", check=False))
+
+        for rows in ([(1, 1), (2, 2), (2, 2)], [(2, 2), (3, 3.5)]):
+            put("a.csv", csv(rows))
+            pipe.expect(rows)
+    finally:
+        database.stop()
+
+
+@pytest.mark.long
+def test_a_million_rows_are_replaced_through_a_kill_within_300_mb(daemons: Any, server: postgres.Server) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in")
+    pipe.postgres(server)
+    pipe.create("lake", LAKE | {"rotate.schedule.interval.ms": "5000"})
+
+    def totals() -> tuple[str, str]:
+        query = "SELECT count(*) || '|' || sum(amount)::bigint FROM sales"
+        try:
+            with duckdb.connect() as database:
+                database.execute(pipe.worker.get("/v1/connectors/lake/sql").body["sql"])
+                in_files = database.sql(query).fetchall()[0][0]
+        except duckdb.Error as error:
+            in_files = str(error)
+        return server.sql(query, check=False).strip(), in_files
+
+    def wait_for_totals(expected: str) -> None:
+        levada.wait_for(lambda: time.sleep(3) or totals() == (expected, expected), 1200, totals)
+        print(f"peak memory: {pipe.daemon.peak_memory_mb()} MB")
+        assert pipe.daemon.peak_memory_mb() < 300
+
+    put("all.csv", csv([(number, 1) for number in range(1_000_000)]))
+    wait_for_totals("1000000|1000000")
+
+    put("all.csv", csv([(number, 1 + number % 2) for number in range(999_000)]))
+    levada.wait_for(lambda: server.sql("SELECT count(*) < 1000000 FROM sales").strip() == "t", 600, "the first rows are deleted")
+    assert pipe.daemon.peak_memory_mb() < 300
+    pipe.kill()
+    wait_for_totals("999000|1498500")
