@@ -243,11 +243,10 @@ def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
 def test_mariadb_follows_a_correction(daemons: Any, tmp_path: Path) -> None:
     database = mariadb.Server(tmp_path / "mariadb")
     try:
-        database.sql("CREATE DATABASE shop")
         pipe = Pipeline(daemons())
         put = pipe.folder("in")
-        pipe.create("table", JDBC | {"connection.url": f"jdbc:mysql://127.0.0.1:{database.port}/shop", "connection.user": "root"})
-        pipe.readers["mariadb"] = lambda: parsed(database.sql(f"USE shop; {SELECT}", check=False))
+        pipe.create("table", JDBC | {"connection.url": database.url, "connection.user": "root"})
+        pipe.readers["mariadb"] = lambda: parsed(database.sql(f"USE copy; {SELECT}", check=False))
 
         for rows in ([(1, 1), (2, 2), (2, 2)], [(2, 2), (3, 3.5)]):
             put("a.csv", csv(rows))

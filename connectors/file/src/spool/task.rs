@@ -20,7 +20,7 @@ use levada_connector_api::{
 use levada_connector_importer::{
     Admission, Arrival, Import, Method, TopicColumns, Versions,
     findings::Findings,
-    kinds::{FILE_REJECTED, FILE_WAITS},
+    kinds::{FILE_PARTLY_SENT, FILE_REJECTED, FILE_WAITS},
 };
 use levada_formats::FormatError;
 use serde_json::json;
@@ -416,6 +416,10 @@ impl Running {
             self.forget_name(name);
         }
         self.read.remove(&current.file.path);
+
+        // An unfinished file that was gone has returned.
+        let name = current.file.relative_name();
+        self.forget_findings(|_, report| report.kind == FILE_PARTLY_SENT && report.series.as_deref() == Some(&name));
         if let Some(report) = report {
             self.report(&current.file, report);
         }

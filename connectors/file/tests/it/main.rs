@@ -17,4 +17,5 @@ mod sink;
 mod source;
 mod spool;
 mod spool_formats;
+mod versions;
 mod world;

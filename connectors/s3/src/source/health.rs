@@ -5,7 +5,7 @@ use crate::kinds::REORDERED;
 use levada_connector_api::{Diagnostic, DiagnosticKind, SourceTaskContext};
 use levada_connector_importer::{
     findings::Findings,
-    kinds::{FILE_REJECTED, FILE_WAITS},
+    kinds::{FILE_PARTLY_SENT, FILE_REJECTED, FILE_WAITS},
 };
 use levada_store::Observer;
 use std::{
@@ -100,6 +100,15 @@ impl Health {
     pub(super) fn end_wait(&self, key: &str) {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         if problems.objects.remove(|name, report| name == key && report.kind == FILE_WAITS) {
+            self.context.set_diagnostics(problems.list());
+        }
+    }
+
+    /// Ends the report that an unfinished object is gone.
+    pub(super) fn end_absence(&self, key: &str) {
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        if problems.objects.remove(|_, report| report.kind == FILE_PARTLY_SENT && report.series.as_deref() == Some(key))
+        {
             self.context.set_diagnostics(problems.list());
         }
     }

@@ -219,6 +219,7 @@ impl Running {
         let changed = |text| Diagnostic::note(text).with_kind(FILE_CHANGED).with_occurrence(version(&candidate.object));
         let is_tracked = |key: &str| self.versions.as_ref().map_or(Ok(false), |versions| versions.knows(key));
         health.end_wait(key);
+        health.end_absence(key);
 
         if let Some(Current { sort_key: (_, earlier), records: sent @ 1.., .. }) =
             lane.current.take_if(|current| *current != start)

@@ -141,6 +141,9 @@ impl Versions {
                 Ok(Admission::Waits(report))
             }
             Decision::Send { state, is_renamed, missed } => {
+                if previous.as_ref().is_some_and(|previous| !previous.is_complete()) {
+                    self.context.withdraw_diagnostic(&FILE_PARTLY_SENT, &name);
+                }
                 if let Some(other) = self.waiting.remove(&state.digest).filter(|other| *other != name) {
                     let relieved = self.state(&other)?.map(FileState::without_last_wait);
                     self.pending.extend(relieved.map(|relieved| (other, relieved)));
@@ -168,9 +171,6 @@ impl Versions {
 
             let unfinished = (!state.is_complete()).then(|| name.to_owned());
             let is_resumed = self.unfinished.as_deref() == Some(name);
-            if unfinished.is_none() && is_resumed {
-                self.context.withdraw_diagnostic(&FILE_PARTLY_SENT, name);
-            }
             if unfinished.is_some() != is_resumed {
                 let offset = SourceOffset::from_iter([("file".to_owned(), json!(unfinished))]);
                 checkpoints.push(Checkpoint::new(
