@@ -58,7 +58,7 @@ def test_a_change_has_ordinary_values_and_the_names_of_the_columns(node, server,
 
     row = {"order id": ID, "price": Decimal("19.99"), "rate": Decimal("0.123456789012345678901234567890"), "rates": [Decimal("1.5"), None],
            "day": date(2026, 1, 5), "at": datetime(2026, 1, 5, 9, 30, 0, 123456, UTC), "local": datetime(2026, 1, 5, 9, 30, 0, 123456),
-           "clock": time(9, 30, 0, 500000), "took": timedelta(minutes=90), "doc": {"a": [Decimal("1.10")]}, "raw": b"\0\xff", "note": None}
+           "clock": time(9, 30, 0, 500000), "took": "P0Y0M0DT1H30M0S", "doc": {"a": [Decimal("1.10")]}, "raw": b"\0\xff", "note": None}
     first = changes()[0]
     assert abs(first.pop("commit_time") - datetime.now(UTC)) < timedelta(hours=1)
     assert first == {"database": "postgres", "schema": "public", "table": "t", "op": "snapshot", "key": {"order id": ID}, "row": row,
@@ -96,4 +96,4 @@ def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch)
     check_after("INSERT INTO t VALUES (6, 6, 'six')")
     check_after("TRUNCATE t; INSERT INTO t VALUES (7, 7, 'seven')")
 
-    eventually(lambda: node.worker.get("/v1/connectors/cache/health").body["state"], "HEALTHY", node.worker)
+    eventually(lambda: node.worker.get("/v1/connectors/cache/health").body["health"], "HEALTHY", node.worker)

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable, Mapping
-from datetime import date, datetime, time, timedelta
+from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
@@ -27,7 +27,6 @@ _LOGICAL: dict[str | None, Conversion] = {
     _VARIABLE_DECIMAL: lambda parts: _scalars.scaled(parts["value"], parts["scale"]),
     "io.debezium.data.Json": lambda text: json.loads(text, parse_float=Decimal),
     "io.debezium.data.Uuid": UUID,
-    "io.debezium.time.MicroDuration": lambda count: timedelta(microseconds=count),
     "io.debezium.time.ZonedTime": time.fromisoformat,
 }
 
