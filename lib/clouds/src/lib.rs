@@ -1,1 +1,23 @@
-//! The store backends for Google Cloud Storage and Azure Blob Storage.
+//! Opens a [`levada_store::Store`] on S3, Google Cloud Storage (GCS) or Azure Blob Storage.
+//!
+//! A route reads its own keys into [`Options`], and calls [`open`]. The options of all clouds exist in every build. The
+//! backends for GCS and Azure need the features `gcs` and `azure`; without them, opening fails with a message that says so.
+//!
+//! No secret appears in an error or a log (invariant 12). Metadata services are contacted only after
+//! [`levada_store::use_instance_metadata`].
+
+mod cloud;
+mod connection_string;
+mod google_file;
+mod location;
+mod open;
+mod options;
+mod token;
+mod values;
+
+pub use cloud::Cloud;
+pub use location::{AzureAccount, Location};
+pub use open::{Opener, open};
+pub use options::{AzureCredentials, AzureOptions, GcsCredentials, GcsOptions, Network, Options, entra_token_endpoint};
+pub use token::{IssueToken, Token};
+pub use values::{check_account_key, check_endpoint, check_gcs_json};

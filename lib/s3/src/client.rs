@@ -167,7 +167,7 @@ impl Client {
             let exchange = Arc::new(Exchange {
                 expect: request.expect,
                 payload_hash: request.payload_hash.map(str::to_owned),
-                progress: Progress::default(),
+                progress: Arc::default(),
                 head: OnceLock::new(),
             });
             let mut future = Box::pin(call(sdk, Attach(Arc::clone(&exchange))));

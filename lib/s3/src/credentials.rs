@@ -22,8 +22,8 @@ use aws_credential_types::{
     credential_fn::provide_credentials_fn,
     provider::{ProvideCredentials, SharedCredentialsProvider, error::CredentialsError, future},
 };
-use levada_connector_api::{NodeSettings, config::Secret};
-use levada_store::{Error, ErrorKind, Progress, Result, Runtime, Watch};
+use levada_connector_api::config::Secret;
+use levada_store::{Error, ErrorKind, Progress, Result, Runtime, Watch, allows_instance_metadata};
 use parking_lot::Mutex;
 use std::{
     env,
@@ -38,20 +38,6 @@ use std::{
 
 /// Time before their expiry at which credentials are loaded again.
 const REFRESH_MARGIN: Duration = Duration::from_secs(300);
-
-static INSTANCE_METADATA_ALLOWED: AtomicBool = AtomicBool::new(false);
-
-/// Lets clients without other credentials contact the instance metadata service. That is off by default: outside of EC2, anyone
-/// may be at its address.
-pub fn use_instance_metadata(allowed: bool) {
-    INSTANCE_METADATA_ALLOWED.store(allowed, Ordering::Relaxed);
-}
-
-/// In a library or a plugin process, the setting arrives with the node's settings.
-fn allows_instance_metadata() -> bool {
-    INSTANCE_METADATA_ALLOWED.load(Ordering::Relaxed)
-        || NodeSettings::installed().is_some_and(|node| node.allows_instance_metadata)
-}
 
 /// Where the base credentials come from.
 #[derive(Clone, Debug)]

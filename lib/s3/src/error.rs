@@ -1,7 +1,7 @@
 //! Turns S3's statuses and error codes into typed errors. No other crate sees them.
 
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
-use levada_store::{CredentialFault, Error, ErrorKind, Outage, Permission};
+use levada_store::{CredentialFault, Error, ErrorKind, Outage, Permission, root_cause};
 use std::{error::Error as StdError, iter};
 
 /// The store's response to a request that it rejected.
@@ -58,17 +58,20 @@ fn rejection(status: u16, code: &str, message: &str) -> String {
 
 /// The remedy for a denial, with the name of its action in a policy.
 fn grant(missing: Option<Permission>) -> String {
-    let action = match missing {
-        None => return String::new(),
-        Some(Permission::Read) => "GetObject",
-        Some(Permission::Write) => "PutObject",
-        Some(Permission::List) => "ListBucket",
-        Some(Permission::Delete) => "DeleteObject",
-        Some(Permission::Tag) => "PutObjectTagging",
-        Some(Permission::ListUploads) => "ListBucketMultipartUploads",
-        Some(Permission::AbortUpload) => "AbortMultipartUpload",
-    };
-    format!("; allow s3:{action} to these credentials")
+    missing.map(|missing| format!("; allow {} to these credentials", permission_name(missing))).unwrap_or_default()
+}
+
+/// The action in a policy that gives `permission`.
+pub fn permission_name(permission: Permission) -> &'static str {
+    match permission {
+        Permission::Read => "s3:GetObject",
+        Permission::Write => "s3:PutObject",
+        Permission::List => "s3:ListBucket",
+        Permission::Delete => "s3:DeleteObject",
+        Permission::Tag => "s3:PutObjectTagging",
+        Permission::ListUploads => "s3:ListBucketMultipartUploads",
+        Permission::AbortUpload => "s3:AbortMultipartUpload",
+    }
 }
 
 /// What a rejection means for a request that needs `permission`. A response to HEAD has no code.
@@ -186,11 +189,6 @@ pub(crate) enum TransportError {
 
 fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
     iter::successors(Some(error), |&error| error.source())
-}
-
-/// The innermost cause. The outer ones are generic, or repeat the URL.
-pub(crate) fn root_cause(error: &(dyn StdError + 'static)) -> String {
-    causes(error).last().map(ToString::to_string).unwrap_or_default()
 }
 
 /// All causes in one line. The SDK's own formatter appends the raw response, which may hold secrets.

@@ -71,7 +71,7 @@ pub(crate) struct Exchange {
     pub expect: Expect,
     /// The body's SHA-256 in hexadecimal, where the caller has computed it.
     pub payload_hash: Option<String>,
-    pub progress: Progress,
+    pub progress: Arc<Progress>,
     /// The response's status and headers, as they arrived.
     pub head: OnceLock<(u16, HeaderMap)>,
 }

@@ -6,8 +6,8 @@
 //! No secret appears in an error or a log (invariant 12). The instance metadata service is contacted only on request.
 
 mod client;
+mod content;
 mod credentials;
-mod download;
 mod encryption;
 mod endpoint;
 mod error;
@@ -16,19 +16,18 @@ mod listing;
 mod multipart;
 mod objects;
 mod options;
-mod read;
 mod region;
 mod signer;
 mod store;
 mod tls;
 mod transport;
 
-pub use credentials::{AssumeRole, CredentialSource, IssueKeys, SessionKeys, use_instance_metadata};
+pub use credentials::{AssumeRole, CredentialSource, IssueKeys, SessionKeys};
 pub use encryption::{CustomerKey, Encryption};
 pub use endpoint::{Endpoint, check_url};
+pub use error::permission_name;
+pub use levada_store::{Proxy, TrustStoreFile, use_instance_metadata};
 pub use options::Options;
 pub use region::Region;
 pub use signer::RequestSigner;
 pub use store::S3Store;
-pub use tls::TrustStoreFile;
-pub use transport::Proxy;

@@ -1,10 +1,10 @@
 //! Implements [`Store`] with the client's requests.
 
-use crate::{Options, client::Client, download::ResumingDownload, listing::Scope, multipart::MultipartUpload};
+use crate::{Options, client::Client, listing::Scope, multipart::MultipartUpload};
 use bytes::Bytes;
 use levada_store::{
-    Capabilities, Download, Listed, Listing, NextPage, ObjectInfo, Observer, OpenUpload, Result, Store, Upload,
-    WriteOptions,
+    Capabilities, Download, Listed, Listing, NextPage, ObjectInfo, Observer, OpenUpload, Result, ResumingDownload,
+    Runtime, Store, Upload, WriteOptions, read_range,
 };
 use std::{ops::Range, sync::Arc};
 
@@ -16,6 +16,11 @@ impl S3Store {
     /// Creates a store. It sends nothing before its first request.
     pub fn new(options: Options) -> Result<Self> {
         Client::new(options).map(|client| Self(Arc::new(client)))
+    }
+
+    /// Creates a store that uses the thread and the timeout of `runtime`.
+    pub fn on(runtime: Arc<Runtime>, options: Options) -> Result<Self> {
+        Client::on(runtime, options).map(|client| Self(Arc::new(client)))
     }
 
     /// Creates a store that shares this one's thread and timeout.
@@ -55,7 +60,7 @@ impl Store for S3Store {
     }
 
     fn read(&self, observer: &dyn Observer, key: &str, range: Range<u64>) -> Result<Bytes> {
-        self.0.read(observer, key, range)
+        read_range(&*self.0, observer, key, range)
     }
 
     fn download(
@@ -64,7 +69,7 @@ impl Store for S3Store {
         object: &Listed,
         position: u64,
     ) -> Result<Box<dyn Download>> {
-        Ok(Box::new(ResumingDownload::open(Arc::clone(&self.0), observer, object.clone(), position)?))
+        Ok(Box::new(ResumingDownload::open(self.0.clone(), observer, object.clone(), position)?))
     }
 
     fn list(&self, observer: &dyn Observer, prefix: &str, page: &NextPage) -> Result<Listing> {

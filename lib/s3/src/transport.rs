@@ -1,9 +1,9 @@
 //! The SDK's HTTP client: reqwest, with Levada's trust settings and bounded responses.
 
 use crate::{
-    error::{TransportError, root_cause},
+    error::TransportError,
     exchange::{Exchange, Expect},
-    tls::{self, TrustStoreFile},
+    tls,
 };
 use aws_smithy_runtime_api::client::{
     http::{HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpConnector},
@@ -13,47 +13,23 @@ use aws_smithy_runtime_api::client::{
 };
 use aws_smithy_types::body::SdkBody;
 use bytes::Bytes;
-use http_body::{Body, Frame, SizeHint};
-use levada_connector_api::config::Secret;
-use levada_store::{Error, Result};
+use levada_store::{Proxy, Result, TrustStoreFile, counted_body, http_client, root_cause, through_proxy};
 use reqwest::{
     ClientBuilder, Method, Url,
     header::{EXPIRES, HeaderMap},
 };
 use std::{
-    convert::Infallible,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
     time::Duration,
 };
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a whole request to a service that issues credentials.
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit of a response that is not an object (invariant 9). A listing of 1,000 keys of the greatest length has about 6 MB.
 const MAX_DOCUMENT_BYTES: usize = 16 * 1024 * 1024;
-/// Bytes of a request's body that are handed to the connection at a time.
-const FRAME_BYTES: usize = 64 * 1024;
-
-/// An HTTP proxy for requests to the store.
-#[derive(Clone, Debug)]
-pub struct Proxy {
-    /// Its address.
-    pub url: String,
-    /// User and password.
-    pub credentials: Option<(String, Secret)>,
-}
-
-impl Proxy {
-    /// A proxy that gets credentials if there is a user.
-    pub fn new(url: String, user: Option<String>, password: Option<Secret>) -> Self {
-        Self { url, credentials: user.map(|user| (user, password.unwrap_or_default())) }
-    }
-}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
@@ -67,16 +43,7 @@ pub(crate) struct Transport {
 impl Transport {
     /// For the store, which is reached through the configured proxy only.
     pub(crate) fn for_store(proxy: Option<&Proxy>, trust_store: Option<&TrustStoreFile>) -> Result<Self> {
-        let mut builder = reqwest::Client::builder().no_proxy();
-        if let Some(Proxy { url, credentials }) = proxy {
-            let proxy = reqwest::Proxy::all(url)
-                .map_err(|cause| Error::config(format!("s3.proxy.url can't be used: {}", root_cause(&cause))))?;
-            builder = builder.proxy(match credentials {
-                Some((user, password)) => proxy.basic_auth(user, password.reveal()),
-                None => proxy,
-            });
-        }
-        Self::new(builder, trust_store, Arc::default())
+        Self::new(through_proxy(proxy)?, trust_store, Arc::default())
     }
 
     /// For STS and single sign-on, which are reached through the proxy of the environment.
@@ -93,16 +60,7 @@ impl Transport {
     }
 
     fn new(builder: ClientBuilder, trust_store: Option<&TrustStoreFile>, unavailable: Arc<AtomicBool>) -> Result<Self> {
-        let http = builder
-            .tls_backend_preconfigured(tls::config(trust_store)?)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .pool_idle_timeout(Duration::from_secs(20))
-            .redirect(reqwest::redirect::Policy::none())
-            .http1_only()
-            // Objects are read as they are stored.
-            .no_gzip()
-            .build()
-            .map_err(|cause| Error::config(format!("the S3 client can't be created: {}", root_cause(&cause))))?;
+        let http = http_client(builder, tls::config(trust_store)?)?;
         Ok(Self { http, redirect: None, unavailable })
     }
 
@@ -130,7 +88,7 @@ impl Transport {
         outgoing = match &exchange {
             _ if body.is_empty() && lacks_length => outgoing.header("content-length", "0"),
             _ if body.is_empty() => outgoing,
-            Some(exchange) => outgoing.body(reqwest::Body::wrap(Upload { rest: body, exchange: Arc::clone(exchange) })),
+            Some(exchange) => outgoing.body(counted_body([body], Arc::clone(&exchange.progress))),
             None => outgoing.body(body),
         };
         let mut response = outgoing.send().await.map_err(unreachable)?;
@@ -208,31 +166,6 @@ struct InMemory(SdkBody);
 impl AsRef<[u8]> for InMemory {
     fn as_ref(&self) -> &[u8] {
         self.0.bytes().unwrap_or_default()
-    }
-}
-
-/// A request's body that records how much of it the connection has taken.
-struct Upload {
-    rest: Bytes,
-    exchange: Arc<Exchange>,
-}
-
-impl Body for Upload {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let length = self.rest.len().min(FRAME_BYTES);
-        self.exchange.progress.sent.fetch_add(length as u64, Ordering::Relaxed);
-        Poll::Ready((length > 0).then(|| Ok(Frame::data(self.rest.split_to(length)))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.rest.is_empty()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.rest.len() as u64)
     }
 }
 

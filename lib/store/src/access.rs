@@ -27,8 +27,7 @@ impl Access<'_> {
     /// Tries the operations below `prefix`, and returns an error for each one that is denied or meets an outage. If the
     /// listing fails without a denial, that is the only error.
     ///
-    /// No object is created or changed. A bucket may notify a loader of each one, so writing is tried with an upload that
-    /// is aborted.
+    /// No object is created or changed, because a bucket may notify a loader of each one.
     pub fn check(self, store: &dyn Store, observer: &dyn Observer, prefix: &str) -> Vec<Error> {
         let probe = format!("{prefix}{PROBE}");
         let listed = store.list(observer, &probe, &NextPage::After(String::new())).map(drop);
@@ -43,8 +42,7 @@ impl Access<'_> {
             outcomes.push(try_reading(store, observer, prefix, &probe));
         }
         if let Self::Write(options) | Self::Delete(options) = self {
-            let upload = store.begin_upload(observer, &probe, &[], options);
-            outcomes.push(upload.and_then(|upload| upload.abort(observer)));
+            outcomes.push(store.try_writing(observer, &probe, options));
         }
         if matches!(self, Self::Delete(_)) {
             outcomes.push(try_deleting(store, observer, prefix));

@@ -36,6 +36,11 @@ pub trait Store: Debug + Send + Sync {
         options: &WriteOptions,
     ) -> Result<Box<dyn Upload>>;
 
+    /// Shows whether an object could be written, without creating it.
+    fn try_writing(&self, observer: &dyn Observer, key: &str, options: &WriteOptions) -> Result<()> {
+        self.begin_upload(observer, key, &[], options)?.abort(observer)
+    }
+
     /// What is known of an object; `None` if it does not exist.
     fn head(&self, observer: &dyn Observer, key: &str) -> Result<Option<ObjectInfo>>;
 
@@ -94,7 +99,8 @@ pub trait Upload: Send {
     ///
     /// With `only_new`, an existing object makes it fail with [`ErrorKind::Exists`]. The caller then aborts the upload,
     /// or completes it without the condition. A backend whose store fixes the condition when an upload begins must
-    /// therefore inspect the object then, and hold back the last bytes until this call.
+    /// therefore inspect the object then, and hold back the last bytes until this call. If another writer has changed
+    /// the object since, a completion without the condition fails with [`ErrorKind::UploadLost`].
     ///
     /// After [`ErrorKind::UploadLost`] the object may exist anyway, because the response to an earlier attempt may have
     /// been lost.

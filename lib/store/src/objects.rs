@@ -30,7 +30,7 @@ pub struct Listed {
     pub key: String,
     /// Stored size in bytes, if the store gives it. A download may be longer.
     pub size: Option<u64>,
-    /// Changes with the content. On S3 it is the ETag. It is empty if the store gives none.
+    /// Changes with the content. It is the ETag, or on GCS the generation. It is empty if the store gives none.
     pub version: String,
     /// When the object was written, in milliseconds since the epoch.
     pub modified: i64,
@@ -48,7 +48,8 @@ pub enum NextPage {
 /// A page of a listing.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    /// Objects in the order of their keys. There may be none although more pages follow.
+    /// Objects in the order of their keys. On an Azure account with a hierarchical namespace, that order holds only
+    /// within a directory. There may be none although more pages follow.
     pub objects: Vec<Listed>,
     /// The prefixes of deeper keys, each with its last slash. Only a directory's listing has any.
     pub directories: Vec<String>,

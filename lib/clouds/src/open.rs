@@ -1,0 +1,37 @@
+//! The one place that selects a backend.
+
+use crate::Options;
+use levada_s3::S3Store;
+use levada_store::{Result, Runtime, Store};
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// Opens a store with a thread of its own. It sends nothing before its first request.
+pub fn open(options: Options) -> Result<Arc<dyn Store>> {
+    Opener::default().open(options)
+}
+
+/// Opens stores that share one thread, and the timeout of the first of them.
+#[derive(Debug, Default)]
+pub struct Opener {
+    runtime: Mutex<Option<Arc<Runtime>>>,
+}
+
+impl Opener {
+    /// Opens a store. It sends nothing before its first request.
+    pub fn open(&self, options: Options) -> Result<Arc<dyn Store>> {
+        let runtime = self.runtime(&options)?;
+        match options {
+            Options::S3(options) => Ok(Arc::new(S3Store::on(runtime, options)?)),
+            other => Err(other.cloud().not_built()),
+        }
+    }
+
+    fn runtime(&self, options: &Options) -> Result<Arc<Runtime>> {
+        let mut shared = self.runtime.lock();
+        Ok(Arc::clone(match &mut *shared {
+            Some(runtime) => runtime,
+            empty => empty.insert(Arc::new(Runtime::new(options.timeout())?)),
+        }))
+    }
+}
