@@ -72,6 +72,8 @@ def main():
     parser.add_argument("--rekeyed", type=int, default=1_000_000, help="rows of the table whose key the rekey section changes")
     parser.add_argument("--backlog", type=int, default=100_000, help="pgbench transactions of its catch-up")
     parser.add_argument("--objects", type=int, default=400_000, help="1 KiB records of the S3 and HTTP sinks")
+    parser.add_argument("--clouds", nargs="+", choices=list(s3.SERVERS), default=list(s3.SERVERS), help="stores of the s3 section")
+    parser.add_argument("--s3-baseline", metavar="BINARY", help="another levada, whose S3 sink the s3 section also runs")
     parser.add_argument("--keys", type=int, default=10_000_000, help="rows of the Iceberg table that is upserted")
     parser.add_argument("--commits", type=int, default=1000, help="commits before the Iceberg section's scan")
     parser.add_argument("--history-commits", type=int, default=2000, help="commits before the pipeline section's query; 0 skips its lake")

@@ -1,19 +1,19 @@
-"""topic -> S3: 1 KiB JSON records to Parquet with zstd and to JSON with gzip, on moto's server; and memory with 1,000 open files.
+"""topic -> S3, GCS and Azure: 1 KiB JSON records to Parquet with zstd and to JSON with gzip; and memory with 1,000 open files.
 
-moto is written in Python and takes a core while it receives: the sink's own cost is in records per CPU second."""
+The emulators take a core while they receive: the sink's own cost is in records per CPU second."""
 import json
 import random
-import subprocess
-import sys
 import time
 
-import boto3
+from measure import connect, cpu_seconds, daemon, figure, fresh, levada, median, memory_mb
 
-from measure import connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
+import clouds  # on the path that measure sets
 
 PARTITIONS = 2
 FORMATS = {"parquet+zstd": {"format.class": "ParquetFormat", "parquet.codec": "zstd", "schemaless.schema.infer": "true"},
-           "json+gzip": {"format.class": "JsonFormat", "s3.compression.type": "gzip"}}
+           "json+gzip": {"format.class": "JsonFormat"}}
+SERVERS = {"s3": "moto", "gcs": "gcs", "azure": "azurite"}
+COMPRESSION_KEYS = {"s3": "s3.compression.type", "gcs": "gcs.compression.type", "azure": "az.compression.type"}
 LIMIT = 600.0
 
 
@@ -28,27 +28,15 @@ def records(count, files=1):
         yield json.dumps(row).encode()
 
 
-class Store:
-    """moto's server, which knows nothing but loopback."""
-
-    def __init__(self):
-        port = levada.free_port()
-        self.url = f"http://127.0.0.1:{port}"
-        self.log = open(fresh("moto") / "log", "wb")
-        self.process = subprocess.Popen([sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)],
-                                        stdout=self.log, stderr=self.log, preexec_fn=levada.die_with_parent)
-        self.client = boto3.client("s3", endpoint_url=self.url, region_name="us-west-2", aws_access_key_id="key", aws_secret_access_key="secret")
-        levada.wait_for(self._ready, 60, "moto answers")
-
-    def _ready(self):
-        try:
-            return self.client.list_buckets()
-        except Exception:  # not up yet
-            return None
-
-    def stop(self):
-        self.process.kill()
-        self.process.wait(10)
+def sink_keys(store):
+    """The class of the sink for a bucket of clouds.py, and its keys for that bucket."""
+    if store.cloud == "gcs":
+        return {"connector.class": "GcsSink", "gcs.bucket.name": store.bucket, "gcs.endpoint": store.endpoint, "gcs.credentials.default": "false"}
+    if store.cloud == "azure":
+        return {"connector.class": "AzureBlobSink", "azblob.container.name": store.bucket, "store.url": store.endpoint,
+                "azblob.account.name": store.account, "azblob.account.key": store.account_key}
+    return {"connector.class": "S3Sink", "s3.bucket.name": store.bucket, "store.url": store.endpoint, "s3.region": store.region,
+            "aws.access.key.id": store.access_key, "aws.secret.access.key": store.secret_key}
 
 
 def produce(bootstrap, topic, values):
@@ -77,36 +65,54 @@ def until_committed(home, group, topic, count):
     return time.monotonic() - start
 
 
-def run(store, kind, count, files):
-    home = daemon(f"s3-{kind}-{files}", "offset.flush.interval.ms=500", "group.initial.rebalance.delay.ms=0")
+def run(store, binary, kind, count, files):
+    """Returns the node's CPU seconds and its peak memory."""
+    home = daemon(f"s3-{kind}-{files}", "offset.flush.interval.ms=500", "group.initial.rebalance.delay.ms=0", binary=binary)
     try:
         produce(home.bootstrap, "rows", records(count, files))
-        bucket = f"bench-{time.time_ns()}"
-        store.client.create_bucket(Bucket=bucket, CreateBucketConfiguration={"LocationConstraint": "us-west-2"})
-        config = {"connector.class": "S3Sink", "tasks.max": "1", "topics": "rows", "s3.bucket.name": bucket, "store.url": store.url,
-                  "aws.access.key.id": "key", "aws.secret.access.key": "secret", "flush.size": str(count // PARTITIONS),
+        config = {**sink_keys(store), "tasks.max": "1", "topics": "rows", "flush.size": str(count // PARTITIONS),
                   "key.converter": connect.STRING, "value.converter": connect.JSON, "value.converter.schemas.enable": "false", **FORMATS[kind]}
+        if kind == "json+gzip":
+            config[COMPRESSION_KEYS[store.cloud]] = "gzip"
         if files > 1:
             config.update({"partitioner.class": "FieldPartitioner", "partition.field.name": "file"})
+
         before = cpu_seconds(home.pid)
         answer = connect.Connect(home.rest_url).create("s3", config)
         assert answer.status == 201, answer
         seconds = until_committed(home, "connect-s3", "rows", count)
         cpu = cpu_seconds(home.pid) - before
-        figure("s3", format=kind, records=count, open_files=files * PARTITIONS, seconds=seconds, records_per_s=int(count / seconds), records_per_cpu_s=int(count / cpu),
-               peak_rss_mb=memory_mb("VmHWM", home.pid))
+        peak = memory_mb("VmHWM", home.pid)
+
+        assert len(store.keys("topics/rows/")) >= min(files, count), "the sink committed without writing its files"
+        figure("s3", cloud=store.cloud, binary=str(binary), format=kind, records=count, open_files=files * PARTITIONS, seconds=seconds,
+               records_per_s=int(count / seconds), records_per_cpu_s=int(count / cpu), peak_rss_mb=peak)
         assert home.stop() == 0
+        return cpu, peak
     finally:
         if home.process:
             home.kill9()
 
 
+def compare(options, kind, files, runs):
+    """Runs the sinks in turn, so that a change of load affects all alike, and prints their CPU relative to S3's."""
+    sinks = {"s3-baseline": ("s3", options.s3_baseline)} if options.s3_baseline else {}
+    sinks |= {cloud: (cloud, levada.BINARY) for cloud in options.clouds}
+    results = {name: [] for name in sinks}
+    for _ in range(runs):
+        # The emulators keep all objects in memory.
+        with clouds.Emulators(fresh("emulators")) as emulators:
+            for name, (cloud, binary) in sinks.items():
+                results[name].append(run(emulators.bucket(SERVERS[cloud]), binary, kind, options.objects, files))
+
+    cpu = {name: median([seconds for seconds, _ in measured]) for name, measured in results.items()}
+    reference = "s3" if "s3" in cpu else next(iter(cpu))
+    for name, measured in results.items():
+        figure("clouds", sink=name, format=kind, open_files=files * PARTITIONS, cpu_s=cpu[name], **{f"cpu_per_{reference}": cpu[name] / cpu[reference]},
+               peak_rss_mb=max(peak for _, peak in measured))
+
+
 def main(options):
-    store = Store()
-    try:
-        for kind in FORMATS:
-            for _ in range(options.runs):
-                run(store, kind, options.objects, 1)
-            run(store, kind, options.objects, 500)
-    finally:
-        store.stop()
+    for kind in FORMATS:
+        compare(options, kind, 1, options.runs)
+        compare(options, kind, 500, 1)

@@ -12,7 +12,8 @@
 #   scripts/setup-test-tools.sh quick    what `build` and `demo` install, and nextest
 #   scripts/setup-test-tools.sh duckdb   after `demo`: DuckDB for Python
 #   scripts/setup-test-tools.sh python   after `demo`: all Python clients, and an S3 server
-#   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python, kafkajs; Chromium, MariaDB, Prometheus, Helm
+#   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python, kafkajs; Chromium, MariaDB, Prometheus, Helm,
+#                                        MinIO, Azurite, fake-gcs-server
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver, and SeaweedFS
 #   scripts/setup-test-tools.sh api      what `build` installs, and cargo-semver-checks
 #   scripts/setup-test-tools.sh platforms  what `quick` and `python` install, and Rust for macOS and for Linux on arm64
@@ -166,6 +167,7 @@ want_test() {
 
 want_bench() {
   [ -f /usr/include/librdkafka/rdkafka.h ] || WANT+=(librdkafka-dev)
+  want npm nodejs npm
 }
 
 check_cargo() {
@@ -452,6 +454,24 @@ setup_minio() {
   GOBIN=$dir/bin $go install github.com/minio/minio@RELEASE.2025-01-20T14-49-07Z
 }
 
+# The emulators of Azure Blob Storage and Google Cloud Storage. Neither Debian nor conda-forge has a package of the second.
+setup_cloud_emulators() {
+  local manifest=tests/foreign/azurite/package.json dir=$TOOLS/azurite go=go
+  if ! stamp azurite $manifest || [ ! -d "$dir/node_modules/azurite" ]; then
+    say "Azurite into target/test-tools/azurite"
+    install -D -m 644 $manifest "$dir/package.json"
+    npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$dir"
+    stamped azurite
+  fi
+
+  dir=$TOOLS/fake-gcs-server
+  [ -x "$dir/bin/fake-gcs-server" ] && return
+  if have fake-gcs-server; then mkdir -p "$dir/bin"; ln -sf "$(command -v fake-gcs-server)" "$dir/bin"; return; fi
+  say "building fake-gcs-server into target/test-tools/fake-gcs-server"
+  have go || go=/usr/local/go/bin/go
+  CGO_ENABLED=0 GOBIN=$dir/bin $go install -ldflags='-s -w' github.com/fsouza/fake-gcs-server@v1.56.1
+}
+
 # For the long tests of the MySQL source and the SQL connectors.
 setup_mysql() {
   [ -x "$TOOLS/mysql/bin/mysqld" ] && return
@@ -508,14 +528,14 @@ setup_test() {
   require_linux
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
   setup_nextest; setup_python; setup_linters; setup_java; setup_java_archive; setup_go; setup_kafkajs; setup_postgres18; setup_postgis; setup_kafka_streams
-  setup_prometheus; setup_helm; setup_minio; setup_java_probe; setup_java_plugins iceberg
+  setup_prometheus; setup_helm; setup_minio; setup_cloud_emulators; setup_java_probe; setup_java_plugins iceberg
   setup_duckdb_iceberg; setup_iceberg_java catalog
 }
 
 setup_check() { # setup_check CRATE
   case $1 in
     # Their tests start real servers and clients.
-    levada | levada-connector-mysql | levada-connector-postgres | levada-connector-s3 | levada-connector-sql | levada-connector-http | levada-connector-file*) setup_test ;;
+    levada | levada-clouds | levada-connector-mysql | levada-connector-postgres | levada-connector-s3 | levada-connector-sql | levada-connector-http | levada-connector-file*) setup_test ;;
     levada-bus) want_build; apt_install; check_cargo; setup_nextest ;;
     *) want_compilers; want make make; apt_install; check_cargo; setup_nextest ;;
   esac
@@ -544,6 +564,6 @@ case "${1:-test}" in
   api) want_build; apt_install; check_cargo; cargo_tool cargo-semver-checks 0.51.0 ;;
   mysql) setup_test; setup_mysql ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
-    setup_seaweedfs; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
+    setup_seaweedfs; setup_cloud_emulators; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
   *) say "unknown: $1 (the head of this script lists the choices)"; exit 2 ;;
 esac

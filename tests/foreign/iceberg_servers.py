@@ -42,6 +42,14 @@ def _wait_for_port(port, log_path):
     levada.wait_for(listens, 120, lambda: f"port {port} is open: {log_path.read_text(errors='replace')[-2000:]}")
 
 
+@contextlib.contextmanager
+def listening(command, port, log_path):
+    """Runs a server for the duration of the block, which begins once its port is open."""
+    with _process(command, log_path):
+        _wait_for_port(port, log_path)
+        yield
+
+
 def s3_client(url):
     config = botocore.config.Config(retries={"max_attempts": 0}, request_checksum_calculation="when_required")
     return boto3.client("s3", endpoint_url=url, region_name=S3_REGION, aws_access_key_id=S3_KEY, aws_secret_access_key=S3_SECRET, config=config)
@@ -102,8 +110,7 @@ def minio(directory):
     settings = ["MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_ROOT_USER=administrator", "MINIO_ROOT_PASSWORD=administrator"]
     command = ["env", *settings, levada.TOOLS / "minio/bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{port}",
                "--certs-dir", directory / "certificates", directory / "objects"]
-    with _process(command, directory / "minio.log"):
-        _wait_for_port(port, directory / "minio.log")
+    with listening(command, port, directory / "minio.log"):
         yield f"http://127.0.0.1:{port}"
 
 

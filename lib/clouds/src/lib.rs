@@ -6,8 +6,14 @@
 //! No secret appears in an error or a log (invariant 12). Metadata services are contacted only after
 //! [`levada_store::use_instance_metadata`].
 
+#[cfg(feature = "azure")]
+mod azure;
+#[cfg(any(feature = "azure", feature = "gcs"))]
+mod backend;
 mod cloud;
 mod connection_string;
+#[cfg(feature = "gcs")]
+mod gcs;
 mod google_file;
 mod location;
 mod open;

@@ -23,6 +23,11 @@ impl Opener {
         let runtime = self.runtime(&options)?;
         match options {
             Options::S3(options) => Ok(Arc::new(S3Store::on(runtime, options)?)),
+            #[cfg(feature = "gcs")]
+            Options::Gcs(options) => Ok(Arc::new(crate::gcs::GcsStore::new(runtime, options)?)),
+            #[cfg(feature = "azure")]
+            Options::Azure(options) => Ok(Arc::new(crate::azure::AzureStore::new(runtime, options)?)),
+            #[cfg(not(all(feature = "azure", feature = "gcs")))]
             other => Err(other.cloud().not_built()),
         }
     }

@@ -1,0 +1,112 @@
+//! A container's settings, and what its requests share.
+
+use super::dialect::AzureDialect;
+use crate::{
+    AzureCredentials, AzureOptions,
+    backend::{Call, Client, base_url, build_service, check_untagged, invalid_key},
+    check_account_key,
+    location::is_account_name,
+};
+use http::{HeaderMap, HeaderValue, header::IF_NONE_MATCH};
+use levada_store::{
+    Content, ContentRequest, ContentSource, Error, Observer, Permission, Result, Runtime, WriteOptions,
+};
+use opendal_core::{options, raw::ServiceOperation};
+use opendal_service_azblob::Azblob;
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub(super) struct Container {
+    pub client: Client,
+    pub name: String,
+    /// It has no trailing slash.
+    pub endpoint: String,
+    encryption_scope: Option<HeaderValue>,
+}
+
+impl Container {
+    pub(super) fn new(runtime: Arc<Runtime>, options: AzureOptions) -> Result<Self> {
+        let AzureOptions { account, container: name, endpoint, credentials, encryption_scope, network } = options;
+        if !is_account_name(&account) {
+            return Err(Error::config("the name of a storage account may have only letters and digits".to_owned()));
+        }
+        if let AzureCredentials::AccountKey(key) = &credentials {
+            check_account_key(key)?;
+        }
+        let encryption_scope = encryption_scope.map(|scope| header_value("encryption scope", &scope)).transpose()?;
+
+        let endpoint = endpoint.unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
+        let endpoint = base_url(&endpoint, &name)?;
+        let service = build_service(Azblob::default().endpoint(&endpoint).container(&name).skip_signature())?;
+        let client = Client::new(runtime, service, &endpoint, AzureDialect { account, credentials }, network)?;
+        Ok(Self { client, name, endpoint, encryption_scope })
+    }
+
+    /// A call that writes. The condition is added here, because OpenDAL fixes its own when an upload begins.
+    pub(super) fn write_call(&self, operation: String, options: &WriteOptions) -> Result<Call> {
+        let scope = self.encryption_scope.clone();
+
+        let mut on_commit = HeaderMap::new();
+        if options.only_new {
+            on_commit.insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+        }
+        if let Some(tier) = &options.storage_class {
+            on_commit.insert("x-ms-access-tier", header_value("access tier", tier)?);
+        }
+
+        Ok(Call::new(operation, Permission::Write).amended(move |request| {
+            if let Some(scope) = &scope {
+                request.headers.insert("x-ms-encryption-scope", scope.clone());
+            }
+            if request.extensions.get::<ServiceOperation>().is_none_or(|operation| operation.0 != "PutBlock") {
+                request.headers.extend(on_commit.clone());
+            }
+        }))
+    }
+}
+
+impl ContentSource for Container {
+    fn fetch(&self, observer: &dyn Observer, wanted: &ContentRequest<'_>) -> Result<Option<Content>> {
+        check_name(wanted.key)?;
+
+        let call = Call::new(format!("reading {}", wanted.key), Permission::Read);
+        let if_match = (!wanted.version.is_empty()).then(|| wanted.version.to_owned());
+        self.client.fetch(observer, call, wanted, options::ReaderOptions { if_match, ..Default::default() })
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.client.runtime()
+    }
+
+    fn peer(&self) -> &str {
+        self.client.peer()
+    }
+}
+
+pub(super) fn check_name(key: &str) -> Result<()> {
+    if key.contains('\\') {
+        return Err(invalid_key(key, "Azure would replace its backslash with a slash"));
+    }
+    Client::check_key(key)
+}
+
+/// Azure rejects hyphens in the names of metadata, so they are stored as underscores.
+pub(super) fn write_options(
+    key: &str,
+    metadata: &[(&str, String)],
+    options: &WriteOptions,
+) -> Result<options::WriteOptions> {
+    check_name(key)?;
+    check_untagged(key, options)?;
+    for (_, value) in metadata {
+        header_value("metadata value", value)?;
+    }
+
+    let metadata = metadata.iter().map(|(name, value)| (name.replace('-', "_"), value.clone())).collect();
+    Ok(options::WriteOptions { user_metadata: Some(metadata), ..Default::default() })
+}
+
+fn header_value(what: &str, value: &str) -> Result<HeaderValue> {
+    let valid = HeaderValue::from_str(value).ok().filter(|_| value.is_ascii());
+    valid.ok_or_else(|| Error::config(format!("Azure accepts only printable ASCII in the {what} {value:?}")))
+}

@@ -1,0 +1,10 @@
+//! The backend for Azure Blob Storage. It also serves Data Lake Storage, through the Blob API.
+
+mod container;
+mod credentials;
+mod dialect;
+mod listing;
+mod store;
+mod upload;
+
+pub(crate) use store::AzureStore;

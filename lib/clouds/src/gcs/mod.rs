@@ -1,0 +1,10 @@
+//! The backend for Google Cloud Storage, over its JSON API.
+
+mod bucket;
+mod credentials;
+mod dialect;
+mod listing;
+mod store;
+mod upload;
+
+pub(crate) use store::GcsStore;
