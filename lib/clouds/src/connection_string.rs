@@ -1,6 +1,9 @@
 //! Parses the connection strings of Azure Storage.
 
-use crate::{AzureCredentials, Token, check_account_key, location::is_account_name, values::parse_endpoint};
+use crate::{
+    AzureCredentials, AzureOptions, Network, Token, check_account_key, location::is_account_name,
+    values::parse_endpoint,
+};
 use levada_connector_api::config::Secret;
 use levada_store::{Error, Result};
 use reqwest::Url;
@@ -9,6 +12,14 @@ use std::{collections::HashMap, sync::Arc};
 /// What `UseDevelopmentStorage=true` stands for. Microsoft publishes this key with Azurite.
 const DEVELOPMENT: &str = "AccountName=devstoreaccount1;BlobEndpoint=http://127.0.0.1:10000/devstoreaccount1;\
     AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
+
+impl AzureOptions {
+    /// Takes the account, the endpoint and the credentials from a connection string.
+    pub fn from_connection_string(text: &Secret, container: String, network: Network) -> Result<Self> {
+        let ConnectionString { account, endpoint, credentials } = ConnectionString::parse(text.reveal())?;
+        Ok(Self { endpoint: Some(endpoint), ..Self::new(account, container, credentials, network) })
+    }
+}
 
 /// What a connection string says about the Blob service.
 #[derive(Debug)]

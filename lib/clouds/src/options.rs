@@ -1,8 +1,8 @@
 //! The settings of a bucket, which every route reads from its own keys.
 
-use crate::{Cloud, IssueToken, connection_string::ConnectionString};
+use crate::{Cloud, IssueToken};
 use levada_connector_api::config::Secret;
-use levada_store::{Proxy, Result, Retries, TrustStoreFile};
+use levada_store::{Proxy, Retries, TrustStoreFile};
 use std::{sync::Arc, time::Duration};
 
 /// The settings of a store on any cloud.
@@ -117,12 +117,6 @@ impl AzureOptions {
     /// The required settings, and none of the optional ones.
     pub fn new(account: String, container: String, credentials: AzureCredentials, network: Network) -> Self {
         Self { account, container, endpoint: None, credentials, encryption_scope: None, network }
-    }
-
-    /// Takes the account, the endpoint and the credentials from a connection string.
-    pub fn from_connection_string(text: &Secret, container: String, network: Network) -> Result<Self> {
-        let ConnectionString { account, endpoint, credentials } = ConnectionString::parse(text.reveal())?;
-        Ok(Self { endpoint: Some(endpoint), ..Self::new(account, container, credentials, network) })
     }
 }
 

@@ -79,6 +79,7 @@ fn os_rule_applies(path: &str) -> bool {
         "lib/http/",
         "lib/iceberg/",
         "lib/object-store/src/directory.rs",
+        "lib/clouds/",
         "lib/s3/",
         "lib/store/",
     ];

@@ -1,13 +1,13 @@
 //! OpenDAL's HTTP transport. It keeps what OpenDAL would drop: progress, headers and the typed cause of a failure.
 
-use super::{Credential, Dialect};
+use super::{Credential, Dialect, wire::receive};
 use futures_util::stream;
 use http::{HeaderMap, Request, Response, StatusCode, request::Parts};
 use levada_store::{Error, Permission, Progress, Result, counted_body, root_cause};
 use opendal_core::{Buffer, HttpBody, HttpTransport, HttpTransporter, OperationContext};
 use parking_lot::Mutex;
 use reqwest::Url;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 /// Limit of a listing (invariant 9). A page of 1,000 names of the greatest length has about 10 MB.
 const MAX_LISTING_BYTES: usize = 16 * 1024 * 1024;
@@ -169,22 +169,6 @@ impl Connection {
 fn readable_headers(headers: &HeaderMap) -> HeaderMap {
     let readable = headers.iter().filter(|(_, value)| value.to_str().is_ok());
     readable.map(|(name, value)| (name.clone(), value.clone())).collect()
-}
-
-/// Reads a response to its end, or until it has more than `limit` bytes.
-pub(super) async fn receive(
-    mut response: reqwest::Response,
-    limit: usize,
-    progress: &Progress,
-) -> reqwest::Result<Response<Vec<u8>>> {
-    let mut body = Vec::new();
-    while body.len() <= limit
-        && let Some(chunk) = response.chunk().await?
-    {
-        progress.received.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-        body.extend_from_slice(&chunk);
-    }
-    Ok(Response::from(response).map(|_: reqwest::Body| body))
 }
 
 fn streamed(response: reqwest::Response) -> HttpBody {

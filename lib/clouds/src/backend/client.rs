@@ -11,15 +11,12 @@ use levada_store::{Error, Observer, Result, Retries, Runtime, TrustStoreFile, Wa
 use levada_tls::{ServerVerification, TrustStore, client_config};
 use opendal_core::{Builder, raw::Servicer};
 use parking_lot::Mutex;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::ClientConfig;
 use std::{
     pin::pin,
     sync::{Arc, OnceLock},
     time::SystemTime,
 };
-
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// A client for one bucket. Its methods block, and threads may share it.
 #[derive(Debug)]
@@ -118,10 +115,4 @@ pub(crate) fn base_url(endpoint: &str, bucket: &str) -> Result<String> {
 pub(crate) fn build_service(builder: impl Builder) -> Result<Servicer> {
     let service = builder.build();
     Ok(Arc::new(service.map_err(|cause| Error::config(format!("the store can't be opened: {}", cause.message())))?))
-}
-
-/// A query or a form. Fields without a value are left out.
-pub(crate) fn query(fields: &[(&str, &str)]) -> String {
-    let given = fields.iter().filter(|(_, value)| !value.is_empty());
-    given.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ESCAPED))).collect::<Vec<_>>().join("&")
 }

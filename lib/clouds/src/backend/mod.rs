@@ -12,9 +12,10 @@ mod dialect;
 mod objects;
 mod paging;
 mod token_client;
+mod wire;
 
 pub(crate) use channel::{Call, Channel};
-pub(crate) use client::{Client, base_url, build_service, query};
+pub(crate) use client::{Client, base_url, build_service};
 pub(crate) use credential::{Credential, read_secret_file, variable};
 pub(crate) use dialect::{Dialect, Rejection, classify_status};
 #[cfg(feature = "azure")]
@@ -24,3 +25,4 @@ pub(crate) use paging::Position;
 pub(crate) use token_client::TokenClient;
 #[cfg(feature = "gcs")]
 pub(crate) use token_client::TokenHttp;
+pub(crate) use wire::query;

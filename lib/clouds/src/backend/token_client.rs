@@ -1,6 +1,6 @@
 //! Obtains access tokens from OAuth endpoints and metadata services.
 
-use super::{channel::receive, query};
+use super::wire::{query, receive};
 use crate::Token;
 use bytes::Bytes;
 use http::{Request, Response, header::CONTENT_TYPE};
