@@ -12,6 +12,7 @@ pub mod problems;
 mod spill_directory;
 mod storage;
 mod typing_rule;
+pub mod wrapped_list;
 mod zone;
 
 pub use spill_directory::{nameless_file, spill_directory, use_data_directory};
