@@ -4,6 +4,11 @@ levada_connector_api::declare_kinds! {
     title = "HTTP";
     includes = [levada_connector_file_sink::kinds::TABLE];
 
+    /// Records have disappeared from an API's list, but the source has not deleted them, because they are too many, the
+    /// list is empty, or the request or its credentials have changed. New and changed records still arrive. Correct the
+    /// request, or confirm the deletions with the report's command.
+    pub(crate) DELETIONS_HELD = "deletions_held", WrongData, WithCondition;
+
     /// A response with a successful status seems to report an error. A source may then lack records, and a sink has
     /// counted its records as delivered. Describe such responses with `response.retry.if` or `response.success.if`, or
     /// for a sink set `response.body.errors=enforce`. A report of records that were already passed stays until it is
@@ -15,8 +20,12 @@ levada_connector_api::declare_kinds! {
     /// The report stays until it is dismissed.
     pub(crate) INCOMPLETE_WINDOW = "incomplete_window", MissingData, WithCondition;
 
+    /// A source has found the list, the key or the pagination of an API. The event shows the keys that it has stored.
+    /// To override one of them, set it in the configuration.
+    pub(crate) LIST_DETECTED = "list_detected", None, AsEvent;
+
     /// The source has passed records of a list, or will do so, for example because the list has its newest record first
-    /// or changes between pages. The report names the fix, which is often `preset=sync`. A report of records that were
+    /// or changes between pages. The report names the fix, which is often `preset=table`. A report of records that were
     /// already passed stays until it is dismissed.
     pub(crate) MISSED_RECORDS = "missed_records", MissingData, WithCondition;
 
@@ -27,6 +36,15 @@ levada_connector_api::declare_kinds! {
     /// A source has rounded a number that fits neither a 64-bit integer nor a 64-bit float. To keep all digits, set
     /// `value.format=text` and use the `StringConverter`.
     pub(crate) ROUNDED_NUMBERS = "rounded_numbers", WrongData, AtDismissal;
+
+    /// The webhook has responded with status 401, because requests lacked a valid signature. If they were the sender's,
+    /// correct `webhook.secret` or `webhook.signature`, and have them sent again. The connector is DEGRADED while the
+    /// last three signed requests were all rejected.
+    pub(crate) SIGNATURE_REJECTED = "signature_rejected", MissingData, WithCondition;
+
+    /// A source cannot follow the changes or deletions of some records, because they have no key, share a key, or
+    /// exceed `sync.records.kept`. Correct the key that the report names.
+    pub(crate) UNIDENTIFIED_RECORDS = "unidentified_records", WrongData, WithCondition;
 
     /// Some pages of a list are not read, because the pagination keys do not match the server: it limits their size,
     /// ignores their numbers, counts them from 0, or names a further one. Correct the key that the report names, and

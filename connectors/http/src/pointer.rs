@@ -1,12 +1,34 @@
 //! JSON pointers (RFC 6901) into unparsed JSON text, so that no number is rounded.
 
 use serde_json::value::RawValue;
+use std::fmt;
 
 /// A pointer. `/` alone means the whole document, as in castorm's connector, and not a field without a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pointer(Vec<String>);
 
+impl fmt::Display for Pointer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let steps: Vec<_> = self.0.iter().map(|step| step.replace('~', "~0").replace('/', "~1")).collect();
+        write!(f, "/{}", steps.join("/"))
+    }
+}
+
 impl Pointer {
+    pub(crate) fn new(steps: Vec<String>) -> Self {
+        Self(steps)
+    }
+
+    /// The pointer to what `inner` selects within this one's value.
+    pub(crate) fn join(&self, inner: &Self) -> Self {
+        Self([&self.0[..], &inner.0[..]].concat())
+    }
+
+    /// The name of the selected member.
+    pub(crate) fn name(&self) -> &str {
+        self.0.last().map_or("", String::as_str)
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         match text.strip_prefix('/') {
@@ -63,6 +85,12 @@ impl Pointer {
 /// Iterates over the items of an array; `None` for any other value.
 pub(crate) fn items(value: &RawValue) -> Option<impl Iterator<Item = &RawValue>> {
     value.get().strip_prefix('[').map(parts)
+}
+
+/// Iterates over the members of an object. Any other value has none.
+pub(crate) fn members(value: &RawValue) -> impl Iterator<Item = (String, &RawValue)> {
+    let mut parts = parts(value.get().strip_prefix('{').unwrap_or("}"));
+    std::iter::from_fn(move || Some((serde_json::from_str(parts.next()?.get()).ok()?, parts.next()?)))
 }
 
 /// The values, or the names and values, that follow the opening bracket of valid JSON.

@@ -1,6 +1,7 @@
 //! Members by which common APIs announce an error or a further page. Pure.
 
 use crate::pointer::Pointer;
+use reqwest::header::HeaderMap;
 use serde_json::value::RawValue;
 
 const MORE_FLAGS: [&str; 3] = ["/has_more", "/hasMore", "/pageInfo/hasNextPage"];
@@ -81,8 +82,27 @@ pub(crate) fn next_page(root: &RawValue) -> Option<&'static str> {
         .or_else(|| find(root, &["/offset"], |json| json.starts_with("\"itr")))
 }
 
+/// The pointer to the cursor after the page of a GraphQL connection.
+pub(crate) fn end_cursor(root: &RawValue) -> Option<&'static str> {
+    find(root, &["/pageInfo/endCursor"], is_set)
+}
+
+/// The pointer to a member which states that no record precedes the page.
+pub(crate) fn first_offset(root: &RawValue) -> Option<&'static str> {
+    find(root, &["/offset", "/skip", "/startAt", "/meta/offset", "/pagination/offset"], |json| json == "0")
+}
+
 /// Whether a body gives its own page the number 0.
 pub(crate) fn is_page_zero(root: &RawValue) -> bool {
+    page_number(root, "0").is_some()
+}
+
+/// The pointer to a member that gives the page the number 1.
+pub(crate) fn first_page(root: &RawValue) -> Option<&'static str> {
+    page_number(root, "1")
+}
+
+fn page_number(root: &RawValue, number: &str) -> Option<&'static str> {
     let pointers = [
         "/page",
         "/number",
@@ -95,7 +115,7 @@ pub(crate) fn is_page_zero(root: &RawValue) -> bool {
         "/meta/current_page",
         "/pagination/page",
     ];
-    find(root, &pointers, |json| json == "0").is_some()
+    find(root, &pointers, |json| json == number)
 }
 
 fn exceeds(limit: u64) -> impl Fn(&str) -> bool {
@@ -106,6 +126,16 @@ fn exceeds(limit: u64) -> impl Fn(&str) -> bool {
 pub(crate) fn several_pages(root: &RawValue) -> Option<&'static str> {
     let pages = ["/total_pages", "/totalPages", "/meta/total_pages", "/meta/last_page", "/pagination/total_pages"];
     find(root, &pages, exceeds(1))
+}
+
+/// The number of pages, if the body states one above one.
+pub(crate) fn page_count(root: &RawValue) -> Option<u64> {
+    Pointer::parse(several_pages(root)?).ok()?.find(root)?.get().parse().ok()
+}
+
+/// The number of records in the whole list, if a header states it.
+pub(crate) fn total_in(headers: &HeaderMap) -> Option<u64> {
+    ["x-total-count", "x-total", "x-wp-total"].iter().find_map(|name| headers.get(*name)?.to_str().ok()?.parse().ok())
 }
 
 /// The pointer to a total of more than `count` records.

@@ -39,8 +39,9 @@ fn found(dialect: Dialect, config: &Config, transient: bool) -> Vec<KeyError> {
         // Only validation rejects this, so that a stored sink still starts, and runs up to its first tombstone.
         if settings.on_null == NullBehavior::Delete
             && !settings.delete_without_key
-            && let Err(unnamed) = delete::check_url(&settings.url)
+            && let Err(unnamed) = delete::check_url(&settings.delete_url)
         {
+            let key = if settings.delete_url == settings.url { key } else { "delete.url" };
             return vec![finding(key, unnamed.to_string())];
         }
 

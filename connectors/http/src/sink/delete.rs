@@ -1,24 +1,24 @@
 //! Decides whether a DELETE names its record. Pure.
 //!
-//! A DELETE has no body, its headers are the same for all records, and a tombstone has no fields. So only `${key}` in
+//! A DELETE has no body, its headers are the same for all records, and a tombstone has no fields. So only the key in
 //! the URL can name the record. Many servers empty a whole collection for a DELETE of its URL.
 
-use super::template::Template;
+use super::template::{Template, UnusableKey};
 use levada_connector_api::{ConnectorError, SinkRecord};
 use reqwest::Url;
 
 /// Why a DELETE would name no record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unnamed {
     #[error(
-        "http.api.url has no ${{key}} in its path or query, so a DELETE would name no record, and could remove the \
-         whole collection; add ${{key}}, set behavior.on.null.values=ignore, or set delete.without.key=true if the server \
-         expects this request"
+        "the URL has no ${{key}} in its path or query, so a DELETE would name no record, and could remove the whole \
+         collection; set delete.url to a URL with ${{key}}, set behavior.on.null.values=ignore, or set \
+         delete.without.key=true if the server expects this request"
     )]
     NoPlaceholder,
     #[error(
-        "http.api.url refers to a field of the value, which a tombstone lacks, so a DELETE would name no record; use \
-         only ${{key}} and ${{topic}}, or set behavior.on.null.values=ignore"
+        "the URL refers to a field of the value, which a tombstone lacks, so a DELETE would name no record; set \
+         delete.url to a URL with only ${{key}}, ${{key.FIELD}} and ${{topic}}, or set behavior.on.null.values=ignore"
     )]
     Field,
     #[error(
@@ -26,11 +26,13 @@ pub(super) enum Unnamed {
          transform, or set delete.without.key=true if the server expects this request"
     )]
     Key,
+    #[error("a DELETE would miss its record, because {0}")]
+    Unusable(UnusableKey),
 }
 
 impl Unnamed {
     /// The error that stops a task. Its kind rules out automatic restarts, which would resend the preceding records.
-    pub(super) fn at(self, record: &SinkRecord) -> ConnectorError {
+    pub(super) fn at(&self, record: &SinkRecord) -> ConnectorError {
         let place = format!("record {} of {}-{}", record.offset, record.original_topic(), record.partition);
         ConnectorError::config(format!("the sink stops at the tombstone in {place}: {self}"))
     }
@@ -57,13 +59,14 @@ pub(super) fn check_url(url: &Template) -> Result<(), Unnamed> {
 pub(super) fn check_record(url: &Template, record: &SinkRecord) -> Result<(), Unnamed> {
     check_url(url)?;
 
-    let key = record.key.to_text(record.key_schema.as_deref());
-    if record.key.is_null() || key.trim().is_empty() {
-        return Err(Unnamed::Key);
-    }
+    let texts = url.key_texts(record).map_err(|reason| match reason {
+        UnusableKey::Null => Unnamed::Key,
+        other => Unnamed::Unusable(other),
+    })?;
 
     let depth = |key: &str| url.for_tombstone(&record.topic, key).and_then(|text| segments(&text));
-    if depth(&key) == depth("a") { Ok(()) } else { Err(Unnamed::Key) }
+    let vanishes = |key: &String| key.trim().is_empty() || depth(key) != depth("a");
+    if texts.iter().any(vanishes) { Err(Unnamed::Key) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -84,6 +87,28 @@ mod tests {
             ("http://h/${tenant}/${key}", Err(Unnamed::Field)),
         ] {
             assert_eq!(check_url(&Template::parse(url).unwrap()), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_key_with_fields_is_never_printed_into_a_delete() {
+        let key = |names: &[&str]| Value::Map(names.iter().map(|name| (Value::string(*name), Value::Int32(1))).collect());
+        let unusable = |reason| Err(Unnamed::Unusable(reason));
+        let template = |path| Template::parse(&format!("http://h/{path}")).unwrap();
+        let plain = template("${key}").with_plain_keys();
+
+        for (url, key, expected) in [
+            (template("${key}"), key(&["id"]), unusable(UnusableKey::HasFields("id".to_owned()))),
+            (template("${key.a}-${key.b}"), key(&["a", "b"]), Ok(())),
+            (template("${key.c}"), key(&["a"]), unusable(UnusableKey::NoField("c".to_owned()))),
+            (plain.clone(), key(&["id"]), Ok(())),
+            (plain.clone(), key(&["a", "b"]), unusable(UnusableKey::HasFields("a".to_owned()))),
+            (plain.clone(), Value::string("\0\0\0\0\u{1}T"), unusable(UnusableKey::Encoded)),
+            (plain.clone(), Value::string(r#"{"id":1}"#), unusable(UnusableKey::Encoded)),
+            (plain, Value::Bytes(vec![1].into()), unusable(UnusableKey::Type)),
+        ] {
+            let tombstone = SinkRecord { key, ..record("t", 0, 0, Value::Null) };
+            assert_eq!(check_record(&url, &tombstone), expected, "{url:?} {:?}", tombstone.key);
         }
     }
 

@@ -129,13 +129,14 @@ impl Plan {
             };
             if delete
                 && !settings.delete_without_key
-                && let Err(unnamed) = delete::check_record(&settings.url, record)
+                && let Err(unnamed) = delete::check_record(&settings.delete_url, record)
             {
                 stop = Some((index, unnamed));
                 break;
             }
 
-            let (url, group) = match target(settings, fixed.as_ref(), record) {
+            let target = if delete { delete_target(settings, record) } else { target(settings, fixed.as_ref(), record) };
+            let (url, group) = match target {
                 Ok(target) => target,
                 Err(error) => {
                     bad.push((index, error));
@@ -201,6 +202,11 @@ fn target(settings: &Settings, fixed: Option<&Url>, record: &SinkRecord) -> Resu
             Ok((url, format!("{text}\n{group}")))
         }
     }
+}
+
+/// The URL of a tombstone. Its request has no other records, so it needs no group.
+fn delete_target(settings: &Settings, record: &SinkRecord) -> Result<(Url, String)> {
+    Ok((parse_url(&settings.delete_url.render(record, true)?)?, String::new()))
 }
 
 /// The hash of the record's key, or of its partition if it has no key.

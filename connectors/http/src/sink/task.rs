@@ -159,7 +159,7 @@ impl Running {
                 }
 
                 // No error handling applies here: a skipped delete would leave its record on the server unnoticed.
-                return plan.stop.map_or(Ok(()), |(index, unnamed)| Err(unnamed.at(&records[index])));
+                return plan.stop.as_ref().map_or(Ok(()), |(index, unnamed)| Err(unnamed.at(&records[*index])));
             };
             self.context.set_retry_backoff(at.saturating_duration_since(Instant::now()));
             return Err(ConnectorError::retriable(cause));

@@ -7,7 +7,7 @@ use super::{
     task::{HttpSourceTask, now_ms},
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, OffsetChange, PreviewLimits, Result, SourceConnector,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PreviewLimits, Result, SourceConnector,
     SourceRecord, SourceTask, config::Rule,
 };
 use levada_connector_support::preview::poll_task;
@@ -89,12 +89,28 @@ impl SourceConnector for HttpSource {
         if self.dialect == Dialect::Own { preset_defaults(config) } else { Config::new() }
     }
 
+    fn declare(&self, config: &Config) -> Declaration {
+        let mut declared = Declaration::default();
+        if let Ok(Settings { sync: Some(sync), endpoints, .. }) = Settings::read(self.dialect, config, now_ms())
+            && sync.deletes.is_some()
+        {
+            declared.topics = endpoints.iter().map(|endpoint| endpoint.topic.to_string()).collect();
+            declared.writes_keys = true;
+            declared.writes_tombstones = true;
+        }
+        declared
+    }
+
     /// Only GET requests are previewed, because other methods may have side effects.
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         if Settings::read(self.dialect, config, now_ms())?.request.method != Method::GET {
             return Ok(None);
         }
-        poll_task(self.task(), config, limits, PREVIEW_MAX_IDLE).map(Some)
+
+        // A preview must not store the keys of its records.
+        let mut config = config.clone();
+        config.remove("sync.deletes");
+        poll_task(self.task(), &config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 
     fn alter_offsets(&self, _config: &Config, changes: &[OffsetChange]) -> Result<bool> {

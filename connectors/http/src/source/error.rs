@@ -38,7 +38,10 @@ pub(crate) enum BodyError {
     InvalidTimestamp { text: String, fix: &'static str },
     #[error("the next page's URL is invalid: {0}")]
     NextUrl(#[source] UrlError),
-    #[error("the next page is on another host, {0}; credentials are not sent there")]
+    #[error(
+        "the next page is on another host or port, {0}, and credentials are not sent there; use that address in url, \
+         or set pagination.mode to page or offset"
+    )]
     OtherHost(String),
     #[error("a time window of one second has more records than one page; set pagination.window.pages")]
     WindowTooFull,

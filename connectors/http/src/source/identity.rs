@@ -6,10 +6,12 @@
 //! read.
 
 use super::position::{AT, PAGE, Position};
-use levada_connector_api::{Result, SourceOffset, SourcePartition, SourceTaskContext, config::HIDDEN};
+use levada_connector_api::{Config, Result, SourceOffset, SourcePartition, SourceTaskContext, config::HIDDEN};
 use levada_http::{is_credential_name, looks_like_token};
 use reqwest::Url;
+use ring::pbkdf2;
 use serde_json::Value as Json;
+use std::num::NonZeroU32;
 
 const URL: &str = "url";
 const ENTITY: &str = "entityName";
@@ -54,6 +56,39 @@ pub(super) fn selection(written: impl Fn(&str) -> String) -> u32 {
 
     let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     u32::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
+}
+
+/// A fingerprint of the request and its credentials, on which it depends which records the API lists.
+///
+/// It is stored in offsets, so it is short, salted and slow to compute (invariant 12).
+pub(super) fn fingerprint(config: &Config, salt: &str) -> u32 {
+    const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
+    const PREFIXES: [&str; 16] = [
+        "url",
+        "http.request.method",
+        "http.request.headers",
+        "http.request.parameters",
+        "http.request.body",
+        "record.pointer",
+        "record.key.pointer",
+        "pagination.",
+        "response.last.page.if",
+        "sync.watermark.start",
+        "auth.",
+        "connection.",
+        "bearer.",
+        "api.key.",
+        "oauth2.",
+        "https.ssl.keystore.",
+    ];
+
+    let relevant = config.iter().filter(|(key, _)| PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+    let mut lines: Vec<_> = relevant.map(|(key, value)| format!("{key}={}", value.trim())).collect();
+    lines.sort();
+
+    let mut hash = [0; 4];
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt.as_bytes(), lines.join("\n").as_bytes(), &mut hash);
+    u32::from_be_bytes(hash)
 }
 
 /// The decoded name and value of each parameter of a URL, with its raw text.

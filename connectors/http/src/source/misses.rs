@@ -91,20 +91,20 @@ impl Misses {
         let mut findings = Vec::new();
         if self.is_newest_first {
             let message = "the list has its newest record first, but the source looks for new records at its end; \
-                           use HttpSource with preset=sync";
+                           use HttpSource with preset=table";
             findings.push(Diagnostic::note(message).with_kind(MISSED_RECORDS));
         }
 
         if self.drops_updates {
             let message = "a record has changed, and was skipped because record.id.pointer has seen its id; to get \
-                           changes, use preset=sync, or set record.id.pointer=/ to compare whole records";
+                           changes, use preset=table, or set record.id.pointer=/ to compare whole records";
             findings.push(Diagnostic::note(message).with_kind(MISSED_RECORDS).with_key("record.id.pointer"));
         }
 
         if let Some(kept) = self.exceeded_limit {
             let message = format!(
                 "more than record.ids.kept={kept} records are read again, so unchanged ones are repeated; raise it, or \
-                 use preset=sync"
+                 use preset=table"
             );
             findings.push(
                 Diagnostic::note(message).with_kind(REPEATED_RECORDS.without_impact()).with_key("record.ids.kept"),

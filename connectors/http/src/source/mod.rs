@@ -10,6 +10,7 @@ mod check;
 mod config;
 mod connector;
 mod dedup;
+mod detection;
 mod empty_pages;
 mod error;
 mod fetched;
@@ -21,6 +22,7 @@ mod page_audit;
 mod page_content;
 mod page_zero;
 mod paging;
+mod pending;
 mod position;
 mod reports;
 mod request;
@@ -35,7 +37,7 @@ mod watermark;
 mod window_pages;
 
 // The webhook receiver builds its records with these.
-pub(crate) use config::{ValueFormat, value_form};
+pub(crate) use config::{ValueFormat, converter_defaults, value_form};
 pub(crate) use connector::HttpSource;
 pub(crate) use error::BodyError;
 #[cfg(test)]

@@ -98,6 +98,14 @@ impl PageAudit {
         current.filter(|report| report.is_observed).or(self.gap.as_ref()).or(current).cloned()
     }
 
+    /// Whether the source is known to leave out pages.
+    pub(super) fn skips_pages(&self) -> bool {
+        [self.capped.as_ref(), self.ignored.as_ref(), self.page_zero.report()]
+            .into_iter()
+            .flatten()
+            .any(|report| report.is_observed)
+    }
+
     /// Notes a regular response. Returns whether it repeats the page before it.
     pub(super) fn note(&mut self, settings: &Settings, position: &Position, fetched: &Fetched<'_>) -> bool {
         let mut is_repeated = false;

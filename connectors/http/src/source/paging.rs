@@ -144,6 +144,16 @@ impl Page<'_> {
         total == Some(count) || (self.root.is_some_and(hints::has_null_link) && self.sign_of_more().is_none())
     }
 
+    /// The number of records in the whole list, if the response states it.
+    pub(super) fn total(&self) -> Option<u64> {
+        self.root.into_iter().chain(self.nested).find_map(hints::total).or_else(|| hints::total_in(self.headers))
+    }
+
+    /// The number of pages, if the body states that there are several.
+    pub(super) fn page_count(&self) -> Option<u64> {
+        self.root.into_iter().chain(self.nested).find_map(hints::page_count)
+    }
+
     /// Looks for a member in the body, and beside the list of records.
     fn hint(&self, find: impl Fn(&RawValue) -> Option<&'static str>) -> Option<&'static str> {
         self.root.into_iter().chain(self.nested).find_map(find)
@@ -289,7 +299,7 @@ fn resolve(page: &Page<'_>, text: &str) -> Result<String, BodyError> {
     let from = page.url;
     let mut url = from.join(text).map_err(BodyError::NextUrl)?;
     if url.origin() != from.origin() {
-        return Err(BodyError::OtherHost(url.host_str().unwrap_or_default().to_owned()));
+        return Err(BodyError::OtherHost(url.origin().ascii_serialization()));
     }
     if let Some(secret) = page.secret.filter(|secret| url.query_pairs().any(|(name, _)| name == *secret)) {
         let kept: Vec<_> = url.query_pairs().into_owned().filter(|(name, _)| name != secret).collect();
@@ -299,7 +309,7 @@ fn resolve(page: &Page<'_>, text: &str) -> Result<String, BodyError> {
 }
 
 /// The URL of `Link: <URL>; rel="next"`.
-fn link(headers: &HeaderMap) -> Option<String> {
+pub(super) fn link(headers: &HeaderMap) -> Option<String> {
     let values = headers.get_all(LINK).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split('<').skip(1)).find_map(|entry| {
         let (url, attributes) = entry.split_once('>')?;

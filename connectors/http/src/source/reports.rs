@@ -117,17 +117,24 @@ impl Gaps {
 /// The last page that was read announces a further one at `sign`.
 pub(super) fn unread_pages(sign: &str) -> Diagnostic {
     let message = format!(
-        "the last response names a further page at {sign}, which was not read; check the keys for pagination, or set \
-         response.last.page.if if there is no such page"
+        "the last response names a further page at {sign}, which was not read; check pagination.mode and its \
+         keys, or set response.last.page.if if there is no such page"
     );
     Diagnostic::degraded(message).with_kind(UNREAD_PAGES)
 }
 
-/// No two passes in a row found the same records up to `watermark`. A loss is possible, but was not observed.
+/// The detected pagination has led back to the first page.
+pub(super) fn wrong_guess() -> Diagnostic {
+    let message = "the list has further pages, but the server ignores the parameter that the source has detected for \
+                   them; set pagination.mode and pagination.param";
+    Diagnostic::degraded(message).with_kind(UNREAD_PAGES).with_key("pagination.mode")
+}
+
+/// The last pass before `watermark` has found records that all earlier ones had missed, so there may be more.
 pub(super) fn unconfirmed_watermark(watermark: &str) -> Diagnostic {
     let message = format!(
-        "the watermark advanced to {watermark} although the list changed in every pass, so records that moved between \
-         pages may have been missed; page by cursor or request larger pages, and reset the offsets to read the list again"
+        "the watermark advanced to {watermark} although every pass found older records that the passes before it \
+         had missed, so there may be more; use preset=table, or page by cursor or request larger pages, and reset the offsets to read the list again"
     );
     Diagnostic::note(message).with_kind(MISSED_RECORDS).with_key("sync.watermark.pointer").with_occurrence(watermark)
 }

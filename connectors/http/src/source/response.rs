@@ -124,6 +124,12 @@ impl Found<'_> {
 
 static TEXT: LazyLock<Arc<Schema>> = LazyLock::new(|| Arc::new(Schema::new(SchemaType::String)));
 
+/// The record that deletes `key`.
+pub(super) fn tombstone(topic: &Arc<str>, key: String) -> SourceRecord {
+    let record = SourceRecord::new(Arc::clone(topic), Value::Null);
+    SourceRecord { key: Value::string(key), key_schema: Some(Arc::clone(&TEXT)), ..record }
+}
+
 /// A body as text, in the encoding that its content type names.
 pub(super) fn text<'a>(headers: &HeaderMap, body: &'a [u8]) -> Result<Cow<'a, str>, BodyError> {
     let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();

@@ -185,7 +185,7 @@ impl Tail {
         let follows_end = is_paged && is_list && !rereads_list(settings) && settings.changes.is_none();
         if follows_end && self.misses.has_shifted(settings, fetched.body, rows, taken) {
             let cause = "shows that records have moved in the list, so new ones are missed and old ones may be \
-                         repeated; use HttpSource with preset=sync";
+                         repeated; use HttpSource with preset=table";
             self.gaps.add(GapKind::ListShifted, time(), cause);
         }
     }

@@ -5,6 +5,7 @@
 
 use super::{
     config::{Dialect, Endpoint, Settings},
+    detection::{self, Detection},
     empty_pages::EmptyPages,
     error::BodyError,
     fetched::Fetched,
@@ -12,9 +13,10 @@ use super::{
     page_audit::PageAudit,
     page_content::Content,
     paging::{PageStep, Paging},
+    pending::PendingPage,
     position::Position,
     response::{self, Format, Span},
-    sync::Passes,
+    sync::{Deletions, Ledger, Passes},
     tail::{Read, Tail},
 };
 use crate::{
@@ -23,10 +25,10 @@ use crate::{
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Diagnostic, Rejection, Result, Severity, SourceBatch, SourceOffset,
+    Checkpoint, Config, ConnectorError, Diagnostic, Headers, Rejection, Result, Severity, SourceBatch, SourceOffset,
     SourcePartition, SourceTask, SourceTaskContext,
 };
-use levada_formats::ValueSize;
+use levada_connector_support::table;
 use levada_http::{Call, CallError, HttpClient, HttpResponse, shown};
 use reqwest::StatusCode;
 use std::{
@@ -41,10 +43,6 @@ use tokio::{runtime::Runtime, time::timeout};
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum exponential backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// Memory of records after which a batch ends (invariant 9).
-const BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// The approximate memory of a record besides its key and value.
-const RECORD_OVERHEAD_BYTES: usize = 256;
 /// The number of positions that are remembered to detect paging cycles. A feed may be endless.
 const MAX_WALK: usize = 10_000;
 /// After this many retries, an error in a body may mean that the cursor has expired.
@@ -92,15 +90,6 @@ enum Progress {
     Sync(Box<Passes>),
 }
 
-/// An offset that must be committed before a page's records are sent.
-///
-/// It discards the stored digests. Otherwise a record that is delivered before a crash, and then returns to its stored
-/// version, would count as unchanged.
-enum Barrier {
-    Unsent(Checkpoint),
-    Uncommitted(SourceOffset),
-}
-
 /// A request that awaits its response.
 struct InFlightRequest {
     reader: usize,
@@ -109,49 +98,14 @@ struct InFlightRequest {
     response: Pin<Box<dyn Future<Output = Result<HttpResponse, CallError>> + Send>>,
 }
 
-/// A response whose records are being handed over, a batch at a time.
-struct PendingPage {
-    topic: Arc<str>,
-    /// The request URL, for error messages.
-    url: String,
-    body: String,
-    rows: std::vec::IntoIter<Span>,
-    barrier: Option<Barrier>,
-    /// The checkpoint to emit after the last record.
-    checkpoint: Option<Checkpoint>,
-}
-
-impl PendingPage {
-    fn next_batch(&mut self, settings: &Settings) -> Result<SourceBatch> {
-        if let Some(Barrier::Unsent(checkpoint)) = self.barrier.take() {
-            self.barrier = Some(Barrier::Uncommitted(checkpoint.offset.clone()));
-            return Ok(SourceBatch { records: Vec::new(), checkpoints: vec![checkpoint] });
-        }
-
-        let (mut batch, mut bytes) = (SourceBatch::default(), 0);
-        for span in self.rows.by_ref() {
-            let record = settings.reading.record(&self.topic, settings.reading.row(&self.body, span));
-            let record =
-                record.map_err(|reason| ConnectorError::data(format!("the response of {}: {reason}", self.url)))?;
-            bytes +=
-                ValueSize::of(&record.key).memory() + ValueSize::of(&record.value).memory() + RECORD_OVERHEAD_BYTES;
-            batch.records.push(record);
-            if bytes >= BATCH_BYTES {
-                break;
-            }
-        }
-        if self.rows.len() == 0 {
-            let after = batch.records.len();
-            batch.checkpoints.extend(self.checkpoint.take().map(|checkpoint| Checkpoint { after, ..checkpoint }));
-        }
-        Ok(batch)
-    }
-}
-
 struct Running {
     runtime: Runtime,
     context: Arc<dyn SourceTaskContext>,
+    /// The configuration, without the keys that were detected.
+    config: Config,
     settings: Settings,
+    /// The headers by which sinks know whose rows the records are.
+    owner: Headers,
     client: Arc<HttpClient>,
     readers: Vec<Reader>,
     in_flight: Option<InFlightRequest>,
@@ -168,7 +122,7 @@ impl HttpSourceTask {
 
 impl SourceTask for HttpSourceTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
-        let settings = Settings::read(self.dialect, &config, now_ms())?;
+        let mut settings = Settings::read(self.dialect, &config, now_ms())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
             runtime.map_err(|error| ConnectorError::retriable("cannot start the async runtime").caused_by(error))?;
@@ -178,7 +132,7 @@ impl SourceTask for HttpSourceTask {
         let written = ["url", "http.request.parameters", "entity.names"].map(written).join(" ");
         let reader = |endpoint: &Endpoint| {
             let configured = settings.request.url(&endpoint.variables, &Paging::Single).ok();
-            let has_urls = settings.paging.has_urls();
+            let has_urls = settings.paging.has_urls() || settings.undetected.paging.is_some();
             let secrets = UrlSecrets::new(configured.filter(|_| has_urls), written.clone());
             let (partition, stored) = identity::locate(&*context, &endpoint.partition, &secrets)?;
 
@@ -187,7 +141,13 @@ impl SourceTask for HttpSourceTask {
             let mut position = stored.clone();
             let audit = PageAudit::resume(&mut position);
             let progress = match &settings.sync {
-                Some(sync) => Progress::Sync(Box::new(Passes::resume(&settings, sync, selection, &mut position))),
+                Some(sync) => {
+                    let ledger = Ledger { context: &*context, topic: &endpoint.topic };
+                    let request = || identity::fingerprint(&config, context.connector());
+                    let load = |deletes| Deletions::load(&ledger, deletes, sync.kept, request(), now_ms());
+                    let deletions = sync.deletes.map(load).transpose()?;
+                    Progress::Sync(Box::new(Passes::resume(&settings, sync, selection, deletions, &mut position)))
+                }
                 None => Progress::Tail(Box::new(Tail::resume(&mut position))),
             };
 
@@ -207,12 +167,25 @@ impl SourceTask for HttpSourceTask {
                 problem: None,
             })
         };
-        let readers = settings.endpoints.iter().map(reader).collect::<Result<_>>()?;
+        let mut readers: Vec<Reader> = settings.endpoints.iter().map(reader).collect::<Result<_>>()?;
+
+        // Only `HttpSource` has presets, and it has one endpoint.
+        if let Some(Reader { progress: Progress::Sync(passes), position, .. }) = readers.first_mut() {
+            settings = Settings::detected(&config, passes.layout(), now_ms())?;
+            if passes.is_at_first_page() {
+                position.at.clone_from(&settings.start.at);
+            }
+        }
+
+        let is_table = settings.sync.as_ref().is_some_and(|sync| sync.is_table);
+        let owner = if is_table { table::owner_headers(context.connector()) } else { Headers::new() };
         let client = Arc::new(HttpClient::new(&settings.client)?);
         self.running = Some(Running {
             runtime,
             context,
+            config,
             settings,
+            owner,
             client,
             readers,
             in_flight: None,
@@ -228,10 +201,9 @@ impl SourceTask for HttpSourceTask {
 
     fn committed(&mut self, offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
         if let Some(page) = self.running.as_mut().and_then(|running| running.pending.as_mut())
-            && let Some(Barrier::Uncommitted(awaited)) = &page.barrier
-            && offsets.iter().any(|(_, offset)| offset == awaited)
+            && offsets.iter().any(|(_, offset)| Some(offset) == page.awaited.as_ref())
         {
-            page.barrier = None;
+            page.awaited = None;
         }
         Ok(())
     }
@@ -252,16 +224,20 @@ impl Running {
             if self.context.cancelled() {
                 return Ok(SourceBatch::default());
             }
+
+            self.store_keys()?;
             if let Some(page) = &mut self.pending {
-                if matches!(page.barrier, Some(Barrier::Uncommitted(_))) {
+                if page.is_waiting() {
                     // The runtime commits between polls.
                     self.context.wait(max_wait.min(STOP_CHECK_INTERVAL));
                     return Ok(SourceBatch::default());
                 }
 
                 let rounding = self.settings.reading.form.report();
-                let batch = page.next_batch(&self.settings)?;
-                self.pending.take_if(|page| page.rows.len() == 0);
+                let batch = page.next_batch(&self.settings, &self.owner)?;
+                if self.pending.take_if(|page| page.is_done()).is_some_and(|page| page.deletions.is_some()) {
+                    self.forget_deleted()?;
+                }
                 if self.settings.reading.form.report() != rounding {
                     self.report();
                 }
@@ -293,10 +269,28 @@ impl Running {
             self.pending = self.take(&in_flight, result)?;
 
             // A long pass through unchanged records must not hold up pauses and commits.
-            if left.is_zero() && self.pending.as_ref().is_none_or(|page| page.rows.len() == 0) {
+            if left.is_zero() && self.pending.as_ref().is_none_or(|page| !page.has_records()) {
                 return Ok(SourceBatch::default());
             }
         }
+    }
+
+    /// Stores the keys of the pending page's records, which must precede the records.
+    fn store_keys(&mut self) -> Result<()> {
+        for Reader { progress, endpoint, .. } in &mut self.readers {
+            if let Progress::Sync(passes) = progress {
+                passes.store(&Ledger { context: &*self.context, topic: &endpoint.topic })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn forget_deleted(&mut self) -> Result<()> {
+        if let Some(Reader { progress: Progress::Sync(passes), .. }) = self.readers.first_mut() {
+            passes.forget_deleted();
+        }
+        self.report();
+        self.store_keys()
     }
 
     /// Sends the next request, or returns the time until it is due.
@@ -330,8 +324,15 @@ impl Running {
     fn take(
         &mut self,
         in_flight: &InFlightRequest,
-        result: Result<HttpResponse, CallError>,
+        mut result: Result<HttpResponse, CallError>,
     ) -> Result<Option<PendingPage>> {
+        if let Ok(response) = &mut result
+            && !self.detect(response)?
+        {
+            self.report();
+            return Ok(None);
+        }
+
         let (settings, context) = (&self.settings, &self.context);
         let Some(reader) = self.readers.get_mut(in_flight.reader) else { return Ok(None) };
         let taken = if reader.audit.probe().is_some() {
@@ -345,6 +346,41 @@ impl Running {
         taken
     }
 
+    /// Completes the settings with what a response shows. Returns false if it cannot be read without the user's help.
+    fn detect(&mut self, response: &mut HttpResponse) -> Result<bool> {
+        let Some(reader) = self.readers.first_mut() else { return Ok(true) };
+        let Progress::Sync(passes) = &mut reader.progress else { return Ok(true) };
+
+        let open = &self.settings.undetected;
+        let is_first_page = passes.is_at_first_page();
+        let is_needed = open.list || open.key || (open.paging.is_some() && is_first_page);
+        if !is_needed || response.cut || reader.audit.probe().is_some() {
+            return Ok(true);
+        }
+
+        // The body of an error has neither the list nor the pages of the real response.
+        let verdict = self.settings.classifier.classify(response, reader.has_worked, SystemTime::now());
+        let Ok(body) = response::text(&response.headers, &response.body) else { return Ok(true) };
+        if verdict.meaning != Meaning::Success {
+            return Ok(true);
+        }
+
+        match detection::detect(&self.settings, &response.headers, &body, is_first_page) {
+            Detection::Found(layout) if layout.is_empty() => {}
+            Detection::Found(layout) => {
+                passes.remember(layout);
+                self.settings = Settings::detected(&self.config, passes.layout(), now_ms())?;
+            }
+            Detection::Empty => response.body = b"[]".as_slice().into(),
+            Detection::Ambiguous(report) => {
+                reader.problem = Some(*report);
+                reader.due = Instant::now() + verdict.wait.unwrap_or_default().max(self.settings.interval);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     fn report(&self) {
         let mut problems: Vec<_> = self.readers.iter().filter_map(|reader| reader.problem.clone()).collect();
         if self.readers.iter().any(|reader| reader.problem.is_none()) {
@@ -353,7 +389,7 @@ impl Running {
                 problem.severity = problem.severity.min(Severity::Degraded);
             }
         }
-        problems.extend(self.readers.iter().flat_map(Reader::diagnostics));
+        problems.extend(self.readers.iter().flat_map(|reader| reader.diagnostics(self.context.connector())));
         problems.extend(self.settings.reading.form.report());
         self.context.set_diagnostics(problems);
     }
@@ -376,10 +412,10 @@ impl Reader {
         if self.audit.probe().is_some() { self.probe_due } else { self.due }
     }
 
-    fn diagnostics(&self) -> Vec<Diagnostic> {
+    fn diagnostics(&self, connector: &str) -> Vec<Diagnostic> {
         let mut all = match &self.progress {
             Progress::Tail(tail) => tail.diagnostics(),
-            Progress::Sync(passes) => passes.diagnostics().into_iter().chain(self.empty_pages.report()).collect(),
+            Progress::Sync(passes) => passes.diagnostics(connector).into_iter().chain(self.empty_pages.report()).collect(),
         };
 
         // One report of unread pages is enough.
@@ -400,14 +436,7 @@ impl Reader {
         }
 
         self.stored.unread = unread;
-        Some(PendingPage {
-            topic: Arc::clone(&self.endpoint.topic),
-            url: String::new(),
-            body: String::new(),
-            rows: Vec::new().into_iter(),
-            barrier: None,
-            checkpoint: Some(self.stored_checkpoint()),
-        })
+        Some(PendingPage { checkpoint: Some(self.stored_checkpoint()), ..PendingPage::default() })
     }
 
     fn take_probe(&mut self, settings: &Settings, response: Option<&HttpResponse>) {
@@ -524,14 +553,23 @@ impl Reader {
         self.probe_due = Instant::now() + verdict.wait.unwrap_or_default();
         self.due = self.probe_due.max(Instant::now() + wait.max(delay));
 
-        let mut barrier = None;
-        if !rows.is_empty() && self.stored.digests.take().is_some() {
-            barrier = Some(Barrier::Unsent(self.stored_checkpoint()));
-        }
+        let deletions = match &mut self.progress {
+            Progress::Sync(passes) => passes.take_deletions(),
+            Progress::Tail(_) => None,
+        };
 
-        let checkpoint = self.next_checkpoint(settings, !rows.is_empty());
-        let topic = Arc::clone(&self.endpoint.topic);
-        Ok(Some(PendingPage { topic, url, body: body.into_owned(), rows: rows.into_iter(), barrier, checkpoint }))
+        let has_records = !rows.is_empty() || deletions.is_some();
+        let barrier = (has_records && self.stored.digests.take().is_some()).then(|| self.stored_checkpoint());
+        Ok(Some(PendingPage {
+            topic: Arc::clone(&self.endpoint.topic),
+            url,
+            body: body.into_owned(),
+            barrier,
+            rows: rows.into_iter(),
+            deletions,
+            checkpoint: self.next_checkpoint(settings, has_records),
+            awaited: None,
+        }))
     }
 
     /// Whether a response with status 2xx has an error in place of its records.
@@ -565,6 +603,9 @@ impl Reader {
     fn read(&mut self, settings: &Settings, fetched: Fetched<'_>) -> Result<(Vec<Span>, PageStep), BodyError> {
         match &mut self.progress {
             Progress::Sync(passes) => {
+                if self.audit.skips_pages() {
+                    passes.distrust();
+                }
                 passes.read(settings, &self.position, &fetched, |at| self.walk.contains(&(Some(at.clone()), None)))
             }
             Progress::Tail(tail) => match tail.read(settings, &mut self.position, fetched)? {
@@ -622,6 +663,8 @@ impl Reader {
             let fix = if has_cursor && settings.sync.is_none() {
                 "; if the server does not know this page any more, stop the connector, DELETE its offsets, and \
                  resume it to read from the beginning"
+            } else if settings.is_paging_detected && self.position.at != settings.start.at {
+                "; if the detected pagination is wrong, set pagination.mode and pagination.param"
             } else if self.is_after_first_number(settings) {
                 "; if this is the response after the last page, describe it in response.last.page.if, such as \
                  value.status == 404"

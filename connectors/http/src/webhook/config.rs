@@ -63,6 +63,15 @@ pub(super) struct WebhookConfig {
         group = "Records"
     )]
     pub headers: Vec<String>,
+    /// `table` writes each body as plain JSON, which a sink with the same preset appends as a row. Explicit keys
+    /// override a preset's defaults.
+    #[config(key = "preset", one_of("table"), importance = "high", group = "Records")]
+    #[expect(dead_code, reason = "the worker has applied its defaults")]
+    pub preset: Option<String>,
+    /// Whether each record is JSON that every table accepts. A body is then parsed whatever its `Content-Type`, and any
+    /// other text becomes a JSON string. A binary body gets status 415.
+    #[config(key = "webhook.json.only", default = "false", importance = "low", group = "Records")]
+    pub is_json_only: bool,
     /// Topic that records are written to.
     #[config(key = "topic", required, non_empty, importance = "high", group = "Records")]
     pub topic: String,

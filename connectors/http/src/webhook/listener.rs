@@ -4,6 +4,7 @@ use super::{
     config::WebhookConfig,
     inbox::{Delivery, Inbox, Receipt},
     record::{RecordBuilder, Rejection},
+    rejections::RejectedSignatures,
     signature::Signature,
 };
 use bytes::{Bytes, BytesMut};
@@ -18,6 +19,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
 use levada_connector_api::{ConnectorError, Result};
+use parking_lot::Mutex;
 use std::{
     convert::Infallible,
     io::{ErrorKind, Read as _},
@@ -48,6 +50,8 @@ pub(super) struct Rules {
     pub path: String,
     /// Signature.
     pub signature: Signature,
+    /// The count that the task reports.
+    pub rejected: Arc<Mutex<RejectedSignatures>>,
     /// Builds the records.
     pub builder: RecordBuilder,
     /// The maximum size of a body.
@@ -209,6 +213,7 @@ impl Rules {
         }
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let signed = self.signature.check(&head.headers, &body, i64::try_from(now).unwrap_or(i64::MAX));
+        self.rejected.lock().note(signed, self.signature.is_claimed(&head.headers));
         signed.or_else(|reason| reject(401, reason))?;
 
         if let Some(response) = self.signature.handshake(&body) {

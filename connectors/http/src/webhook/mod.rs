@@ -9,7 +9,9 @@ mod config;
 mod connector;
 mod inbox;
 mod listener;
+mod portable;
 mod record;
+mod rejections;
 mod signature;
 mod task;
 

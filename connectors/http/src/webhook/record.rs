@@ -1,12 +1,13 @@
 //! The record of a request, and how large it may become in the log.
 
-use super::config::WebhookConfig;
+use super::{config::WebhookConfig, portable};
 use crate::{
     pointer::Pointer,
     source::{BodyError, Format, Reading, Row, ValueForm, value_form},
 };
 use levada_connector_api::{Config, Header, SourceRecord, Str, Value, java_text::Double};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName};
+use serde_json::value::{RawValue, to_raw_value};
 use std::sync::Arc;
 
 /// Builds records from requests.
@@ -15,6 +16,7 @@ pub(super) struct RecordBuilder {
     headers: Vec<(HeaderName, Str)>,
     reading: Reading,
     max_bytes: usize,
+    is_json_only: bool,
 }
 
 /// The status and message of a rejected request.
@@ -42,6 +44,7 @@ impl RecordBuilder {
                 form: value_form(keys.value_format, config),
             },
             max_bytes: usize::try_from(keys.max_bytes).unwrap_or(usize::MAX),
+            is_json_only: keys.is_json_only,
         })
     }
 
@@ -53,8 +56,11 @@ impl RecordBuilder {
     pub(super) fn record(&self, headers: &HeaderMap, body: &[u8]) -> Result<SourceRecord, Rejection> {
         let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        let mut record = if kind == "application/json" || kind.ends_with("+json") {
-            let bad = |reason: BodyError| (400, format!("the body can't be read: {reason}"));
+        let is_declared_json = kind == "application/json" || kind.ends_with("+json");
+
+        let mut record = if self.is_json_only {
+            self.json_record(body, is_declared_json)?
+        } else if is_declared_json {
             let text = std::str::from_utf8(body).map_err(|_| bad(BodyError::InvalidText("UTF-8")))?;
             let root = serde_json::from_str(text).map_err(BodyError::InvalidJson).map_err(bad)?;
             self.reading.record(&self.topic, Row::Json(root)).map_err(bad)?
@@ -83,6 +89,35 @@ impl RecordBuilder {
         }
         Ok(record)
     }
+
+    /// A record that no sink of plain JSON rejects. Many senders never resend, so an odd body is kept as a string.
+    fn json_record(&self, body: &[u8], is_declared_json: bool) -> Result<SourceRecord, Rejection> {
+        let text = std::str::from_utf8(body).map_err(|_| (415, "the body is not text in UTF-8".to_owned()))?;
+        let portable = match serde_json::from_str::<&RawValue>(text) {
+            Err(error) if is_declared_json => return Err(bad(BodyError::InvalidJson(error))),
+            parsed => parsed.ok().filter(|root| portable::is_portable(root)),
+        };
+
+        let quoted;
+        let root = match portable {
+            Some(root) => root,
+            None => {
+                quoted = to_raw_value(text).map_err(BodyError::InvalidJson).map_err(bad)?;
+                &*quoted
+            }
+        };
+        let mut record = self.reading.record(&self.topic, Row::Json(root)).map_err(bad)?;
+
+        // Sinks would take this for JsonConverter's envelope, and keep only its payload.
+        if matches!(self.reading.form, ValueForm::Text) && root.get().starts_with(r#"{"schema":"#) {
+            record.value = Value::string(format!(" {}", root.get()));
+        }
+        Ok(record)
+    }
+}
+
+fn bad(reason: BodyError) -> Rejection {
+    (400, format!("the body can't be read: {reason}"))
 }
 
 /// An upper bound of a record's size in the log. A record above the topic's limit would fail the task, which a sender

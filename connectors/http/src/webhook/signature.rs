@@ -43,6 +43,18 @@ impl Signature {
         if member("/type")? == "url_verification" { member("/challenge") } else { None }
     }
 
+    /// Whether a request claims to be signed, unlike those of scanners.
+    pub(super) fn is_claimed(&self, headers: &HeaderMap) -> bool {
+        headers.contains_key(match self.kind {
+            SignatureKind::Github => "x-hub-signature-256",
+            SignatureKind::Stripe => "stripe-signature",
+            SignatureKind::Slack => "x-slack-signature",
+            SignatureKind::Shopify => "x-shopify-hmac-sha256",
+            SignatureKind::StandardWebhooks => standard_webhooks::SIGNATURE,
+            SignatureKind::None | SignatureKind::Bearer => "authorization",
+        })
+    }
+
     /// There are several `tags` while a secret is rotated.
     fn verify_any(&self, signed: &[u8], tags: impl IntoIterator<Item = Vec<u8>>) -> Result<(), &'static str> {
         let is_valid = tags.into_iter().take(MAX_TAGS).any(|tag| verify(&self.key, signed, &tag).is_ok());

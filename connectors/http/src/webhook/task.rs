@@ -5,6 +5,7 @@ use super::{
     inbox::{Held, Inbox, Receipt},
     listener::{Listener, Rules},
     record::RecordBuilder,
+    rejections::RejectedSignatures,
     signature::Signature,
 };
 use crate::{kinds::PAYLOAD_REJECTED, source::ValueForm};
@@ -12,6 +13,7 @@ use levada_connector_api::{
     Checkpoint, Config, ConnectorConfig as _, ConnectorError, Diagnostic, Result, SourceBatch, SourceOffset,
     SourcePartition, SourceTask, SourceTaskContext,
 };
+use parking_lot::Mutex;
 use std::{
     collections::VecDeque,
     sync::Arc,
@@ -49,6 +51,8 @@ struct Running {
     form: ValueForm,
     rounding: Option<Diagnostic>,
     rejection: Option<Diagnostic>,
+    signatures: Arc<Mutex<RejectedSignatures>>,
+    reported_signatures: RejectedSignatures,
     /// Stops when it is dropped.
     _listener: Listener,
 }
@@ -64,7 +68,9 @@ impl SourceTask for WebhookTask {
         }
         let wakes = waker.is_some();
         let inbox = Arc::new(Inbox::new(usize::try_from(keys.queue_bytes).unwrap_or(usize::MAX), waker));
+        let signatures = Arc::<Mutex<RejectedSignatures>>::default();
         let rules = Rules {
+            rejected: Arc::clone(&signatures),
             path: keys.path.clone(),
             signature: Signature::new(keys.signature, keys.secret.clone().unwrap_or_default())
                 .map_err(|error| ConnectorError::config(format!("webhook.secret: {error}")))?,
@@ -86,6 +92,8 @@ impl SourceTask for WebhookTask {
             form,
             rounding: None,
             rejection: None,
+            signatures,
+            reported_signatures: RejectedSignatures::default(),
             _listener: listener,
         });
         Ok(())
@@ -139,12 +147,24 @@ impl SourceTask for WebhookTask {
 
 impl Running {
     fn report(&self) {
-        self.context.set_diagnostics(self.rounding.iter().chain(&self.rejection).cloned().collect());
+        let reports = self.rounding.iter().chain(&self.rejection).cloned().chain(self.reported_signatures.report());
+        self.context.set_diagnostics(reports.collect());
+    }
+
+    fn report_signatures(&mut self) {
+        let signatures = *self.signatures.lock();
+        if signatures != self.reported_signatures {
+            self.reported_signatures = signatures;
+            self.context.set_progress(signatures.progress());
+            self.report();
+        }
     }
 
     fn poll(&mut self, max_wait: Duration) -> SourceBatch {
         let until = Instant::now() + max_wait;
         loop {
+            self.report_signatures();
+
             let deliveries = self.inbox.take();
             if !deliveries.is_empty() {
                 let rounding = self.form.report();

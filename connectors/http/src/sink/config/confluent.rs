@@ -6,21 +6,27 @@ use crate::{
     sink::template::Template,
 };
 use levada_connector_api::{Config, ConnectorConfig, Preset, config::KeyError};
+use levada_connector_support::{plain_json, table};
 use levada_http::StatusRanges;
 use std::time::Duration;
 
 /// Keys of `io.confluent.connect.http.HttpSinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
-#[config(rule = patterns_rule)]
+#[config(rule = rules)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(super) struct ConfluentConfig {
-    /// URL that records are sent to. `${topic}`, `${key}` and `${field}`, including nested fields such as
-    /// `${field.of.a.field}`, are replaced with the record's values.
+    /// URL that records are sent to. `${topic}`, `${key}`, `${key.field}` and `${field}`, including nested fields such
+    /// as `${field.of.a.field}`, are replaced with the record's values.
     #[config(key = "http.api.url", required, check = Template::check_url, importance = "high", group = "Connection")]
     pub url: String,
+    /// URL to which a record without a value is sent as a DELETE request, if that differs from `http.api.url`. With
+    /// it, `${key}` stands for the only field of a key in both URLs. Specific to Levada.
+    #[config(key = "delete.url", check = check_optional_url, group = "Levada")]
+    pub delete_url: Option<String>,
+    /// `table` sends each record as JSON and each deletion as a DELETE request, which keeps a search index equal.
     /// `changes` sends each event of a CDC source with the same preset as readable JSON, with an id, the table, the
     /// operation, the key and the row. Explicit keys override a preset's defaults. Specific to Levada.
-    #[config(key = "preset", one_of("changes"), importance = "high", group = "Levada")]
+    #[config(key = "preset", one_of("changes", "table"), importance = "high", group = "Levada")]
     pub preset: Option<String>,
     /// HTTP method of the requests.
     #[config(
@@ -126,19 +132,39 @@ pub(super) struct ConfluentConfig {
 
 /// The defaults that a configuration's preset selects.
 pub(crate) fn preset_defaults(config: &Config) -> Config {
-    if !Preset::Changes.is_selected(config) {
+    let mut defaults = if table::is_selected(config) {
+        plain_json::defaults(&[("behavior.on.null.values", "delete")])
+    } else if Preset::Changes.is_selected(config) {
+        Config::new()
+    } else {
         return Config::new();
-    }
+    };
 
     let has_batches = config.get("batch.max.size").is_some_and(|size| size.trim() != "1");
-    let defaults = [
+    let shared = [
         ("request.body.format", "json"),
         ("batch.json.as.array", if has_batches { "true" } else { "false" }),
         ("native.types", "true"),
         ("response.body.errors", "enforce"),
         ("oauth2.client.scope", ""),
     ];
-    defaults.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    defaults.extend(shared.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    defaults
+}
+
+fn check_optional_url(text: &str) -> Result<(), String> {
+    if text.trim().is_empty() { Ok(()) } else { Template::check_url(text) }
+}
+
+fn rules(config: &Config) -> Vec<KeyError> {
+    patterns_rule(config).into_iter().chain(delete_rule(config)).collect()
+}
+
+fn delete_rule(config: &Config) -> Option<KeyError> {
+    let key = "behavior.on.null.values";
+    config.get("delete.url").filter(|url| !url.trim().is_empty())?;
+    let behavior = config.get(key).filter(|behavior| !behavior.trim().eq_ignore_ascii_case("delete"))?;
+    Some(KeyError::invalid(key, behavior, "delete.url would have no effect; remove one of the two keys"))
 }
 
 /// Checks a set of status codes.

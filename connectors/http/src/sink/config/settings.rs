@@ -13,6 +13,7 @@ use crate::{
     standard_webhooks,
 };
 use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Preset};
+use levada_connector_support::table;
 use levada_http::{
     Auth, ClientAuthentication, ClientSettings, OauthSettings, ProxySettings, Redirects, SettingsError, StatusRanges,
     StoreFile, TlsSettings,
@@ -102,6 +103,8 @@ pub(crate) struct ResponseRules {
 pub(crate) struct Settings {
     /// Where records go.
     pub url: Template,
+    /// Where DELETE requests go.
+    pub delete_url: Template,
     /// Method for records with a value.
     pub method: Method,
     /// Headers of all requests.
@@ -194,8 +197,14 @@ impl Settings {
         let text = |key, default: &str, of_array: &str| {
             if array { of_array.to_owned() } else { untrimmed(config, key, default) }
         };
+
+        let delete_url = keys.delete_url.as_deref().filter(|url| !url.is_empty());
+        let has_plain_keys = delete_url.is_some() || table::is_selected(config);
+        let url = |key, text| template(key, text).map(|url| if has_plain_keys { url.with_plain_keys() } else { url });
+
         Ok(Self {
-            url: template("http.api.url", &keys.url)?,
+            url: url("http.api.url", &keys.url)?,
+            delete_url: url("delete.url", delete_url.unwrap_or(&keys.url))?,
             method: method(&keys.method)?,
             headers: all_headers,
             json,
@@ -208,6 +217,7 @@ impl Settings {
                 &keys.pattern_separator,
             )?,
             on_null: match keys.on_null.to_ascii_lowercase().as_str() {
+                _ if delete_url.is_some() => NullBehavior::Delete,
                 "delete" => NullBehavior::Delete,
                 "log" => NullBehavior::Log,
                 "fail" => NullBehavior::Fail,
@@ -300,6 +310,7 @@ impl Settings {
         };
         Ok(Self {
             url: Template::literal(&keys.url),
+            delete_url: Template::literal(&keys.url),
             method: Method::POST,
             headers: all_headers,
             json: false,

@@ -9,4 +9,5 @@ mod sync;
 pub(crate) use own::ValueFormat;
 pub(super) use settings::Settings;
 pub(crate) use settings::{Dialect, Endpoint, value_form};
+pub(crate) use sync::converter_defaults;
 pub(super) use sync::{SyncSettings, preset_defaults};

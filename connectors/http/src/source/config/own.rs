@@ -5,7 +5,7 @@ use crate::pointer::Pointer;
 use crate::{
     classify::ResponseKeys,
     client::{AuthKeys, ConnectionKeys},
-    source::{instant, text::Text},
+    source::{detection::AUTO, instant, text::Text},
 };
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, config::KeyError};
 use std::time::Duration;
@@ -15,6 +15,8 @@ use std::time::Duration;
 pub(super) enum PagingMode {
     /// No pagination.
     None,
+    /// As the first response shows.
+    Auto,
     /// By page number.
     Page,
     /// By record offset.
@@ -128,6 +130,7 @@ pub(super) struct OwnConfig {
     pub sync: SyncKeys,
     /// How the endpoint paginates: `none` (all at once), `page`, `offset`, `cursor`, `link` (the header
     /// `Link: <...>; rel="next"`), `next-url`, `last-record` (a cursor from the last record) or `window` (by time).
+    /// With a preset, `auto` detects it.
     #[config(key = "pagination.mode", default = "none", importance = "high", group = "Pages")]
     pub mode: PagingMode,
     /// Name of the query parameter that carries the pagination position. By default `page`, `offset`, `cursor` or
@@ -179,14 +182,15 @@ pub(super) struct OwnConfig {
     /// Format of response bodies: `json`, `json-lines`, or `text`, where each response is one record.
     #[config(key = "response.format", default = "json", group = "Records")]
     pub format: BodyFormat,
-    /// JSON pointer to the list of records, as `/data/items`. A value that is not a list is one record.
-    #[config(key = "record.pointer", default = "", check = Pointer::check, importance = "high", group = "Records")]
+    /// JSON pointer to the list of records, as `/data/items`. A value that is not a list is one record. With a preset,
+    /// `auto` detects the list.
+    #[config(key = "record.pointer", default = "", check = check_detectable, importance = "high", group = "Records")]
     pub list: String,
     /// JSON pointer, relative to each record of the response, to the part that becomes the record value.
     #[config(key = "record.value.pointer", default = "", check = Pointer::check, importance = "low", group = "Records")]
     pub value: String,
-    /// JSON pointer from a record to its key.
-    #[config(key = "record.key.pointer", check = Pointer::check, group = "Records")]
+    /// JSON pointer from a record to its key. With a preset, `auto` looks for `/id` and similar fields.
+    #[config(key = "record.key.pointer", check = check_detectable, group = "Records")]
     pub key: Option<String>,
     /// JSON pointer from a record to its timestamp, in seconds or milliseconds since 1970 or ISO 8601.
     #[config(key = "record.timestamp.pointer", check = Pointer::check, group = "Records")]
@@ -290,6 +294,10 @@ pub(super) struct RequestKeys {
     /// Proxy and TLS keys.
     #[config(flatten)]
     pub connection: ConnectionKeys,
+}
+
+fn check_detectable(pointer: &str) -> Result<(), String> {
+    if pointer.trim() == AUTO { Ok(()) } else { Pointer::check(pointer) }
 }
 
 /// Checks a template.

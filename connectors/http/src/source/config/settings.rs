@@ -8,6 +8,7 @@ use super::{
 };
 use crate::source::{
     changes::{Changes, Filter, Order},
+    detection::{AUTO, Layout, MODE, PagingKeys, Undetected},
     instant,
     marks::Marks,
     paging::{Paging, Window},
@@ -67,7 +68,11 @@ pub(crate) struct Settings {
     pub request: RequestTemplate,
     /// Pages.
     pub paging: Paging,
-    /// The settings of `preset=sync`.
+    /// What is still to be detected.
+    pub(in crate::source) undetected: Undetected,
+    /// Whether the pagination was detected, so that it may be a wrong guess.
+    pub is_paging_detected: bool,
+    /// The settings of a preset.
     pub sync: Option<SyncSettings>,
     /// What responses mean.
     pub classifier: Classifier,
@@ -216,6 +221,13 @@ impl Settings {
         }
     }
 
+    /// The settings of `HttpSource`, once `layout` is detected.
+    pub(in crate::source) fn detected(config: &Config, layout: &Layout, now: i64) -> Result<Self, SettingsError> {
+        let applied = layout.applied_to(config);
+        let is_paging_detected = applied.get(MODE) != config.get(MODE);
+        Ok(Self { is_paging_detected, ..Self::read(Dialect::Own, &applied, now)? })
+    }
+
     fn own(config: &Config, keys: &OwnConfig, now: i64) -> Result<Self, SettingsError> {
         let mut common = common(&keys.url, &keys.request)?;
         let start = keys.start.clone().filter(|start| !start.is_empty());
@@ -228,7 +240,7 @@ impl Settings {
         };
         let next = || pointer("pagination.pointer", keys.pointer.as_deref().unwrap_or_default());
         let (mut paging, default) = match mode {
-            PagingMode::None | PagingMode::Window => (Paging::Single, None),
+            PagingMode::None | PagingMode::Auto | PagingMode::Window => (Paging::Single, None),
             PagingMode::Page => (Paging::Page { first: first.unwrap_or(1), size }, Some("page")),
             PagingMode::Offset => (Paging::Count { first: first.unwrap_or(0) }, Some("offset")),
             PagingMode::Cursor => (Paging::Cursor(next()?), Some("cursor")),
@@ -259,20 +271,31 @@ impl Settings {
             // Send a start position only if one is configured: many endpoints reject a page number for the first page.
             _ => start,
         };
+
+        let paging_keys = PagingKeys {
+            pointer: optional("pagination.pointer", keys.pointer.as_ref())?,
+            param: keys.param.clone().filter(|param| !param.is_empty()),
+        };
+        let undetected = Undetected {
+            list: keys.list == AUTO,
+            key: keys.key.as_deref() == Some(AUTO),
+            paging: (mode == PagingMode::Auto).then_some(paging_keys),
+        };
+
         let reading = Reading {
             format: match keys.format {
                 BodyFormat::Json => Format::Json,
                 BodyFormat::JsonLines => Format::JsonLines,
                 BodyFormat::Text => Format::Text,
             },
-            list: pointer("record.pointer", &keys.list)?,
+            list: if undetected.list { Pointer::default() } else { pointer("record.pointer", &keys.list)? },
             value: pointer("record.value.pointer", &keys.value)?,
-            key: optional("record.key.pointer", keys.key.as_ref())?,
+            key: optional("record.key.pointer", keys.key.as_ref().filter(|_| !undetected.key))?,
             timestamp: optional("record.timestamp.pointer", keys.timestamp.as_ref())?,
             marks: None,
             form: value_form(keys.value_format, config),
         };
-        let sync = keys.sync.settings(&mut common.request, &keys.request.body)?;
+        let sync = keys.sync.settings(config, &mut common.request, &keys.request.body)?;
         let kept = usize::try_from(keys.ids).unwrap_or(1);
         Ok(Self {
             endpoints: vec![Endpoint {
@@ -282,6 +305,8 @@ impl Settings {
             }],
             request: common.request,
             paging,
+            undetected,
+            is_paging_detected: false,
             sync,
             restart: keys.after_end == AfterEnd::Restart,
             at_once: true,
@@ -334,6 +359,8 @@ impl Settings {
             endpoints,
             request: common.request,
             paging,
+            undetected: Undetected::default(),
+            is_paging_detected: false,
             sync: None,
             restart: matches!(keys.mode.as_str(), "CURSOR_PAGINATION" | "SNAPSHOT_PAGINATION"),
             at_once: false,
@@ -438,6 +465,8 @@ impl Settings {
                 marks: Arc::clone(&marks),
             }),
             paging: Paging::Named(marks),
+            undetected: Undetected::default(),
+            is_paging_detected: false,
             sync: None,
             classifier: Classifier::default(),
             last_page: None,

@@ -1,15 +1,18 @@
-//! `preset=sync`: its keys, its defaults, and the keys that contradict it.
+//! The presets `table` and `sync`: their keys, their defaults, and the keys that contradict them.
 
 use crate::{
     pointer::Pointer,
     source::{
+        detection::{AUTO, KEY, LIST, MODE},
         position::WATERMARK,
         request::RequestTemplate,
+        sync::{Allowance, Confirmation, DeleteSettings},
         text::Text,
         watermark::{WatermarkField, WatermarkType},
     },
 };
 use levada_connector_api::{Config, ConnectorConfig, Preset, config::KeyError};
+use levada_connector_support::table;
 use levada_http::SettingsError;
 use reqwest::header::CONTENT_TYPE;
 use std::time::Duration;
@@ -18,13 +21,14 @@ const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 const POINTER: &str = "sync.watermark.pointer";
 
-/// The keys of `preset=sync`.
+/// The keys of the presets.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = sync_rule)]
 pub(super) struct SyncKeys {
     /// `sync` reads the list in whole passes, and writes its new and changed records as plain JSON, with the key at
-    /// `/id`. Explicit keys override a preset's defaults.
-    #[config(key = "preset", one_of("sync"), importance = "high", group = "Sync")]
+    /// `/id`. `table` also detects the list, its key and its pagination, and writes deletions, so that a sink with the
+    /// same preset stays equal to the list. Explicit keys override a preset's defaults.
+    #[config(key = "preset", one_of("table", "sync"), importance = "high", group = "Sync")]
     preset: Option<String>,
     /// JSON pointer from a record to a field that grows with each change, such as `/updated_at`. Without it, each pass
     /// reads the whole list.
@@ -47,6 +51,7 @@ pub(super) struct SyncKeys {
     #[config(key = "sync.newest.first", default = "false", group = "Sync")]
     is_newest_first: bool,
     /// Number of records that are remembered, so that they are not repeated while unchanged. Each takes about 25 bytes.
+    /// With `sync.deletes`, their keys are stored with the offsets too, and may have 64 bytes on average.
     #[config(
         key = "sync.records.kept",
         default = "1000000",
@@ -56,14 +61,33 @@ pub(super) struct SyncKeys {
         group = "Sync"
     )]
     kept: i32,
+    /// Whether a record gets a tombstone once two complete passes have lacked it.
+    #[config(key = "sync.deletes", default = "false", group = "Sync")]
+    deletes: bool,
+    /// The most records that are deleted at once without a confirmation, even if the list is empty. By default, more
+    /// than ten records and 1 % are held, and so is an empty list.
+    #[config(key = "sync.deletes.max", min = 0, group = "Sync")]
+    max_deletes: Option<i64>,
+    /// Confirms the deletions that the report `deletions_held` describes, with the value from that report. It has no
+    /// effect on later ones.
+    #[config(key = "sync.deletes.confirmed", check = check_confirmation, importance = "low", group = "Sync")]
+    confirmed: Option<String>,
+    /// With a watermark, the time between the passes that read the whole list to find deletions.
+    #[config(key = "sync.deletes.interval.ms", default = "3600000", group = "Sync")]
+    whole_pass_interval: Duration,
 }
 
-/// The settings of `preset=sync`.
+/// The settings of a preset.
 #[derive(Clone, Debug)]
 pub(in crate::source) struct SyncSettings {
     pub field: Option<WatermarkField>,
     /// The maximum number of digests.
     pub kept: usize,
+    pub deletes: Option<DeleteSettings>,
+    /// Whether sinks identify rows by the records' keys.
+    pub is_table: bool,
+    /// Whether `record.pointer` is set, even if only to the whole body.
+    pub is_list_given: bool,
 }
 
 impl SyncKeys {
@@ -75,6 +99,7 @@ impl SyncKeys {
     /// The settings, if the preset is selected. Adds its parameter and header to `request`.
     pub(super) fn settings(
         &self,
+        config: &Config,
         request: &mut RequestTemplate,
         body: &str,
     ) -> Result<Option<SyncSettings>, SettingsError> {
@@ -109,8 +134,28 @@ impl SyncKeys {
             return Err(SettingsError::new("sync.watermark.start", reason));
         }
 
-        Ok(Some(SyncSettings { field, kept: usize::try_from(self.kept).unwrap_or(1) }))
+        Ok(Some(SyncSettings {
+            field,
+            kept: usize::try_from(self.kept).unwrap_or(1),
+            deletes: self.deletes.then(|| self.delete_settings()),
+            is_table: table::is_selected(config),
+            is_list_given: given(config.get(LIST)).is_some(),
+        }))
     }
+
+    fn delete_settings(&self) -> DeleteSettings {
+        DeleteSettings {
+            allowance: Allowance {
+                max: self.max_deletes.map(i64::unsigned_abs),
+                confirmed: self.confirmed.as_ref().and_then(|text| text.parse().ok()),
+            },
+            whole_pass_interval_ms: i64::try_from(self.whole_pass_interval.as_millis()).unwrap_or(i64::MAX),
+        }
+    }
+}
+
+fn check_confirmation(text: &str) -> Result<(), String> {
+    if text.trim().is_empty() { Ok(()) } else { text.parse::<Confirmation>().map(drop).map_err(str::to_owned) }
 }
 
 fn given(value: Option<&String>) -> Option<&str> {
@@ -118,7 +163,8 @@ fn given(value: Option<&String>) -> Option<&str> {
 }
 
 fn is_selected(config: &Config) -> bool {
-    given(config.get(Preset::KEY)).is_some_and(|preset| preset.eq_ignore_ascii_case("sync"))
+    table::is_selected(config)
+        || given(config.get(Preset::KEY)).is_some_and(|preset| preset.eq_ignore_ascii_case("sync"))
 }
 
 /// The defaults that a configuration's preset selects.
@@ -127,21 +173,27 @@ pub(in crate::source) fn preset_defaults(config: &Config) -> Config {
         return Config::new();
     }
 
-    // The API's own text keeps every digit, but transforms need structured values.
-    let plain = if given(config.get("transforms")).is_some() { JSON_CONVERTER } else { STRING_CONVERTER };
-    let converter = given(config.get("value.converter")).unwrap_or(plain);
-    let mut defaults = vec![
-        ("record.key.pointer", "/id"),
-        ("oauth2.client.scope", ""),
-        ("key.converter", STRING_CONVERTER),
-        ("value.converter", plain),
-    ];
-
-    if converter.ends_with("JsonConverter") {
-        defaults.push(("value.converter.schemas.enable", "false"));
-    }
+    let mut own = vec![(KEY, "/id"), ("oauth2.client.scope", "")];
     if given(config.get("http.request.body")).is_some() {
-        defaults.push(("http.request.method", "POST"));
+        own.push(("http.request.method", "POST"));
+    }
+    if table::is_selected(config) {
+        own.extend([(LIST, AUTO), (KEY, AUTO), (MODE, AUTO), ("sync.deletes", "true"), table::HEADER_CONVERTER]);
+    }
+
+    let mut defaults = converter_defaults(config);
+    defaults.extend(own.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
+    defaults
+}
+
+/// The converters that write plain JSON.
+pub(crate) fn converter_defaults(config: &Config) -> Config {
+    // The sender's own text keeps every digit, but transforms need structured values.
+    let plain = if given(config.get("transforms")).is_some() { JSON_CONVERTER } else { STRING_CONVERTER };
+    let mut defaults = vec![("key.converter", STRING_CONVERTER), ("value.converter", plain)];
+
+    if given(config.get("value.converter")).unwrap_or(plain).ends_with("JsonConverter") {
+        defaults.push(("value.converter.schemas.enable", "false"));
     }
     defaults.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
@@ -149,10 +201,15 @@ pub(in crate::source) fn preset_defaults(config: &Config) -> Config {
 fn sync_rule(config: &Config) -> Vec<KeyError> {
     let conflict = |(key, value): (&String, &String)| {
         let reason = match (is_selected(config), key.as_str(), given(Some(value))?) {
-            (false, POINTER | "sync.watermark.param" | "sync.watermark.start", _) => "it needs preset=sync",
-            (true, "record.id.pointer", _) => "preset=sync identifies records by record.key.pointer; remove the key",
+            (false, POINTER | "sync.watermark.param" | "sync.watermark.start", _)
+            | (false, LIST | KEY | MODE, AUTO)
+            | (false, "sync.deletes", "true") => "it needs preset=table or preset=sync",
+            (true, "sync.deletes", "true") if given(config.get(KEY)).is_none() => {
+                "a deletion needs a key; set record.key.pointer, or sync.deletes=false"
+            }
+            (true, "record.id.pointer", _) => "the preset identifies records by record.key.pointer; remove the key",
             (true, "pagination.mode", "window") => {
-                "preset=sync has a watermark instead of windows; set sync.watermark.pointer and sync.watermark.param"
+                "the preset has a watermark instead of windows; set sync.watermark.pointer and sync.watermark.param"
             }
             _ => return None,
         };

@@ -1,11 +1,15 @@
 //! The last delivered version of each record, in about 25 bytes. Pure.
 
+use super::guard::Tally;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 
 /// The number of digests that an offset holds. They take 187 kB of its one record.
 pub(super) const MAX_STORED: usize = 10_000;
+
+/// A record is gone once this many whole passes in a row have lacked it.
+const MAX_ABSENCES: u8 = 2;
 
 const KEY_BYTES: usize = 8;
 const VERSION_BYTES: usize = 6;
@@ -19,13 +23,17 @@ pub(super) struct Digest {
 
 impl Digest {
     pub(super) fn new(key: &str, content: &str) -> Self {
-        Self { key: i64::from_be_bytes(hash(key)), version: hash(content) }
+        Self { key: key_hash(key), version: hash(content) }
     }
 
     /// The record's share of a checksum that does not depend on the order.
     pub(super) fn summand(self) -> i64 {
         self.version.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
     }
+}
+
+fn key_hash(key: &str) -> i64 {
+    i64::from_be_bytes(hash(key))
 }
 
 fn hash<const N: usize>(text: &str) -> [u8; N] {
@@ -35,7 +43,8 @@ fn hash<const N: usize>(text: &str) -> [u8; N] {
 /// How a record relates to those that were delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Novelty {
-    NewOrChanged,
+    New,
+    Changed,
     /// It is unknown, and there is no room to remember it.
     OverLimit,
     Unchanged,
@@ -48,6 +57,8 @@ struct Entry {
     version: [u8; VERSION_BYTES],
     /// The last pass that has seen the record.
     pass: u16,
+    /// The whole passes that have lacked it since.
+    absences: u8,
 }
 
 /// The digests by key. Unlike a hash table, a tree never needs twice its memory to grow.
@@ -64,29 +75,61 @@ impl Digests {
         let bytes = STANDARD.decode(stored).unwrap_or_default();
         let entries = bytes.chunks(KEY_BYTES + VERSION_BYTES).filter_map(|chunk| {
             let (key, version) = chunk.split_first_chunk()?;
-            Some((i64::from_be_bytes(*key), Entry { version: version.try_into().ok()?, pass: 0 }))
+            Some((i64::from_be_bytes(*key), Entry { version: version.try_into().ok()?, pass: 0, absences: 0 }))
         });
         Self { entries: entries.take(limit).collect(), pass: 1, limit }
     }
 
-    /// Up to [`MAX_STORED`] digests of the pass that has just ended.
-    pub(super) fn encode(&self) -> String {
-        let latest = self.entries.iter().filter(|(_, entry)| entry.pass == self.pass.wrapping_sub(1));
-        let bytes = latest.take(MAX_STORED).flat_map(|(key, entry)| key.to_be_bytes().into_iter().chain(entry.version));
+    /// Replaces the known records with those of `keys`. One without a digest counts as changed when it is next seen.
+    pub(super) fn track(&mut self, keys: impl Iterator<Item = String>) {
+        let stored = std::mem::take(&mut self.entries);
+        let unknown = Entry { version: [0; VERSION_BYTES], pass: 0, absences: 0 };
+        for key in keys.map(|key| key_hash(&key)) {
+            self.entries.insert(key, stored.get(&key).copied().unwrap_or(unknown));
+        }
+    }
+
+    /// Up to [`MAX_STORED`] digests: of all listed records, or only of the pass that has just ended.
+    pub(super) fn encode(&self, has_all: bool) -> String {
+        let is_wanted = |entry: &Entry| entry.absences == 0 && (has_all || entry.pass == self.pass.wrapping_sub(1));
+        let wanted = self.entries.iter().filter(|(_, entry)| is_wanted(entry));
+        let bytes = wanted.take(MAX_STORED).flat_map(|(key, entry)| key.to_be_bytes().into_iter().chain(entry.version));
         STANDARD.encode(bytes.collect::<Vec<_>>())
     }
 
-    /// At the limit nothing is evicted, because each pass would evict every record before it returns.
-    pub(super) fn observe(&mut self, digest: Digest) -> Novelty {
-        if self.entries.len() >= self.limit && !self.entries.contains_key(&digest.key) {
+    /// At the limit nothing is evicted, because each pass would evict every record before it returns. `has_room` says
+    /// whether the caller can remember a further record.
+    pub(super) fn observe(&mut self, digest: Digest, has_room: bool) -> Novelty {
+        if (!has_room || self.entries.len() >= self.limit) && !self.entries.contains_key(&digest.key) {
             return Novelty::OverLimit;
         }
 
-        match self.entries.insert(digest.key, Entry { version: digest.version, pass: self.pass }) {
-            Some(before) if before.version == digest.version && before.pass == self.pass => Novelty::Duplicate,
-            Some(before) if before.version == digest.version => Novelty::Unchanged,
-            _ => Novelty::NewOrChanged,
+        match self.entries.insert(digest.key, Entry { version: digest.version, pass: self.pass, absences: 0 }) {
+            None => Novelty::New,
+            Some(before) if before.version != digest.version => Novelty::Changed,
+            Some(before) if before.pass == self.pass => Novelty::Duplicate,
+            Some(_) => Novelty::Unchanged,
         }
+    }
+
+    /// Counts an absence for each record that the current pass has not seen.
+    pub(super) fn count_absences(&mut self) -> Tally {
+        let mut tally = Tally { known: self.entries.len() as u64, ..Tally::default() };
+        // The number of the pass wraps around, so it does not show that a record has returned.
+        for entry in self.entries.values_mut().filter(|entry| entry.pass != self.pass || entry.absences > 0) {
+            entry.absences = entry.absences.saturating_add(1);
+            tally.missing += 1;
+            tally.gone += u64::from(entry.absences >= MAX_ABSENCES);
+        }
+        tally
+    }
+
+    pub(super) fn is_gone(&self, key: &str) -> bool {
+        self.entries.get(&key_hash(key)).is_some_and(|entry| entry.absences >= MAX_ABSENCES)
+    }
+
+    pub(super) fn forget_gone(&mut self) {
+        self.entries.retain(|_, entry| entry.absences < MAX_ABSENCES);
     }
 
     /// The number of records that the current pass has seen.

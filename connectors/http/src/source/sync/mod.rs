@@ -1,9 +1,18 @@
-//! `preset=sync`: reads a list in whole passes, and delivers its new and changed records. Pure.
+//! The presets `table` and `sync`: read a list in whole passes, and deliver its new, changed and deleted records.
 //!
 //! Paging only leads through one [`pass`]. The [watermark](super::watermark) limits what the next pass reads, and the
-//! [`digests`] suppress the records that it reads again.
+//! [`digests`] suppress the records that it reads again. [`deletions`] compares the passes with the sent [`keys`], and
+//! asks the [`guard`]. Everything but the [`ledger`] is pure.
 
+mod deletions;
 mod digests;
+mod guard;
+mod keys;
+mod ledger;
 mod pass;
 
+pub(super) use deletions::{DeleteSettings, Deletions};
+pub(super) use guard::{Allowance, Confirmation};
+pub(super) use keys::KeyList;
+pub(super) use ledger::Ledger;
 pub(super) use pass::Passes;

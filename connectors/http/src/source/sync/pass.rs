@@ -4,28 +4,35 @@
 //! moves another one onto a page that was read already. So the highest value of such a pass is only a candidate. It is
 //! accepted once a further pass finds the same records up to that value.
 
-use super::digests::{Digest, Digests, MAX_STORED, Novelty};
+use super::{
+    deletions::Deletions,
+    digests::{Digest, Digests, MAX_STORED, Novelty},
+    keys::KeyList,
+    ledger::Ledger,
+};
 use crate::{
     classify::hints,
-    kinds::{ERROR_IN_RESPONSE, MISSED_RECORDS},
+    kinds::{ERROR_IN_RESPONSE, MISSED_RECORDS, UNIDENTIFIED_RECORDS},
     source::{
         config::{Settings, SyncSettings},
+        detection::{self, Layout},
         error::BodyError,
         fetched::Fetched,
-        paging::{PageStep, Paging},
+        page_content::Content,
+        paging::{Page, PageStep, Paging},
         position::{Position, WATERMARK},
         reports,
         response::Span,
         window_pages,
     },
 };
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{ConnectorError, Diagnostic};
 use levada_connector_file_sink::kinds::REPEATED_RECORDS;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// A busy list is never the same twice. Its candidate is accepted after this many passes, all of which would have to
-/// skip the same record to lose it. That risk is reported.
+/// skip the same record to lose it. That risk is reported only if the last of them has still found a skipped one.
 const MAX_PASSES: u16 = 4;
 /// How often in a row a pass starts over because the server rejects one of its later pages.
 const MAX_RESTARTS: u32 = 3;
@@ -38,6 +45,14 @@ struct Pass {
     number: u64,
     /// The hash of the keys that select the records. Offsets that a user has written have none.
     selection: Option<u32>,
+    /// With `sync.deletes`, the generation of the request with which the offset was written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    generation: Option<i64>,
+    #[serde(skip_serializing_if = "Layout::is_empty")]
+    detected: Layout,
+    /// Whether the pass ignores the watermark, to find deletions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_whole: bool,
     pages: u64,
     records: u64,
     /// The number of records that the first page has announced.
@@ -52,6 +67,28 @@ struct Pass {
     /// The last watermark that was accepted without confirmation. No later pass reads the records below it.
     #[serde(skip_serializing_if = "Option::is_none")]
     unconfirmed: Option<String>,
+}
+
+/// What this task has seen of the current pass.
+#[derive(Debug, Default)]
+struct Observed {
+    /// Whether records may be missing although the API lists them, as in a pass that an earlier task has begun.
+    is_partial: bool,
+    /// Whether the pass has found a record below the candidate that the passes before it had skipped.
+    has_straggler: bool,
+    previous_page_digest: Option<u64>,
+    /// Whether the previous page has announced this one.
+    is_announced: bool,
+    /// The first page, if it has announced a second one and the pagination is a guess.
+    first_page: Option<Content>,
+}
+
+/// What is noteworthy about the records of a page.
+#[derive(Clone, Copy, Debug, Default)]
+struct Flaws {
+    lacks_key: bool,
+    shares_key: bool,
+    is_over_limit: bool,
 }
 
 /// A watermark that awaits its confirmation.
@@ -69,6 +106,7 @@ struct Candidate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Finding {
     NoKey,
+    SharedKey,
     NoList,
     UnreadPages,
     Error,
@@ -77,14 +115,17 @@ enum Finding {
     NoWatermark,
 }
 
-/// The progress of an endpoint with `preset=sync`.
+/// The progress of an endpoint with a preset.
 #[derive(Debug)]
 pub(in crate::source) struct Passes {
     sync: SyncSettings,
     watermark: Option<String>,
     pass: Pass,
     digests: Digests,
-    previous_page_digest: Option<u64>,
+    deletions: Option<Deletions>,
+    observed: Observed,
+    /// Whether this task has read a pass from its start to its end, so that the digests know the list.
+    knows_list: bool,
     /// Whether the end of this pass must be stored. An idle source writes no offsets.
     has_changed: bool,
     /// Whether a page has contradicted `sync.newest.first`.
@@ -100,17 +141,32 @@ impl Passes {
         settings: &Settings,
         sync: &SyncSettings,
         selection: u32,
+        deletions: Option<Deletions>,
         position: &mut Position,
     ) -> Self {
         let pass: Option<Pass> = position.pass.take().and_then(|pass| serde_json::from_value(pass).ok());
         let mut pass = pass.unwrap_or_default();
 
+        // If another URL was read since this offset was stored, the targets may have other versions of its records.
+        let (last_generation, generation) = deletions.as_ref().map(Deletions::generations).unwrap_or_default();
+        let is_latest = deletions.is_none() || (pass.generation.is_some() && pass.generation == last_generation);
+        let stored = position.digests.as_deref().filter(|_| is_latest).unwrap_or_default();
+        let mut digests = Digests::decode(stored, sync.kept);
+        if let Some(deletions) = &deletions {
+            digests.track(deletions.keys.iter());
+        }
+
         // The watermark of another query or field would hide records that were never read.
-        if pass.selection.is_some_and(|stored| stored != selection) {
+        let is_other_request = generation.is_some() && pass.generation != generation;
+        if is_other_request || pass.selection.is_some_and(|stored| stored != selection) {
             pass = Pass { number: pass.number + 1, ..Pass::default() };
             position.named.clear();
         }
         pass.selection = Some(selection);
+        pass.generation = generation;
+        if pass.pages == 0 {
+            pass.is_whole = deletions.is_some();
+        }
 
         let watermark = position.named.iter().chain(&settings.start.named).find(|(name, _)| name == WATERMARK);
         let at = if pass.pages > 0 { position.at.take() } else { settings.start.at.clone() };
@@ -118,10 +174,12 @@ impl Passes {
         let passes = Self {
             sync: sync.clone(),
             watermark: watermark.map(|(_, value)| value.clone()),
-            has_changed: pass.pages > 0,
+            has_changed: pass.pages > 0 || is_other_request,
+            observed: Observed { is_partial: pass.pages > 0, ..Observed::default() },
             pass,
-            digests: Digests::decode(position.digests.as_deref().unwrap_or_default(), sync.kept),
-            previous_page_digest: None,
+            digests,
+            deletions,
+            knows_list: false,
             is_unsorted: false,
             restarts: 0,
             findings: BTreeMap::new(),
@@ -131,8 +189,48 @@ impl Passes {
     }
 
     fn position(&self, at: Option<String>) -> Position {
-        let named = self.watermark.iter().map(|value| (WATERMARK.to_owned(), value.clone())).collect();
-        Position { at, named, ..Position::default() }
+        Position { at, named: named_watermark(self.lower_bound()), ..Position::default() }
+    }
+
+    /// The watermark that the current pass uses.
+    fn lower_bound(&self) -> Option<&String> {
+        if self.pass.is_whole { self.sync.field.as_ref()?.start.as_ref() } else { self.watermark.as_ref() }
+    }
+
+    pub(in crate::source) fn is_at_first_page(&self) -> bool {
+        self.pass.pages == 0
+    }
+
+    pub(in crate::source) fn layout(&self) -> &Layout {
+        &self.pass.detected
+    }
+
+    /// Keeps newly detected keys, which are stored with the next offset.
+    pub(in crate::source) fn remember(&mut self, detected: Layout) {
+        self.pass.detected.extend(detected);
+        self.has_changed = true;
+    }
+
+    /// Notes that the current pass leaves out records, so that it deletes none.
+    pub(in crate::source) fn distrust(&mut self) {
+        self.observed.is_partial = true;
+    }
+
+    /// The keys to delete after the page that has ended a pass.
+    pub(in crate::source) fn take_deletions(&mut self) -> Option<KeyList> {
+        self.deletions.as_mut()?.take_due(&self.digests)
+    }
+
+    /// Notes that the tombstones of [`Self::take_deletions`] are committed.
+    pub(in crate::source) fn forget_deleted(&mut self) {
+        if let Some(deletions) = &mut self.deletions {
+            deletions.forget_deleted(&mut self.digests);
+        }
+    }
+
+    /// Stores the keys that were added or deleted.
+    pub(in crate::source) fn store(&mut self, ledger: &Ledger<'_>) -> Result<(), ConnectorError> {
+        self.deletions.as_mut().map_or(Ok(()), |deletions| deletions.store(ledger))
     }
 
     /// The form of `position` to store after a page, if that is worthwhile.
@@ -141,14 +239,16 @@ impl Passes {
         let is_due = if has_ended { std::mem::take(&mut self.has_changed) } else { has_records };
         is_due.then(|| Position {
             pass: serde_json::to_value(&self.pass).ok(),
-            digests: has_ended.then(|| self.digests.encode()),
+            digests: has_ended.then(|| self.digests.encode(self.deletions.is_some())),
+            named: named_watermark(self.watermark.as_ref()),
             ..position.clone()
         })
     }
 
-    pub(in crate::source) fn diagnostics(&self) -> Vec<Diagnostic> {
+    pub(in crate::source) fn diagnostics(&self, connector: &str) -> Vec<Diagnostic> {
+        let held = self.deletions.as_ref().and_then(|deletions| deletions.report(connector));
         let unconfirmed = self.pass.unconfirmed.as_deref().map(reports::unconfirmed_watermark);
-        self.findings.values().map(|(_, report)| report.clone()).chain(unconfirmed).collect()
+        self.findings.values().map(|(_, report)| report.clone()).chain(unconfirmed).chain(held).chain(self.pass.detected.report()).collect()
     }
 
     /// Abandons the pass after a rejected page, whose cursor may have expired. Returns the start of the list, unless
@@ -159,7 +259,7 @@ impl Passes {
         }
 
         self.restarts += 1;
-        Some(self.begin_pass(settings))
+        Some(self.begin_pass(settings, self.pass.is_whole))
     }
 
     /// The new and changed records of the page at `position`, and the position after it. `was_read` says whether this
@@ -186,6 +286,17 @@ impl Passes {
             self.report_incomplete(Finding::NoList, Diagnostic::degraded(message).with_kind(MISSED_RECORDS));
         }
 
+        if !self.sync.is_list_given
+            && fetched.found.is_one_record(&settings.reading)
+            && let Some(report) = fetched.found.root.and_then(|root| detection::unread_list(root, &settings.reading))
+        {
+            self.report(Finding::NoList, report);
+        }
+
+        // An outage with status 200 looks like the end of the list.
+        let has_no_list = fetched.found.missing || fetched.body.trim().is_empty();
+        self.observed.is_partial |= has_no_list && self.observed.is_announced;
+
         let mut next = if has_passed_watermark { None } else { self.next_page(settings, position, fetched)? };
         if next.take_if(|next| was_read(next)).is_some() {
             self.report_incomplete(Finding::UnreadPages, reports::unread_pages("a position that leads in a circle"));
@@ -195,21 +306,22 @@ impl Passes {
         self.pass.records += fetched.found.rows.len() as u64;
 
         let more = next.is_some();
-        let position = if more { self.position(next) } else { self.end_pass(settings) };
+        let position = if more { self.position(next) } else { self.end_pass(settings, fetched.now) };
         Ok((rows, PageStep { position, more }))
     }
 
     /// The records to deliver, and whether all later pages are below the watermark.
     fn select(&mut self, settings: &Settings, fetched: &Fetched<'_>) -> (Vec<Span>, bool) {
         let field = self.sync.field.as_ref();
-        let min_rank = field.and_then(|field| field.rank(self.watermark.as_ref()?));
+        let min_rank = field.and_then(|field| field.rank(self.lower_bound()?));
+        let next_min_rank = field.and_then(|field| field.rank(&self.pass.candidate.as_ref()?.watermark));
         let candidate_rank = self.pass.candidate.as_ref().map(|candidate| candidate.rank);
         let max_rank = candidate_rank.or(field.map(|field| field.max_rank(fetched.now)));
 
         let mut selected = Vec::new();
         let mut ranks = Vec::new();
-        let mut is_over_limit = false;
-        let mut lacks_key = false;
+        let mut flaws = Flaws::default();
+        let mut versions = HashMap::new();
         for span in &fetched.found.rows {
             let record = span.json(fetched.body);
             let mark = field.and_then(|field| {
@@ -225,13 +337,20 @@ impl Passes {
 
             let content = span.text(fetched.body);
             let key = record.and_then(|record| settings.reading.key.as_ref()?.text(record));
-            lacks_key |= key.is_none() && settings.reading.key.is_some() && content.starts_with('{');
+            let needs_key = self.deletions.is_some() || content.starts_with('{');
+            flaws.lacks_key |= key.is_none() && settings.reading.key.is_some() && needs_key;
 
             let digest = Digest::new(key.as_deref().unwrap_or(content), content);
-            let novelty = self.digests.observe(digest);
-            is_over_limit |= novelty == Novelty::OverLimit;
-            if matches!(novelty, Novelty::NewOrChanged | Novelty::OverLimit) {
+            let novelty = observe(&mut self.digests, self.deletions.as_mut(), key.as_deref(), digest);
+            flaws.is_over_limit |= novelty == Novelty::OverLimit;
+            if matches!(novelty, Novelty::New | Novelty::Changed | Novelty::OverLimit) {
                 selected.push(*span);
+            }
+
+            let is_late = rank.is_some() && rank < next_min_rank;
+            self.observed.has_straggler |= is_late && key.is_some() && novelty == Novelty::New;
+            if let Some(key) = key.filter(|_| self.sync.is_table) {
+                flaws.shares_key |= versions.insert(key, content).is_some_and(|other| other != content);
             }
 
             if rank.is_some() && rank <= max_rank && novelty != Novelty::Duplicate {
@@ -244,21 +363,57 @@ impl Passes {
         self.is_unsorted |= is_newest_first && !ranks.iter().rev().is_sorted();
         let is_below = ranks.last().is_some_and(|rank| Some(*rank) < min_rank);
 
-        if lacks_key {
+        self.report_flaws(flaws);
+        (selected, is_newest_first && !self.is_unsorted && is_below)
+    }
+
+    fn report_flaws(&mut self, flaws: Flaws) {
+        let unidentified = |message: &str, key| Diagnostic::degraded(message).with_kind(UNIDENTIFIED_RECORDS).with_key(key);
+
+        if flaws.lacks_key {
             let message = "records have no value at record.key.pointer, so they are written without a key; set it to \
                            the field that identifies a record";
-            self.report(Finding::NoKey, Diagnostic::note(message));
+            let is_needed = self.sync.is_table || self.deletions.is_some();
+            self.report(Finding::NoKey, if is_needed { unidentified(message, detection::KEY) } else { Diagnostic::note(message) });
+
+            // They may be known records whose key was renamed.
+            self.distrust();
         }
 
-        if is_over_limit {
+        if flaws.shares_key {
+            let message = "different records have the same value at record.key.pointer, so a table keeps only one of \
+                           them; set it to the field that identifies a record";
+            self.report(Finding::SharedKey, unidentified(message, detection::KEY));
+        }
+
+        let kept = self.sync.kept;
+        if flaws.is_over_limit && self.deletions.is_some() {
             let message = format!(
-                "a pass has more than sync.records.kept={} records, so the further ones are repeated in each such \
-                 pass; raise it, or set sync.watermark.pointer",
-                self.sync.kept
+                "the list has more than sync.records.kept={kept} records, or very long keys, so the further records are \
+                 repeated in each pass and never deleted; raise it, or set record.key.pointer to a shorter field"
+            );
+            self.report(Finding::Limit, unidentified(&message, "sync.records.kept"));
+        } else if flaws.is_over_limit {
+            let message = format!(
+                "a pass has more than sync.records.kept={kept} records, so the further ones are repeated in each such \
+                 pass; raise it, or set sync.watermark.pointer"
             );
             self.report(Finding::Limit, Diagnostic::note(message).with_kind(REPEATED_RECORDS.without_impact()));
         }
-        (selected, is_newest_first && !self.is_unsorted && is_below)
+    }
+
+    /// Whether the detected pagination still seems right. It ends numbered pages at the stated count, because the user
+    /// has not said how the server responds to a page after the last.
+    fn check_guess(&mut self, settings: &Settings, fetched: &Fetched<'_>, page: &mut Page<'_>) -> bool {
+        let is_counted = page.total().is_some() || page.page_count().is_some();
+        page.is_last |= is_counted && !self.observed.is_announced;
+
+        let content = || Content::new(settings, fetched.body, &fetched.found.rows);
+        if self.pass.pages == 0 && page.count > 0 && self.observed.is_announced {
+            self.observed.first_page = Some(content());
+            return true;
+        }
+        self.observed.first_page.take().is_none_or(|first| first != content())
     }
 
     fn next_page(
@@ -280,9 +435,16 @@ impl Passes {
             self.pass.total = page.root.into_iter().chain(page.nested).find_map(hints::total);
         }
 
+        let has_more = page.total() > Some(self.pass.records + page.count) || page.page_count() > Some(self.pass.pages + 1);
+        self.observed.is_announced = paging.has_urls() || has_more || page.sign_of_more().is_some();
+        if settings.is_paging_detected && !self.check_guess(settings, fetched, &mut page) {
+            self.report_incomplete(Finding::UnreadPages, reports::wrong_guess());
+            return Ok(None);
+        }
+
         // The server ignores the page's number, or limits it to the last page.
         let digest = window_pages::digest(fetched.body, &fetched.found.rows);
-        let is_repeated = self.previous_page_digest.replace(digest) == Some(digest) && !paging.has_urls();
+        let is_repeated = self.observed.previous_page_digest.replace(digest) == Some(digest) && !paging.has_urls();
         if is_repeated {
             page.count = 0;
         }
@@ -315,28 +477,41 @@ impl Passes {
         Ok(None)
     }
 
-    fn end_pass(&mut self, settings: &Settings) -> Position {
+    fn end_pass(&mut self, settings: &Settings, now: i64) -> Position {
         self.findings.retain(|_, (number, _)| *number == self.pass.number);
         self.review_pass();
 
         if !self.pass.is_incomplete {
+            let is_whole = self.pass.is_whole || self.watermark.is_none();
             self.advance_watermark();
-            self.digests.forget_unseen(MAX_PASSES);
+            self.knows_list |= !self.observed.is_partial;
+
+            match &mut self.deletions {
+                None => self.digests.forget_unseen(MAX_PASSES),
+                Some(deletions) if is_whole && !self.observed.is_partial => {
+                    self.has_changed |= deletions.end_whole_pass(&mut self.digests, now);
+                }
+                Some(_) => {}
+            }
         }
 
         self.restarts = 0;
-        self.begin_pass(settings)
+        let is_whole = self.deletions.as_ref().is_some_and(|deletions| deletions.needs_whole_pass(now));
+        self.begin_pass(settings, is_whole)
     }
 
-    fn begin_pass(&mut self, settings: &Settings) -> Position {
+    fn begin_pass(&mut self, settings: &Settings, is_whole: bool) -> Position {
         self.pass = Pass {
             number: self.pass.number + 1,
             selection: self.pass.selection,
+            generation: self.pass.generation,
+            detected: std::mem::take(&mut self.pass.detected),
+            is_whole,
             candidate: self.pass.candidate.take(),
             unconfirmed: self.pass.unconfirmed.take(),
             ..Pass::default()
         };
-        self.previous_page_digest = None;
+        self.observed = Observed::default();
         self.digests.begin_pass();
         self.position(settings.start.at.clone())
     }
@@ -356,8 +531,11 @@ impl Passes {
         let is_snapshot = self.pass.pages == 1;
         if is_confirmed || is_snapshot {
             self.watermark = Some(candidate.watermark);
-        } else if passes >= MAX_PASSES {
-            self.pass.unconfirmed = Some(candidate.watermark.clone());
+        } else if passes >= MAX_PASSES && self.knows_list {
+            // With deletions, the next whole pass finds any record that was skipped.
+            if self.observed.has_straggler && self.deletions.is_none() {
+                self.pass.unconfirmed = Some(candidate.watermark.clone());
+            }
             self.watermark = Some(candidate.watermark);
         } else {
             self.pass.candidate = Some(Candidate { checksum, passes, ..candidate });
@@ -390,7 +568,9 @@ impl Passes {
             self.report(Finding::NoWatermark, Diagnostic::note(message));
         }
 
-        if self.digests.count_of_pass() > MAX_STORED && !self.findings.contains_key(&Finding::Limit) {
+        // A table is the same after a repeated record.
+        let is_reported = self.findings.contains_key(&Finding::Limit);
+        if !self.sync.is_table && !is_reported && self.digests.count_of_pass() > MAX_STORED {
             let message = format!(
                 "the last pass had more than {MAX_STORED} records, so a restart now repeats the further ones once; \
                  with sync.watermark.pointer, later passes are shorter"
@@ -407,4 +587,19 @@ impl Passes {
     fn report(&mut self, finding: Finding, report: Diagnostic) {
         self.findings.insert(finding, (self.pass.number, report));
     }
+}
+
+fn named_watermark(watermark: Option<&String>) -> Vec<(String, String)> {
+    watermark.map(|value| (WATERMARK.to_owned(), value.clone())).into_iter().collect()
+}
+
+/// Remembers a record, and its key if that may need a tombstone.
+fn observe(digests: &mut Digests, deletions: Option<&mut Deletions>, key: Option<&str>, digest: Digest) -> Novelty {
+    let Some((deletions, key)) = deletions.zip(key) else { return digests.observe(digest, true) };
+
+    let novelty = digests.observe(digest, deletions.keys.has_room_for(key));
+    if novelty == Novelty::New {
+        deletions.keys.add(key);
+    }
+    novelty
 }

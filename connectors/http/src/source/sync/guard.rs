@@ -1,0 +1,196 @@
+//! Decides whether the records that an API no longer lists are deleted, or held for the user (invariant 15). Pure.
+
+use crate::kinds::DELETIONS_HELD;
+use levada_connector_api::{Diagnostic, Remedy};
+use levada_connector_mirror::format::DeleteLimit;
+use serde::{Deserialize, Serialize};
+use std::{fmt, str::FromStr};
+
+const CONFIRMED: &str = "sync.deletes.confirmed";
+/// So many deletions are ordinary in a list of any size.
+const ORDINARY_DELETES: u64 = 10;
+
+/// What the user allows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::source) struct Allowance {
+    /// `sync.deletes.max`.
+    pub max: Option<u64>,
+    pub confirmed: Option<Confirmation>,
+}
+
+/// The user's consent to one hold. It names the hold, so it can stay in the configuration without allowing the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::source) struct Confirmation {
+    hold: i64,
+    deletes: u64,
+}
+
+impl FromStr for Confirmation {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = |(deletes, hold): (&str, &str)| Some(Self { hold: hold.parse().ok()?, deletes: deletes.parse().ok()? });
+        text.trim().split_once('@').and_then(parse).ok_or("copy the value from the report deletions_held")
+    }
+}
+
+impl fmt::Display for Confirmation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.deletes, self.hold)
+    }
+}
+
+/// The counts after a complete pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tally {
+    /// The records that were sent and not deleted.
+    pub known: u64,
+    /// Those that this pass lacks.
+    pub missing: u64,
+    /// Those that the pass before it has lacked too.
+    pub gone: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Reason {
+    RequestChanged,
+    EmptyList,
+    TooMany,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Hold {
+    /// When it began, in milliseconds since 1970.
+    since: i64,
+    reason: Reason,
+    tally: Tally,
+}
+
+impl Hold {
+    /// A busy list loses further records until the user confirms, so there is the ordinary margin.
+    fn is_confirmed(&self, allowance: Allowance) -> bool {
+        allowance.confirmed.is_some_and(|confirmed| {
+            let further = self.tally.gone.saturating_sub(confirmed.deletes);
+            confirmed.hold == self.since && is_within_limit(self.tally.known, further, allowance)
+        })
+    }
+}
+
+fn is_within_limit(known: u64, deletes: u64, allowance: Allowance) -> bool {
+    let is_ordinary = allowance.max.is_none() && deletes <= ORDINARY_DELETES;
+    is_ordinary || DeleteLimit::new(allowance.max, false).check(known, deletes).is_ok()
+}
+
+/// What the guard remembers. It is a stored format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::source) struct Guard {
+    /// The fingerprint of the request and its credentials.
+    request: Option<u32>,
+    /// When the source first ran with that request, in milliseconds since 1970.
+    request_since: i64,
+    /// Whether records of an earlier request may be missing only because this one does not select them.
+    is_request_new: bool,
+    hold: Option<Hold>,
+}
+
+impl Guard {
+    /// Identifies the time for which the request has been the same.
+    pub(super) fn generation(&self) -> Option<i64> {
+        self.request.map(|_| self.request_since)
+    }
+
+    /// Notes the request with which a task starts.
+    pub(super) fn start(&mut self, request: u32, now: i64) {
+        if self.request != Some(request) {
+            let request_since = now.max(self.request_since.saturating_add(1));
+            *self = Self { request: Some(request), request_since, is_request_new: self.request.is_some(), hold: None };
+        }
+    }
+
+    /// Whether the records that are gone may be deleted. After `true`, call [`Self::release`] once they are.
+    pub(super) fn allows(&mut self, tally: Tally, allowance: Allowance, now: i64) -> bool {
+        if tally.gone == 0 {
+            self.release();
+            return false;
+        }
+
+        let reason = if self.is_request_new {
+            Reason::RequestChanged
+        } else if tally.missing == tally.known && allowance.max.is_none() {
+            Reason::EmptyList
+        } else if is_within_limit(tally.known, tally.gone, allowance) {
+            return true;
+        } else {
+            Reason::TooMany
+        };
+
+        let hold = Hold { since: self.hold.map_or(now, |hold| hold.since), reason, tally };
+        self.hold = Some(hold);
+        hold.is_confirmed(allowance)
+    }
+
+    /// Notes that no deletion is outstanding.
+    pub(super) fn release(&mut self) {
+        self.is_request_new = false;
+        self.hold = None;
+    }
+
+    pub(super) fn report(&self, connector: &str, allowance: Allowance) -> Option<Diagnostic> {
+        let hold = self.hold.filter(|hold| !hold.is_confirmed(allowance))?;
+        let reason = match (hold.reason, allowance.max) {
+            (Reason::RequestChanged, _) => "the request or its credentials have changed",
+            (Reason::EmptyList, _) => "the list is empty",
+            (Reason::TooMany, None) => "they are more than ten records and 1 %",
+            (Reason::TooMany, Some(_)) => "they are more than sync.deletes.max",
+        };
+
+        let Tally { known, gone, .. } = hold.tally;
+        let message = format!(
+            "the API no longer lists {gone} of {known} records, and they are not deleted, because {reason}; if they \
+             should be listed, correct the request or its permissions"
+        );
+        let confirmation = Confirmation { hold: hold.since, deletes: gone }.to_string();
+        let remedy = Remedy::set("To delete them, run", connector, &[(CONFIRMED, &confirmation)]);
+        Some(Diagnostic::degraded(message).with_kind(DELETIONS_HELD).with_key(CONFIRMED).with_remedy(remedy))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tally(known: u64, gone: u64) -> Tally {
+        Tally { known, missing: gone, gone }
+    }
+
+    #[test]
+    fn more_than_ten_records_and_one_percent_are_held() {
+        for (known, gone, max, expected) in [
+            (11, 10, None, true),
+            (100, 11, None, false),
+            (5000, 50, None, true),
+            (5000, 51, None, false),
+            (1, 1, None, false),
+            (1, 1, Some(5), true),
+            (5000, 6, Some(5), false),
+        ] {
+            let allowance = Allowance { max, confirmed: None };
+            assert_eq!(Guard::default().allows(tally(known, gone), allowance, 0), expected, "{gone} of {known}");
+        }
+    }
+
+    #[test]
+    fn a_confirmation_covers_one_hold_with_a_margin() {
+        let allowance = Allowance { max: None, confirmed: "40@7".parse().ok() };
+        let mut guard = Guard::default();
+        assert!(!guard.allows(tally(100, 40), Allowance::default(), 7));
+
+        assert!(!guard.allows(tally(100, 51), allowance, 8));
+        assert!(guard.allows(tally(100, 50), allowance, 9));
+
+        guard.release();
+        assert!(!guard.allows(tally(50, 20), allowance, 10));
+    }
+}
