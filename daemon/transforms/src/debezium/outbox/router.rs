@@ -7,7 +7,6 @@ use super::{
 use crate::{
     ConnectRecord, Part, Plugin,
     debezium::envelope::{envelope, nested, string},
-    expression::epoch_millis,
     schemas::{SchemaCache, add_field},
     topics::{Rename, TopicNames},
     values::get,
@@ -15,6 +14,7 @@ use crate::{
 use levada_connector_api::{
     ConnectorError, Field, Header, Result, Schema, SchemaType, Str, Struct, Value, config::KeyError,
 };
+use levada_expressions::epoch_millis;
 use std::sync::Arc;
 
 /// The inputs that determine the schema of an event's envelope, besides the table: the payload's schema, the route and
