@@ -194,7 +194,7 @@ def test_http_sink(node):
 
     node.produce("orders", {"schema": SCHEMA, "payload": ORDER})
     with serving(Endpoint) as url:
-        node.post(printed("http")[0], ("https://shop.example", url))
+        node.post(next(block for block in printed("http") if "${topic}" in block), ("https://shop.example", url))
         eventually(received.copy, {"/hooks/orders": [ORDER]}, node.worker)
 
 

@@ -102,6 +102,10 @@ pub(super) enum Detection {
 /// Examines a successful response. Only the first page of a pass can show the pagination.
 pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_first_page: bool) -> Detection {
     let open = &settings.undetected;
+    if !open.list && !open.key && open.paging.is_none() {
+        return Detection::Found(Layout::default());
+    }
+
     let mut layout = Layout::default();
     let mut reading = settings.reading.clone();
 
@@ -110,7 +114,8 @@ pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_fi
     let root = found.root.unwrap_or(RawValue::NULL);
 
     if open.list && reading.format == Format::Json {
-        match find_list(root, &reading) {
+        let has_next_page = paging::link(headers).is_some() || hints::next_page(root).is_some();
+        match find_list(root, &reading, has_next_page) {
             Ok(Some(list)) => reading.list = list,
             Ok(None) => return Detection::Empty,
             Err(report) => return Detection::Ambiguous(report),
@@ -138,10 +143,10 @@ pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_fi
     Detection::Found(layout)
 }
 
-/// The pointer to the records; `None` if the body has none.
-fn find_list(root: &RawValue, reading: &Reading) -> Result<Option<Pointer>, Box<Diagnostic>> {
+/// The pointer to the records; `None` if there are none. A filter may leave a page empty that has a next one.
+fn find_list(root: &RawValue, reading: &Reading, has_next_page: bool) -> Result<Option<Pointer>, Box<Diagnostic>> {
     if let Some(mut list) = items(root) {
-        return Ok(list.next().map(|_| Pointer::default()));
+        return Ok((list.next().is_some() || has_next_page).then(Pointer::default));
     }
     if members(root).next().is_none() {
         return Ok(None);
@@ -149,8 +154,7 @@ fn find_list(root: &RawValue, reading: &Reading) -> Result<Option<Pointer>, Box<
 
     match wrapped(root, reading) {
         Choice::Record => Ok(Some(Pointer::default())),
-        // A filter may leave the first pages empty.
-        Choice::List(list) if list.is_empty && hints::next_page(root).is_none() => Ok(None),
+        Choice::List(list) if list.is_empty && !has_next_page => Ok(None),
         Choice::List(list) => Ok(Some(Pointer::new(list.path))),
         Choice::Ambiguous(lists) if lists.iter().all(|list| list.is_empty) => Ok(None),
         Choice::Ambiguous(lists) => {

@@ -361,7 +361,8 @@ impl Running {
         // The body of an error has neither the list nor the pages of the real response.
         let verdict = self.settings.classifier.classify(response, reader.has_worked, SystemTime::now());
         let Ok(body) = response::text(&response.headers, &response.body) else { return Ok(true) };
-        if verdict.meaning != Meaning::Success {
+        let may_have_records = verdict.basis == Basis::Guess && !open.list;
+        if verdict.meaning != Meaning::Success && !may_have_records {
             return Ok(true);
         }
 
@@ -371,7 +372,7 @@ impl Running {
                 passes.remember(layout);
                 self.settings = Settings::detected(&self.config, passes.layout(), now_ms())?;
             }
-            Detection::Empty => response.body = b"[]".as_slice().into(),
+            Detection::Empty => response.body.clear(),
             Detection::Ambiguous(report) => {
                 reader.problem = Some(*report);
                 reader.due = Instant::now() + verdict.wait.unwrap_or_default().max(self.settings.interval);

@@ -221,3 +221,37 @@ fn a_long_number_is_kept_as_text_or_reported() {
     hook.taken(&[JSON], BODY);
     assert_eq!(hook.run.context.diagnostics()[0].kind.name(), "rounded_numbers");
 }
+
+#[test]
+fn with_json_only_every_accepted_body_is_json_that_tables_store() {
+    let mut hook = start(&[("webhook.json.only", "true")]);
+    let form = ("Content-Type", "application/x-www-form-urlencoded");
+    assert_eq!(hook.taken(&[form], r#"{"a":1}"#).value, Value::string(r#"{"a":1}"#));
+
+    let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
+    for body in ["a=1&b=2", "", "{}{}", "null", "[1e999999]", r#"{"a":"\ud800"}"#, &deep] {
+        let quoted = serde_json::to_string(body).unwrap();
+        assert_eq!(hook.taken(&[form], body).value, Value::string(quoted));
+    }
+
+    assert_eq!(hook.rejected(&[JSON], "{"), 400);
+    assert_eq!(hook.rejected(&[], [0xff]), 415);
+}
+
+#[test]
+fn rejected_signatures_are_counted_and_only_signed_ones_affect_the_health() {
+    let mut hook = start(&[("webhook.signature", "bearer"), ("webhook.secret", "right")]);
+    let severity = |hook: &Hook| format!("{:?}", hook.run.context.diagnostics()[0].severity);
+
+    for (headers, expected) in [(&[][..], "Note"), (&[("Authorization", "Bearer wrong")], "Degraded")] {
+        for _ in 0..3 {
+            assert_eq!(hook.rejected(headers, "{}"), 401);
+        }
+        assert_eq!(severity(&hook), expected);
+    }
+
+    hook.taken(&[("Authorization", "Bearer right")], "{}");
+    hook.run.expect_nothing();
+    assert_eq!(severity(&hook), "Note");
+    assert_eq!(hook.run.context.progress().unwrap().gauges[0].value, 6);
+}

@@ -36,6 +36,8 @@ use std::collections::{BTreeMap, HashMap};
 const MAX_PASSES: u16 = 4;
 /// How often in a row a pass starts over because the server rejects one of its later pages.
 const MAX_RESTARTS: u32 = 3;
+/// Where a response has named a page that the server withholds.
+const WITHOUT_LIST: &str = "a position for which the server sends no list";
 
 /// The part of the state that is stored with the offset.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -295,7 +297,9 @@ impl Passes {
 
         // An outage with status 200 looks like the end of the list.
         let has_no_list = fetched.found.missing || fetched.body.trim().is_empty();
-        self.observed.is_partial |= has_no_list && self.observed.is_announced;
+        if has_no_list && self.observed.is_announced && self.deletions.is_some() {
+            self.report_incomplete(Finding::UnreadPages, reports::unread_pages(WITHOUT_LIST));
+        }
 
         let mut next = if has_passed_watermark { None } else { self.next_page(settings, position, fetched)? };
         if next.take_if(|next| was_read(next)).is_some() {
@@ -468,7 +472,7 @@ impl Passes {
         } else if is_ignored {
             Some("a position for which the server repeats the first page")
         } else {
-            is_withheld.then_some("a position for which the server sends no list")
+            is_withheld.then_some(WITHOUT_LIST)
         };
 
         if let Some(sign) = sign.or(dead_end) {

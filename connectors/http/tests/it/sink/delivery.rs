@@ -214,3 +214,28 @@ fn bodies_can_be_compressed() {
     flate2::read::GzDecoder::new(&received.bytes[..]).read_to_string(&mut text).unwrap();
     assert_eq!((received.header("content-encoding"), text.as_str()), ("gzip", "hello"));
 }
+
+#[test]
+fn deletes_have_their_own_url_with_the_field_of_a_key() {
+    let server = Server::start(|_, _| Reply::new(202, "{}"));
+    let key = Value::Map(vec![(Value::string("id"), Value::Int32(42))]);
+    let mut records = texts(["a", ""]);
+    records[1].value = Value::Null;
+    for record in &mut records {
+        record.key = key.clone();
+    }
+
+    let collection = format!("{}/documents", server.url);
+    for placeholder in ["${key}", "${key.id}"] {
+        let document = format!("{collection}/{placeholder}");
+        put(&mut run(CONFLUENT, &collection, &[("delete.url", &document)]).unwrap(), &records).unwrap();
+    }
+
+    let requests = server.received().into_iter().filter(|request| request.method != "OPTIONS");
+    let requests: Vec<_> = requests.map(|request| format!("{} {}", request.method, request.path)).collect();
+    assert_eq!(requests, ["POST /documents", "DELETE /documents/42"].repeat(2));
+
+    let mut printing = run(CONFLUENT, &format!("{collection}/${{key}}"), &[("behavior.on.null.values", "delete")]).unwrap();
+    let error = put(&mut printing, &records).unwrap_err().to_string();
+    assert!(error.contains("${key.id}"), "{error}");
+}

@@ -1,4 +1,4 @@
-//! A list changes between the pages of `preset=sync`, while requests are limited and the task is killed.
+//! A list changes between the pages of a pass, while requests are limited and the task is killed.
 
 use super::world::*;
 use crate::server::{ReceivedRequest, Reply, Server};
@@ -85,7 +85,7 @@ impl Api {
     }
 }
 
-fn converges(seed: u64, mode: &'static str, order: Order, progress: &[(&str, &str)]) {
+fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progress: &[(&str, &str)]) {
     let mut random = fastrand::Rng::with_seed(seed);
     let updated = (1..=25).map(|id| (id, id)).collect();
     let api = Arc::new(Mutex::new(Api { random: random.fork(), mode, order, updated, clock: 25, quiet_passes: 0 }));
@@ -101,17 +101,28 @@ fn converges(seed: u64, mode: &'static str, order: Order, progress: &[(&str, &st
         ("request.interval.ms", "0"),
         ("sync.lookback.ms", "0"),
     ];
-    let keys = [&SYNC[..], &paging, progress].concat();
+    let keys = [&paging[..], progress].concat();
     let offsets = Offsets::default();
-    let start = || run(OWN, &server.url, &keys, &offsets).unwrap();
+    let start = || {
+        if is_table {
+            table(&server.url, &[&keys[..], &[("sync.deletes.max", "25")]].concat(), &offsets)
+        } else {
+            run(OWN, &server.url, &[&SYNC[..], &keys].concat(), &offsets).unwrap()
+        }
+    };
+
+    // With a watermark, the next passes that can delete are those after a start.
+    let mut needs_restart = is_table && !progress.is_empty();
+    let settled_passes = if is_table { 5 } else { 3 };
 
     let mut task = start();
     let mut topic = BTreeMap::new();
     let mut repeated = 0;
-    while api.lock().unwrap().quiet_passes < 6 {
+    while api.lock().unwrap().quiet_passes < settled_passes + 3 {
         let records = texts(&task.poll().unwrap());
         let quiet_passes = api.lock().unwrap().quiet_passes;
-        if quiet_passes == 0 && random.u8(..12) == 0 {
+        let is_killed = if quiet_passes == 0 { random.u8(..12) == 0 } else { std::mem::take(&mut needs_restart) };
+        if is_killed {
             // Only some of the last records have reached the log.
             let written = random.usize(..=records.len());
             topic.extend(records.into_iter().take(written));
@@ -119,7 +130,7 @@ fn converges(seed: u64, mode: &'static str, order: Order, progress: &[(&str, &st
             continue;
         }
 
-        repeated += if quiet_passes > 3 { records.len() } else { 0 };
+        repeated += if quiet_passes > settled_passes { records.len() } else { 0 };
         if records.is_empty() || random.bool() {
             task.commit().unwrap();
         }
@@ -129,30 +140,44 @@ fn converges(seed: u64, mode: &'static str, order: Order, progress: &[(&str, &st
     let api = api.lock().unwrap();
     let case = format!("seed {seed}, {mode}, {order:?}, {progress:?}");
     assert_eq!(repeated, 0, "{case}");
+    assert!(!reports(&task).iter().any(|report| report.starts_with("missed_records")), "{case}");
     for id in api.updated.keys() {
         assert_eq!(topic.get(&id.to_string()), Some(&api.record(*id).to_string()), "{case}");
     }
+
+    if is_table {
+        topic.retain(|_, value| !value.is_empty());
+        assert_eq!(topic.len(), api.updated.len(), "{case}");
+    }
 }
 
-fn each_mode_and_order(round: u64) {
+fn each_mode_and_order(round: u64, is_table: bool) {
     let pointer = ("sync.watermark.pointer", "/updated");
     let mut seeds = round * 1000..;
     for mode in ["none", "page", "offset", "cursor", "link", "next-url", "last-record"] {
         for order in [Order::OldestCreated, Order::NewestCreated, Order::OldestUpdated, Order::NewestUpdated] {
-            converges(seeds.next().unwrap(), mode, order, &[]);
-            converges(seeds.next().unwrap(), mode, order, &[pointer, ("sync.watermark.param", "since")]);
+            converges(seeds.next().unwrap(), is_table, mode, order, &[]);
+            converges(seeds.next().unwrap(), is_table, mode, order, &[pointer, ("sync.watermark.param", "since")]);
         }
-        converges(seeds.next().unwrap(), mode, Order::NewestUpdated, &[pointer, ("sync.newest.first", "true")]);
+        converges(seeds.next().unwrap(), is_table, mode, Order::NewestUpdated, &[pointer, ("sync.newest.first", "true")]);
     }
 }
 
 #[test]
 fn the_last_record_of_each_key_equals_the_apis() {
-    each_mode_and_order(0);
+    each_mode_and_order(0, false);
+}
+
+#[test]
+fn a_table_equals_the_api_after_deletions_and_kills() {
+    each_mode_and_order(0, true);
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_last_record_of_each_key_equals_the_apis_for_more_seeds() {
-    (1..6).for_each(each_mode_and_order);
+    for round in 1..6 {
+        each_mode_and_order(round, false);
+        each_mode_and_order(round, true);
+    }
 }

@@ -8,4 +8,5 @@ mod page_zero;
 mod pages;
 mod secrets;
 mod sync;
+mod table;
 pub(crate) mod world;

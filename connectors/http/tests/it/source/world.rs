@@ -42,6 +42,18 @@ pub(crate) fn run(class: &str, url: &str, more: &[(&str, &str)], offsets: &Offse
     SourceRun::start(&mut *connector(class), config(class, url, more), offsets)
 }
 
+/// A started task with `preset=table` and its defaults, which the worker would add.
+pub(crate) fn table(url: &str, more: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
+    let connector = connector(OWN);
+    let given = config(OWN, url, &[&[("preset", "table")], more].concat());
+
+    let mut config = connector.preset_defaults(&given);
+    config.extend(given);
+
+    // Validation would send requests, which the tests count.
+    SourceRun::start_task(connector.task(), config, offsets).unwrap()
+}
+
 /// Keys and values as texts.
 pub(crate) fn texts(records: &[SourceRecord]) -> Vec<(String, String)> {
     let text = |value: &Value| if value.is_null() { String::new() } else { value.to_text(None) };

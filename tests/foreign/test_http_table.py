@@ -1,0 +1,166 @@
+"""`preset=table` on the HTTP connectors in a whole node, with the configurations of the guide."""
+import hashlib
+import hmac
+import json
+import pathlib
+import random
+import shlex
+import subprocess
+import urllib.request
+import uuid
+from typing import Any
+
+import duckdb
+import pytest
+
+import admin
+import connect
+import levada
+import postgres
+from http_mocks import Request, Response, serve
+from test_docs import blocks
+
+PAGE = 20
+
+
+@pytest.fixture(scope="module")
+def pg() -> Any:
+    with postgres.temporary_server(fsync="off") as started:
+        yield started
+
+
+def guide(name: str) -> dict[str, str]:
+    connectors = [json.loads(block) for block in blocks("docs/guides/http.md", "json")]
+    return next(connector["config"] for connector in connectors if connector.get("name") == name)
+
+
+def create(node: Any, name: str, config: dict[str, str]) -> None:
+    response = connect.Connect(node.rest_url).create(name, config)
+    assert response.status == 201, response
+
+
+def table_sink(pg: Any, topic: str) -> dict[str, str]:
+    return guide("issues-db") | {"topics": topic, "connection.url": f"jdbc:postgresql://127.0.0.1:{pg.port}/postgres"}
+
+
+def health(node: Any, name: str) -> Any:
+    return connect.Connect(node.rest_url).get(f"/v1/connectors/{name}/health").body
+
+
+def test_a_table_equals_its_api_through_kills_and_a_hold(daemons: Any, pg: Any) -> None:
+    chance = random.Random(1)
+    states = dict.fromkeys(range(70), 0)
+
+    def respond(request: Request) -> Response:
+        start = int(request.query.get("from", 0))
+        listed = [{"id": number, "state": state} for number, state in list(states.items())]
+        following = f"?from={start + PAGE}" if start + PAGE < len(listed) else None
+        return 200, {"count": len(listed), "next": following, "results": listed[start : start + PAGE]}, {}
+
+    def rows() -> list[str]:
+        return pg.sql("SELECT id, state FROM issues ORDER BY id", check=False).split()
+
+    def is_equal() -> bool:
+        return rows() == [f"{number}|{state}" for number, state in sorted(states.items())]
+
+    node = daemons()
+    with serve(respond) as url:
+        create(node, "issues", guide("issues") | {"url": url, "request.interval.ms": "100"})
+        create(node, "issues-db", table_sink(pg, "issues"))
+        levada.wait_for(is_equal, 60, rows)
+
+        for round_number in range(1, 3):
+            states[100 + round_number] = 0
+            levada.wait_for(is_equal, 60, rows)
+
+            node.kill9()
+            for number in [100 + round_number, *chance.sample(range(round_number * 30, round_number * 30 + 10), 3)]:
+                del states[number]
+            states[chance.choice(list(states))] = round_number
+            node.start()
+            levada.wait_for(is_equal, 60, rows)
+
+        before = rows()
+        for number in range(25):
+            del states[number]
+        levada.wait_for(lambda: "no longer lists 25 of" in str(health(node, "issues")), 60, lambda: health(node, "issues"))
+        assert health(node, "issues")["health"] == "DEGRADED"
+        assert rows() == before
+
+        command = shlex.split(str(health(node, "issues")["causes"]).split("`")[1])
+        subprocess.run([levada.BINARY, *command[1:], "--url", node.rest_url], check=True, timeout=60)
+        levada.wait_for(is_equal, 60, rows)
+        levada.wait_for(lambda: health(node, "issues")["health"] == "HEALTHY", 60, lambda: health(node, "issues"))
+
+
+def test_no_accepted_webhook_stops_a_table(daemons: Any, pg: Any, tmp_path: pathlib.Path) -> None:
+    bodies = [
+        '{"n":1}', "a=1&b=2", "", "null", "7", "[1]", "{}", "{}{}", '{"n":1e999999}', '{"n":"\\ud800"}', '{"n":"\\u0000"}', "\0\0\0\0\1",
+        '{"n":1,"n":2}', '{"":1,"__key":2}', '{"schema":null,"payload":null}', "[" * 500 + "]" * 500, '{"n":2}',
+    ]
+    port = levada.free_port()
+    lake = tmp_path / "lake"
+
+    node = daemons()
+    create(node, "pushes", guide("pushes") | {"webhook.listen": str(port), "webhook.secret": "hush"})
+    create(node, "pushes-db", table_sink(pg, "pushes"))
+    create(node, "pushes-lake", guide("pushes-lake") | {"path": str(lake), "rotate.schedule.interval.ms": "300"})
+    levada.wait_for(lambda: health(node, "pushes").get("health") == "HEALTHY", 60, lambda: health(node, "pushes"))
+
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    for body in bodies:
+        signature = hmac.new(b"hush", body.encode(), hashlib.sha256).hexdigest()
+        request = urllib.request.Request(f"http://127.0.0.1:{port}/", body.encode(), {"X-Hub-Signature-256": f"sha256={signature}"})
+        assert opener.open(request, timeout=60).status == 200
+
+    def counts() -> tuple[str, int]:
+        files = [str(path) for path in lake.rglob("*.parquet")]
+        in_files = len(duckdb.read_parquet(files, union_by_name=True)) if files else 0
+        return pg.sql("SELECT count(*) FROM pushes", check=False).strip(), in_files
+
+    expected = (str(len(bodies)), len(bodies))
+    levada.wait_for(lambda: counts() == expected, 60, lambda: (counts(), health(node, "pushes-db"), health(node, "pushes-lake")))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1500)
+def test_a_million_keys_survive_a_kill_in_bounded_memory(daemons: Any) -> None:
+    size = 1_000_000
+    ends = []
+
+    def respond(request: Request) -> Response:
+        start = int(request.query.get("offset", 0))
+        if start + 2000 >= size:
+            ends.append(start)
+        items = [{"id": str(uuid.UUID(int=number)), "name": f"item {number}"} for number in range(start, min(size, start + 2000))]
+        return 200, {"items": items, "offset": start, "total": size}, {}
+
+    def written() -> int:
+        return sum(admin.end_offsets(node.bootstrap, "items").values())
+
+    def peak_mb() -> float:
+        # The mapped code of a development build is not counted.
+        status = pathlib.Path(f"/proc/{node.pid}/status").read_text()
+        return node.peak_memory_mb() - int(status.split("RssFile:")[1].split()[0]) * 1024 / 1e6
+
+    node = daemons()
+    with serve(respond) as url:
+        create(node, "items", guide("issues") | {"topic": "items", "url": url, "request.interval.ms": "100"})
+        levada.wait_for(lambda: len(ends) >= 2, 700, "two passes end")
+        assert written() == size
+        peaks = [peak_mb()]
+
+        node.kill9()
+        size -= 500
+        node.start()
+
+        def tombstones() -> int:
+            worker = connect.Connect(node.rest_url)
+            newest = worker.get("/v1/topics/items/records?limit=500").body.get("records", [])
+            return sum(record["value"] is None for record in newest)
+
+        levada.wait_for(lambda: tombstones() == 500, 700, tombstones)
+        peaks.append(peak_mb())
+
+    print("peak memory in MB:", peaks)
+    assert max(peaks) < 300
