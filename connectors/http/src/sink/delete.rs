@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_key_with_fields_is_never_printed_into_a_delete() {
-        let key = |names: &[&str]| Value::Map(names.iter().map(|name| (Value::string(*name), Value::Int32(1))).collect());
+        let key =
+            |names: &[&str]| Value::Map(names.iter().map(|name| (Value::string(*name), Value::Int32(1))).collect());
         let unusable = |reason| Err(Unnamed::Unusable(reason));
         let template = |path| Template::parse(&format!("http://h/{path}")).unwrap();
         let plain = template("${key}").with_plain_keys();

@@ -135,7 +135,8 @@ impl Plan {
                 break;
             }
 
-            let target = if delete { delete_target(settings, record) } else { target(settings, fixed.as_ref(), record) };
+            let target =
+                if delete { delete_target(settings, record) } else { target(settings, fixed.as_ref(), record) };
             let (url, group) = match target {
                 Ok(target) => target,
                 Err(error) => {

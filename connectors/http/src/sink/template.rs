@@ -213,7 +213,7 @@ fn id_text((value, schema): Typed<'_>) -> Result<String, UnusableKey> {
 /// The fields of a struct or a map.
 fn fields((value, schema): Typed<'_>) -> Vec<(String, Typed<'_>)> {
     let names: Vec<String> = match value {
-        Value::Struct(fields) => fields.schema.fields.iter().map(|field| field.name.to_string()).collect(),
+        Value::Struct(fields) => fields.schema.fields.iter().map(|field| field.name.clone()).collect(),
         Value::Map(entries) => entries.iter().map(|(name, _)| name.to_text(None)).collect(),
         _ => Vec::new(),
     };
@@ -311,7 +311,15 @@ mod tests {
         for fine in ["http://h/${key}", "https://${topic}.example/x?y=${a.b}", "http://h:80"] {
             assert_eq!(Template::check_url(fine), Ok(()), "{fine}");
         }
-        for bad in ["h/x", "ftp://h/", "http://${key}/", "http://${key.id}/", "http://u:${secret}@h/", "http://h/${key", "http://h/${}"] {
+        for bad in [
+            "h/x",
+            "ftp://h/",
+            "http://${key}/",
+            "http://${key.id}/",
+            "http://u:${secret}@h/",
+            "http://h/${key",
+            "http://h/${}",
+        ] {
             assert!(Template::check_url(bad).is_err(), "{bad}");
         }
     }

@@ -72,15 +72,19 @@ fn found(dialect: Dialect, config: &Config, transient: bool) -> Vec<KeyError> {
     let has_error = settings.classifier.classify(&response, false, SystemTime::now()).meaning != Meaning::Success;
     let rows = response::text(&response.headers, &response.body).and_then(|body| {
         let found = settings.reading.rows(&body)?;
-        Ok(if has_error && (found.rows.is_empty() || settings.undetected.list && found.is_one_record(&settings.reading)) {
-            Some("it reports an error instead of records; check the credentials and the request".to_owned())
-        } else if found.missing {
-            Some("it has no records at the expected location; check the JSON pointer".to_owned())
-        } else if let Detection::Ambiguous(report) = detect(&settings, &response.headers, &body, false) {
-            Some(report.message)
-        } else {
-            None
-        })
+        Ok(
+            if has_error
+                && (found.rows.is_empty() || settings.undetected.list && found.is_one_record(&settings.reading))
+            {
+                Some("it reports an error instead of records; check the credentials and the request".to_owned())
+            } else if found.missing {
+                Some("it has no records at the expected location; check the JSON pointer".to_owned())
+            } else if let Detection::Ambiguous(report) = detect(&settings, &response.headers, &body, false) {
+                Some(report.message)
+            } else {
+                None
+            },
+        )
     });
     let text = match rows {
         Ok(None) => return Vec::new(),

@@ -7,8 +7,8 @@ use super::{
     task::{HttpSourceTask, now_ms},
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PreviewLimits, Result, SourceConnector,
-    SourceRecord, SourceTask, config::Rule,
+    Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PreviewLimits, Result,
+    SourceConnector, SourceRecord, SourceTask, config::Rule,
 };
 use levada_connector_support::preview::poll_task;
 use reqwest::Method;
@@ -109,7 +109,7 @@ impl SourceConnector for HttpSource {
 
         // A preview must not store the keys of its records.
         let mut config = config.clone();
-        config.remove("sync.deletes");
+        config.shift_remove("sync.deletes");
         poll_task(self.task(), &config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 

@@ -179,7 +179,8 @@ pub(super) fn unread_list(root: &RawValue, reading: &Reading) -> Option<Diagnost
         "the whole response is written as one record, although it has a list; set record.pointer={list}, or use \
          preset=table, which also finds further pages. To keep one record, set record.pointer=/"
     );
-    let report = if hints::next_page(root).is_some() { Diagnostic::degraded(message) } else { Diagnostic::note(message) };
+    let report =
+        if hints::next_page(root).is_some() { Diagnostic::degraded(message) } else { Diagnostic::note(message) };
     Some(report.with_kind(MISSED_RECORDS).with_key(LIST))
 }
 
@@ -260,7 +261,8 @@ impl FirstPage<'_> {
             return None;
         }
 
-        let is_offset_param = param.is_some_and(|name| ["offset", "skip", "start"].iter().any(|word| name.contains(word)));
+        let is_offset_param =
+            param.is_some_and(|name| ["offset", "skip", "start"].iter().any(|word| name.contains(word)));
         Some(if let Some(offset) = self.hint(hints::first_offset) {
             layout("offset", &[(PARAM, offset.name())])
         } else if is_offset_param {

@@ -416,7 +416,9 @@ impl Reader {
     fn diagnostics(&self, connector: &str) -> Vec<Diagnostic> {
         let mut all = match &self.progress {
             Progress::Tail(tail) => tail.diagnostics(),
-            Progress::Sync(passes) => passes.diagnostics(connector).into_iter().chain(self.empty_pages.report()).collect(),
+            Progress::Sync(passes) => {
+                passes.diagnostics(connector).into_iter().chain(self.empty_pages.report()).collect()
+            }
         };
 
         // One report of unread pages is enough.

@@ -29,7 +29,8 @@ impl FromStr for Confirmation {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse = |(deletes, hold): (&str, &str)| Some(Self { hold: hold.parse().ok()?, deletes: deletes.parse().ok()? });
+        let parse =
+            |(deletes, hold): (&str, &str)| Some(Self { hold: hold.parse().ok()?, deletes: deletes.parse().ok()? });
         text.trim().split_once('@').and_then(parse).ok_or("copy the value from the report deletions_held")
     }
 }

@@ -250,7 +250,13 @@ impl Passes {
     pub(in crate::source) fn diagnostics(&self, connector: &str) -> Vec<Diagnostic> {
         let held = self.deletions.as_ref().and_then(|deletions| deletions.report(connector));
         let unconfirmed = self.pass.unconfirmed.as_deref().map(reports::unconfirmed_watermark);
-        self.findings.values().map(|(_, report)| report.clone()).chain(unconfirmed).chain(held).chain(self.pass.detected.report()).collect()
+        self.findings
+            .values()
+            .map(|(_, report)| report.clone())
+            .chain(unconfirmed)
+            .chain(held)
+            .chain(self.pass.detected.report())
+            .collect()
     }
 
     /// Abandons the pass after a rejected page, whose cursor may have expired. Returns the start of the list, unless
@@ -372,13 +378,17 @@ impl Passes {
     }
 
     fn report_flaws(&mut self, flaws: Flaws) {
-        let unidentified = |message: &str, key| Diagnostic::degraded(message).with_kind(UNIDENTIFIED_RECORDS).with_key(key);
+        let unidentified =
+            |message: &str, key| Diagnostic::degraded(message).with_kind(UNIDENTIFIED_RECORDS).with_key(key);
 
         if flaws.lacks_key {
             let message = "records have no value at record.key.pointer, so they are written without a key; set it to \
                            the field that identifies a record";
             let is_needed = self.sync.is_table || self.deletions.is_some();
-            self.report(Finding::NoKey, if is_needed { unidentified(message, detection::KEY) } else { Diagnostic::note(message) });
+            self.report(
+                Finding::NoKey,
+                if is_needed { unidentified(message, detection::KEY) } else { Diagnostic::note(message) },
+            );
 
             // They may be known records whose key was renamed.
             self.distrust();
@@ -439,7 +449,8 @@ impl Passes {
             self.pass.total = page.root.into_iter().chain(page.nested).find_map(hints::total);
         }
 
-        let has_more = page.total() > Some(self.pass.records + page.count) || page.page_count() > Some(self.pass.pages + 1);
+        let has_more =
+            page.total() > Some(self.pass.records + page.count) || page.page_count() > Some(self.pass.pages + 1);
         self.observed.is_announced = paging.has_urls() || has_more || page.sign_of_more().is_some();
         if settings.is_paging_detected && !self.check_guess(settings, fetched, &mut page) {
             self.report_incomplete(Finding::UnreadPages, reports::wrong_guess());

@@ -235,7 +235,8 @@ fn deletes_have_their_own_url_with_the_field_of_a_key() {
     let requests: Vec<_> = requests.map(|request| format!("{} {}", request.method, request.path)).collect();
     assert_eq!(requests, ["POST /documents", "DELETE /documents/42"].repeat(2));
 
-    let mut printing = run(CONFLUENT, &format!("{collection}/${{key}}"), &[("behavior.on.null.values", "delete")]).unwrap();
+    let mut printing =
+        run(CONFLUENT, &format!("{collection}/${{key}}"), &[("behavior.on.null.values", "delete")]).unwrap();
     let error = put(&mut printing, &records).unwrap_err().to_string();
     assert!(error.contains("${key.id}"), "{error}");
 }

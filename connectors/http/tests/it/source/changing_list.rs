@@ -159,7 +159,13 @@ fn each_mode_and_order(round: u64, is_table: bool) {
             converges(seeds.next().unwrap(), is_table, mode, order, &[]);
             converges(seeds.next().unwrap(), is_table, mode, order, &[pointer, ("sync.watermark.param", "since")]);
         }
-        converges(seeds.next().unwrap(), is_table, mode, Order::NewestUpdated, &[pointer, ("sync.newest.first", "true")]);
+        converges(
+            seeds.next().unwrap(),
+            is_table,
+            mode,
+            Order::NewestUpdated,
+            &[pointer, ("sync.newest.first", "true")],
+        );
     }
 }
 

@@ -52,7 +52,9 @@ fn a_url_is_enough_for_common_apis() {
     let apis: [(&str, Wrap, &str); 10] = [
         (
             "from",
-            |list, _, next| next.iter().fold(ok(&list), |reply, at| reply.header("link", format!("<?from={at}>; rel=next"))),
+            |list, _, next| {
+                next.iter().fold(ok(&list), |reply, at| reply.header("link", format!("<?from={at}>; rel=next")))
+            },
             "pagination.mode=link, record.key.pointer=/id, record.pointer=/",
         ),
         (
