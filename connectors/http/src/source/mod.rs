@@ -5,6 +5,7 @@
 //! watermark over whole passes ([`sync`]). The position is the source offset, and is stored after each page's records.
 //! After a crash records may be repeated, but none is skipped.
 
+mod allowance;
 mod changes;
 mod check;
 mod config;
@@ -16,6 +17,7 @@ mod error;
 mod fetched;
 mod identity;
 mod instant;
+mod layout;
 mod marks;
 mod misses;
 mod page_audit;

@@ -10,4 +10,4 @@ pub(crate) use own::ValueFormat;
 pub(super) use settings::Settings;
 pub(crate) use settings::{Dialect, Endpoint, value_form};
 pub(crate) use sync::converter_defaults;
-pub(super) use sync::{SyncSettings, preset_defaults};
+pub(super) use sync::{DeleteSettings, SyncSettings, preset_defaults};

@@ -5,7 +5,7 @@ use crate::pointer::Pointer;
 use crate::{
     classify::ResponseKeys,
     client::{AuthKeys, ConnectionKeys},
-    source::{detection::AUTO, instant, text::Text},
+    source::{instant, layout::AUTO, text::Text},
 };
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, config::KeyError};
 use std::time::Duration;

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::source::{
     changes::{Changes, Filter, Order},
-    detection::{AUTO, Layout, MODE, PagingKeys, Undetected},
     instant,
+    layout::{AUTO, Layout, MODE, PagingKeys, Undetected},
     marks::Marks,
     paging::{Paging, Window},
     position::Position,

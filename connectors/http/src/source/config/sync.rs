@@ -3,10 +3,10 @@
 use crate::{
     pointer::Pointer,
     source::{
-        detection::{AUTO, KEY, LIST, MODE},
+        allowance::{Allowance, Confirmation},
+        layout::{AUTO, KEY, LIST, MODE},
         position::WATERMARK,
         request::RequestTemplate,
-        sync::{Allowance, Confirmation, DeleteSettings},
         text::Text,
         watermark::{WatermarkField, WatermarkType},
     },
@@ -88,6 +88,14 @@ pub(in crate::source) struct SyncSettings {
     pub is_table: bool,
     /// Whether `record.pointer` is set, even if only to the whole body.
     pub is_list_given: bool,
+}
+
+/// The settings of `sync.deletes`.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::source) struct DeleteSettings {
+    pub allowance: Allowance,
+    /// The time between whole passes, if a watermark filters the others.
+    pub whole_pass_interval_ms: i64,
 }
 
 impl SyncKeys {

@@ -5,19 +5,12 @@
 
 use super::{
     digests::Digests,
-    guard::{Allowance, Guard},
+    guard::Guard,
     keys::{KeyList, SentKeys},
     ledger::Ledger,
 };
+use crate::source::config::DeleteSettings;
 use levada_connector_api::{Diagnostic, Result};
-
-/// The settings of `sync.deletes`.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::source) struct DeleteSettings {
-    pub allowance: Allowance,
-    /// The time between whole passes, if a watermark filters the others.
-    pub whole_pass_interval_ms: i64,
-}
 
 /// What the source knows about the records that it has sent.
 #[derive(Debug)]

@@ -1,45 +1,16 @@
 //! Decides whether the records that an API no longer lists are deleted, or held for the user (invariant 15). Pure.
 
-use crate::kinds::DELETIONS_HELD;
+use crate::{
+    kinds::DELETIONS_HELD,
+    source::allowance::{Allowance, Confirmation},
+};
 use levada_connector_api::{Diagnostic, Remedy};
 use levada_connector_mirror::format::DeleteLimit;
 use serde::{Deserialize, Serialize};
-use std::{fmt, str::FromStr};
 
 const CONFIRMED: &str = "sync.deletes.confirmed";
 /// So many deletions are ordinary in a list of any size.
 const ORDINARY_DELETES: u64 = 10;
-
-/// What the user allows.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::source) struct Allowance {
-    /// `sync.deletes.max`.
-    pub max: Option<u64>,
-    pub confirmed: Option<Confirmation>,
-}
-
-/// The user's consent to one hold. It names the hold, so it can stay in the configuration without allowing the next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::source) struct Confirmation {
-    hold: i64,
-    deletes: u64,
-}
-
-impl FromStr for Confirmation {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse =
-            |(deletes, hold): (&str, &str)| Some(Self { hold: hold.parse().ok()?, deletes: deletes.parse().ok()? });
-        text.trim().split_once('@').and_then(parse).ok_or("copy the value from the report deletions_held")
-    }
-}
-
-impl fmt::Display for Confirmation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.deletes, self.hold)
-    }
-}
 
 /// The counts after a complete pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

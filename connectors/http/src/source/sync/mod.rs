@@ -11,8 +11,7 @@ mod keys;
 mod ledger;
 mod pass;
 
-pub(super) use deletions::{DeleteSettings, Deletions};
-pub(super) use guard::{Allowance, Confirmation};
+pub(super) use deletions::Deletions;
 pub(super) use keys::KeyList;
 pub(super) use ledger::Ledger;
 pub(super) use pass::Passes;

@@ -15,9 +15,10 @@ use crate::{
     kinds::{ERROR_IN_RESPONSE, MISSED_RECORDS, UNIDENTIFIED_RECORDS},
     source::{
         config::{Settings, SyncSettings},
-        detection::{self, Layout},
+        detection,
         error::BodyError,
         fetched::Fetched,
+        layout::{KEY, Layout},
         page_content::Content,
         paging::{Page, PageStep, Paging},
         position::{Position, WATERMARK},
@@ -385,10 +386,7 @@ impl Passes {
             let message = "records have no value at record.key.pointer, so they are written without a key; set it to \
                            the field that identifies a record";
             let is_needed = self.sync.is_table || self.deletions.is_some();
-            self.report(
-                Finding::NoKey,
-                if is_needed { unidentified(message, detection::KEY) } else { Diagnostic::note(message) },
-            );
+            self.report(Finding::NoKey, if is_needed { unidentified(message, KEY) } else { Diagnostic::note(message) });
 
             // They may be known records whose key was renamed.
             self.distrust();
@@ -397,7 +395,7 @@ impl Passes {
         if flaws.shares_key {
             let message = "different records have the same value at record.key.pointer, so a table keeps only one of \
                            them; set it to the field that identifies a record";
-            self.report(Finding::SharedKey, unidentified(message, detection::KEY));
+            self.report(Finding::SharedKey, unidentified(message, KEY));
         }
 
         let kept = self.sync.kept;
