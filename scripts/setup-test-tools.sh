@@ -469,7 +469,8 @@ setup_cloud_emulators() {
   if have fake-gcs-server; then mkdir -p "$dir/bin"; ln -sf "$(command -v fake-gcs-server)" "$dir/bin"; return; fi
   say "building fake-gcs-server into target/test-tools/fake-gcs-server"
   have go || go=/usr/local/go/bin/go
-  CGO_ENABLED=0 GOBIN=$dir/bin $go install -ldflags='-s -w' github.com/fsouza/fake-gcs-server@v1.56.1
+  # It links Google's whole SDK, so optimizing would cost more than it saves.
+  CGO_ENABLED=0 GOBIN=$dir/bin $go install -gcflags='all=-N -l' -ldflags='-s -w' github.com/fsouza/fake-gcs-server@v1.56.1
 }
 
 # For the long tests of the MySQL source and the SQL connectors.

@@ -27,6 +27,7 @@ impl Dialect for GcsDialect {
         Ok(())
     }
 
+    /// A document is JSON or empty. An emulator confirms a deletion with `null`.
     fn is_genuine(&self, _: &HeaderMap, document: &[u8]) -> bool {
         matches!(document.trim_ascii_start(), [] | [b'{', ..] | [b'n', b'u', b'l', b'l', ..])
     }

@@ -126,7 +126,7 @@ impl Target {
                     session_token: secret("SessionToken"),
                     expiry: None,
                 };
-                let region = Region::configured("us-east-1".to_owned());
+                let region = Region::resolve(Some("us-east-1".to_owned()), "us-east-1");
                 let endpoint =
                     Endpoint { bucket, region, url: Some(endpoint), path_style: true, ..Endpoint::default() };
                 let Network { retries, timeout, .. } = network();
