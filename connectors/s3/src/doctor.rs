@@ -1,8 +1,8 @@
 //! Diagnoses problems with a bucket, for validation, `levada doctor` and task failures.
 
 use crate::config::StoreSettings;
+use levada_clouds::Cloud;
 use levada_connector_api::{ConnectorError, config::KeyError};
-use levada_s3::Endpoint;
 use levada_store::{Access, CredentialFault, Error, ErrorKind, Outage};
 
 /// Errors that a retry does not fix. They prevent the creation of the connector.
@@ -50,13 +50,25 @@ fn key_error(store: &StoreSettings, error: &Error) -> KeyError {
 
 /// The key that an error concerns, and the fix.
 pub(crate) fn remedy(store: &StoreSettings, error: &Error) -> Option<(&'static str, String)> {
-    let (keys, Endpoint { bucket, url, .. }) = (&store.keys, &store.options.endpoint);
+    let StoreSettings { keys, options } = store;
+    let cloud = options.cloud();
+    let has_endpoint = options.endpoint().is_some();
+    let noun = if cloud == Cloud::Azure { "container" } else { "bucket" };
+    let bucket = format!("{noun} {}", options.bucket());
+
+    // The messages of S3's backend name the keys of its connectors themselves.
+    if cloud != Cloud::S3
+        && let Some(remedy) = credentials_remedy(store, error)
+    {
+        return Some((keys.secret_key, remedy));
+    }
+
     Some(match error.kind() {
         ErrorKind::Transient(Outage::Unreachable) => {
-            let place = if url.is_some() { keys.endpoint } else { keys.region };
+            let place = if has_endpoint { keys.endpoint } else { keys.region };
             (place, format!("check {place} and the network path to it"))
         }
-        ErrorKind::NoBucket => (keys.bucket, format!("create bucket {bucket}, or set {}", keys.bucket)),
+        ErrorKind::NoBucket => (keys.bucket, format!("create {bucket}, or set {}", keys.bucket)),
         ErrorKind::Unauthenticated(CredentialFault::UnknownKey) => {
             (keys.access_key, format!("set {} to a key that exists", keys.access_key))
         }
@@ -69,15 +81,42 @@ pub(crate) fn remedy(store: &StoreSettings, error: &Error) -> Option<(&'static s
         ErrorKind::Transient(Outage::ClockSkew) => (keys.endpoint, "correct this machine's clock".to_owned()),
         ErrorKind::WrongRegion => (keys.region, format!("set {} to the bucket's region", keys.region)),
         ErrorKind::Forbidden | ErrorKind::Unauthenticated(CredentialFault::Unstated) => {
-            (keys.access_key, format!("check that these credentials and their account may use bucket {bucket}"))
+            (keys.access_key, format!("check that these credentials and their account may use {bucket}"))
         }
-        ErrorKind::Transient(Outage::InvalidResponse) if url.is_some() => (
+        ErrorKind::Transient(Outage::InvalidResponse) if has_endpoint && cloud == Cloud::S3 => (
             keys.endpoint,
             format!("check that {} is the address of an S3 API, and not of a web console", keys.endpoint),
         ),
+        ErrorKind::Transient(Outage::InvalidResponse) | ErrorKind::NoResource | ErrorKind::Unexplained
+            if has_endpoint && cloud != Cloud::S3 =>
+        {
+            (keys.endpoint, format!("check that {} has the address of {}", keys.endpoint, cloud.name()))
+        }
         // Their messages name the fix.
         _ => return None,
     })
+}
+
+/// The fix for an error that concerns the credentials of Google Cloud Storage or Azure.
+fn credentials_remedy(store: &StoreSettings, error: &Error) -> Option<String> {
+    let key = store.keys.secret_key;
+    let account = store.keys.region;
+    let is_azure = store.options.cloud() == Cloud::Azure;
+
+    match error.kind() {
+        ErrorKind::MissingCredentials => Some(format!(
+            "set {key}; to use the machine's own identity instead, set cloud.instance.metadata=true for the worker"
+        )),
+        ErrorKind::Unauthenticated(CredentialFault::Expired) => Some(format!("set {key} to new credentials")),
+        // Azure rejects a signature without saying whether the key or the account's name is wrong.
+        ErrorKind::Unauthenticated(_) | ErrorKind::Forbidden if is_azure && account != key => {
+            Some(format!("check {key} and {account}"))
+        }
+        ErrorKind::Unauthenticated(_) | ErrorKind::Forbidden | ErrorKind::CredentialProvider => {
+            Some(format!("check {key}"))
+        }
+        _ => None,
+    }
 }
 
 /// The message of an error, with its fix if one is known.

@@ -1,18 +1,17 @@
-//! Keys of Aiven's S3 sink.
+//! Keys of Aiven's S3 sink and source.
 
 use super::{
-    UploadKeys,
+    aiven_files::RETRY_BACKOFF,
+    aws::{AddressKeys, NetworkKeys, check_provider, check_url, provider_named, static_keys},
     rules::customer_key,
-    store::{
-        AddressKeys, KeyNames, NetworkKeys, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named,
-        static_keys,
-    },
+    store::{Destination, KeyNames, ObjectSettings, Origin, Prefix, SinkKeys, SourceKeys, StoreSettings, TIMEOUT, given},
 };
+use levada_clouds::Cloud;
 use levada_connector_api::{
     Config, ConnectorConfig,
-    config::{KeyError, Secret},
+    config::{ConfigErrors, KeyError, Secret},
 };
-use levada_connector_file_sink::sink::keys::{OwnKeys, rules};
+use levada_connector_file_sink::sink::keys::{Errors, FileCompression};
 use levada_formats::Compression;
 use levada_s3::{AssumeRole, CredentialSource, CustomerKey, Encryption, Endpoint, Options, Region};
 use levada_store::Retries;
@@ -21,27 +20,73 @@ use std::time::Duration;
 /// Keys of `io.aiven.kafka.connect.s3.AivenKafkaConnectS3SinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "older names are read under the newer ones")]
-pub(crate) struct AivenSinkConfig {
-    /// The bucket and its credentials.
+pub(crate) struct AivenS3Sink {
     #[config(flatten)]
-    pub store: AivenStore,
-    /// The format and naming of the objects.
+    store: AivenStore,
+    /// Compression of the objects: `none`, `gzip`, `snappy`, `zstd`.
+    #[config(key = "file.compression.type", default = "gzip", group = "File")]
+    pub compression: Compression,
     #[config(flatten)]
-    pub files: AivenFiles,
-    /// Older names of keys.
+    old: OldNames,
+}
+
+impl SinkKeys for AivenS3Sink {
+    const CLOUD: Cloud = Cloud::S3;
+
+    fn destination(&self, config: &Config) -> Result<Destination, ConfigErrors> {
+        let store = &self.store;
+        let mut errors = Errors::new(config);
+        if store.bucket.is_empty() {
+            errors.missing(KEYS.bucket);
+        }
+        if let Some(reason) = store.encryption_conflict() {
+            errors.add("aws.s3.sse.algorithm", reason);
+        }
+        errors.check()?;
+
+        Ok(Destination {
+            store: store.settings(),
+            objects: ObjectSettings::plain(store.part_size),
+            prefix: Some(Prefix { key: "aws.s3.prefix", value: store.prefix.clone() }),
+            compression: FileCompression { compression: self.compression, level: None },
+            retry_backoff: store.retry_backoff.unwrap_or(RETRY_BACKOFF),
+        })
+    }
+}
+
+/// Keys of `io.aiven.kafka.connect.s3.source.S3SourceConnector`.
+#[derive(Clone, Debug, ConnectorConfig)]
+#[expect(dead_code, reason = "some keys are known and have no effect")]
+pub(crate) struct AivenS3Source {
     #[config(flatten)]
-    pub old: OldNames,
-    /// Keys that are specific to Levada.
+    store: AivenStore,
     #[config(flatten)]
-    pub own: OwnKeys,
-    /// The concurrency of uploads.
-    #[config(flatten)]
-    pub uploads: UploadKeys,
+    old: OldNames,
+    /// Interval between scans for new objects.
+    #[config(key = "s3.poll.interval.ms", default = "5000", importance = "low", group = "Source")]
+    pub interval: Duration,
+    /// Has no effect: objects are always listed in pages of 1,000.
+    #[config(key = "aws.s3.fetch.page.size", default = "10", importance = "low", group = "Source")]
+    pub page_size: i32,
+    /// Has no effect: processed objects are tracked in the source offsets.
+    #[config(key = "aws.s3.fetch.buffer.size", default = "1000", importance = "low", group = "Source")]
+    pub fetch_buffer: i32,
+}
+
+impl SourceKeys for AivenS3Source {
+    const CLOUD: Cloud = Cloud::S3;
+
+    fn origin(&self) -> Result<Origin, ConfigErrors> {
+        if self.store.bucket.is_empty() {
+            return Err(ConfigErrors(vec![KeyError::missing(KEYS.bucket)]));
+        }
+        Ok(Origin { store: self.store.settings(), prefix: self.store.prefix.clone(), interval: self.interval })
+    }
 }
 
 /// The bucket and its credentials.
 #[derive(Clone, Debug, ConnectorConfig)]
-pub(crate) struct AivenStore {
+struct AivenStore {
     /// Name of the S3 bucket. Required; `aws_s3_bucket` is the older name of this property.
     #[config(key = "aws.s3.bucket.name", default = "", importance = "high", group = "S3")]
     pub bucket: String,
@@ -114,75 +159,10 @@ pub(crate) struct AivenStore {
     pub addresses: AddressKeys,
 }
 
-/// The format and naming of the objects.
-#[derive(Clone, Debug, ConnectorConfig)]
-#[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(crate) struct AivenFiles {
-    /// Template for object names, including the extension. It may contain `{{topic}}`, `{{partition}}`,
-    /// `{{start_offset}}`, `{{timestamp:unit=yyyy}}` and `{{key}}`. By default,
-    /// `{{topic}}-{{partition}}-{{start_offset}}` followed by the extension of the compression type.
-    #[config(key = "file.name.template", group = "File")]
-    pub template: Option<String>,
-    /// Has no effect, as in Aiven's S3 sink: put the prefix into `file.name.template`.
-    #[config(key = "file.prefix.template", importance = "low", group = "File")]
-    pub prefix_template: Option<String>,
-    /// Compression of the objects: `none`, `gzip`, `snappy`, `zstd`.
-    #[config(key = "file.compression.type", default = "gzip", group = "File")]
-    pub compression: Compression,
-    /// Maximum records per object; 0 for no limit.
-    #[config(key = "file.max.records", default = "0", min = 0, group = "File")]
-    pub records: i32,
-    /// Time after its first record at which an object is written. It corresponds to the flush interval of Aiven's
-    /// connector.
-    #[config(key = "file.max.age.ms", default = "60000", min = 1, importance = "low", group = "File")]
-    pub age_ms: i64,
-    /// Time zone of `{{timestamp}}` in object names.
-    #[config(key = "file.name.timestamp.timezone", default = "Z", check = rules::zone, importance = "low", group = "File")]
-    pub zone: String,
-    /// Source of `{{timestamp}}` in object names: `wallclock`, or `event` for the record timestamp.
-    #[config(
-        key = "file.name.timestamp.source",
-        default = "wallclock",
-        one_of("wallclock", "event", "WALLCLOCK", "EVENT"),
-        importance = "low",
-        group = "File"
-    )]
-    pub time_source: String,
-    /// Format of the objects: `csv`, `json`, `jsonl`, `parquet` or `avro`.
-    #[config(
-        key = "format.output.type",
-        default = "csv",
-        one_of("csv", "json", "jsonl", "parquet", "avro"),
-        group = "Format"
-    )]
-    pub format: String,
-    /// Parts of a record that are written: `key`, `value`, `offset`, `timestamp`, `headers`.
-    #[config(
-        key = "format.output.fields",
-        default = "value",
-        one_of("key", "value", "offset", "timestamp", "headers"),
-        non_empty,
-        group = "Format"
-    )]
-    pub fields: Vec<String>,
-    /// With `format.output.type=csv`, whether record values are encoded in base64.
-    #[config(
-        key = "format.output.fields.value.encoding",
-        default = "base64",
-        one_of("base64", "none"),
-        group = "Format"
-    )]
-    pub encoding: String,
-    /// Whether each record is wrapped in an envelope object that holds the fields of `format.output.fields`. `false`
-    /// requires exactly one output field.
-    #[config(key = "format.output.envelope", default = "true", group = "Format")]
-    pub envelope: bool,
-}
-
 /// Older key names, which apply if the newer ones are not set.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "read under their newer names")]
-pub(crate) struct OldNames {
+struct OldNames {
     /// Older name of `aws.access.key.id`.
     #[config(key = "aws_access_key_id", importance = "low", group = "Older names")]
     pub access_key: Option<Secret>,
@@ -240,7 +220,7 @@ pub(crate) fn renamed(config: &Config) -> Config {
 }
 
 /// The names of these keys, for error messages.
-pub(super) const KEYS: KeyNames = KeyNames {
+const KEYS: KeyNames = KeyNames {
     bucket: "aws.s3.bucket.name",
     region: "aws.s3.region",
     endpoint: "aws.s3.endpoint",
@@ -258,12 +238,12 @@ impl AivenStore {
     }
 
     /// Why `aws.s3.sse.algorithm` contradicts the keys for encryption.
-    pub(super) fn encryption_conflict(&self) -> Option<&'static str> {
+    fn encryption_conflict(&self) -> Option<&'static str> {
         Encryption::conflict(self.algorithm(), &self.kms_key, self.customer_key().is_some())
     }
 
     /// Converts the keys to settings.
-    pub(crate) fn settings(&self) -> StoreSettings {
+    fn settings(&self) -> StoreSettings {
         let keys = static_keys(self.access_key.as_ref().map_or("", Secret::reveal), self.secret_key.as_ref());
         let endpoint = Endpoint {
             bucket: self.bucket.clone(),
@@ -291,7 +271,7 @@ impl AivenStore {
             encryption: Encryption::new(self.algorithm(), &self.kms_key, self.customer_key()),
             ..Options::new(endpoint, credentials, retries, TIMEOUT)
         };
-        StoreSettings { keys: KEYS, options }
+        StoreSettings { keys: KEYS, options: levada_clouds::Options::S3(options) }
     }
 }
 

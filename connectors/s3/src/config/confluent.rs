@@ -1,38 +1,34 @@
-//! Keys of Confluent's S3 sink.
+//! Keys of Confluent's S3 sink and source.
 
-use super::{ConfluentStore, UploadKeys, rules};
-use levada_connector_api::{ConnectorConfig, config::Secret};
-use levada_connector_file_sink::sink::keys::{ContentKeys, LayoutKeys, OwnKeys};
+use super::{
+    confluent_store::{ConfluentStore, settings},
+    rules,
+    store::{Destination, ObjectSettings, Origin, SinkKeys, SourceKeys, given},
+};
+use levada_clouds::Cloud;
+use levada_connector_api::{
+    Config, ConnectorConfig,
+    config::{ConfigErrors, Secret},
+};
+use levada_connector_file_sink::sink::keys::FileCompression;
 use levada_formats::Compression;
+use levada_s3::{CustomerKey, Encryption, Options};
+use levada_store::WriteOptions;
 use std::time::Duration;
 
 /// Keys of `io.confluent.connect.s3.S3SinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
-pub(crate) struct ConfluentSinkConfig {
-    /// The bucket and its credentials.
+pub(crate) struct ConfluentS3Sink {
     #[config(flatten)]
-    pub store: ConfluentStore,
-    /// How objects are written.
+    store: ConfluentStore,
     #[config(flatten)]
-    pub objects: ConfluentObjects,
-    /// The format of the objects.
-    #[config(flatten)]
-    pub content: ContentKeys,
-    /// Which record goes to which object.
-    #[config(flatten)]
-    pub layout: LayoutKeys,
-    /// Keys that are specific to Levada.
-    #[config(flatten)]
-    pub own: OwnKeys,
-    /// The concurrency of uploads.
-    #[config(flatten)]
-    pub uploads: UploadKeys,
+    objects: ConfluentObjects,
 }
 
 /// How objects are written.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(crate) struct ConfluentObjects {
+struct ConfluentObjects {
     /// Size in bytes of each part of a multipart upload; at least 5 MiB. A part is never larger than an eighth of
     /// `buffer.memory.bytes`.
     #[config(key = "s3.part.size", default = "26214400", min = 5242880, importance = "high", group = "S3")]
@@ -103,4 +99,69 @@ pub(crate) struct ConfluentObjects {
         group = "S3"
     )]
     pub storage: String,
+}
+
+impl SinkKeys for ConfluentS3Sink {
+    const CLOUD: Cloud = Cloud::S3;
+
+    fn destination(&self, _config: &Config) -> Result<Destination, ConfigErrors> {
+        let objects = &self.objects;
+        let options = Options {
+            encryption: Encryption::new(&objects.encryption, &objects.kms_key, customer_key(objects.customer_key.as_ref())),
+            acl: given(objects.acl.as_deref()),
+            sends_digest: objects.digest,
+            ..self.store.options()
+        };
+        let level = (objects.level >= 0).then_some(objects.level);
+
+        Ok(Destination {
+            store: settings(options),
+            objects: ObjectSettings {
+                tries_condition: objects.conditional,
+                write: write_options(objects),
+                range_tags: objects.tagging,
+                ignore_tagging_errors: objects.on_tagging_error.eq_ignore_ascii_case("ignore"),
+                ..ObjectSettings::plain(objects.part_size)
+            },
+            prefix: None,
+            compression: FileCompression { compression: objects.compression, level },
+            retry_backoff: objects.retry_backoff,
+        })
+    }
+}
+
+fn customer_key(key: Option<&Secret>) -> Option<CustomerKey> {
+    CustomerKey::parse(key?.reveal())
+}
+
+fn write_options(objects: &ConfluentObjects) -> WriteOptions {
+    let tags = objects.tags.iter().filter_map(|pair| pair.split_once(':'));
+    WriteOptions {
+        storage_class: given(objects.storage_class.as_deref()),
+        tags: tags.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect(),
+        only_new: objects.conditional,
+    }
+}
+
+/// Keys of `io.confluent.connect.s3.source.S3SourceConnector`.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct ConfluentS3Source {
+    #[config(flatten)]
+    store: ConfluentStore,
+    /// The key with which the objects are encrypted: 32 bytes in base64.
+    #[config(key = "s3.sse.customer.key", check = rules::customer_key, importance = "low", group = "Source")]
+    pub customer_key: Option<Secret>,
+    /// Interval between scans for new objects.
+    #[config(key = "s3.poll.interval.ms", default = "60000", group = "Source")]
+    pub interval: Duration,
+}
+
+impl SourceKeys for ConfluentS3Source {
+    const CLOUD: Cloud = Cloud::S3;
+
+    fn origin(&self) -> Result<Origin, ConfigErrors> {
+        let mut options = self.store.options();
+        options.encryption.customer_key = customer_key(self.customer_key.as_ref());
+        Ok(Origin { store: settings(options), prefix: String::new(), interval: self.interval })
+    }
 }

@@ -1,8 +1,8 @@
-//! Keys by which Confluent's sink and source find their bucket.
+//! Keys by which Confluent's S3 sink and source find their bucket.
 
-use super::store::{
-    AddressKeys, KeyNames, NetworkKeys, StoreSettings, TIMEOUT, check_provider, check_url, given, provider_named,
-    static_keys,
+use super::{
+    aws::{AddressKeys, NetworkKeys, check_provider, check_url, provider_named, static_keys},
+    store::{KeyNames, StoreSettings, TIMEOUT, given},
 };
 use levada_connector_api::{ConnectorConfig, config::Secret};
 use levada_s3::{AssumeRole, CredentialSource, Endpoint, Options, Region};
@@ -76,7 +76,7 @@ pub(crate) struct ConfluentStore {
 }
 
 /// The names of these keys, for error messages.
-pub(super) const KEYS: KeyNames = KeyNames {
+const KEYS: KeyNames = KeyNames {
     bucket: "s3.bucket.name",
     region: "s3.region",
     endpoint: "store.url",
@@ -85,8 +85,8 @@ pub(super) const KEYS: KeyNames = KeyNames {
 };
 
 impl ConfluentStore {
-    /// Converts the keys to settings.
-    pub(crate) fn settings(&self) -> StoreSettings {
+    /// Converts the keys to the client's settings.
+    pub(super) fn options(&self) -> Options {
         let credentials = match provider_named(&self.provider).unwrap_or(CredentialSource::Chain) {
             source @ (CredentialSource::Anonymous | CredentialSource::Instance) => source,
             source => static_keys(&self.access_key, self.secret_key.as_ref()).unwrap_or(source),
@@ -106,7 +106,7 @@ impl ConfluentStore {
             longest_wait: Duration::from_secs(20),
         };
 
-        let options = Options {
+        Options {
             role: given(Some(&self.role)).map(|arn| AssumeRole {
                 arn,
                 session_name: given(Some(&self.role_session)).unwrap_or_else(|| "levada".to_owned()),
@@ -117,7 +117,11 @@ impl ConfluentStore {
             proxy: self.network.proxy(),
             trust_store: self.network.trust_store(),
             ..Options::new(endpoint, credentials, retries, TIMEOUT)
-        };
-        StoreSettings { keys: KEYS, options }
+        }
     }
+}
+
+/// Adds the names of these keys to the client's settings.
+pub(super) fn settings(options: Options) -> StoreSettings {
+    StoreSettings { keys: KEYS, options: levada_clouds::Options::S3(options) }
 }

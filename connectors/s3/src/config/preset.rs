@@ -1,6 +1,6 @@
 //! The defaults of the presets in each dialect of the sink.
 
-use super::Dialect;
+use super::class::Dialect;
 use levada_connector_api::{Config, config::ConfigField};
 use levada_connector_file_sink::sink::keys::preset::{self, MAX_AGE_MS, MAX_ROWS};
 use levada_formats::Compression;

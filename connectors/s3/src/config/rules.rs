@@ -1,13 +1,17 @@
 //! Validators for single values.
 
-use levada_connector_file_sink::sink::keys::rules::one_of;
-pub(crate) use levada_connector_file_sink::sink::keys::rules::simple;
+use levada_connector_file_sink::sink::keys::rules::{one_of, simple};
 use levada_s3::CustomerKey;
+
+/// The simple name of a source's `format.class`. Confluent's formats for `mode=GENERIC` have a prefix.
+pub(super) fn source_format_name(class: &str) -> &str {
+    simple(class).trim_start_matches("CloudStorage")
+}
 
 /// Checks `format.class` of the source.
 pub(crate) fn source_format(class: &str) -> Result<(), String> {
     one_of(
-        class,
+        source_format_name(class),
         &["JsonFormat", "AvroFormat", "ParquetFormat", "ByteArrayFormat", "StringFormat", "CsvFormat", "AutoFormat"],
     )
 }
@@ -49,4 +53,59 @@ pub(super) fn tags(pairs: &str) -> Result<(), String> {
         Some(pair) => Err(format!("{pair:?} is not key:value")),
         None => Ok(()),
     }
+}
+
+/// Checks the name of a bucket of Google Cloud Storage, or of a container.
+pub(super) fn bucket(name: &str) -> Result<(), String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.$".contains(c);
+    if name.chars().all(is_allowed) && name.contains(|c: char| c.is_ascii_alphanumeric()) {
+        return Ok(());
+    }
+    Err("use only the name, without a scheme or a path".to_owned())
+}
+
+/// Checks the name of a storage account, which becomes part of a host name.
+pub(super) fn account(name: &str) -> Result<(), String> {
+    if !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()) {
+        return Ok(());
+    }
+    Err("use only the account's name, in lower-case letters and digits".to_owned())
+}
+
+/// Applies one of the backends' checks to a value that is not empty.
+fn unless_empty(value: &str, check: impl FnOnce(&str) -> levada_store::Result<()>) -> Result<(), String> {
+    if value.is_empty() {
+        return Ok(());
+    }
+    check(value).map_err(|error| error.to_string())
+}
+
+/// Checks the address of Google Cloud Storage or Azure, or of a proxy or token service for them.
+pub(super) fn endpoint(url: &str) -> Result<(), String> {
+    unless_empty(url, levada_clouds::check_endpoint)
+}
+
+/// Checks `gcs.credentials.json`.
+pub(super) fn gcs_json(json: &str) -> Result<(), String> {
+    unless_empty(json, |json| levada_clouds::check_gcs_json(&json.to_owned().into()))
+}
+
+/// Checks the access key of a storage account.
+pub(super) fn account_key(key: &str) -> Result<(), String> {
+    unless_empty(key, |key| levada_clouds::check_account_key(&key.to_owned().into()))
+}
+
+/// Checks `gcs.storage.class`.
+pub(super) fn gcs_storage_class(name: &str) -> Result<(), String> {
+    header_text(name, "use the name of a storage class, such as NEARLINE")
+}
+
+/// Checks `gcs.object.content.encoding`.
+pub(super) fn content_encoding(name: &str) -> Result<(), String> {
+    header_text(name, "use the name of an encoding, such as gzip")
+}
+
+/// Checks `azblob.encryption.scope`.
+pub(super) fn encryption_scope(name: &str) -> Result<(), String> {
+    header_text(name, "use the name of an encryption scope")
 }

@@ -1,20 +1,20 @@
-//! The source's keys, and the settings that both dialects are parsed into.
+//! The source's keys, and the settings that those of all its classes are parsed into.
 
 use super::{
-    ConfluentStore, Dialect, TASKS,
-    aiven::{self, AivenStore, OldNames},
-    rules::{self, simple},
-    store::StoreSettings,
+    TASKS, aiven,
+    class::{Class, Dialect},
+    rules::{self, source_format_name},
+    store::{Origin, SourceKeys, StoreSettings},
 };
 use crate::selection::Selection;
+use levada_clouds::Cloud;
 use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
-    config::{ConfigErrors, KeyError, Rule, Secret},
+    config::{ConfigErrors, KeyError, Rule},
 };
 use levada_connector_importer::{DetectionKeys, FileFormat, Method, preset};
 use levada_formats::{Compression, ReadFormat, ReadLimits, text::encoding_named};
 use levada_java_compat::regex::{JavaRegex, Options, PatternList, quote};
-use levada_s3::CustomerKey;
 use std::{sync::Arc, time::Duration};
 
 /// The key that holds the task's index in a task configuration.
@@ -25,21 +25,21 @@ const AUTO_FORMAT: &str = "AutoFormat";
 /// Limit of `transformer.max.buffer.size`. No broker accepts a larger record.
 const MAX_CHUNK_BYTES: usize = 128 * 1024 * 1024;
 
-/// Keys of `io.confluent.connect.s3.source.S3SourceConnector`.
+/// The keys of a source in Confluent's dialect.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(super) struct ConfluentSourceConfig {
+struct ConfluentSourceConfig<K: SourceKeys> {
     /// The bucket and its credentials.
     #[config(flatten)]
-    pub store: ConfluentStore,
+    pub store: K,
     /// `import` reads all objects below `topics.dir` into `topic`, and detects the format and the types of each. It sets
-    /// `mode=GENERIC`, `format.class=AutoFormat`, `behavior.on.error=ignore` and `s3.poll.interval.ms=10000`.
+    /// `mode=GENERIC`, `format.class=AutoFormat`, `behavior.on.error=ignore` and a poll interval of 10 s.
     #[config(one_of("import"), importance = "high", group = "Source")]
     pub preset: Option<String>,
     /// In `GENERIC` mode without `topic.regex.list`, the topic of all objects.
     #[config(importance = "high", group = "Source")]
     pub topic: Option<String>,
-    /// `RESTORE_BACKUP` reads what the S3 sink has written, back into topics and partitions of the same names; `GENERIC` reads
+    /// `RESTORE_BACKUP` reads what the sink has written, back into topics and partitions of the same names; `GENERIC` reads
     /// any objects.
     #[config(
         key = "mode",
@@ -62,9 +62,6 @@ pub(super) struct ConfluentSourceConfig {
     /// `topics.dir`. By default, all.
     #[config(key = "folders", default = "", importance = "low", group = "Source")]
     pub folders: Vec<String>,
-    /// The key with which the objects are encrypted: 32 bytes in base64.
-    #[config(key = "s3.sse.customer.key", check = rules::customer_key, importance = "low", group = "Source")]
-    pub customer_key: Option<Secret>,
     /// Separator between directories.
     #[config(key = "directory.delim", default = "/", non_empty, group = "Source")]
     pub directory_delimiter: String,
@@ -75,9 +72,6 @@ pub(super) struct ConfluentSourceConfig {
     /// whole object name.
     #[config(key = "topic.regex.list", default = "", importance = "high", group = "Source")]
     pub topics: PatternList,
-    /// Interval between scans for new objects.
-    #[config(key = "s3.poll.interval.ms", default = "60000", group = "Source")]
-    pub interval: Duration,
     /// Maximum records per poll.
     #[config(key = "record.batch.max.size", default = "200", min = 1, group = "Source")]
     pub batch: i32,
@@ -137,23 +131,20 @@ pub(super) struct ConfluentSourceConfig {
     pub detection: DetectionKeys,
 }
 
-/// Keys of `io.aiven.kafka.connect.s3.source.S3SourceConnector`.
+/// The keys of a source in Aiven's dialect.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(super) struct AivenSourceConfig {
+struct AivenSourceConfig<K: SourceKeys> {
     /// The bucket and its credentials.
     #[config(flatten)]
-    pub store: AivenStore,
-    /// Older names of keys.
-    #[config(flatten)]
-    pub old: OldNames,
+    pub store: K,
     /// Topic that all records are written to. If unset, the topic is taken from each object's name, through `{{topic}}`
     /// in `file.name.template`.
     #[config(key = "topic", group = "Source")]
     pub topic: Option<String>,
     /// Regular expression that selects the objects to read. The placeholders `{{topic}}`, `{{partition}}`,
     /// `{{start_offset}}` and `{{timestamp}}` match those parts of a name. It must match the whole key after
-    /// `aws.s3.prefix`, apart from trailing extensions.
+    /// the prefix, apart from trailing extensions.
     #[config(key = "file.name.template", default = ".*", non_empty, importance = "high", group = "Source")]
     pub template: String,
     /// Format of the objects: `bytes`, `jsonl`, `avro` or `parquet`.
@@ -176,9 +167,6 @@ pub(super) struct AivenSourceConfig {
     /// several records.
     #[config(key = "transformer.max.buffer.size", default = "4096", min = 1, importance = "low", group = "Source")]
     pub chunk: i32,
-    /// Interval between scans for new objects.
-    #[config(key = "s3.poll.interval.ms", default = "5000", importance = "low", group = "Source")]
-    pub interval: Duration,
     /// How to handle objects that are damaged or archived: `fail` or `ignore`. Specific to Levada.
     #[config(
         key = "behavior.on.error",
@@ -187,12 +175,6 @@ pub(super) struct AivenSourceConfig {
         group = "Source"
     )]
     pub on_error: String,
-    /// Has no effect: objects are always listed in pages of 1,000.
-    #[config(key = "aws.s3.fetch.page.size", default = "10", importance = "low", group = "Source")]
-    pub page_size: i32,
-    /// Has no effect: processed objects are tracked in the source offsets.
-    #[config(key = "aws.s3.fetch.buffer.size", default = "1000", importance = "low", group = "Source")]
-    pub fetch_buffer: i32,
     /// Has no effect: processed objects are tracked in the source offsets.
     #[config(key = "ring.buffer.size", default = "1000", importance = "low", group = "Source")]
     pub ring_buffer: i32,
@@ -248,33 +230,53 @@ pub(crate) struct SourceSettings {
     pub tasks: u64,
 }
 
+/// A class of the source.
+pub(crate) type SourceClass = Class<SourceSettings>;
+
+impl SourceClass {
+    /// A class in Confluent's dialect.
+    pub(crate) const fn confluent<K: SourceKeys>(name: &'static str, aliases: &'static [&'static str]) -> Self {
+        let keys = ConfluentSourceConfig::<K>::config_def;
+        Self { name, aliases, cloud: K::CLOUD, dialect: Dialect::Confluent, keys, read: confluent::<K> }
+    }
+
+    /// A class in Aiven's dialect.
+    pub(crate) const fn aiven<K: SourceKeys>(name: &'static str, aliases: &'static [&'static str]) -> Self {
+        let keys = AivenSourceConfig::<K>::config_def;
+        Self { name, aliases, cloud: K::CLOUD, dialect: Dialect::Aiven, keys, read: aiven::<K> }
+    }
+}
+
 impl SourceSettings {
     /// The keys, with the rules between them.
-    pub(crate) fn config_def(dialect: Dialect) -> ConfigDef {
-        let mut keys = match dialect {
-            Dialect::Confluent => ConfluentSourceConfig::config_def(),
-            Dialect::Aiven => AivenSourceConfig::config_def(),
-        };
-        keys.rules.push(Rule::new(move |config| match Self::read(dialect, config) {
+    pub(crate) fn config_def(class: &'static SourceClass) -> ConfigDef {
+        let mut keys = (class.keys)();
+        keys.rules.push(Rule::new(move |config| match Self::read(class, config) {
             Ok(_) => Vec::new(),
             Err(ConfigErrors(errors)) => errors,
         }));
-        if dialect == Dialect::Aiven {
-            keys.rules.push(Rule::always(|config| preset::only_in("levada.S3Source", config)));
+        if class.dialect == Dialect::Aiven {
+            let importer = if class.cloud == Cloud::Azure { "levada.AzureBlobSource" } else { "levada.S3Source" };
+            keys.rules.push(Rule::always(move |config| preset::only_in(importer, config)));
         }
         keys
     }
 
     /// The defaults that a configuration's preset selects.
-    pub(crate) fn preset_defaults(dialect: Dialect, config: &Config) -> Config {
-        const IMPORT: [(&str, &str); 5] = [
+    pub(crate) fn preset_defaults(class: &SourceClass, config: &Config) -> Config {
+        let interval = match class.cloud {
+            Cloud::S3 => "s3.poll.interval.ms",
+            Cloud::Gcs => "gcs.poll.interval.ms",
+            Cloud::Azure => "azblob.poll.interval.ms",
+        };
+        let import = [
             ("mode", "GENERIC"),
             ("format.class", AUTO_FORMAT),
             ("behavior.on.error", "ignore"),
-            ("s3.poll.interval.ms", "10000"),
+            (interval, "10000"),
             ("record.batch.max.size", "5000"),
         ];
-        if dialect == Dialect::Confluent { preset::defaults(config, &IMPORT) } else { Config::new() }
+        if class.dialect == Dialect::Confluent { preset::defaults(config, &import) } else { Config::new() }
     }
 
     /// Whether the format and the types of each object are detected.
@@ -283,15 +285,9 @@ impl SourceSettings {
     }
 
     /// Reads a configuration.
-    pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self, ConfigErrors> {
+    pub(crate) fn read(class: &SourceClass, config: &Config) -> Result<Self, ConfigErrors> {
         let number = |key, default| config.get(key).and_then(|text| text.parse().ok()).unwrap_or(default);
-        let mut settings = match dialect {
-            Dialect::Confluent => confluent(&ConfluentSourceConfig::parse(config)?, config.contains_key("topics.dir"))?,
-            Dialect::Aiven => {
-                let config = aiven::renamed(config);
-                aiven(&AivenSourceConfig::parse(&config)?)?
-            }
-        };
+        let mut settings = (class.read)(config)?;
         (settings.task, settings.tasks) = (number(TASK, 0), number(TASKS, 1).max(1));
         Ok(settings)
     }
@@ -313,10 +309,13 @@ fn csv(keys: &DetectionKeys) -> ReadFormat {
     }
 }
 
-/// `in_directory` says whether `topics.dir` is given.
-fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<SourceSettings, ConfigErrors> {
+fn confluent<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErrors> {
+    let in_directory = config.contains_key("topics.dir");
+    let config = ConfluentSourceConfig::<K>::parse(config)?;
+    let Origin { store, interval, .. } = config.store.origin()?;
+
     let separator = Bytes::from(config.separator.clone().unwrap_or_else(|| "\n".to_owned()));
-    let (format, extension) = match simple(&config.format) {
+    let (format, extension) = match source_format_name(&config.format) {
         "AvroFormat" => (ReadFormat::Avro, ".avro"),
         "ParquetFormat" => (ReadFormat::Parquet, "."),
         "ByteArrayFormat" => (ReadFormat::Bytes(separator.clone()), config.bytes_extension.as_str()),
@@ -325,7 +324,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         _ => (ReadFormat::Json, ".json"),
     };
     let restore = config.mode == "RESTORE_BACKUP";
-    let import = match simple(&config.format) {
+    let import = match source_format_name(&config.format) {
         AUTO_FORMAT => Some(Method::Detected(Arc::new(config.detection.settings()))),
         "CsvFormat" => Some(Method::Configured(Arc::new(FileFormat::Values(format.clone())))),
         _ => None,
@@ -376,10 +375,6 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         Selection::Topics(config.topics.iter().map(rule).collect::<Result<_, ConfigErrors>>()?)
     };
 
-    let mut store = config.store.settings();
-    store.options.encryption.customer_key =
-        config.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal()));
-
     Ok(SourceSettings {
         store,
         // The default of `topics.dir` is the sink's directory. Using it as the prefix would exclude all other objects.
@@ -391,7 +386,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
         compression: None,
         separator,
         since: if restore { 0 } else { config.since },
-        interval: config.interval,
+        interval,
         limits: ReadLimits::new(config.max_record_bytes.unsigned_abs() as usize),
         batch: config.batch.max(1) as usize,
         ignore_errors: config.on_error.eq_ignore_ascii_case("ignore"),
@@ -401,10 +396,10 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
     })
 }
 
-fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
-    if config.store.bucket.is_empty() {
-        return Err(ConfigErrors(vec![KeyError::missing("aws.s3.bucket.name")]));
-    }
+fn aiven<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErrors> {
+    let config = AivenSourceConfig::<K>::parse(&aiven::renamed(config))?;
+    let Origin { store, prefix, interval } = config.store.origin()?;
+
     let key = "file.name.template";
     let mut expression = config.template.clone();
     for (variable, group) in [
@@ -415,7 +410,7 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
     ] {
         expression = expression.replace(&format!("{{{{{variable}}}}}"), group);
     }
-    let names = whole(key, &format!("{}{expression}", quote(&config.store.prefix)))?;
+    let names = whole(key, &format!("{}{expression}", quote(&prefix)))?;
     let topic = config.topic.clone().filter(|topic| !topic.is_empty());
     if topic.is_none() && !expression.contains("?P<topic>") {
         return Err(wrong("topic", "", "set it, or have {{topic}} in file.name.template"));
@@ -427,8 +422,8 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
         _ => ReadFormat::Chunks((config.chunk.max(1) as usize).min(MAX_CHUNK_BYTES)),
     };
     Ok(SourceSettings {
-        store: config.store.settings(),
-        prefix: config.store.prefix.clone(),
+        store,
+        prefix,
         after: config.after.clone().unwrap_or_default(),
         selection: Selection::Template { names: Box::new(names), topic: topic.map(Arc::from) },
         object_as_key: matches!(format, ReadFormat::Chunks(_)),
@@ -437,7 +432,7 @@ fn aiven(config: &AivenSourceConfig) -> Result<SourceSettings, ConfigErrors> {
         compression: config.compression,
         separator: Bytes::from_static(b"\n"),
         since: 0,
-        interval: config.interval,
+        interval,
         limits: ReadLimits::new(config.max_record_bytes.unsigned_abs() as usize),
         batch: config.batch.max(1) as usize,
         ignore_errors: config.on_error.eq_ignore_ascii_case("ignore"),

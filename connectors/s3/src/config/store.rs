@@ -1,26 +1,30 @@
-//! Where a bucket is and how to authenticate, whatever the dialect.
+//! Where a bucket is and how it is used, whatever the cloud and the dialect.
 
-use levada_connector_api::{ConnectorConfig, config::Secret};
-use levada_connector_file_sink::sink::keys::rules::simple;
-use levada_s3::{CredentialSource, Options, Proxy, S3Store, TrustStoreFile};
-use levada_store::{Retries, Store};
+use levada_clouds::{Cloud, Network, Options};
+use levada_connector_api::{
+    Config, ConnectorConfig,
+    config::{ConfigErrors, Secret},
+};
+use levada_connector_file_sink::sink::keys::FileCompression;
+use levada_s3::{Proxy, TrustStoreFile};
+use levada_store::{Retries, Store, WriteOptions};
 use std::{sync::Arc, time::Duration};
 
 /// How long a task's request may make no progress.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The dialect's names of keys, for error messages.
+/// The names of a class's keys, for error messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyNames {
     /// Name of the bucket.
     pub bucket: &'static str,
-    /// Its region.
+    /// What selects the store's address if there is no endpoint, such as the region or the account.
     pub region: &'static str,
     /// Address of the store.
     pub endpoint: &'static str,
-    /// Access key id.
+    /// Who authenticates, such as the access key id.
     pub access_key: &'static str,
-    /// Secret access key.
+    /// Its secret.
     pub secret_key: &'static str,
 }
 
@@ -36,95 +40,112 @@ pub(crate) struct StoreSettings {
 impl StoreSettings {
     /// A client for a task.
     pub(crate) fn client(&self) -> levada_store::Result<Arc<dyn Store>> {
-        Ok(Arc::new(S3Store::new(self.options.clone())?))
+        levada_clouds::open(self.options.clone())
     }
 
     /// A client that makes one short attempt, because a user is waiting.
     pub(crate) fn quick_client(&self) -> levada_store::Result<Arc<dyn Store>> {
-        let retries = Retries { times: 0, ..self.options.retries };
-        let options = Options { retries, timeout: Duration::from_secs(10), ..self.options.clone() };
-        Ok(Arc::new(S3Store::new(options)?))
+        let mut options = self.options.clone();
+        let (retries, timeout) = match &mut options {
+            Options::S3(s3) => (&mut s3.retries, &mut s3.timeout),
+            Options::Gcs(gcs) => (&mut gcs.network.retries, &mut gcs.network.timeout),
+            Options::Azure(azure) => (&mut azure.network.retries, &mut azure.network.timeout),
+        };
+
+        retries.times = 0;
+        *timeout = Duration::from_secs(10);
+        levada_clouds::open(options)
+    }
+
+    /// The bucket's URL, as DuckDB and other readers take it.
+    pub(crate) fn url(&self) -> String {
+        let scheme = match self.options.cloud() {
+            Cloud::S3 => "s3",
+            Cloud::Gcs => "gs",
+            // With `abfss`, readers would need a hierarchical account.
+            Cloud::Azure => "az",
+        };
+        format!("{scheme}://{}", self.options.bucket())
     }
 }
 
-/// Which AWS endpoints are used, for both dialects.
-#[derive(Clone, Debug, ConnectorConfig)]
-pub(crate) struct AddressKeys {
-    /// Whether AWS's FIPS endpoints are used. Without this key, `AWS_USE_FIPS_ENDPOINT` or the worker's profile decides.
-    #[config(key = "aws.use.fips.endpoint", importance = "low", group = "Levada")]
-    pub fips: Option<bool>,
-    /// Whether AWS's endpoints for IPv4 and IPv6 are used. Without this key, `AWS_USE_DUALSTACK_ENDPOINT` or the worker's
-    /// profile decides.
-    #[config(key = "aws.use.dualstack.endpoint", importance = "low", group = "Levada")]
-    pub dual_stack: Option<bool>,
+/// The keys by which a sink finds its bucket and writes objects. Those for formats and names belong to its dialect.
+pub(crate) trait SinkKeys: ConnectorConfig {
+    /// The cloud that has the bucket.
+    const CLOUD: Cloud;
+
+    /// Converts the keys to settings. `config` has them, and all others.
+    fn destination(&self, config: &Config) -> Result<Destination, ConfigErrors>;
 }
 
-/// How the store is reached, for both dialects.
-#[derive(Clone, Debug, ConnectorConfig)]
-pub(crate) struct NetworkKeys {
-    /// Address of an HTTP proxy.
-    #[config(key = "s3.proxy.url", default = "", importance = "low", group = "S3")]
-    pub proxy: String,
-    /// The proxy's user.
-    #[config(key = "s3.proxy.user", importance = "low", group = "S3")]
-    pub proxy_user: Option<String>,
-    /// The proxy's password.
-    #[config(key = "s3.proxy.password", importance = "low", group = "S3")]
-    pub proxy_password: Option<Secret>,
-    /// A PEM, PKCS #12 or JKS file with further certificate authorities to trust, instead of `AWS_CA_BUNDLE`.
-    #[config(key = "s3.ssl.truststore.location", importance = "low", group = "S3")]
-    pub trust_store: Option<String>,
-    /// The password of the trust store.
-    #[config(key = "s3.ssl.truststore.password", importance = "low", group = "S3")]
-    pub trust_store_password: Option<Secret>,
+/// What [`SinkKeys`] select.
+pub(crate) struct Destination {
+    /// The bucket and its credentials.
+    pub store: StoreSettings,
+    /// How objects are written.
+    pub objects: ObjectSettings,
+    /// The beginning of all object names, unless the dialect's keys give it.
+    pub prefix: Option<Prefix>,
+    /// The compression of the objects.
+    pub compression: FileCompression,
+    /// The delay before a failed object write is retried.
+    pub retry_backoff: Duration,
 }
 
-impl NetworkKeys {
-    pub(super) fn proxy(&self) -> Option<Proxy> {
-        Some(Proxy::new(given(Some(&self.proxy))?, self.proxy_user.clone(), self.proxy_password.clone()))
+/// The beginning of object names, with the key that sets it.
+pub(crate) struct Prefix {
+    pub key: &'static str,
+    pub value: String,
+}
+
+/// How objects are written.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ObjectSettings {
+    /// The storage class, the tags and the condition.
+    pub write: WriteOptions,
+    /// Whether each key has one object, which its next record replaces.
+    pub replaces_by_key: bool,
+    /// Whether a write is first tried on the condition that its object is new. That also finds one that another task
+    /// writes at the same time.
+    pub tries_condition: bool,
+    /// Whether objects are tagged with their range of records.
+    pub range_tags: bool,
+    /// Whether an object is written without those tags if the store rejects them.
+    pub ignore_tagging_errors: bool,
+    /// Bytes of a part.
+    pub part_size: usize,
+}
+
+impl ObjectSettings {
+    /// Objects without tags or a condition.
+    pub(super) fn plain(part_size: i32) -> Self {
+        Self { part_size: part_size.max(0) as usize, ..Self::default() }
     }
 
-    pub(super) fn trust_store(&self) -> Option<TrustStoreFile> {
-        Some(TrustStoreFile {
-            key: "s3.ssl.truststore.location",
-            path: given(self.trust_store.as_deref())?,
-            password: self.trust_store_password.clone().unwrap_or_default(),
-        })
+    /// Objects that are written on the condition that they are new.
+    pub(super) fn conditional(part_size: i32, storage_class: Option<&str>) -> Self {
+        let write = WriteOptions { storage_class: given(storage_class), tags: Vec::new(), only_new: true };
+        Self { write, tries_condition: true, ..Self::plain(part_size) }
     }
 }
 
-/// The credential providers of AWS's Java SDKs 1 and 2, and of Confluent.
-const PROVIDERS: [(&str, CredentialSource); 12] = [
-    ("DefaultAWSCredentialsProviderChain", CredentialSource::Chain),
-    ("DefaultCredentialsProvider", CredentialSource::Chain),
-    ("AwsAssumeRoleCredentialsProvider", CredentialSource::Chain),
-    ("EnvironmentVariableCredentialsProvider", CredentialSource::Environment),
-    ("ProfileCredentialsProvider", CredentialSource::Profile),
-    ("WebIdentityTokenCredentialsProvider", CredentialSource::WebIdentity),
-    ("WebIdentityTokenFileCredentialsProvider", CredentialSource::WebIdentity),
-    ("ContainerCredentialsProvider", CredentialSource::Container),
-    ("EC2ContainerCredentialsProviderWrapper", CredentialSource::ContainerOrInstance),
-    ("InstanceProfileCredentialsProvider", CredentialSource::Instance),
-    ("AnonymousAWSCredentialsProvider", CredentialSource::Anonymous),
-    ("AnonymousCredentialsProvider", CredentialSource::Anonymous),
-];
+/// The keys by which a source finds its bucket and scans it. Those for formats and topics belong to its dialect.
+pub(crate) trait SourceKeys: ConnectorConfig {
+    /// The cloud that has the bucket.
+    const CLOUD: Cloud;
 
-/// The source of credentials that a Java class stands for.
-pub(super) fn provider_named(class: &str) -> Option<CredentialSource> {
-    let class = simple(class);
-    PROVIDERS.into_iter().find_map(|(name, source)| (name == class).then_some(source))
+    /// Converts the keys to settings.
+    fn origin(&self) -> Result<Origin, ConfigErrors>;
 }
 
-/// Checks the class of a credential provider.
-pub(super) fn check_provider(class: &str) -> Result<(), String> {
-    let names = || PROVIDERS.map(|(name, _)| name).join(", ");
-    provider_named(class).map(drop).ok_or_else(|| format!("Java classes are not loaded; use one of {}", names()))
-}
-
-/// The keys of the configuration, if it has both.
-pub(super) fn static_keys(access_key: &str, secret_key: Option<&Secret>) -> Option<CredentialSource> {
-    let secret_key = secret_key.filter(|_| !access_key.is_empty())?.clone();
-    Some(CredentialSource::Keys { access_key: access_key.to_owned().into(), secret_key })
+/// What [`SourceKeys`] select.
+pub(crate) struct Origin {
+    /// The bucket and its credentials.
+    pub store: StoreSettings,
+    /// The beginning of all object names in Aiven's dialect.
+    pub prefix: String,
+    /// The interval between scans for new objects.
+    pub interval: Duration,
 }
 
 /// A value that is set and not empty.
@@ -132,23 +153,22 @@ pub(super) fn given(value: Option<&str>) -> Option<String> {
     value.filter(|value| !value.is_empty()).map(str::to_owned)
 }
 
-/// Checks the address of a store.
-pub(crate) fn check_url(url: &str) -> Result<(), String> {
-    if url.is_empty() {
-        return Ok(());
-    }
-    levada_s3::check_url(url).map_err(|error| error.to_string())
+/// A secret that is set and not empty.
+pub(super) fn given_secret(value: Option<&Secret>) -> Option<Secret> {
+    value.filter(|value| !value.reveal().is_empty()).cloned()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The proxy at `url`, unless that is empty.
+pub(super) fn proxy(url: &str, user: Option<&str>, password: Option<&Secret>) -> Option<Proxy> {
+    Some(Proxy::new(given(Some(url))?, user.map(str::to_owned), password.cloned()))
+}
 
-    #[test]
-    fn providers_are_known_by_their_java_classes() {
-        let named = |class| format!("{:?}", provider_named(class));
-        assert_eq!(named("com.amazonaws.auth.profile.ProfileCredentialsProvider"), "Some(Profile)");
-        assert_eq!(named("software.amazon.awssdk.auth.credentials.ContainerCredentialsProvider"), "Some(Container)");
-        assert_eq!(named("com.example.VaultProvider"), "None");
-    }
+/// The trust store that `key` names, if any.
+pub(super) fn trust_store(key: &'static str, path: Option<&str>, password: Option<&Secret>) -> Option<TrustStoreFile> {
+    Some(TrustStoreFile { key, path: given(path)?, password: password.cloned().unwrap_or_default() })
+}
+
+/// How a task reaches Google Cloud Storage or Azure.
+pub(super) fn network(retries: Retries, proxy: Option<Proxy>, trust_store: Option<TrustStoreFile>) -> Network {
+    Network { proxy, trust_store, ..Network::new(retries, TIMEOUT) }
 }

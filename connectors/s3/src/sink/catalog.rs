@@ -10,15 +10,9 @@ use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, MAX_RECO
 use levada_store::{Error, ErrorKind, NextPage, Observer};
 use std::ops::ControlFlow;
 
-/// Names a bucket and its store.
-pub(crate) fn root(store: &StoreSettings) -> String {
-    let endpoint = &store.options.endpoint;
-    format!("{}/{}", endpoint.url.as_deref().unwrap_or("s3:").trim_end_matches('/'), endpoint.bucket)
-}
-
 impl Catalog for BucketClient {
     fn root(&self) -> String {
-        root(&self.store)
+        self.store.options.root()
     }
 
     fn read_record(&self, name: &str) -> Result<StoredRecord<Vec<u8>>, CatalogError> {

@@ -4,7 +4,7 @@ use super::{attempts::UntilStop, object::BucketClient};
 use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{Bytes, ConnectorError, Result};
 use levada_connector_file_sink::sink::{ColumnStore, MAX_COLUMNS_BYTES};
-use levada_store::{Error, ErrorKind};
+use levada_store::{Error, ErrorKind, Permission};
 
 impl ColumnStore for BucketClient {
     fn read_columns(&self, name: &str) -> Result<Option<Vec<u8>>> {
@@ -34,8 +34,9 @@ fn failed(store: &StoreSettings, error: Error) -> ConnectorError {
         return ConnectorError::retriable(doctor::with_fix(store, &error));
     }
     if matches!(error.kind(), ErrorKind::Denied(_)) {
+        let permission = store.options.cloud().permission_name(Permission::List);
         let message = format!(
-            "{error}. preset=json keeps each topic's columns in the bucket, and also needs s3:ListBucket to learn that \
+            "{error}. preset=json keeps each topic's columns in the bucket, and also needs {permission} to learn that \
              a topic has none yet"
         );
         return ConnectorError { message, ..error.into() };

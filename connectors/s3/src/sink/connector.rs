@@ -1,11 +1,8 @@
-//! The sink connector: one for each dialect.
+//! The sink connector: one for each class.
 
-use super::{
-    catalog,
-    object::{Bucket, BucketClient},
-};
+use super::object::{Bucket, BucketClient};
 use crate::{
-    config::{Dialect, SinkSettings, TASKS, preset_defaults, unknown_provider},
+    config::{Dialect, SinkClass, SinkSettings, TASKS, preset_defaults, unknown_provider},
     doctor,
 };
 use levada_connector_api::{
@@ -19,22 +16,16 @@ use levada_connector_file_sink::sink::{self, FilesTask, Folders, Layout, Target,
 use levada_store::Access;
 use std::sync::Arc;
 
-/// A sink with the keys of one of the S3 sink connectors.
+/// A sink that writes objects to a bucket.
 #[derive(Debug)]
-pub(crate) struct S3Sink {
-    dialect: Dialect,
+pub(crate) struct BucketSink {
+    class: &'static SinkClass,
     config: Config,
 }
 
-impl S3Sink {
-    /// With Confluent's keys.
-    pub(crate) fn confluent() -> Self {
-        Self { dialect: Dialect::Confluent, config: Config::new() }
-    }
-
-    /// With Aiven's keys.
-    pub(crate) fn aiven() -> Self {
-        Self { dialect: Dialect::Aiven, config: Config::new() }
+impl BucketSink {
+    pub(crate) fn new(class: &'static SinkClass) -> Self {
+        Self { class, config: Config::new() }
     }
 }
 
@@ -62,39 +53,26 @@ fn store_advice(settings: &SinkSettings, prefix: &str) -> Vec<KeyError> {
     doctor::advice(&settings.store, prefix, Access::Write(&settings.objects.write))
 }
 
-impl SinkConnector for S3Sink {
+impl SinkConnector for BucketSink {
     fn info(&self) -> ConnectorInfo {
-        let (class, aliases): (_, &[&str]) = match self.dialect {
-            Dialect::Confluent => ("io.confluent.connect.s3.S3SinkConnector", &["S3Sink", "s3-sink", "levada.S3Sink"]),
-            Dialect::Aiven => (
-                "io.aiven.kafka.connect.s3.AivenKafkaConnectS3SinkConnector",
-                &["AivenKafkaConnectS3SinkConnector", "levada.AivenS3Sink"],
-            ),
-        };
         // Only validation contacts the store: tasks parse with a definition that lacks these rules.
-        let dialect = self.dialect;
+        let class = self.class;
         let probe = move |config: &Config, probe: fn(&SinkSettings, &str) -> Vec<KeyError>| {
             // Errors of the configuration itself are reported by its own rules.
-            let Ok(settings) = SinkSettings::read(dialect, config) else { return Vec::new() };
+            let Ok(settings) = SinkSettings::read(class, config) else { return Vec::new() };
             probe(&settings, &written_prefix(&settings, config))
         };
-        let mut config_def = dialect.config_def();
+        let mut config_def = SinkSettings::config_def(class);
         config_def.rules.push(Rule::new(move |config| probe(config, store_errors)));
-        if dialect == Dialect::Aiven {
+        if class.dialect == Dialect::Aiven {
             config_def.rules.push(Rule::new(unknown_provider));
         }
         config_def.advice.push(Rule::new(move |config| probe(config, store_advice)));
-        ConnectorInfo {
-            class: class.to_owned(),
-            aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
-            kind: ConnectorKind::Sink,
-            version: crate::VERSION.to_owned(),
-            config_def,
-        }
+        class.info(ConnectorKind::Sink, config_def)
     }
 
     fn start(&mut self, _context: ConnectorContext, config: Config) -> Result<()> {
-        SinkSettings::read(self.dialect, &config)?;
+        SinkSettings::read(self.class, &config)?;
         self.config = config;
         Ok(())
     }
@@ -108,21 +86,21 @@ impl SinkConnector for S3Sink {
     }
 
     fn preset_defaults(&self, config: &Config) -> Config {
-        preset_defaults(self.dialect, config)
+        preset_defaults(self.class.dialect, config)
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        let Ok(SinkSettings { store, files, .. }) = SinkSettings::read(self.dialect, config) else {
+        let Ok(SinkSettings { store, files, .. }) = SinkSettings::read(self.class, config) else {
             return Declaration::default();
         };
 
         let mut declared = files.declaration();
-        declared.exclusive_output = Folders::of(&files, config).map(|folders| folders.location(&catalog::root(&store)));
+        declared.exclusive_output = Folders::of(&files, config).map(|folders| folders.location(&store.options.root()));
         declared
     }
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
-        if let Ok(SinkSettings { store, objects, files }) = SinkSettings::read(self.dialect, config)
+        if let Ok(SinkSettings { store, objects, files }) = SinkSettings::read(self.class, config)
             && let Some(folders) = Folders::of(&files, config)
         {
             folders.note_reset(&BucketClient::new(store, objects, None, Arc::default())?, changes)?;
@@ -131,9 +109,9 @@ impl SinkConnector for S3Sink {
     }
 
     fn task(&self) -> Box<dyn SinkTask> {
-        let dialect = self.dialect;
+        let class = self.class;
         let begin = move |config: &Config, stop| {
-            let SinkSettings { store, objects, files } = SinkSettings::read(dialect, config)?;
+            let SinkSettings { store, objects, files } = SinkSettings::read(class, config)?;
             let probe = Folders::of(&files, config).map(|folders| folders.probe_name());
             let bucket: Box<dyn Target> = Box::new(Bucket(Arc::new(BucketClient::new(store, objects, probe, stop)?)));
             Ok((files, bucket))
@@ -142,39 +120,38 @@ impl SinkConnector for S3Sink {
     }
 
     fn written_offsets(&self, config: &Config) -> Result<Option<Vec<(TopicPartition, Written)>>> {
-        let SinkSettings { store, objects, files } = SinkSettings::read(self.dialect, config)?;
+        let SinkSettings { store, objects, files } = SinkSettings::read(self.class, config)?;
         let Some(written) = WrittenFiles::new(&files.layout) else { return Ok(None) };
         written.offsets(&BucketClient::new(store, objects, None, Arc::default())?).map(Some)
     }
 
     fn inventory(&self, config: &Config, committed: &[Committed]) -> Result<Option<Inventory>> {
-        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
-        let bucket = format!("s3://{}", store.options.endpoint.bucket);
-        Ok(Some(sink::inventory(&files.layout, bucket, committed)))
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.class, config)?;
+        Ok(Some(sink::inventory(&files.layout, store.url(), committed)))
     }
 
     fn folders(&self, config: &Config, origins: &[RecordOrigin]) -> Result<Vec<Option<String>>> {
-        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
-        Ok(sink::folders(&files.layout, &format!("s3://{}", store.options.endpoint.bucket), origins))
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.class, config)?;
+        Ok(sink::folders(&files.layout, &store.url(), origins))
     }
 
     fn example_file(&self, config: &Config, topic: &str) -> Option<String> {
-        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config).ok()?;
-        Some(format!("{}/{}", catalog::root(&store), sink::example_file(&files, topic)?))
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.class, config).ok()?;
+        Some(format!("{}/{}", store.options.root(), sink::example_file(&files, topic)?))
     }
 
     fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
-        if self.dialect == Dialect::Aiven
+        if self.class.dialect == Dialect::Aiven
             && let Some(error) = unknown_provider(config).pop()
         {
             return Err(ConnectorError::config(error.message));
         }
-        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
-        sink::preview(files, records, |name| format!("s3://{}/{name}", store.options.endpoint.bucket)).map(Some)
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.class, config)?;
+        sink::preview(files, records, |name| format!("{}/{name}", store.url())).map(Some)
     }
 
     fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
-        let SinkSettings { store, files, .. } = SinkSettings::read(self.dialect, config)?;
+        let SinkSettings { store, files, .. } = SinkSettings::read(self.class, config)?;
         let stored = super::verify::StoredObjects::new(store)?;
         sink::verifier(files, config, Box::new(stored)).map(Some)
     }

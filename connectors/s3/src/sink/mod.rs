@@ -8,5 +8,4 @@ mod connector;
 mod object;
 mod verify;
 
-pub(crate) use catalog::root;
-pub(crate) use connector::S3Sink;
+pub(crate) use connector::BucketSink;

@@ -1,9 +1,9 @@
-//! The source connector: one for each dialect.
+//! The source connector: one for each class.
 
-use super::task::S3SourceTask;
+use super::task::BucketSourceTask;
 use crate::{
-    config::{Dialect, SourceSettings, TASK, TASKS, unknown_provider},
-    doctor, sink,
+    config::{Dialect, SourceClass, SourceSettings, TASK, TASKS, unknown_provider},
+    doctor,
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, PreviewLimits, Result,
@@ -19,22 +19,16 @@ use std::time::Duration;
 /// How long a preview continues after the task has begun to wait, for a retry or for its next listing.
 const PREVIEW_MAX_IDLE: Duration = Duration::from_secs(1);
 
-/// A source with the keys of one of the S3 source connectors.
+/// A source that reads the objects of a bucket.
 #[derive(Debug)]
-pub(crate) struct S3Source {
-    dialect: Dialect,
+pub(crate) struct BucketSource {
+    class: &'static SourceClass,
     config: Config,
 }
 
-impl S3Source {
-    /// With Confluent's keys.
-    pub(crate) fn confluent() -> Self {
-        Self { dialect: Dialect::Confluent, config: Config::new() }
-    }
-
-    /// With Aiven's keys.
-    pub(crate) fn aiven() -> Self {
-        Self { dialect: Dialect::Aiven, config: Config::new() }
+impl BucketSource {
+    pub(crate) fn new(class: &'static SourceClass) -> Self {
+        Self { class, config: Config::new() }
     }
 }
 
@@ -46,37 +40,25 @@ fn store_advice(settings: &SourceSettings) -> Vec<KeyError> {
     doctor::advice(&settings.store, &settings.prefix, Access::Read)
 }
 
-impl SourceConnector for S3Source {
+impl SourceConnector for BucketSource {
     fn info(&self) -> ConnectorInfo {
-        let (class, aliases): (_, &[&str]) = match self.dialect {
-            Dialect::Confluent => {
-                ("io.confluent.connect.s3.source.S3SourceConnector", &["S3Source", "s3-source", "levada.S3Source"])
-            }
-            Dialect::Aiven => ("io.aiven.kafka.connect.s3.source.S3SourceConnector", &["levada.AivenS3Source"]),
-        };
         // Only validation contacts the store: tasks parse with a definition that lacks these rules.
-        let dialect = self.dialect;
+        let class = self.class;
         let probe = move |config: &Config, probe: fn(&SourceSettings) -> Vec<KeyError>| {
             // Errors of the configuration itself are reported by its own rules.
-            SourceSettings::read(dialect, config).map(|settings| probe(&settings)).unwrap_or_default()
+            SourceSettings::read(class, config).map(|settings| probe(&settings)).unwrap_or_default()
         };
-        let mut config_def = SourceSettings::config_def(dialect);
+        let mut config_def = SourceSettings::config_def(class);
         config_def.rules.push(Rule::new(move |config| probe(config, store_errors)));
-        if dialect == Dialect::Aiven {
+        if class.dialect == Dialect::Aiven {
             config_def.rules.push(Rule::new(unknown_provider));
         }
         config_def.advice.push(Rule::new(move |config| probe(config, store_advice)));
-        ConnectorInfo {
-            class: class.to_owned(),
-            aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
-            kind: ConnectorKind::Source,
-            version: crate::VERSION.to_owned(),
-            config_def,
-        }
+        class.info(ConnectorKind::Source, config_def)
     }
 
     fn start(&mut self, _context: ConnectorContext, config: Config) -> Result<()> {
-        SourceSettings::read(self.dialect, &config)?;
+        SourceSettings::read(self.class, &config)?;
         self.config = config;
         Ok(())
     }
@@ -94,16 +76,16 @@ impl SourceConnector for S3Source {
     }
 
     fn task(&self) -> Box<dyn SourceTask> {
-        Box::new(S3SourceTask::new(self.dialect))
+        Box::new(BucketSourceTask::new(self.class))
     }
 
     fn preset_defaults(&self, config: &Config) -> Config {
-        SourceSettings::preset_defaults(self.dialect, config)
+        SourceSettings::preset_defaults(self.class, config)
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {
-        let settings = SourceSettings::read(self.dialect, config).ok()?;
-        let root = format!("{}/", sink::root(&settings.store));
+        let settings = SourceSettings::read(self.class, config).ok()?;
+        let root = format!("{}/", settings.store.options.root());
 
         Some(FileFilter::new(move |name| {
             let Some(key) = name.strip_prefix(&root) else { return false };
@@ -119,7 +101,7 @@ impl SourceConnector for S3Source {
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         self.info().config_def.check(config)?;
-        poll_task(Box::new(S3SourceTask::for_preview(self.dialect)), config, limits, PREVIEW_MAX_IDLE).map(Some)
+        poll_task(Box::new(BucketSourceTask::for_preview(self.class)), config, limits, PREVIEW_MAX_IDLE).map(Some)
     }
 
     /// Offsets are committed with the records, and the same objects always yield the same records.

@@ -182,7 +182,7 @@ impl Discovery {
         context: &dyn SourceTaskContext,
     ) -> Result<Option<&str>> {
         if self.stored_lanes.is_none() {
-            let bucket = &settings.store.options.endpoint.bucket;
+            let bucket = settings.store.options.bucket();
             let partitions: Vec<_> =
                 (0..LANES).map(|number| lane::partition(bucket, &settings.prefix, &number.to_string())).collect();
             self.stored_lanes = Some(context.offsets(&partitions)?.iter().flatten().map(Lane::of).collect());
@@ -200,7 +200,7 @@ impl Discovery {
         context: &dyn SourceTaskContext,
     ) -> Result<&mut (Arc<SourcePartition>, Lane)> {
         if !self.lanes.contains_key(name) {
-            let partition = lane::partition(&settings.store.options.endpoint.bucket, &settings.prefix, name);
+            let partition = lane::partition(settings.store.options.bucket(), &settings.prefix, name);
             let offset = context.offsets(std::slice::from_ref(&partition))?.pop().flatten();
             let lane = offset.map(|offset| Lane::of(&offset)).unwrap_or_default();
             self.lanes.insert(name.to_owned(), (Arc::new(partition), lane));

@@ -16,4 +16,4 @@ mod local_copy;
 mod reading;
 mod task;
 
-pub(crate) use connector::S3Source;
+pub(crate) use connector::BucketSource;

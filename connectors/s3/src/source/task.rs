@@ -9,7 +9,7 @@ use super::{
     reading::Reading,
 };
 use crate::{
-    config::{Dialect, SourceSettings},
+    config::{SourceClass, SourceSettings},
     selection::Selection,
 };
 use levada_connector_api::{
@@ -31,8 +31,8 @@ use std::{
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 
 /// Reads the objects of its lanes.
-pub(super) struct S3SourceTask {
-    dialect: Dialect,
+pub(super) struct BucketSourceTask {
+    class: &'static SourceClass,
     is_preview: bool,
     running: Option<Running>,
 }
@@ -74,21 +74,21 @@ impl OpenObject {
     }
 }
 
-impl S3SourceTask {
+impl BucketSourceTask {
     /// Creates a task that is not started yet.
-    pub(super) fn new(dialect: Dialect) -> Self {
-        Self { dialect, is_preview: false, running: None }
+    pub(super) fn new(class: &'static SourceClass) -> Self {
+        Self { class, is_preview: false, running: None }
     }
 
     /// Creates a task whose first listing includes the most recent objects.
-    pub(super) fn for_preview(dialect: Dialect) -> Self {
-        Self { is_preview: true, ..Self::new(dialect) }
+    pub(super) fn for_preview(class: &'static SourceClass) -> Self {
+        Self { is_preview: true, ..Self::new(class) }
     }
 }
 
-impl SourceTask for S3SourceTask {
+impl SourceTask for BucketSourceTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
-        let settings = Arc::new(SourceSettings::read(self.dialect, &config)?);
+        let settings = Arc::new(SourceSettings::read(self.class, &config)?);
         let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
         let (discovery, next_listing) = (Discovery::new(self.is_preview), Instant::now());
         self.running = Some(Running {
