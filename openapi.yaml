@@ -1281,7 +1281,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getFiles
-      summary: Where a directory sink, an S3 sink or an Iceberg sink with a preset has written each topic, according to its offsets
+      summary: Where a directory sink, a sink to a bucket or an Iceberg sink with a preset has written each topic, according to its offsets
       responses:
         "200":
           description: OK

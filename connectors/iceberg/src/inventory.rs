@@ -52,8 +52,7 @@ pub(crate) fn example_file(config: &Config, topic: &str) -> Option<String> {
         return Some(local_files::resolve(Path::new(&name)).display().to_string());
     }
 
-    let store = Some(value(config, "iceberg.catalog.s3.endpoint")).filter(|url| !url.is_empty()).unwrap_or("s3:");
-    Some(format!("{}/{}", store.trim_end_matches('/'), name.split_once("://")?.1))
+    Settings::read(config).ok()?.catalog.whole_name(&name)
 }
 
 /// Any other catalog chooses the locations of its tables itself.

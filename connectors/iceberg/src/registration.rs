@@ -25,7 +25,14 @@ const S3: &[Parameter] = &[
     (&["ssl.truststore.location"], File),
     (&["ssl.truststore.password"], Text),
 ];
-/// A REST catalog also takes those of [`S3`].
+const GCS: &[Parameter] = &[
+    (&["gcs.credentials.path"], File),
+    (&["gcs.oauth2.token"], Text),
+    (&["gcs.no-auth"], Text),
+    (&["gcs.service.host"], Text),
+];
+const AZURE: &[Parameter] = &[(&["adls.sas-token"], Text), (&["adls.connection-string"], Text)];
+/// A REST catalog also takes those of all clouds.
 const REST_CATALOG: &[Parameter] = &[
     (&["warehouse"], Text),
     (&["prefix"], Text),
@@ -50,15 +57,20 @@ impl Endpoint for MirrorTarget {
     }
 
     fn usage(&self) -> &'static str {
-        "iceberg:DIRECTORY, iceberg:s3://BUCKET/PATH, iceberg:https://CATALOG"
+        "iceberg:DIRECTORY, iceberg:s3://BUCKET/PATH (also gs:// and abfss://), iceberg:https://CATALOG"
     }
 
     fn keys(&self, parser: Parser<'_>, _scheme: &str, rest: &str) -> Result<Config> {
         let properties = match rest.split_once("://") {
             Some(("s3", rest)) => bucket(parser, rest)?,
+            Some(("gs", rest)) => google_bucket(parser, rest)?,
+            Some(("abfss", rest)) => container(parser, rest)?,
             Some((scheme @ ("http" | "https"), rest)) => catalog(parser, scheme, rest)?,
             Some(("file", path)) => directory(parser, path)?,
-            Some(_) => return Err(parser.invalid("iceberg: takes a directory, an s3:// location or a catalog's URL")),
+            Some(_) => {
+                return Err(parser
+                    .invalid("iceberg: takes a directory, an s3://, gs:// or abfss:// location, or a catalog's URL"));
+            }
             None => directory(parser, rest.strip_prefix("//").unwrap_or(rest))?,
         };
         let mut config = keys(ICEBERG_SINK, []);
@@ -105,14 +117,19 @@ fn directory(parser: Parser<'_>, text: &str) -> Result<Properties> {
     Ok(vec![("type", "hadoop".to_owned()), ("warehouse", parser.absolute(path)?)])
 }
 
+/// A warehouse without a catalog server, in the bucket at `root`.
+fn warehouse(parser: Parser<'_>, root: &str, path: &str) -> Result<Properties> {
+    let location = format!("{root}/{}", parser.decode(path)?);
+    Ok(vec![("type", "hadoop".to_owned()), ("warehouse", location.trim_end_matches('/').to_owned())])
+}
+
 /// The user is an access key id, and the password its secret key.
 fn bucket(parser: Parser<'_>, text: &str) -> Result<Properties> {
     let mut url = parser.url(text, S3)?;
     if url.hosts.is_empty() {
         return Err(parser.invalid("name a bucket, as in iceberg:s3://BUCKET/PATH"));
     }
-    let location = format!("s3://{}/{}", url.hosts, parser.decode(&url.path)?);
-    let mut properties = vec![("type", "hadoop".to_owned()), ("warehouse", location.trim_end_matches('/').to_owned())];
+    let mut properties = warehouse(parser, &format!("s3://{}", url.hosts), &url.path)?;
     let id = url.take("s3.access-key-id").or(url.user.take());
     match (id, url.take("s3.secret-access-key").or(url.password.take()).or_else(|| parser.password.map(str::to_owned)))
     {
@@ -128,9 +145,36 @@ fn bucket(parser: Parser<'_>, text: &str) -> Result<Properties> {
     Ok(properties)
 }
 
+fn google_bucket(parser: Parser<'_>, text: &str) -> Result<Properties> {
+    let url = parser.url(text, GCS)?;
+    if url.hosts.is_empty() || url.user.is_some() || url.password.is_some() || parser.password.is_some() {
+        return Err(parser.invalid("write iceberg:gs://BUCKET/PATH?gcs.credentials.path=FILE, without a password"));
+    }
+
+    let mut properties = warehouse(parser, &format!("gs://{}", url.hosts), &url.path)?;
+    properties.extend(url.parameters);
+    Ok(properties)
+}
+
+/// The user is the container, and the password the account's key.
+fn container(parser: Parser<'_>, text: &str) -> Result<Properties> {
+    let url = parser.url(text, AZURE)?;
+    let (Some(container), Some((account, _))) = (&url.user, url.hosts.split_once('.')) else {
+        return Err(parser.invalid("write iceberg:abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/PATH"));
+    };
+
+    let mut properties = warehouse(parser, &format!("abfss://{container}@{}", url.hosts), &url.path)?;
+    if let Some(key) = url.password.as_deref().or(parser.password) {
+        properties.push(("adls.auth.shared-key.account.name", account.to_owned()));
+        properties.push(("adls.auth.shared-key.account.key", key.to_owned()));
+    }
+    properties.extend(url.parameters);
+    Ok(properties)
+}
+
 /// A user and password are OAuth client credentials, and a password alone is a bearer token.
 fn catalog(parser: Parser<'_>, scheme: &str, text: &str) -> Result<Properties> {
-    let url = parser.url(text, &[REST_CATALOG, S3].concat())?;
+    let url = parser.url(text, &[REST_CATALOG, S3, GCS, AZURE].concat())?;
     if url.hosts.is_empty() {
         return Err(parser.invalid("name the catalog's host, as in iceberg:https://HOST/PATH"));
     }

@@ -41,7 +41,10 @@ pub(crate) static SOURCES: [SourceClass; 5] = [
         "io.confluent.connect.s3.source.S3SourceConnector",
         &["S3Source", "s3-source", "levada.S3Source"],
     ),
-    SourceClass::aiven::<AivenS3Source>("io.aiven.kafka.connect.s3.source.S3SourceConnector", &["levada.AivenS3Source"]),
+    SourceClass::aiven::<AivenS3Source>(
+        "io.aiven.kafka.connect.s3.source.S3SourceConnector",
+        &["levada.AivenS3Source"],
+    ),
     SourceClass::confluent::<ConfluentGcsSource>(
         "io.confluent.connect.gcs.GcsSourceConnector",
         &["GcsSource", "gcs-source", "levada.GcsSource"],

@@ -120,7 +120,9 @@ impl Selection {
                 "topics.dir, folders, format.class and the delimiters must match the sink's object names; other objects need mode=GENERIC"
             }
             Self::Topics(_) => "an expression of topic.regex.list must match the whole key",
-            Self::Template { .. } => "file.name.template must match the whole key after aws.s3.prefix or azure.blob.prefix",
+            Self::Template { .. } => {
+                "file.name.template must match the whole key after aws.s3.prefix or azure.blob.prefix"
+            }
         };
         format!("none of the listed objects is read, such as {example:?}: {fix}")
     }

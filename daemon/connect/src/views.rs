@@ -6,9 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const INTRODUCTION: &str =
     "-- DuckDB views of a sink's files. Print them again after a migration, or for a new table.\n";
-const BUCKET_ACCESS: &str = "\
+const S3_ACCESS: &str = "\
 -- First give DuckDB access to the bucket: CREATE SECRET (TYPE s3, KEY_ID '...', SECRET '...', REGION '...');
 -- For another store than AWS, add ENDPOINT 'HOST:PORT', URL_STYLE 'path', and without TLS USE_SSL false.
+";
+const GCS_ACCESS: &str = "\
+-- First give DuckDB access to the bucket with an HMAC key: CREATE SECRET (TYPE gcs, KEY_ID '...', SECRET '...');
+";
+const AZURE_ACCESS: &str = "\
+-- First give DuckDB access to the storage account: CREATE SECRET (TYPE azure, CONNECTION_STRING '...');
 ";
 /// DuckDB reads a larger object with two requests, and fails if a commit replaces a version hint between them.
 const WHOLE_VERSION_HINTS: &str = "SET force_download_threshold = 100;\n";
@@ -153,13 +159,20 @@ fn has_guessed_types(format: FolderFormat) -> bool {
 }
 
 fn header(location: &str, format: FolderFormat, folders: &[TopicFolder]) -> String {
-    let is_bucket = ["s3://", "s3a://", "s3n://"].iter().any(|scheme| location.starts_with(scheme));
+    let access = match location.split_once("://") {
+        Some(("s3" | "s3a" | "s3n", _)) => Some(S3_ACCESS),
+        Some(("gs", _)) => Some(GCS_ACCESS),
+        Some(("az" | "abfss" | "abfs", _)) => Some(AZURE_ACCESS),
+        _ => None,
+    };
+    // The setting belongs to DuckDB's client for S3, which also reads Google Cloud Storage.
+    let uses_s3_client = access.is_some_and(|access| access != AZURE_ACCESS);
     let has_placeholders = folders.iter().filter_map(|folder| folder.path.as_ref()).any(|path| path.contains("${"));
 
     let mut header = INTRODUCTION.to_owned();
     header.extend(has_placeholders.then_some(PLACEHOLDERS));
-    header.extend(is_bucket.then_some(BUCKET_ACCESS));
-    header.extend((is_bucket && format == FolderFormat::Iceberg).then_some(WHOLE_VERSION_HINTS));
+    header.extend(access);
+    header.extend((uses_s3_client && format == FolderFormat::Iceberg).then_some(WHOLE_VERSION_HINTS));
     header.extend(has_guessed_types(format).then_some(GUESSED_TYPES));
     header.extend(folders.is_empty().then_some(NO_TABLES));
     header

@@ -36,7 +36,7 @@ pub(crate) async fn files(State(rest): State<RestState>, params: Params) -> Resu
 
     SinkFiles::of(&rest.herder, name).await?.map(Json).ok_or_else(|| {
         RestError::not_found(format!(
-            "Connector {name} is not a directory sink, an S3 sink or an Iceberg sink with a preset"
+            "Connector {name} is not a directory sink, a sink to a bucket or an Iceberg sink with a preset"
         ))
     })
 }

@@ -298,7 +298,7 @@ pub(super) enum ClusterCommand {
 
 Pass the node's configuration, for the store's credentials and the names of the worker's topics.")]
 pub(super) struct RestoreArgs {
-    /// The cluster's object store: s3://BUCKET/PREFIX or file://DIRECTORY
+    /// The cluster's object store: s3://BUCKET/PREFIX, a gs:// or abfss:// location, or file://DIRECTORY
     #[arg(value_name = "URL", conflicts_with = "tiered_storage")]
     pub store: String,
     /// The key of the checkpoints [default: node.checkpoint.key.file]

@@ -34,7 +34,7 @@ pub(super) struct Inputs {
     #[arg(long, value_name = "DIR")]
     pub connectors: Option<String>,
 
-    /// Object store for topics with remote.storage.enable=true: s3://BUCKET/PREFIX or file://DIRECTORY
+    /// Object store for topics with remote.storage.enable=true: s3://BUCKET/PREFIX, a gs:// or abfss:// location, or file://DIRECTORY
     #[arg(long, value_name = "URL")]
     pub tiered_storage: Option<String>,
 

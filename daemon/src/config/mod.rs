@@ -32,7 +32,7 @@ pub(crate) use resolve::ConfigFile;
 pub use resolve::Inputs;
 pub use settings::Settings;
 pub(crate) use settings::Source;
-pub(crate) use tiered_storage::StoreLocation;
+pub(crate) use tiered_storage::{StoreLocation, allows_instance_metadata};
 pub(crate) use typed_key::{Key, List, Prefix, Text};
 
 /// The file of the working directory that is read if no other is named.

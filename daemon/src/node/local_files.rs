@@ -35,8 +35,9 @@ const DATA_KEYS: [&str; 9] = [
 ];
 /// The group in which any plugin declares its keys of that kind.
 const DATA_GROUP: &str = "Local files";
-/// Endings of the keys and JDBC URL parameters that name a certificate or key store.
-const TLS_ENDINGS: [&str; 8] = [
+/// Endings of the keys and JDBC URL parameters that name a certificate, a key store or Google's credentials.
+const TLS_ENDINGS: [&str; 9] = [
+    "gcs.credentials.path",
     "keystore.location",
     "truststore.location",
     "http.client.keystore",
@@ -87,7 +88,7 @@ impl NodeFiles {
         let tls = FilePolicy { protected, library_directories, allowed: paths(keys::worker::FILE_ALLOWED_PATHS) };
         let mut data = tls.clone();
         for (_, key, setting) in settings.iter().filter(|(.., setting)| !setting.value.is_empty()) {
-            if key.ends_with("store.location") {
+            if key.ends_with("store.location") || key.ends_with("credentials.path") {
                 data.protected.push(PathBuf::from(&setting.value));
             } else if key.ends_with(".endpoint.url") {
                 data.protected.extend(file_of_url(&setting.value));

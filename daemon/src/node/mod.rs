@@ -5,6 +5,8 @@
 
 mod address;
 mod backups;
+#[cfg(feature = "s3")]
+mod bucket;
 mod capabilities;
 mod cluster;
 mod cluster_health;
@@ -24,13 +26,9 @@ mod optional_classes;
 mod plugins;
 mod provenance;
 mod recovery;
-#[cfg(feature = "s3")]
-mod s3_store;
 mod security;
 mod startup_connectors;
 mod status;
-#[cfg(feature = "s3")]
-mod store_adapter;
 mod suspension;
 mod tiering;
 mod worker;

@@ -2,6 +2,32 @@
 
 use levada_connect::plugin::Registry;
 
+const AZURE: &[&str] = &[
+    "io.confluent.connect.azure.blob.AzureBlobStorageSinkConnector",
+    "io.confluent.connect.azure.datalake.gen2.AzureDataLakeGen2SinkConnector",
+    "io.aiven.kafka.connect.azure.sink.AzureBlobSinkConnector",
+    "io.confluent.connect.azure.blob.storage.AzureBlobStorageSourceConnector",
+    "io.aiven.kafka.connect.azure.source.AzureBlobSourceConnector",
+    "levada.AzureBlobSink",
+    "levada.AzureDataLakeSink",
+    "levada.AivenAzureBlobSink",
+    "levada.AzureBlobSource",
+    "levada.AivenAzureBlobSource",
+    "azure-blob-sink",
+    "azure-blob-source",
+];
+
+const GCS: &[&str] = &[
+    "io.confluent.connect.gcs.GcsSinkConnector",
+    "io.aiven.kafka.connect.gcs.GcsSinkConnector",
+    "io.confluent.connect.gcs.GcsSourceConnector",
+    "levada.GcsSink",
+    "levada.AivenGcsSink",
+    "levada.GcsSource",
+    "gcs-sink",
+    "gcs-source",
+];
+
 const HTTP: &[&str] = &[
     "io.confluent.connect.http.HttpSinkConnector",
     "io.aiven.kafka.connect.http.HttpSinkConnector",
@@ -69,7 +95,14 @@ const SQL: &[&str] = &[
     "levada.AivenJdbcSink",
 ];
 
+/// Whether `class` is a connector for Google Cloud Storage or Azure.
+pub(super) fn is_gcs_or_azure(class: &str) -> bool {
+    GCS.contains(&class) || AZURE.contains(&class)
+}
+
 pub(super) fn register(registry: &mut Registry) {
+    registry.add_optional("azure", AZURE);
+    registry.add_optional("gcs", GCS);
     registry.add_optional("http", HTTP);
     registry.add_optional("iceberg", ICEBERG);
     registry.add_optional("mysql", MYSQL);

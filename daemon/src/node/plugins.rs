@@ -1,11 +1,11 @@
 //! The connectors that this node knows: those compiled in, and those of `plugin.path`.
 
 use super::{NodeError, local_files::NodeFiles, optional_classes};
-use crate::config::{Key, List, Settings, keys};
+use crate::config::{Key, List, Settings, allows_instance_metadata, keys};
 use levada_connect::plugin::{
     Factory, JavaSettings, Loader, Placement, Plugin, PluginSettings, ProcessSettings, Registry,
 };
-use levada_connector_api::{Config, NodeSettings};
+use levada_connector_api::{Config, ConnectorInfo, NodeSettings};
 use levada_connector_jdbc::Backend;
 use levada_env::Env;
 use levada_rest::mirrors;
@@ -22,7 +22,7 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
     let mut built_in = Registry::default();
     builtin(&mut built_in);
     let data_dir = PathBuf::from(settings.get(keys::node::DATA_DIR));
-    let allows_metadata = settings.get(keys::worker::AWS_INSTANCE_METADATA);
+    let allows_metadata = allows_instance_metadata(settings);
     levada_connector_support::use_data_directory(data_dir.clone());
     #[cfg(feature = "s3")]
     levada_connector_s3::use_instance_metadata(allows_metadata);
@@ -135,7 +135,7 @@ pub(crate) fn builtin(registry: &mut Registry) {
     for make in sources {
         let (info, factory) = (make().info(), Factory::Source(Arc::new(move || Ok(make()))));
         let limit = if info.class == "WebhookSource" { webhook_library_limit } else { jdbc_library_limit };
-        registry.add(Plugin::built_in(info, factory).with_library_limit(limit));
+        registry.add(built_in(info, factory).with_library_limit(limit));
     }
     // Nodes ran Debezium's jars under these class names before they were built in.
     #[cfg(feature = "mysql")]
@@ -145,8 +145,16 @@ pub(crate) fn builtin(registry: &mut Registry) {
     }
     for make in sinks {
         let (info, factory) = (make().info(), Factory::Sink(Arc::new(move || Ok(make()))));
-        registry.add(Plugin::built_in(info, factory).with_library_limit(jdbc_library_limit));
+        registry.add(built_in(info, factory).with_library_limit(jdbc_library_limit));
     }
+}
+
+fn built_in(info: ConnectorInfo, factory: Factory) -> Plugin {
+    let ran_as_jar = optional_classes::is_gcs_or_azure(&info.class);
+    let plugin = Plugin::built_in(info, factory);
+
+    // Nodes ran Aiven's and Confluent's jars under these class names before they were built in.
+    if ran_as_jar { plugin.yielding_to_jars() } else { plugin }
 }
 
 /// The JDBC-compatible classes of the PostgreSQL library have only that driver. A placeholder may name any database.
@@ -202,6 +210,8 @@ mod tests {
             }
         }
         assert_eq!(minimal.missing_feature("S3Sink"), Some("s3"));
+        assert_eq!(minimal.missing_feature("GcsSink"), Some("gcs"));
+        assert_eq!(minimal.missing_feature("AzureBlobSink"), Some("azure"));
         assert_eq!(minimal.missing_feature("NoSuchSink"), None);
     }
 

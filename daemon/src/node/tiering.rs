@@ -24,25 +24,26 @@ const MAX_TIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// `None` if the node has no tiered storage. It sends no request, because a start must not need the store.
 pub(crate) fn tiered_storage(settings: &Settings) -> Result<Option<TieredStorage>, NodeError> {
-    let store: Arc<dyn ObjectStore> =
-        match StoreLocation::of(settings).map_err(|error| NodeError::Config(error.to_string()))? {
-            None if settings.get(node::CHECKPOINT_KEY_FILE).is_some() => {
-                return Err(NodeError::Config(
-                    "node.checkpoint.key.file needs a store: set node.tiered.storage".to_owned(),
-                ));
-            }
-            None => return Ok(None),
-            Some(StoreLocation::Directory(root)) => Arc::new(DirectoryStore::new(root)),
-            #[cfg(feature = "s3")]
-            Some(StoreLocation::S3 { bucket, prefix }) => Arc::new(super::s3_store::open(settings, bucket, prefix)?),
-            #[cfg(not(feature = "s3"))]
-            Some(StoreLocation::S3 { .. }) => {
-                return Err(NodeError::Config(
-                    "node.tiered.storage: this build has no S3 client; run `make build`, or use file://DIRECTORY"
+    let store: Arc<dyn ObjectStore> = match StoreLocation::of(settings)
+        .map_err(|error| NodeError::Config(error.to_string()))?
+    {
+        None if settings.get(node::CHECKPOINT_KEY_FILE).is_some() => {
+            return Err(NodeError::Config(
+                "node.checkpoint.key.file needs a store: set node.tiered.storage".to_owned(),
+            ));
+        }
+        None => return Ok(None),
+        Some(StoreLocation::Directory(root)) => Arc::new(DirectoryStore::new(root)),
+        #[cfg(feature = "s3")]
+        Some(StoreLocation::Bucket { url, prefix }) => Arc::new(super::bucket::open(settings, &url, prefix)?),
+        #[cfg(not(feature = "s3"))]
+        Some(StoreLocation::Bucket { .. }) => {
+            return Err(NodeError::Config(
+                    "node.tiered.storage: this build has no client for object storage; run `make build`, or use file://DIRECTORY"
                         .to_owned(),
                 ));
-            }
-        };
+        }
+    };
     let defaults = TieredStorage::new(store);
     let rate = |key: Key<i64>| u64::try_from(settings.get(key)).unwrap_or(u64::MAX);
     let cache_bytes = usize::try_from(settings.get(broker::REMOTE_CACHE_BYTES)).unwrap_or(defaults.cache_bytes);

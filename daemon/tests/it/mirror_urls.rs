@@ -68,6 +68,9 @@ fn a_target_url_becomes_keys() {
         ("sqlite:///a.db?journal_mode=delete", "connection.url", "jdbc:sqlite:/a.db?journal_mode=delete"),
         ("iceberg:lake/", "iceberg.catalog.warehouse", "/home/me/lake"),
         ("iceberg:s3://bucket/a/", "iceberg.catalog.warehouse", "s3://bucket/a"),
+        ("iceberg:gs://bucket/a?gcs.no-auth=true", "iceberg.catalog.warehouse", "gs://bucket/a"),
+        ("iceberg:abfss://c:k@a.dfs.example/w", "iceberg.catalog.warehouse", "abfss://c@a.dfs.example/w"),
+        ("iceberg:abfss://c:k%3D@a.dfs.example", "iceberg.catalog.adls.auth.shared-key.account.key", "k="),
         ("iceberg:s3://id:k%2F@bucket", "iceberg.catalog.s3.secret-access-key", "k/"),
         ("iceberg:https://id:secret@h/api?warehouse=w", "iceberg.catalog.uri", "https://h/api"),
         ("iceberg:https://id:secret@h/api?warehouse=w", "iceberg.catalog.credential", "id:secret"),
@@ -110,9 +113,16 @@ fn neither_a_plan_nor_an_error_has_a_password() {
             assert!(error.contains(reason) && !error.contains("hush"), "{url}: {error}");
         }
     }
-    for target in
-        ["sqlite:", "sqlite::memory:", "iceberg:~/lake", "iceberg:gs://b", "iceberg:lake?a=b", "iceberg:s3://id@b"]
-    {
+    for target in [
+        "sqlite:",
+        "sqlite::memory:",
+        "iceberg:~/lake",
+        "iceberg:oss://b",
+        "iceberg:gs://u:p@b",
+        "iceberg:abfss://a.dfs.core.windows.net",
+        "iceberg:lake?a=b",
+        "iceberg:s3://id@b",
+    ] {
         assert!(parse(&request(SOURCE, target)).is_err(), "{target}");
     }
     assert!(parse(&MirrorRequest { directory: None, ..request(SOURCE, "sqlite:a.db") }).is_err());

@@ -6,6 +6,7 @@
 //! No secret appears in an error or a log (invariant 12). Metadata services are contacted only after
 //! [`levada_store::use_instance_metadata`].
 
+mod address;
 mod cloud;
 mod connection_string;
 mod google_file;

@@ -22,11 +22,6 @@ impl S3Store {
     pub fn on(runtime: Arc<Runtime>, options: Options) -> Result<Self> {
         Client::on(runtime, options).map(|client| Self(Arc::new(client)))
     }
-
-    /// Creates a store that shares this one's thread and timeout.
-    pub fn sibling(&self, options: Options) -> Result<Self> {
-        Client::on(Arc::clone(&self.0.runtime), options).map(|client| Self(Arc::new(client)))
-    }
 }
 
 impl Store for S3Store {

@@ -79,7 +79,9 @@ pub fn embedded<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
     found.extend(oracle.map(|(_, password)| password));
     let is_body = key.ends_with("body");
     let is_form = is_body && !value.trim_start().starts_with(['<', '{', '[']);
-    if is_form || value.contains("://") || value.starts_with("jdbc:") || key.contains("request.param") {
+    // Azure's connection strings and shared access signatures have parameters too.
+    let is_azure = value.contains("AccountKey=") || value.contains("&sig=");
+    if is_form || is_azure || value.contains("://") || value.starts_with("jdbc:") || key.contains("request.param") {
         // JDBC drivers separate parameters with `;` (SQL Server, Db2, H2) or `,` (Teradata, MySQL). A password may
         // begin with either character, so each separator is tried on its own.
         let pieces = value.split(['?', '&']);
@@ -169,6 +171,8 @@ mod tests {
             ("http.api.url", "https://h/services/T0001/B0002/kQwErTyUiOpAsDfGhJkLzXcV", "kQwErTyUiOpAsDfGhJkLzXcV"),
             ("url", "https://h/bot12:0f3a9c1d77be4e02a1/send", "bot12:0f3a9c1d77be4e02a1"),
             ("url", "https://h/ping/123e4567-e89b-12d3-a456-426614174000", "123e4567-e89b-12d3-a456-426614174000"),
+            ("azblob.sas.token", "sv=2024&sp=rl&sig=a%2Bb", "a%2Bb"),
+            ("azure.storage.connection.string", "AccountName=a;AccountKey=a2V5==", "a2V5=="),
             ("connection.url", "jdbc:oracle:thin:u/pw@//h:1521/db", "pw"),
             ("headers", "Accept:text/plain|Authorization: Bearer t", "t"),
             ("headers", "Ocp-Apim-Subscription-Key: k", "k"),

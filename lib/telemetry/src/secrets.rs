@@ -278,6 +278,12 @@ pub fn is_secret_key(name: &str) -> bool {
             "headers.authorization",
             "sse.customer.key",
             "sts.role.external.id",
+            "credentials.json",
+            "account.key",
+            "connection.string",
+            "connection-string",
+            "gen2.sas.key",
+            "gen2.client.key",
         ])
         .any(|part| name.contains(part))
 }

@@ -11,7 +11,7 @@ pub(super) const CATALOG_PREFIX: &str = "iceberg.catalog.";
 type Declaration = (&'static str, Type, &'static str);
 
 /// The display names of the catalog's keys that most users need.
-const LABELS: [(&str, &str); 10] = [
+const LABELS: [(&str, &str); 13] = [
     ("uri", "Catalog URL"),
     ("warehouse", "Warehouse"),
     ("type", "Catalog type"),
@@ -22,6 +22,9 @@ const LABELS: [(&str, &str); 10] = [
     ("s3.secret-access-key", "Secret access key"),
     ("s3.path-style-access", "Path-style access"),
     ("client.region", "Region"),
+    ("gcs.credentials.path", "Google credentials file"),
+    ("adls.auth.shared-key.account.name", "Azure storage account"),
+    ("adls.auth.shared-key.account.key", "Azure account key"),
 ];
 
 const TABLES: &[Declaration] = &[
@@ -46,7 +49,7 @@ const CATALOG: &[Declaration] = &[
     (
         "warehouse",
         Text,
-        "REST: the warehouse to request. Hadoop: a directory or an `s3://` location. Glue: the location of new tables, unless their database has one.",
+        "REST: the warehouse to request. Hadoop: a directory, or an `s3://`, `gs://` or `abfss://` location. Glue: the location of new tables, unless their database has one.",
     ),
     ("prefix", Text, "The prefix of the REST catalog's paths, unless the catalog returns one."),
     ("namespace-separator", Text, "The separator between namespace levels in the REST catalog's paths."),
@@ -112,6 +115,37 @@ const CATALOG: &[Declaration] = &[
     ("client.assume-role.external-id", Password, "The external id for the assumed role."),
     ("client.assume-role.session-name", Text, "The session name for the assumed role."),
     ("client.assume-role.timeout-sec", Long, "The session duration for the assumed role, in seconds."),
+    (
+        "gcs.credentials.path",
+        Text,
+        "A file with Google's credentials in JSON. By default, they are vended by the catalog, or the node's Application Default Credentials.",
+    ),
+    ("gcs.credentials.json", Password, "The content of such a file."),
+    ("gcs.oauth2.token", Password, "An OAuth access token for Google Cloud Storage. It is not renewed."),
+    ("gcs.oauth2.token-expires-at", Long, "When that token expires, in epoch milliseconds."),
+    ("gcs.no-auth", Boolean, "Whether requests have no credentials, as for an emulator."),
+    ("gcs.service.host", Text, "The URL of the store. The connector's own credentials go to no other store."),
+    ("gcs.kms-key-name", Text, "The resource name of the Cloud KMS key that encrypts new objects."),
+    ("gcs.proxy.url", Text, "The address of an HTTP proxy for Google Cloud Storage."),
+    ("gcs.proxy.user", Text, "The proxy's user."),
+    ("gcs.proxy.password", Password, "The proxy's password."),
+    ("gcs.ssl.truststore.location", Text, "Further certificate authorities to trust for Google Cloud Storage."),
+    ("gcs.ssl.truststore.password", Password, "The password of that trust store."),
+    ("adls.auth.shared-key.account.name", Text, "The Azure storage account that the account key belongs to."),
+    (
+        "adls.auth.shared-key.account.key",
+        Password,
+        "An access key of that account. By default, credentials are vended by the catalog, or come from the node's environment.",
+    ),
+    ("adls.sas-token", Password, "A shared access signature (SAS) for Azure. It is not renewed."),
+    ("adls.sas-token.(.+)", Password, "The same for one account, which the key names by its host or its name."),
+    ("adls.connection-string", Password, "The URL of the account's Blob service, or the account's connection string."),
+    ("adls.connection-string.(.+)", Password, "The same for one account, which the key names by its host or its name."),
+    ("adls.proxy.url", Text, "The address of an HTTP proxy for Azure."),
+    ("adls.proxy.user", Text, "The proxy's user."),
+    ("adls.proxy.password", Password, "The proxy's password."),
+    ("adls.ssl.truststore.location", Text, "Further certificate authorities to trust for Azure."),
+    ("adls.ssl.truststore.password", Password, "The password of that trust store."),
     ("(.+)", Password, "Any other catalog property. `levada doctor` lists those that have no effect."),
 ];
 

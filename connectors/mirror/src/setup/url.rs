@@ -270,6 +270,8 @@ pub fn for_display(url: &str) -> String {
     let rest = rest.split(['?', ';']).next().unwrap_or_default();
     match scheme {
         "" => rest.to_owned(),
+        // On Azure, a container's name is in the place of the user.
+        "abfss" | "abfs" | "wasbs" | "wasb" if !rest.contains(':') => format!("{scheme}://{rest}"),
         _ => format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default()),
     }
 }

@@ -4,7 +4,9 @@ use super::{
     aiven_files::RETRY_BACKOFF,
     aws::{AddressKeys, NetworkKeys, check_provider, check_url, provider_named, static_keys},
     rules::customer_key,
-    store::{Destination, KeyNames, ObjectSettings, Origin, Prefix, SinkKeys, SourceKeys, StoreSettings, TIMEOUT, given},
+    store::{
+        Destination, KeyNames, ObjectSettings, Origin, Prefix, SinkKeys, SourceKeys, StoreSettings, TIMEOUT, given,
+    },
 };
 use levada_clouds::Cloud;
 use levada_connector_api::{

@@ -78,8 +78,11 @@ struct ConfluentRequests {
 
 impl ConfluentRequests {
     fn options(&self, account: &str, container: &str, credentials: AzureCredentials) -> AzureOptions {
-        let retries =
-            Retries { times: self.retries.unsigned_abs(), first_wait: self.backoff, longest_wait: self.longest_backoff };
+        let retries = Retries {
+            times: self.retries.unsigned_abs(),
+            first_wait: self.backoff,
+            longest_wait: self.longest_backoff,
+        };
         let options =
             AzureOptions::new(account.to_owned(), container.to_owned(), credentials, self.network.with(retries));
         AzureOptions { endpoint: given(self.url.as_deref()), ..options }
@@ -159,7 +162,12 @@ struct ConfluentBlobs {
     #[config(key = "az.compression.type", default = "none", group = "Azure")]
     compression: Compression,
     /// Access tier of the blobs. Specific to Levada.
-    #[config(key = "azblob.access.tier", one_of("Hot", "Cool", "Cold", "Archive"), importance = "low", group = "Azure")]
+    #[config(
+        key = "azblob.access.tier",
+        one_of("Hot", "Cool", "Cold", "Archive"),
+        importance = "low",
+        group = "Azure"
+    )]
     tier: Option<String>,
     /// Delay before a failed blob write is retried.
     #[config(key = "retry.backoff.ms", default = "5000", importance = "low", group = "Azure")]
@@ -264,17 +272,8 @@ impl DataLakeSink {
 
         let client_secret = client_secret.ok_or_else(|| missing(CLIENT_SECRET))?;
         let endpoint = given(self.token_endpoint.as_deref());
-        let endpoint = endpoint.ok_or_else(|| missing("azure.datalake.gen2.token.endpoint"))?;
-        let token_endpoint = current_token_endpoint(endpoint);
+        let token_endpoint = endpoint.ok_or_else(|| missing("azure.datalake.gen2.token.endpoint"))?;
         Ok((AzureCredentials::ClientSecret { token_endpoint, client_id, client_secret }, CLIENT_SECRET))
-    }
-}
-
-/// Confluent's configurations name version 1 of the tenant's endpoint, which takes other parameters than version 2.
-fn current_token_endpoint(url: String) -> String {
-    match url.strip_suffix("/oauth2/token") {
-        Some(tenant) => format!("{tenant}/oauth2/v2.0/token"),
-        None => url,
     }
 }
 
@@ -433,13 +432,6 @@ mod tests {
         assert_eq!(missing(&[secret, endpoint]), id.0);
         assert_eq!(missing(&[id, endpoint]), secret.0);
         assert_eq!(missing(&[id, secret]), endpoint.0);
-
-        let options = data_lake(&[id, secret, endpoint]).unwrap().store.options;
-        let Options::Azure(AzureOptions { credentials: AzureCredentials::ClientSecret { token_endpoint, .. }, .. }) =
-            options
-        else {
-            panic!("{options:?}")
-        };
-        assert_eq!(token_endpoint, "https://login.invalid/tenant/oauth2/v2.0/token");
+        assert!(data_lake(&[id, secret, endpoint]).is_ok());
     }
 }

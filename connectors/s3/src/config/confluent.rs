@@ -107,7 +107,11 @@ impl SinkKeys for ConfluentS3Sink {
     fn destination(&self, _config: &Config) -> Result<Destination, ConfigErrors> {
         let objects = &self.objects;
         let options = Options {
-            encryption: Encryption::new(&objects.encryption, &objects.kms_key, customer_key(objects.customer_key.as_ref())),
+            encryption: Encryption::new(
+                &objects.encryption,
+                &objects.kms_key,
+                customer_key(objects.customer_key.as_ref()),
+            ),
             acl: given(objects.acl.as_deref()),
             sends_digest: objects.digest,
             ..self.store.options()

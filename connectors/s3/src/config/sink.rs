@@ -4,7 +4,7 @@ use super::{
     aiven,
     aiven_files::AivenFiles,
     class::{Class, Dialect},
-    store::{Destination, ObjectSettings, Prefix, SinkKeys, StoreSettings},
+    store::{Destination, ObjectSettings, Prefix, SinkKeys, StoreSettings, check_prefix},
     uploads::UploadKeys,
 };
 use levada_connector_api::{
@@ -109,6 +109,7 @@ fn confluent<K: SinkKeys>(config: &Config) -> Result<SinkSettings, ConfigErrors>
     if let Some(prefix) = prefix {
         layout.topics_dir = prefix.value;
     }
+    check_prefix(K::CLOUD, "topics.dir", &layout.topics_dir)?;
 
     let mut files = keys::settings(&content, &layout, &own, compression, config)?;
     if let Layout::Directories { topics_dir, directory_delimiter, .. } = &mut files.layout
@@ -150,6 +151,10 @@ fn aiven<K: SinkKeys>(config: &Config) -> Result<SinkSettings, ConfigErrors> {
     let extension = mem::take(&mut kind.extension);
     let default = format!("{{{{topic}}}}-{{{{partition}}}}-{{{{start_offset}}}}{extension}");
     let text = files.template.clone().filter(|template| !template.is_empty()).unwrap_or(default);
+    let (first_key, first) =
+        if prefix.value.is_empty() { ("file.name.template", &text) } else { (prefix.key, &prefix.value) };
+    check_prefix(K::CLOUD, first_key, first)?;
+
     let prefix = errors.take(prefix.key, NameTemplate::parse(&resolve_dots(&prefix.value)));
     let template = errors.take("file.name.template", NameTemplate::parse(&resolve_dots(&text)));
     let template = prefix.zip(template).map(|(prefix, template)| prefix.join(template));

@@ -4,7 +4,7 @@ use super::{
     TASKS, aiven,
     class::{Class, Dialect},
     rules::{self, source_format_name},
-    store::{Origin, SourceKeys, StoreSettings},
+    store::{Origin, SourceKeys, StoreSettings, check_prefix},
 };
 use crate::selection::Selection;
 use levada_clouds::Cloud;
@@ -313,6 +313,7 @@ fn confluent<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErr
     let in_directory = config.contains_key("topics.dir");
     let config = ConfluentSourceConfig::<K>::parse(config)?;
     let Origin { store, interval, .. } = config.store.origin()?;
+    check_prefix(K::CLOUD, "topics.dir", &config.topics_dir)?;
 
     let separator = Bytes::from(config.separator.clone().unwrap_or_else(|| "\n".to_owned()));
     let (format, extension) = match source_format_name(&config.format) {

@@ -3,11 +3,10 @@
 use levada_clouds::{Cloud, Network, Options};
 use levada_connector_api::{
     Config, ConnectorConfig,
-    config::{ConfigErrors, Secret},
+    config::{ConfigErrors, KeyError, Secret},
 };
 use levada_connector_file_sink::sink::keys::FileCompression;
-use levada_s3::{Proxy, TrustStoreFile};
-use levada_store::{Retries, Store, WriteOptions};
+use levada_store::{Proxy, Retries, Store, TrustStoreFile, WriteOptions};
 use std::{sync::Arc, time::Duration};
 
 /// How long a task's request may make no progress.
@@ -146,6 +145,16 @@ pub(crate) struct Origin {
     pub prefix: String,
     /// The interval between scans for new objects.
     pub interval: Duration,
+}
+
+/// Rejects a beginning of object names, which `key` sets, that the cloud's backend can't address.
+pub(super) fn check_prefix(cloud: Cloud, key: &str, prefix: &str) -> Result<(), ConfigErrors> {
+    if cloud == Cloud::S3 || !prefix.starts_with('/') {
+        return Ok(());
+    }
+
+    let reason = format!("names in {} can't begin with a slash; remove it", cloud.name());
+    Err(ConfigErrors(vec![KeyError::invalid(key, prefix, &reason)]))
 }
 
 /// A value that is set and not empty.

@@ -26,6 +26,7 @@ levada_connector_api::declare_kinds! {
     pub(crate) TARGET_REPLACED = "target_replaced", MissingData, AtDismissal;
 
     /// The sink may not list its target, or read or write `.levada-target` in it, so it may write records twice after a
-    /// restore or under a new name. In a bucket, grant `s3:ListBucket`, `s3:GetObject` and `s3:PutObject`.
+    /// restore or under a new name. In a bucket, grant `s3:ListBucket`, `s3:GetObject` and `s3:PutObject`, or
+    /// Google's role Storage Object User, or Azure's role Storage Blob Data Contributor.
     pub(crate) UNCHECKED_TARGET = "unchecked_target", WrongData, WithCondition;
 }

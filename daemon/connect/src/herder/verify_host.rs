@@ -62,7 +62,7 @@ impl Connector {
     fn not_verifiable(&self) -> ConnectorError {
         unusable(format!(
             "connector {} ({}) does not support verification in its placement. The built-in CDC sources and the built-in \
-             JDBC, Iceberg, directory and S3 sinks do, with plugin.placement=static",
+             JDBC, Iceberg, directory and object store sinks do, with plugin.placement=static",
             self.name, self.plugin.info.class
         ))
     }

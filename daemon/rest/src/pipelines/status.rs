@@ -264,10 +264,20 @@ fn connector(
     }
 }
 
+/// The keys that name a connector's bucket, each with the scheme of its cloud.
+const BUCKET_KEYS: [(&str, &str); 5] = [
+    ("s3.bucket.name", "s3"),
+    ("aws.s3.bucket.name", "s3"),
+    ("gcs.bucket.name", "gs"),
+    ("azblob.container.name", "az"),
+    ("azure.storage.container.name", "az"),
+];
+
 /// The database, bucket or directory of a connector, without credentials.
 pub(super) fn address(rest: &RestState, config: &Config) -> String {
     let database = Some(rest.mirrors.databases.address(config)).filter(|address| !address.is_empty());
-    let bucket = || config.get("s3.bucket.name").map(|bucket| format!("s3://{}", bucket.trim()));
+    let bucket =
+        || BUCKET_KEYS.iter().find_map(|(key, scheme)| Some(format!("{scheme}://{}", config.get(*key)?.trim())));
     let path =
         || ["path", "file", "input.path"].iter().find_map(|key| config.get(*key)).map(|path| for_display(path.trim()));
     database.or_else(bucket).or_else(path).unwrap_or_default()

@@ -58,6 +58,16 @@ const SOURCES: &[Family] = &[
         invalidating: &["s3.bucket.name", "aws.s3.bucket.name", "aws_s3_bucket"],
         uncertain: &["aws.s3.prefix", "topics.dir", "folders", "mode", "store.url", "aws.s3.endpoint"],
     },
+    Family {
+        classes: &["gcssource"],
+        invalidating: &["gcs.bucket.name"],
+        uncertain: &["topics.dir", "folders", "mode", "gcs.endpoint"],
+    },
+    Family {
+        classes: &["azureblobsource", "azureblobstoragesource"],
+        invalidating: &["azblob.container.name", "azure.storage.container.name"],
+        uncertain: &["azure.blob.prefix", "topics.dir", "folders", "mode", "store.url", "azblob.account.name"],
+    },
 ];
 
 /// The effect of changing `key` in a connector of `class`. `kind` is `source` or `sink`.

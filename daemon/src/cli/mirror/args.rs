@@ -26,7 +26,7 @@ pub(in crate::cli) struct MirrorArgs {
     /// Takes a misplaced URL, which clap's own error would print with its password.
     #[arg(hide = true)]
     pub surplus: Vec<String>,
-    /// `postgres://...`, `mysql://...`, `sqlite:FILE`, or `iceberg:` and a directory, an `s3://` location or a catalog's URL
+    /// `postgres://...`, `mysql://...`, `sqlite:FILE`, or `iceberg:` and a directory, an `s3://`, `gs://` or `abfss://` location, or a catalog's URL
     #[arg(long, value_name = "TARGET", required_unless_present = "remove")]
     pub to: Option<String>,
     /// Name of the mirror; its connectors are NAME-source and NAME-sink [default: the source's database]

@@ -39,6 +39,8 @@ broker_keys! {
     REMOTE_CACHE_BYTES: i64 = "rsm.config.fetch.chunk.cache.size";
     REMOTE_KEY_PREFIX: Option<Text> = "rsm.config.key.prefix";
     S3_BUCKET: Option<Text> = "rsm.config.storage.s3.bucket.name";
+    GCS_BUCKET: Option<Text> = "rsm.config.storage.gcs.bucket.name";
+    AZURE_CONTAINER: Option<Text> = "rsm.config.storage.azure.container.name";
 }
 
 /// The keys that only the S3 client needs.
@@ -65,5 +67,44 @@ pub(crate) mod s3 {
         SSE_KMS_KEY_ID: Option<Text> = "rsm.config.storage.s3.sse.kms.key.id";
         TRUSTSTORE_LOCATION: Option<Text> = "rsm.config.storage.s3.ssl.truststore.location";
         TRUSTSTORE_PASSWORD: Option<Text> = "rsm.config.storage.s3.ssl.truststore.password";
+    }
+}
+
+/// The keys that only the client of Google Cloud Storage needs.
+#[cfg(feature = "s3")]
+pub(crate) mod gcs {
+    use super::{Key, Table, Text};
+
+    broker_keys! {
+        CREDENTIALS_DEFAULT: bool = "rsm.config.storage.gcs.credentials.default";
+        CREDENTIALS_JSON: Option<Text> = "rsm.config.storage.gcs.credentials.json";
+        CREDENTIALS_PATH: Option<Text> = "rsm.config.storage.gcs.credentials.path";
+        ENDPOINT_URL: Option<Text> = "rsm.config.storage.gcs.endpoint.url";
+        KMS_KEY_NAME: Option<Text> = "rsm.config.storage.gcs.kms.key.name";
+        PROXY_PASSWORD: Option<Text> = "rsm.config.storage.gcs.proxy.password";
+        PROXY_URL: Option<Text> = "rsm.config.storage.gcs.proxy.url";
+        PROXY_USER: Option<Text> = "rsm.config.storage.gcs.proxy.user";
+        TRUSTSTORE_LOCATION: Option<Text> = "rsm.config.storage.gcs.ssl.truststore.location";
+        TRUSTSTORE_PASSWORD: Option<Text> = "rsm.config.storage.gcs.ssl.truststore.password";
+    }
+}
+
+/// The keys that only the client of Azure needs.
+#[cfg(feature = "s3")]
+pub(crate) mod azure {
+    use super::{Key, Table, Text};
+
+    broker_keys! {
+        ACCOUNT_KEY: Option<Text> = "rsm.config.storage.azure.account.key";
+        ACCOUNT_NAME: Option<Text> = "rsm.config.storage.azure.account.name";
+        CONNECTION_STRING: Option<Text> = "rsm.config.storage.azure.connection.string";
+        ENCRYPTION_SCOPE: Option<Text> = "rsm.config.storage.azure.encryption.scope";
+        ENDPOINT_URL: Option<Text> = "rsm.config.storage.azure.endpoint.url";
+        PROXY_PASSWORD: Option<Text> = "rsm.config.storage.azure.proxy.password";
+        PROXY_URL: Option<Text> = "rsm.config.storage.azure.proxy.url";
+        PROXY_USER: Option<Text> = "rsm.config.storage.azure.proxy.user";
+        SAS_TOKEN: Option<Text> = "rsm.config.storage.azure.sas.token";
+        TRUSTSTORE_LOCATION: Option<Text> = "rsm.config.storage.azure.ssl.truststore.location";
+        TRUSTSTORE_PASSWORD: Option<Text> = "rsm.config.storage.azure.ssl.truststore.password";
     }
 }

@@ -50,7 +50,8 @@ keys! {
     /// Another join secret that this node accepts from others, for a rotation without downtime.
     JOIN_SECONDARY_SECRET: Option<Text> = "join.secondary.secret", Kind::Text;
 
-    /// Object store for topics with remote.storage.enable=true, as s3://BUCKET/PREFIX or file://DIRECTORY. All nodes of a
+    /// Object store for topics with remote.storage.enable=true, as s3://BUCKET/PREFIX, gs://BUCKET/PREFIX,
+    /// abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/PREFIX or file://DIRECTORY. All nodes of a
     /// cluster need the same one.
     TIERED_STORAGE: Option<Text> = "tiered.storage", Kind::Text;
 

@@ -179,8 +179,11 @@ keys! {
     /// Timeout for scanning one Java plugin of plugin.path.
     PLUGIN_JAVA_SCAN_TIMEOUT_MS: Duration = "plugin.java.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "60000";
 
-    /// Whether S3 connectors that have no other credentials fetch those of the machine's IAM role from the instance
-    /// metadata service.
+    /// Whether clients of object storage that have no other credentials fetch those of the machine from its cloud's
+    /// metadata service: the IAM role on AWS, the service account on Google Cloud, or the managed identity on Azure.
+    CLOUD_INSTANCE_METADATA: bool = "cloud.instance.metadata", Kind::Boolean, default "false";
+
+    /// Another name of cloud.instance.metadata. Either key allows the metadata service.
     AWS_INSTANCE_METADATA: bool = "aws.instance.metadata", Kind::Boolean, default "false";
 
     /// Timeout for scanning one library of plugin.path.

@@ -14,6 +14,7 @@ use crate::{
         S3Settings, Storage, StorageError,
     },
 };
+use levada_clouds::Cloud;
 use levada_connector_api::config::KeyError;
 use std::{
     collections::BTreeMap,
@@ -24,7 +25,7 @@ use std::{
 const USE_SUPPORTED: &str = "set iceberg.catalog.type=rest with iceberg.catalog.uri, iceberg.catalog.type=glue, or \
     iceberg.catalog.type=hadoop with a directory in iceberg.catalog.warehouse";
 /// The classes of `io-impl` whose locations can be used.
-const FILE_IOS: [&str; 3] = ["S3FileIO", "HadoopFileIO", "ResolvingFileIO"];
+const FILE_IOS: [&str; 5] = ["S3FileIO", "GCSFileIO", "ADLSFileIO", "HadoopFileIO", "ResolvingFileIO"];
 
 #[derive(Clone, Debug)]
 enum Kind {
@@ -67,7 +68,10 @@ impl CatalogConfig {
             None => None,
         };
         if reader.text("io-impl").is_some_and(|class| !FILE_IOS.contains(&simple_name(class))) {
-            reader.reject("io-impl", "only S3 and local directories are supported; remove this key");
+            reader.reject(
+                "io-impl",
+                "only S3, Google Cloud Storage, Azure and local directories are supported; remove this key",
+            );
         }
         let s3 = S3Settings::read(&mut reader);
         let access = OwnAccess::read(&mut reader);
@@ -89,10 +93,17 @@ impl CatalogConfig {
             Kind::Glue(_) => joined(&["glue.endpoint", "client.region", "glue.id", "warehouse"]),
             Kind::Hadoop { warehouse } => match Location::parse(warehouse) {
                 Ok(Location::Local(path)) => path.components().collect::<PathBuf>().display().to_string(),
-                Ok(Location::S3 { bucket, key }) => format!("{} {bucket}/{key}", joined(&["s3.endpoint"])),
-                Err(_) => warehouse.clone(),
+                Ok(Location::Object(object)) if object.cloud == Cloud::S3 => {
+                    format!("{} {}/{}", joined(&["s3.endpoint"]), object.bucket, object.path)
+                }
+                _ => self.whole_name(warehouse).unwrap_or_else(|| warehouse.clone()),
             },
         }
+    }
+
+    /// An object's name with the address of its store, as the connector's own settings reach it. `None` for a local file.
+    pub fn whole_name(&self, location: &str) -> Option<String> {
+        self.access.whole_name(location, &self.own_grants())
     }
 
     /// The connector's keys that have no effect.
@@ -140,8 +151,12 @@ impl CatalogConfig {
 
     /// The storage that the connector's own credentials reach.
     fn storage(&self, buckets: Arc<Buckets>) -> Router {
+        Router::new(self.local, buckets, self.own_grants())
+    }
+
+    fn own_grants(&self) -> Arc<Grants> {
         let s3 = self.s3.clone();
-        Router::new(self.local, buckets, Arc::new(Grants::new(move || Ok(Grant::configured(s3.clone())))))
+        Arc::new(Grants::new(move || Ok(Grant::configured(s3.clone()))))
     }
 }
 
@@ -181,7 +196,8 @@ fn catalog_type(reader: &mut PropertyReader<'_>) -> Option<&'static str> {
 /// An absolute location without a slash at its end.
 fn warehouse(reader: &mut PropertyReader<'_>, local: LocalAccess) -> Option<String> {
     let Some(given) = reader.text("warehouse") else {
-        reader.require("warehouse", "set it to the directory for the tables, or to s3://BUCKET/PATH");
+        reader
+            .require("warehouse", "set it to the directory for the tables, or to an s3://, gs:// or abfss:// location");
         return None;
     };
     let absolute = if given.contains(':') { None } else { std::path::absolute(Path::new(given)).ok() };
@@ -189,7 +205,7 @@ fn warehouse(reader: &mut PropertyReader<'_>, local: LocalAccess) -> Option<Stri
     let fault = match Location::parse(&location) {
         Ok(Location::Local(path)) if path.is_file() => Some("it is a file; choose a directory".to_owned()),
         Ok(Location::Local(path)) => (local.check)(path).err().map(|error| error.to_string()),
-        Ok(Location::S3 { .. }) => None,
+        Ok(Location::Object(object)) => object.cloud.check_built().err().map(|error| error.to_string()),
         Err(error) => Some(error.to_string()),
     };
     if let Some(fault) = fault {
@@ -220,9 +236,15 @@ mod tests {
             ("type=glue client.region=a/b", "client.region", "eu-west-1"),
             ("type=rest catalog-impl=a.HadoopCatalog", "catalog-impl", "contradicts"),
             ("type=hadoop", "warehouse", "directory"),
-            ("type=hadoop warehouse=hdfs://h/w", "warehouse", "only S3"),
+            ("type=hadoop warehouse=hdfs://h/w", "warehouse", "only s3://"),
             ("type=hadoop warehouse=file:///own/w", "warehouse", "protected"),
-            ("type=hadoop warehouse=w io-impl=a.GCSFileIO", "io-impl", "remove"),
+            ("type=hadoop warehouse=w io-impl=a.OSSFileIO", "io-impl", "remove"),
+            ("type=hadoop warehouse=abfss://c/w", "warehouse", "CONTAINER@ACCOUNT"),
+            ("type=hadoop warehouse=w gcs.oauth2.token=hush gcs.credentials.path=f", "gcs.oauth2.token", "either"),
+            ("type=hadoop warehouse=w gcs.credentials.json=hush", "gcs.credentials.json", "JSON"),
+            ("type=hadoop warehouse=w gcs.encryption-key=hush", "gcs.encryption-key", "gcs.kms-key-name"),
+            ("type=hadoop warehouse=w adls.connection-string.a=http://h?sig=hush", "adls.connection-string.a", "SAS"),
+            ("type=glue adls.auth.shared-key.account.key=hush", "adls.auth.shared-key.account.name", "together"),
             ("type=hadoop warehouse=w s3.secret-access-key=hush", "s3.access-key-id", "together"),
             ("type=hadoop warehouse=w s3.sse.type=custom s3.sse.key=hush", "s3.sse.key", "32 bytes"),
             ("type=hadoop warehouse=w s3.multipart.part-size-bytes=1", "s3.multipart.part-size-bytes", "5242880"),

@@ -27,7 +27,7 @@ use uuid::Uuid;
 /// How often a commit whose requirements still hold is applied to a newer version.
 const MAX_ATTEMPTS: usize = 20;
 
-/// Tables in a local directory, or on an S3 store with conditional writes.
+/// Tables in a local directory, or in an object store with conditional writes.
 #[derive(Debug)]
 pub struct HadoopCatalog {
     warehouse: String,
@@ -53,7 +53,7 @@ impl HadoopCatalog {
         Self {
             warehouse: warehouse.to_owned(),
             storage: Arc::new(Router::new(local, buckets, grants)),
-            is_exclusive: AtomicBool::new(!matches!(Location::parse(warehouse), Ok(Location::S3 { .. }))),
+            is_exclusive: AtomicBool::new(!matches!(Location::parse(warehouse), Ok(Location::Object(_)))),
             last_versions: LastVersions::default(),
         }
     }

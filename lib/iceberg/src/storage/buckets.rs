@@ -1,18 +1,15 @@
 //! Opens the stores of a catalog's buckets, with the connector's credentials or with vended ones.
 
 use super::{
+    access::{Connection, OwnAccess},
+    error::StorageError,
     recent::RecentFiles,
-    s3_settings::{Connection, OwnAccess, credential_source},
-    vended::{Grants, Issuer, Scope},
+    vended::{Grants, Scope},
 };
-use levada_s3::{CredentialSource, Endpoint, Options, S3Store};
-use levada_store::{Observer, Result, Retries, Store};
+use levada_clouds::{Cloud, Location, Opener};
+use levada_store::{Error, ErrorKind, Observer, Outage, Store};
 use parking_lot::Mutex;
-use std::{fmt, sync::Arc, time::Duration};
-
-const RETRIES: Retries =
-    Retries { times: 5, first_wait: Duration::from_millis(200), longest_wait: Duration::from_secs(5) };
-const TIMEOUT: Duration = Duration::from_secs(60);
+use std::{fmt, sync::Arc};
 
 /// Where credentials can be given, other than in the connector's keys.
 pub(crate) const MISSING_CREDENTIALS: &str = "or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the worker's \
@@ -37,8 +34,7 @@ pub(crate) struct Buckets {
     pub(super) observer: Arc<dyn Observer + Send + Sync>,
     pub(super) recent: Arc<RecentFiles>,
     access: OwnAccess,
-    /// The first store, which owns the shared thread.
-    first: Mutex<Option<S3Store>>,
+    opener: Opener,
     shared: OpenStores,
 }
 
@@ -50,64 +46,93 @@ impl fmt::Debug for Buckets {
 
 impl Buckets {
     pub(crate) fn new(observer: Arc<dyn Observer + Send + Sync>, access: OwnAccess) -> Self {
-        Self { observer, recent: Arc::default(), access, first: Mutex::new(None), shared: OpenStores::default() }
+        Self { observer, recent: Arc::default(), access, opener: Opener::default(), shared: OpenStores::default() }
     }
 
-    /// The store of a bucket for one scope of a table's `grants`. It is kept in `vended` if its credentials are the
+    /// The store of a location for one scope of a table's `grants`. It is kept in `vended` if its credentials are the
     /// table's own.
     pub(super) fn store(
         &self,
-        bucket: &str,
+        location: &Location,
         scope: &Scope,
         grants: &Arc<Grants>,
         vended: &OpenStores,
-    ) -> Result<Arc<dyn Store>> {
-        let connection = &scope.settings.connection;
-        let mut stores = if scope.is_vended { vended.0.lock() } else { self.shared.0.lock() };
+    ) -> Result<Arc<dyn Store>, StorageError> {
+        let bucket = &location.bucket;
+        let connection = self.access.connection(location, scope)?;
+        let mut stores = if connection.is_vended() { vended.0.lock() } else { self.shared.0.lock() };
+
         let fits =
-            |open: &&OpenStore| open.bucket == bucket && open.prefix == scope.prefix && open.connection == *connection;
+            |open: &&OpenStore| open.bucket == *bucket && open.prefix == scope.prefix && open.connection == connection;
         if let Some(open) = stores.iter().find(fits) {
             return Ok(Arc::clone(&open.store));
         }
 
-        let store = self.open(self.options(bucket, scope, grants))?;
+        let store = self.opener.open(self.access.options(location, scope, grants)?);
+        let store = store.map_err(|error| translate(&format!("{}://{bucket}", location.cloud.scheme()), &error))?;
         stores.push(OpenStore {
-            connection: connection.clone(),
-            bucket: bucket.to_owned(),
+            connection,
+            bucket: bucket.clone(),
             prefix: scope.prefix.clone(),
             store: Arc::clone(&store),
         });
         Ok(store)
     }
+}
 
-    fn options(&self, bucket: &str, scope: &Scope, grants: &Arc<Grants>) -> Options {
-        let OwnAccess { role, sts_endpoint, proxy, trust_store } = self.access.clone();
-        let (credentials, role) = if scope.is_vended {
-            let issuer = Issuer::new(Arc::clone(grants), scope.prefix.clone());
-            (CredentialSource::Issued(Arc::new(issuer)), None)
-        } else {
-            (credential_source(scope.settings.keys.clone()), role)
-        };
+/// Converts the error of a request for `location`, and adds the keys to check.
+pub(super) fn translate(location: &str, error: &Error) -> StorageError {
+    let cloud = Cloud::of_location(location).unwrap_or(Cloud::S3);
+    let message = match suspect_keys(cloud, error.kind()) {
+        Some(keys) => format!("{location}: {error}; check {keys}"),
+        None => format!("{location}: {error}"),
+    };
 
-        let Connection { url, region, path_style, encryption, acl } = scope.settings.connection.clone();
-        let endpoint = Endpoint { bucket: bucket.to_owned(), region, url, path_style, ..Endpoint::default() };
-        Options {
-            role,
-            sts_endpoint,
-            proxy,
-            trust_store,
-            encryption,
-            acl,
-            ..Options::new(endpoint, credentials, RETRIES, TIMEOUT)
+    match error.kind() {
+        ErrorKind::NotFound => StorageError::NotFound { location: location.to_owned() },
+        ErrorKind::MissingCredentials => StorageError::Config(missing_credentials(cloud, location)),
+        ErrorKind::UploadLost | ErrorKind::Transient(_) => StorageError::Unavailable(message),
+        ErrorKind::Config | ErrorKind::CredentialProvider | ErrorKind::WrongRegion => StorageError::Config(message),
+        _ => StorageError::Rejected(message),
+    }
+}
+
+fn credential_keys(cloud: Cloud) -> &'static str {
+    match cloud {
+        Cloud::S3 => "iceberg.catalog.s3.access-key-id and iceberg.catalog.s3.secret-access-key",
+        Cloud::Gcs => "iceberg.catalog.gcs.credentials.path or iceberg.catalog.gcs.credentials.json",
+        Cloud::Azure => "iceberg.catalog.adls.auth.shared-key.account.key or iceberg.catalog.adls.sas-token",
+    }
+}
+
+/// The keys whose values can cause an error.
+fn suspect_keys(cloud: Cloud, kind: ErrorKind) -> Option<&'static str> {
+    match kind {
+        ErrorKind::WrongRegion => Some("iceberg.catalog.client.region"),
+        ErrorKind::NoBucket => Some("iceberg.catalog.warehouse"),
+        ErrorKind::Unauthenticated(_) | ErrorKind::Forbidden => Some(credential_keys(cloud)),
+        ErrorKind::Transient(Outage::Unreachable | Outage::InvalidResponse) | ErrorKind::NoResource => {
+            Some(match cloud {
+                Cloud::S3 => "iceberg.catalog.s3.endpoint",
+                Cloud::Gcs => "iceberg.catalog.gcs.service.host",
+                Cloud::Azure => "the location's account and iceberg.catalog.adls.connection-string",
+            })
         }
+        _ => None,
     }
+}
 
-    fn open(&self, options: Options) -> Result<Arc<dyn Store>> {
-        let mut first = self.first.lock();
-        let store = match &*first {
-            Some(first) => first.sibling(options)?,
-            None => first.insert(S3Store::new(options)?).clone(),
-        };
-        Ok(Arc::new(store))
-    }
+fn missing_credentials(cloud: Cloud, location: &str) -> String {
+    let keys = credential_keys(cloud);
+    let others = match cloud {
+        Cloud::S3 => MISSING_CREDENTIALS,
+        _ => {
+            "or the cloud's variables in the worker's environment; to use the machine's own identity, set \
+              cloud.instance.metadata=true for the worker"
+        }
+    };
+    format!(
+        "there are no credentials for {location}: use a catalog that vends them (remote signing is not supported), or \
+         set {keys}, {others}"
+    )
 }

@@ -100,7 +100,7 @@ impl LocalStorage {
 fn at<T>(location: &str, action: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, StorageError> {
     match Location::parse(location)? {
         Location::Local(path) => action(path).map_err(|error| StorageError::from_io(location, error)),
-        Location::S3 { .. } => Err(StorageError::Config(format!("{location} is not a local path"))),
+        Location::Object(_) => Err(StorageError::Config(format!("{location} is not a local path"))),
     }
 }
 

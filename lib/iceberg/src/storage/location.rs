@@ -1,13 +1,14 @@
 //! Parses the location of a file. Pure.
 
 use super::error::StorageError;
+use levada_clouds::Cloud;
 use std::path::Path;
 
 /// Where a file is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Location<'a> {
     Local(&'a Path),
-    S3 { bucket: &'a str, key: &'a str },
+    Object(levada_clouds::Location),
 }
 
 impl<'a> Location<'a> {
@@ -16,22 +17,23 @@ impl<'a> Location<'a> {
         if text.starts_with('/') {
             return Ok(Self::Local(Path::new(text)));
         }
-        let (scheme, rest) = text.split_once(':').ok_or_else(|| invalid("it is not an absolute path"))?;
-        match scheme.to_ascii_lowercase().as_str() {
-            "file" => {
-                let path = rest.strip_prefix("//").map_or(rest, |rest| rest.strip_prefix("localhost").unwrap_or(rest));
-                let path = path.starts_with('/').then(|| Self::Local(Path::new(path)));
-                path.ok_or_else(|| invalid("write file:///PATH, with three slashes"))
+        if Cloud::of_location(text).is_some() {
+            let object = levada_clouds::Location::parse(text).map_err(|error| invalid(&error.to_string()))?;
+            let is_name = object.bucket.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && object.bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+            if !is_name {
+                return Err(invalid(&format!("write {}://BUCKET/PATH", object.cloud.scheme())));
             }
-            "s3" | "s3a" | "s3n" => {
-                let rest = rest.strip_prefix("//").unwrap_or_default();
-                let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-                let is_name = bucket.starts_with(|c: char| c.is_ascii_alphanumeric())
-                    && bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
-                is_name.then_some(Self::S3 { bucket, key }).ok_or_else(|| invalid("write s3://BUCKET/PATH"))
-            }
-            _ => Err(invalid("only S3 (s3://) and local directories (file://) are supported")),
+            return Ok(Self::Object(object));
         }
+
+        let (scheme, rest) = text.split_once(':').ok_or_else(|| invalid("it is not an absolute path"))?;
+        if !scheme.eq_ignore_ascii_case("file") {
+            return Err(invalid("only s3://, gs://, abfss:// and local directories (file://) are supported"));
+        }
+        let path = rest.strip_prefix("//").map_or(rest, |rest| rest.strip_prefix("localhost").unwrap_or(rest));
+        let path = path.starts_with('/').then(|| Self::Local(Path::new(path)));
+        path.ok_or_else(|| invalid("write file:///PATH, with three slashes"))
     }
 }
 
@@ -44,14 +46,18 @@ mod tests {
         for text in ["/a/b%20c?d#e", "file:/a/b%20c?d#e", "file:///a/b%20c?d#e", "FILE://localhost/a/b%20c?d#e"] {
             assert_eq!(Location::parse(text), Ok(Location::Local(Path::new("/a/b%20c?d#e"))), "{text}");
         }
-        for text in ["s3://b/k=%2F/x?y", "s3a://b/k=%2F/x?y"] {
-            assert_eq!(Location::parse(text), Ok(Location::S3 { bucket: "b", key: "k=%2F/x?y" }));
+        for text in
+            ["s3://b", "s3a://b", "gs://b", "abfss://b@a.dfs.core.windows.net"].map(|it| format!("{it}/k=%2F/x?y"))
+        {
+            let Ok(Location::Object(object)) = Location::parse(&text) else { panic!("{text}") };
+            assert_eq!((object.bucket.as_str(), object.path.as_str()), ("b", "k=%2F/x?y"));
         }
     }
 
     #[test]
     fn other_locations_are_rejected() {
-        for text in ["", "a/b", "file://host/a", "file:a", "s3:/b/k", "s3:///k", "s3://../k", "s3://u@h/k", "gs://b/k"]
+        for text in
+            ["", "a/b", "file://host/a", "file:a", "s3:/b/k", "s3:///k", "s3://../k", "s3://u@h/k", "abfss://c/k"]
         {
             assert!(matches!(Location::parse(text), Err(StorageError::Config(_))), "{text}");
         }

@@ -1,7 +1,7 @@
 //! Adapts [`Store`] to a table's files.
 
 use super::{
-    buckets::{Buckets, MISSING_CREDENTIALS, OpenStores},
+    buckets::{Buckets, OpenStores, translate},
     error::StorageError,
     interface::{Directories, Listing, MAX_READ_BYTES, Storage, Upload, failed_earlier, too_large, too_short},
     location::Location,
@@ -9,7 +9,8 @@ use super::{
     vended::Grants,
 };
 use bytes::Bytes;
-use levada_store::{Access, Cleanup, Error, ErrorKind, NextPage, Observer, Store, WriteOptions, try_deleting};
+use levada_clouds::Cloud;
+use levada_store::{Access, Cleanup, ErrorKind, NextPage, Observer, Store, WriteOptions, try_deleting};
 use std::{
     io::{self, Write},
     mem,
@@ -32,39 +33,24 @@ impl ObjectStorage {
     }
 
     fn object(&self, location: &str) -> Result<Object, StorageError> {
-        let Location::S3 { bucket, key } = Location::parse(location)? else {
-            return Err(StorageError::Config(format!("{location} is not on S3")));
+        let Location::Object(parsed) = Location::parse(location)? else {
+            return Err(StorageError::Config(format!("{location} is not in object storage")));
         };
 
         let grant = self.grants.latest()?;
-        let scope = grant.scope(&format!("{bucket}/{key}"));
-        scope.denial.clone().map_or(Ok(()), Err)?;
+        let scope = grant.scope(parsed.cloud, location);
+        // Tags and storage classes have S3's names.
+        let options = if parsed.cloud == Cloud::S3 { scope.settings.write.clone() } else { WriteOptions::default() };
 
-        let store = self.buckets.store(bucket, scope, &self.grants, &self.vended);
         Ok(Object {
-            store: store.map_err(|error| translate(location, &error))?,
+            store: self.buckets.store(&parsed, scope, &self.grants, &self.vended)?,
             observer: Arc::clone(&self.buckets.observer),
             recent: Arc::clone(&self.buckets.recent),
             location: location.to_owned(),
-            key: key.to_owned(),
-            options: scope.settings.write.clone(),
+            key: parsed.path,
+            options,
             part_bytes: scope.settings.part_bytes,
         })
-    }
-}
-
-fn translate(location: &str, error: &Error) -> StorageError {
-    let message = format!("{location}: {error}");
-    match error.kind() {
-        ErrorKind::NotFound => StorageError::NotFound { location: location.to_owned() },
-        ErrorKind::MissingCredentials => StorageError::Config(format!(
-            "there are no credentials for {location}: use a catalog that vends them (remote signing is not supported), or \
-             set iceberg.catalog.s3.access-key-id and iceberg.catalog.s3.secret-access-key, {MISSING_CREDENTIALS}"
-        )),
-        ErrorKind::UploadLost | ErrorKind::Transient(_) => StorageError::Unavailable(message),
-        ErrorKind::Config | ErrorKind::CredentialProvider => StorageError::Config(message),
-        ErrorKind::WrongRegion => StorageError::Config(format!("{message}; check iceberg.catalog.client.region")),
-        _ => StorageError::Rejected(message),
     }
 }
 

@@ -5,10 +5,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     ops::RangeInclusive,
+    time::{Duration, SystemTime},
 };
 
 /// The prefix that turns a catalog property's name into the connector's configuration key.
 const KEY_PREFIX: &str = "iceberg.catalog.";
+/// The end of the year 9999.
+const MAX_EPOCH_MS: u64 = 253_402_300_799_999;
 
 /// Properties by name. `Debug` hides the values, since some are secrets (invariant 12).
 #[derive(Clone, Default)]
@@ -24,6 +27,19 @@ impl Properties {
         }
         merged.extend(other.0.clone());
         Self(merged)
+    }
+
+    /// Those that `other` does not have with the same value.
+    pub(super) fn without(&self, other: &Self) -> Self {
+        let different = self.0.iter().filter(|(name, _)| self.get(name) != other.get(name));
+        Self(different.map(|(name, value)| (name.clone(), value.clone())).collect())
+    }
+
+    /// Parses `name=value` pairs with spaces between them.
+    #[cfg(test)]
+    pub(super) fn of(pairs: &str) -> Self {
+        let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
+        Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
     /// An empty value counts as none.
@@ -84,6 +100,16 @@ impl<'a> PropertyReader<'a> {
             self.reject(name, &format!("use a whole number from {} to {}", allowed.start(), allowed.end()));
         }
         number
+    }
+
+    /// A time in milliseconds since the epoch.
+    pub(super) fn time(&mut self, name: &str) -> Option<SystemTime> {
+        self.number(name, 0..=MAX_EPOCH_MS).map(|millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis))
+    }
+
+    /// Whether a property whose name begins with `prefix` has a value. It does not count as read.
+    pub(super) fn has_prefixed(&self, prefix: &str) -> bool {
+        self.properties.0.keys().any(|name| name.starts_with(prefix) && self.properties.get(name).is_some())
     }
 
     /// The rest of each name that begins with `prefix`, and its value, which may be empty.

@@ -1,4 +1,4 @@
-//! Selects local or S3 storage by a location's scheme.
+//! Selects local or object storage by a location's scheme.
 
 use super::{
     buckets::Buckets,
@@ -27,7 +27,7 @@ impl Router {
     fn of(&self, location: &str) -> Result<&dyn Directories, StorageError> {
         Ok(match Location::parse(location)? {
             Location::Local(_) => &self.local,
-            Location::S3 { .. } => &self.objects,
+            Location::Object(_) => &self.objects,
         })
     }
 }

@@ -1,26 +1,24 @@
 //! The properties of Java's `S3FileIO` and AWS clients.
 
-use super::properties::PropertyReader;
-use levada_http::Url;
+use super::{
+    network::{self, proxy_url},
+    properties::PropertyReader,
+};
+use levada_clouds::Network;
 use levada_s3::{
-    AssumeRole, CredentialSource, CustomerKey, Encryption, Proxy, Region, SessionKeys, TrustStoreFile, check_url,
+    AssumeRole, CredentialSource, CustomerKey, Encryption, Endpoint, Options, Region, SessionKeys, check_url,
 };
 use levada_store::WriteOptions;
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
 /// Java's property for the proxy of all its AWS clients.
 pub(crate) const AWS_PROXY: &str = "http-client.proxy-endpoint";
 
 const MIB: u64 = 1024 * 1024;
-/// The end of the year 9999.
-const MAX_EPOCH_MS: u64 = 253_402_300_799_999;
 
 /// Which store has the buckets, and the settings that apply to all requests to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Connection {
+pub(super) struct S3Connection {
     pub url: Option<String>,
     pub region: Region,
     pub path_style: bool,
@@ -31,7 +29,7 @@ pub(super) struct Connection {
 /// How to reach a store and write to it.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Settings {
-    pub(super) connection: Connection,
+    pub(super) connection: S3Connection,
     pub keys: Option<SessionKeys>,
     pub(super) write: WriteOptions,
     pub(super) part_bytes: usize,
@@ -39,7 +37,7 @@ pub(crate) struct S3Settings {
 
 impl S3Settings {
     pub(crate) fn read(reader: &mut PropertyReader<'_>) -> Self {
-        let connection = Connection {
+        let connection = S3Connection {
             url: address(reader, "s3.endpoint", "s3.access-key-id"),
             region: first_region(reader, ["s3.region", "client.region", "client.assume-role.region"]),
             path_style: reader.flag("s3.path-style-access"),
@@ -60,41 +58,40 @@ impl S3Settings {
     }
 }
 
-/// The settings that only the connector's own properties may have. A catalog must not choose where the connector's
-/// credentials go, whom it trusts, or which local file it reads.
+/// The settings that only the connector's own properties may have.
 #[derive(Clone, Debug)]
-pub(crate) struct OwnAccess {
-    pub(super) role: Option<AssumeRole>,
-    pub(super) sts_endpoint: Option<String>,
-    pub(super) proxy: Option<Proxy>,
-    pub(super) trust_store: Option<TrustStoreFile>,
+pub(super) struct OwnS3 {
+    role: Option<AssumeRole>,
+    sts_endpoint: Option<String>,
+    network: Network,
 }
 
-impl OwnAccess {
-    pub(crate) fn read(reader: &mut PropertyReader<'_>) -> Self {
-        let proxy = proxy_url(reader, "s3.proxy.url").or_else(|| proxy_url(reader, AWS_PROXY));
-        let proxy =
-            proxy.map(|url| Proxy::new(url.into(), reader.owned("s3.proxy.user"), reader.secret("s3.proxy.password")));
-
-        let trust_store = reader.owned("s3.ssl.truststore.location").map(|path| TrustStoreFile {
-            key: "iceberg.catalog.s3.ssl.truststore.location",
-            path,
-            password: reader.secret("s3.ssl.truststore.password").unwrap_or_default(),
-        });
+impl OwnS3 {
+    pub(super) fn read(reader: &mut PropertyReader<'_>) -> Self {
+        let mut network = network::read(reader, "s3", "iceberg.catalog.s3.ssl.truststore.location");
+        if network.proxy.is_none() {
+            network.proxy = proxy_url(reader, AWS_PROXY).map(|url| network::proxy(reader, "s3", url));
+        }
 
         let sts_endpoint = address(reader, "s3.sts.endpoint", "s3.access-key-id");
-        Self { role: assume_role(reader), sts_endpoint, proxy, trust_store }
+        Self { role: assume_role(reader), sts_endpoint, network }
     }
-}
 
-/// The address of a proxy.
-pub(crate) fn proxy_url(reader: &mut PropertyReader<'_>, name: &str) -> Option<Url> {
-    let given = reader.text(name)?;
-    let url = Url::parse(given).ok().filter(|url| matches!(url.scheme(), "http" | "https") && !given.contains('@'));
-    if url.is_none() {
-        reader.reject_secret(name, "use http://HOST:PORT, without a user or password");
+    pub(super) fn options(&self, connection: S3Connection, bucket: &str, credentials: CredentialSource) -> Options {
+        let Self { role, sts_endpoint, network: Network { retries, timeout, proxy, trust_store } } = self.clone();
+        let S3Connection { url, region, path_style, encryption, acl } = connection;
+        let endpoint = Endpoint { bucket: bucket.to_owned(), region, url, path_style, ..Endpoint::default() };
+
+        Options {
+            role,
+            sts_endpoint,
+            proxy,
+            trust_store,
+            encryption,
+            acl,
+            ..Options::new(endpoint, credentials, retries, timeout)
+        }
     }
-    url
 }
 
 /// `s3.sse.type` and its key.
@@ -144,8 +141,7 @@ pub(crate) fn session_keys(reader: &mut PropertyReader<'_>, group: &str) -> Opti
     let (id, secret) = (format!("{group}.access-key-id"), format!("{group}.secret-access-key"));
     match (reader.secret(&id), reader.secret(&secret)) {
         (Some(access_key), Some(secret_key)) => {
-            let expiry = reader.number(&format!("{group}.session-token-expires-at-ms"), 0..=MAX_EPOCH_MS);
-            let expiry = expiry.map(|millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis));
+            let expiry = reader.time(&format!("{group}.session-token-expires-at-ms"));
             let session_token = reader.secret(&format!("{group}.session-token"));
             return Some(SessionKeys { access_key, secret_key, session_token, expiry });
         }

@@ -1,11 +1,14 @@
 //! The storage settings and credentials that a catalog returns with a table, and their renewal.
 
 use super::{
+    azure_settings::AzureSettings,
     error::StorageError,
+    gcs_settings::GcsSettings,
     properties::{Properties, PropertyReader},
     s3_settings::S3Settings,
 };
-use levada_connector_api::config::ConfigErrors;
+use levada_clouds::{AzureAccount, Cloud, IssueToken, Location, Token};
+use levada_connector_api::config::{ConfigErrors, KeyError};
 use levada_http::Url;
 use levada_s3::{IssueKeys, SessionKeys};
 use parking_lot::Mutex;
@@ -23,11 +26,16 @@ const DEFAULT_LIFETIME: Duration = Duration::from_secs(600);
 pub(super) struct Scope {
     /// Without its scheme, so that `s3://` also covers `s3a://`.
     pub prefix: String,
+    /// The settings for S3, of both the connector and the catalog.
     pub settings: S3Settings,
-    /// Whether the keys are the catalog's rather than the connector's.
+    /// Whether S3's keys are the catalog's rather than the connector's.
     pub is_vended: bool,
-    /// Why the store must not be used, if the catalog names one that the connector's credentials are not meant for.
+    /// Why S3 must not be used, if the catalog names one that the connector's credentials are not meant for.
     pub denial: Option<StorageError>,
+    /// What the catalog says about Google Cloud Storage.
+    pub gcs: GcsSettings,
+    /// What the catalog says about Azure.
+    pub azure: AzureSettings,
 }
 
 /// What one response of a catalog says about a table's storage.
@@ -35,13 +43,21 @@ pub(super) struct Scope {
 pub(crate) struct Grant {
     default: Scope,
     /// The longest prefix first.
-    scopes: Vec<Scope>,
+    scopes: Vec<(Cloud, Scope)>,
 }
 
 impl Grant {
     /// The connector's own settings.
     pub(crate) fn configured(settings: S3Settings) -> Self {
-        Self { default: Scope { prefix: String::new(), settings, is_vended: false, denial: None }, scopes: Vec::new() }
+        let default = Scope {
+            prefix: String::new(),
+            settings,
+            is_vended: false,
+            denial: None,
+            gcs: GcsSettings::default(),
+            azure: AzureSettings::default(),
+        };
+        Self { default, scopes: Vec::new() }
     }
 
     /// A table's `config` takes precedence over the catalog's properties, and its `credentials` over both. `own` are
@@ -63,26 +79,43 @@ impl Grant {
             }
             let mut reader = PropertyReader::new(&properties);
             let mut settings = S3Settings::read(&mut reader);
-            reader.finish().map_err(|errors| {
-                StorageError::Config(format!("the catalog returns invalid storage settings: {}", ConfigErrors(errors)))
-            })?;
+            reader.finish().map_err(invalid_settings)?;
             if let Some(keys) = settings.keys.as_mut().filter(|_| is_vended) {
                 keys.expiry.get_or_insert(now + DEFAULT_LIFETIME);
             }
+
+            let granted = properties.without(own);
+            let mut reader = PropertyReader::new(&granted);
+            let gcs = GcsSettings::read(&mut reader, Some(now + DEFAULT_LIFETIME));
+            let azure = AzureSettings::read(&mut reader, Some(now + DEFAULT_LIFETIME));
+            reader.finish().map_err(invalid_settings)?;
+
             let prefix = prefix.split_once("://").map_or("", |(_, rest)| rest).to_owned();
-            Ok::<_, StorageError>(Scope { prefix, settings, is_vended, denial })
+            Ok::<_, StorageError>(Scope { prefix, settings, is_vended, denial, gcs, azure })
         };
-        let for_s3 = credentials.iter().filter(|(prefix, _)| prefix.starts_with("s3"));
-        let scopes = for_s3.map(|(prefix, credential)| scope(prefix, &config.overlaid(credential)));
-        let mut scopes = scopes.collect::<Result<Vec<_>, _>>()?;
-        scopes.sort_by_key(|scope| std::cmp::Reverse(scope.prefix.len()));
+
+        let mut scopes = Vec::new();
+        for (prefix, credential) in credentials {
+            // A prefix may be a mere scheme.
+            let scheme = prefix.split(':').next().unwrap_or_default();
+            if let Some(cloud) = Cloud::of_location(&format!("{scheme}://")) {
+                scopes.push((cloud, scope(prefix, &config.overlaid(credential))?));
+            }
+        }
+        scopes.sort_by_key(|(_, scope)| std::cmp::Reverse(scope.prefix.len()));
         Ok(Self { default: scope("", config)?, scopes })
     }
 
-    /// `path` is a bucket, a slash and a key.
-    pub(super) fn scope(&self, path: &str) -> &Scope {
-        self.scopes.iter().find(|scope| path.starts_with(&scope.prefix)).unwrap_or(&self.default)
+    /// The scope of a location on `cloud`, which may lack its scheme.
+    pub(super) fn scope(&self, cloud: Cloud, location: &str) -> &Scope {
+        let path = location.split_once("://").map_or(location, |(_, path)| path);
+        let fitting = self.scopes.iter().find(|(its, scope)| *its == cloud && path.starts_with(&scope.prefix));
+        fitting.map_or(&self.default, |(_, scope)| scope)
     }
+}
+
+fn invalid_settings(errors: Vec<KeyError>) -> StorageError {
+    StorageError::Config(format!("the catalog returns invalid storage settings: {}", ConfigErrors(errors)))
 }
 
 /// Restores the connector's endpoint in `properties`. Without one, its credentials are taken to be for AWS.
@@ -141,39 +174,60 @@ impl Grants {
     }
 }
 
-/// Gives one client the keys of one scope.
+/// Gives one client the credentials of one scope.
 #[derive(Debug)]
 pub(super) struct Issuer {
     grants: Arc<Grants>,
+    cloud: Cloud,
+    /// Only a client of Azure has one.
+    account: Option<AzureAccount>,
     prefix: String,
-    /// The grant whose keys the client has.
+    /// The grant whose credentials the client has.
     issued: Mutex<Weak<Grant>>,
 }
 
 impl Issuer {
-    pub(super) fn new(grants: Arc<Grants>, prefix: String) -> Self {
-        Self { grants, prefix, issued: Mutex::new(Weak::new()) }
+    pub(super) fn new(grants: Arc<Grants>, location: &Location, prefix: String) -> Self {
+        Self { grants, cloud: location.cloud, account: location.account.clone(), prefix, issued: Mutex::default() }
     }
 
-    /// Returns fresh keys. Each load of the table yields a grant, so a new one is requested only if the latest has
-    /// expired or was already issued.
-    fn next_keys(&self) -> Result<SessionKeys, StorageError> {
-        let keys_of = |grant: &Grant| grant.scope(&self.prefix).settings.keys.clone();
-        let (mut grant, mut issued) = (self.grants.latest()?, self.issued.lock());
-        let has_expired = keys_of(&grant).and_then(|keys| keys.expiry).is_none_or(|end| end <= SystemTime::now());
+    /// Returns fresh credentials, which `pick` takes from a scope with their expiry. Each load of the table yields a
+    /// grant, so a new one is requested only if the latest has expired or was already issued.
+    fn next<T>(&self, pick: impl Fn(&Scope) -> Option<(Option<SystemTime>, T)>) -> levada_store::Result<T> {
+        let of = |grant: &Grant| pick(grant.scope(self.cloud, &self.prefix));
+        let mut grant = self.grants.latest().map_err(not_renewed)?;
+        let mut issued = self.issued.lock();
+
+        let has_expired = of(&grant).and_then(|(expiry, _)| expiry).is_none_or(|end| end <= SystemTime::now());
         if has_expired || issued.ptr_eq(&Arc::downgrade(&grant)) {
-            grant = self.grants.renewed()?;
+            grant = self.grants.renewed().map_err(not_renewed)?;
         }
+
         *issued = Arc::downgrade(&grant);
-        keys_of(&grant).ok_or_else(|| StorageError::Unavailable("the catalog no longer returns any".to_owned()))
+        let withdrawn = || not_renewed(StorageError::Unavailable("the catalog no longer returns any".to_owned()));
+        of(&grant).map(|(_, credentials)| credentials).ok_or_else(withdrawn)
     }
+}
+
+fn not_renewed(error: StorageError) -> levada_store::Error {
+    let message = format!("the storage credentials can't be renewed: {error}");
+    levada_store::Error::credential_provider(message, error.is_transient())
 }
 
 impl IssueKeys for Issuer {
     fn issue(&self) -> levada_store::Result<SessionKeys> {
-        self.next_keys().map_err(|error| {
-            let message = format!("the storage credentials can't be renewed: {error}");
-            levada_store::Error::credential_provider(message, error.is_transient())
+        self.next(|scope| scope.settings.keys.clone().map(|keys| (keys.expiry, keys)))
+    }
+}
+
+impl IssueToken for Issuer {
+    fn issue(&self) -> levada_store::Result<Token> {
+        self.next(|scope| {
+            let token = match &self.account {
+                Some(account) => scope.azure.signature(account),
+                None => scope.gcs.token.as_ref(),
+            };
+            token.map(|token| (token.expiry, token.clone()))
         })
     }
 }
@@ -195,10 +249,36 @@ mod tests {
             .map(|(prefix, id)| (prefix.to_owned(), keys(id, &[])));
         let grant = Grant::parse(&own, &own, &Properties::default(), &credentials, SystemTime::now()).unwrap();
         let chosen = ["b/t/metadata/m", "b/t/data/d", "c/t"].map(|path| {
-            let keys = grant.scope(path).settings.keys.as_ref().unwrap();
-            (keys.access_key.reveal(), keys.session_token.is_some(), grant.scope(path).is_vended)
+            let keys = grant.scope(Cloud::S3, path).settings.keys.as_ref().unwrap();
+            (keys.access_key.reveal(), keys.session_token.is_some(), grant.scope(Cloud::S3, path).is_vended)
         });
         assert_eq!(chosen, [("table", false, true), ("data", false, true), ("own", true, false)]);
+    }
+
+    #[test]
+    fn tokens_are_issued_and_renewed_for_their_cloud_and_prefix() {
+        let renewals = AtomicU32::new(0);
+        let grants = Arc::new(Grants::new(move || {
+            let number = renewals.fetch_add(1, Ordering::Relaxed);
+            let credentials = [
+                ("gs", format!("gcs.oauth2.token=any{number}")),
+                ("gs://b/t", format!("gcs.oauth2.token=table{number}")),
+                ("abfss://b@a.dfs.core.windows.net/t", format!("adls.sas-token.a.dfs.core.windows.net=sas{number}")),
+            ];
+            let credentials = credentials.map(|(prefix, pairs)| (prefix.to_owned(), Properties::of(&pairs)));
+            let none = Properties::default();
+            Grant::parse(&none, &none, &none, &credentials, SystemTime::now())
+        }));
+        let issuer = |text: &str| {
+            let location = Location::parse(text).unwrap();
+            let prefix = grants.latest().unwrap().scope(location.cloud, text).prefix.clone();
+            Issuer::new(Arc::clone(&grants), &location, prefix)
+        };
+        let next = |issuer: &Issuer| IssueToken::issue(issuer).unwrap().value.reveal().to_owned();
+
+        let issuers = ["gs://b/t/f", "gs://c/f", "abfss://b@a.dfs.core.windows.net/t/f"].map(issuer);
+        assert_eq!(issuers.each_ref().map(next), ["table0", "any0", "sas0"]);
+        assert_eq!(issuers.each_ref().map(next), ["table1", "any1", "sas1"]);
     }
 
     #[test]
@@ -226,8 +306,8 @@ mod tests {
         let grants = Arc::new(Grants::new(move || {
             grant(keys(&format!("renewed {}", renewals.fetch_add(1, Ordering::Relaxed)), &[]))
         }));
-        let issuer = Issuer::new(Arc::clone(&grants), String::new());
-        let next = || issuer.issue().unwrap().access_key.reveal().to_owned();
+        let issuer = Issuer::new(Arc::clone(&grants), &Location::parse("s3://b").unwrap(), String::new());
+        let next = || IssueKeys::issue(&issuer).unwrap().access_key.reveal().to_owned();
         grants.set(grant(keys("loaded", &[])).unwrap());
         assert_eq!([next(), next()], ["loaded", "renewed 0"]);
         grants.set(grant(keys("expired", &[("s3.session-token-expires-at-ms", "1")])).unwrap());

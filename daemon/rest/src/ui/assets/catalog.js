@@ -1,5 +1,7 @@
 // The connectors by system and job. A job lists its classes, the default first; the others differ in their configuration keys.
 
+const simpleName = name => name.split(".").at(-1);
+
 const SPOOL = name => `com.github.jcustenborder.kafka.connect.spooldir.SpoolDir${name}SourceConnector`;
 const JDBC_SOURCES = { "io.confluent.connect.jdbc.JdbcSourceConnector": "Confluent", "io.aiven.connect.jdbc.JdbcSourceConnector": "Aiven" };
 const JDBC_SINKS = { "io.confluent.connect.jdbc.JdbcSinkConnector": "Confluent", "io.aiven.connect.jdbc.JdbcSinkConnector": "Aiven" };
@@ -32,6 +34,19 @@ const JOBS = [
     choices: { "format.class": SOURCE_FORMATS } },
   { id: "s3-sink", system: "S3", job: "Objects", about: "Writes Parquet, Avro, JSON or CSV objects to a bucket.",
     classes: { "io.confluent.connect.s3.S3SinkConnector": "Confluent", "io.aiven.kafka.connect.s3.AivenKafkaConnectS3SinkConnector": "Aiven" }, choices: STORAGE_CHOICES },
+  { id: "gcs-source", system: "Google Cloud Storage", job: "Objects", about: "Reads the objects of a bucket, or restores a backup.",
+    classes: { "io.confluent.connect.gcs.GcsSourceConnector": "Confluent" }, choices: { "format.class": SOURCE_FORMATS.map(simpleName) } },
+  { id: "gcs-sink", system: "Google Cloud Storage", job: "Objects", about: "Writes Parquet, Avro, JSON or CSV objects to a bucket.",
+    classes: { "io.confluent.connect.gcs.GcsSinkConnector": "Confluent", "io.aiven.kafka.connect.gcs.GcsSinkConnector": "Aiven" }, choices: STORAGE_CHOICES },
+  { id: "azure-source", system: "Azure", job: "Blobs", about: "Reads the blobs of a container, or restores a backup.",
+    classes: { "io.confluent.connect.azure.blob.storage.AzureBlobStorageSourceConnector": "Confluent",
+      "io.aiven.kafka.connect.azure.source.AzureBlobSourceConnector": "Aiven" },
+    choices: { "format.class": SOURCE_FORMATS.map(simpleName) } },
+  { id: "azure-sink", system: "Azure", job: "Blobs", about: "Writes Parquet, Avro, JSON or CSV blobs to a container.",
+    classes: { "io.confluent.connect.azure.blob.AzureBlobStorageSinkConnector": "Confluent",
+      "io.confluent.connect.azure.datalake.gen2.AzureDataLakeGen2SinkConnector": "Confluent, Data Lake Storage",
+      "io.aiven.kafka.connect.azure.sink.AzureBlobSinkConnector": "Aiven" },
+    choices: STORAGE_CHOICES },
   { id: "iceberg-sink", system: "Iceberg", job: "Tables", about: "Appends to Apache Iceberg tables, or mirrors a database into them.",
     classes: { "org.apache.iceberg.connect.IcebergSinkConnector": "Apache Iceberg" } },
   { id: "http-source", system: "HTTP", job: "Poll an API", about: "Polls a JSON API and follows its pagination.",
@@ -49,8 +64,6 @@ const JOBS = [
   { id: "file-sink", system: "Files", job: "One file", about: "Appends a line per record.",
     classes: { FileSink: "Levada", "org.apache.kafka.connect.file.FileStreamSinkConnector": "Apache Kafka" } },
 ];
-
-const simpleName = name => name.split(".").at(-1);
 
 /** The jobs that `plugins`, the node's, can do. A plugin from a library is a job of its own. */
 export function jobs(plugins) {

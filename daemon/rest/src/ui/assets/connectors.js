@@ -65,7 +65,7 @@ export function show({ main, life, parameters }) {
     const moving = all.reduce((sum, item) => sum + (item.records_per_second || 0), 0);
     say(verdict, !all.length ? "No connectors yet" : unhealthy.length ? `${count(unhealthy.length)} of ${count(all.length)} connectors ${unhealthy.length === 1 ? "needs" : "need"} attention`
       : all.some(item => item.health !== "HEALTHY") ? "No connector needs attention" : all.length === 1 ? "The connector is healthy" : `All ${count(all.length)} connectors are healthy`);
-    say(lead, all.length ? `${counted(moving, "record", rate)} per second` : "Connectors move data between topics and databases, S3, HTTP or files.");
+    say(lead, all.length ? `${counted(moving, "record", rate)} per second` : "Connectors move data between topics and databases, object storage, HTTP or files.");
     const counts = new Map(ORDER.map(name => [name, 0]));
     for (const item of all) counts.set(item.health, counts.get(item.health) + 1);
     fill(chips, [...counts].filter(([name, number]) => number || name === wanted).map(([name, number]) =>

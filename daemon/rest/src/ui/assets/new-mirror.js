@@ -8,7 +8,7 @@ import { tablePicker } from "./table-picker.js";
 
 const TITLE = "New mirror";
 const SOURCES = "postgres://…, mysql://… or mariadb://…, with a user, a host and a database.";
-const TARGETS = "postgres://…, mysql://…, sqlite:/PATH/FILE, or iceberg: and a directory, an s3:// location or a catalog's URL. Paths are on the node.";
+const TARGETS = "postgres://…, mysql://…, sqlite:/PATH/FILE, or iceberg: and a directory, an s3://, gs:// or abfss:// location, or a catalog's URL. Paths are on the node.";
 
 const input = (type, attributes) => h("input", { type, spellcheck: "false", autocomplete: type === "password" ? "new-password" : "off", ...attributes });
 const option = (box, text) => h("label", {}, box, " ", text);

@@ -2,7 +2,11 @@
 import { h } from "./dom.js";
 
 const DIRECTORY = { title: "Directory", about: "Parquet files on the node", class: "DirectorySink" };
-const BUCKET = { title: "S3 bucket", about: "Parquet objects, also in compatible stores", class: "S3Sink" };
+const BUCKETS = [
+  { title: "S3 bucket", about: "Parquet objects, also in compatible stores", class: "S3Sink" },
+  { title: "Google Cloud Storage", about: "Parquet objects", class: "GcsSink" },
+  { title: "Azure Blob Storage", about: "Parquet blobs, also in Data Lake Storage", class: "AzureBlobSink" },
+];
 
 /** The databases share a class, and the URL selects one. */
 const sqlTable = (title, url) => ({
@@ -17,7 +21,7 @@ export const JOBS = {
     title: "Database to files",
     about: "Writes every row, and then every change, exactly once. The files follow migrations.",
     from: "PostgreSQL, MySQL, MariaDB",
-    to: "Directory, S3, Iceberg",
+    to: "Directory, S3, GCS, Azure, Iceberg",
     href: "#/new-pipeline/database",
     hasTables: true,
     sources: [
@@ -25,7 +29,7 @@ export const JOBS = {
       { title: "MySQL", about: "The binary log", class: "MySqlConnector" },
       { title: "MariaDB", about: "The binary log", class: "MariaDbConnector" },
     ],
-    targets: [DIRECTORY, BUCKET, { title: "Iceberg", about: "A history of each table", class: "IcebergSink" }],
+    targets: [DIRECTORY, ...BUCKETS, { title: "Iceberg", about: "A history of each table", class: "IcebergSink" }],
     sourceKeys: name => ({ preset: "changes", "topic.prefix": name, "commit.interval.ms": "1000" }),
     sinkKeys: name => ({ preset: "changes", "topics.regex": `${name}[.].*` }),
   },
@@ -40,16 +44,18 @@ export const JOBS = {
     title: "Folder to files or a table",
     about: "Imports each file as it arrives, and detects its format and the types of its columns.",
     from: "CSV, xlsx, JSON, Parquet",
-    to: "Directory, S3, SQL table",
+    to: "Directory, S3, GCS, Azure, SQL table",
     href: "#/new-pipeline/folder",
     hasTables: false,
     sources: [
       { title: "Local folder", about: "Files on the node", class: "DirectorySource" },
       { title: "S3 bucket", about: "Objects below a prefix", class: "S3Source" },
+      { title: "Google Cloud Storage", about: "Objects below a prefix", class: "GcsSource" },
+      { title: "Azure Blob Storage", about: "Blobs below a prefix", class: "AzureBlobSource" },
     ],
     targets: [
       DIRECTORY,
-      BUCKET,
+      ...BUCKETS,
       sqlTable("PostgreSQL", "jdbc:postgresql://HOST:5432/DATABASE"),
       sqlTable("MySQL or MariaDB", "jdbc:mysql://HOST:3306/DATABASE"),
       sqlTable("SQLite", "jdbc:sqlite:/PATH/TO/FILE.db"),

@@ -2,7 +2,7 @@
 
 use crate::{
     catalog::client::Signing,
-    storage::{PropertyReader, assume_role, credential_source, region, session_keys},
+    storage::{OwnAccess, PropertyReader, assume_role, credential_source, region, session_keys},
 };
 use levada_connector_api::config::Secret;
 use levada_http::{
@@ -46,7 +46,7 @@ impl RestSettings {
         };
         // Request vended credentials only if none are configured, because a catalog that cannot vend them may reject
         // the request.
-        if reader.text("s3.access-key-id").is_none() && reader.text("client.assume-role.arn").is_none() {
+        if !OwnAccess::has_credentials(reader) {
             headers.entry(DELEGATION).or_insert(HeaderValue::from_static("vended-credentials"));
         }
         if headers.get(DELEGATION).is_some_and(|value| value.is_empty() || value == "none") {

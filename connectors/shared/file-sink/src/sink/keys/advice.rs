@@ -56,6 +56,6 @@ fn may_share_names(config: &Config) -> bool {
         class.contains("Rout") || class.contains("Topic")
     };
 
-    let has_topic = ["file.name.template", "aws.s3.prefix"].iter().any(names_topic);
+    let has_topic = ["file.name.template", "aws.s3.prefix", "file.name.prefix"].iter().any(names_topic);
     has_several && (!has_topic || value("transforms").split(',').any(routes))
 }

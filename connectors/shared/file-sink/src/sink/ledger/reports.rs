@@ -53,7 +53,8 @@ pub(super) fn replaced(root: &str, noticed_ms: i64) -> Diagnostic {
 pub(super) fn unchecked() -> Diagnostic {
     let message = "the sink lacks a permission to list its target, or to read or write .levada-target in it, so it may \
                    write records twice after a restore or under a new name; in a bucket, grant s3:ListBucket, \
-                   s3:GetObject and s3:PutObject";
+                   s3:GetObject and s3:PutObject, or Google's role Storage Object User, or Azure's role Storage Blob \
+                   Data Contributor";
     Diagnostic::note(message).with_kind(UNCHECKED_TARGET)
 }
 
