@@ -1,7 +1,7 @@
 """Every file in examples/ is posted as it is and does what it says.
 
-The folders run with a NULL, a decimal and a DELETE. Only their addresses and timers are replaced. test_http.py runs `http`, and
-test_transforms.py `outbox`."""
+The folders run with a NULL, a decimal and a DELETE. Only their addresses and timers are replaced. test_http.py runs `http`,
+test_transforms.py `outbox`, and test_cloud_routes.py those of Azure and Google Cloud Storage."""
 import gzip
 import json
 import shutil
@@ -51,7 +51,8 @@ def test_every_example_is_posted_unchanged_and_moves_its_lines(daemons):
 
 def test_every_folder_has_a_test():
     folders = {path.parent.name for path in EXAMPLES.glob("*/*.json")}
-    assert folders == {"apis", "database-to-files", "database-to-s3", "files", "http", "iceberg", "mysql", "outbox", "postgres", "s3"}
+    assert folders == {"apis", "database-to-azure", "database-to-files", "database-to-gcs", "database-to-s3", "files",
+                       "http", "iceberg", "mysql", "outbox", "postgres", "s3"}
 
 
 @pytest.fixture

@@ -16,11 +16,13 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from playwright.sync_api import expect
 
+import cloud_keys
 import connect
 import iceberg_servers
 import levada
 import mariadb
 import postgres
+from clouds import cloud_store, emulators  # noqa: F401
 from iceberg_readers import S3_KEY, S3_REGION, S3_SECRET, Warehouse, duckdb_query
 from test_openapi import Recorder
 from test_ui import PICTURES, View, browser, make_topic, view  # noqa: F401
@@ -330,6 +332,36 @@ def test_a_folder_reaches_a_table(empty, node):
     expect(views).to_be_hidden()
     with closing(sqlite3.connect(node.directory / "copy.db")) as copy:
         assert [row[:3] for row in copy.execute("SELECT * FROM orders")] == [(1, "01067", 19.9), (2, "10115", 5)]
+
+
+@pytest.mark.long
+def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):  # noqa: F811
+    page, store = empty.page, cloud_store
+    store.put("in/orders.csv", ORDERS.encode())
+
+    def enter_bucket(more):
+        if store.cloud == "gcs":
+            page.get_by_role("radio", name="Google Cloud Storage").check()
+            fill(page, {"Bucket": store.bucket})
+            fill_more(page, {"Endpoint": store.endpoint, **more})
+            page.get_by_label("Use default credentials").locator("visible=true").select_option("false")
+        else:
+            page.get_by_role("radio", name="Azure Blob Storage").check()
+            fill(page, {"Storage account": store.account, "Container": store.bucket, "Account key": store.account_key})
+            fill_more(page, {"Endpoint": store.endpoint, **more})
+
+    page.get_by_role("link", name="Folder to files or a table").click()
+    fill(page, {"Pipeline name": "orders"})
+    enter_bucket({"Prefix": "in"})
+    continue_to(page, "Records")
+    expect(page.get_by_label("First records")).to_contain_text("01067")
+    continue_to(page, "Target")
+    enter_bucket({"Prefix": "out", **QUICK_FILES})
+    continue_to(page, "Review")
+
+    expect(create(page)).to_contain_text(f"://{store.bucket}/out/orders/", timeout=PATIENCE_MS)
+    files = cloud_keys.download(store, tmp_path / "objects", "out/orders/")
+    assert duckdb.sql(f"FROM '{files}/out/orders/*.parquet'").fetchall()[0][:3] == (1, "01067", 19.9)
 
 
 @pytest.mark.long

@@ -38,7 +38,7 @@ struct GcsStore {
     json: Option<Secret>,
     /// What applies without those two keys: `true` uses the node's Application Default Credentials, and `false` sends no
     /// credentials. The default is `true` in Confluent's classes, and `false` in Aiven's.
-    #[config(key = "gcs.credentials.default", group = "GCS")]
+    #[config(key = "gcs.credentials.default", group = "GCS", display = "Use default credentials")]
     uses_default: Option<bool>,
     /// URL of the store, if it is not `https://storage.googleapis.com`.
     #[config(key = "gcs.endpoint", check = rules::endpoint, group = "GCS", display = "Endpoint")]
