@@ -68,6 +68,7 @@ def test_the_readmes_pipeline_is_exact_through_kill9(daemons, pg, object_store, 
     pg.sql(ORDERS)
     node = daemons()
     rest = create(node, shop=source(pg), lake=FILES | cloud_keys.sink(object_store))
+    eventually(lambda: len(history(folder())), 100, rest)
     application = Application(pg)
 
     with repeating(application.write):
@@ -81,11 +82,8 @@ def test_the_readmes_pipeline_is_exact_through_kill9(daemons, pg, object_store, 
     eventually(lambda: current_rows(folder(), "id, n"), table_rows(pg), rest)
     assert counts(verify(node, EQUAL)) == {"orders": len(table_rows(pg))}
 
-    # The application may have begun before the snapshot, so only the changes after its first files are all events.
-    found = history(folder())
-    assert len(found) == len(set(found)), "no change is in two files"
-    assert {change for change in application.changes if change[1] > key} <= set(found)
-    assert {("r", -number) for number in range(1, 101)} <= set(found)
+    snapshot = {("r", -number) for number in range(1, 101)}
+    assert sorted(history(folder())) == sorted(snapshot | application.changes), "each change is in exactly one file"
 
 
 @ALL_STORES

@@ -335,7 +335,7 @@ def test_a_folder_reaches_a_table(empty, node):
 
 
 @pytest.mark.long
-def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):  # noqa: F811
+def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):
     page, store = empty.page, cloud_store
     store.put("in/orders.csv", ORDERS.encode())
 
