@@ -2,12 +2,9 @@
 //!
 //! [`crate::chain`] creates them for the links that name one, and validation uses their keys.
 
-use crate::{
-    ConnectRecord, cel,
-    expression::{Dialect, Expression, Kind},
-    unavailable,
-};
+use crate::{ConnectRecord, cel, unavailable};
 use levada_connector_api::{Config, ConfigDef, ConfigEnum, ConnectorConfig, ConnectorError, Result};
+use levada_expressions::{Dialect, Expression, Kind};
 use levada_java_compat::regex::JavaRegex;
 
 /// One predicate.
@@ -42,7 +39,7 @@ struct CelConfig {
 }
 
 fn check_condition(source: &str) -> Result<(), String> {
-    crate::Condition::compile(source).map(drop).map_err(|error| error.to_string())
+    levada_expressions::Condition::compile(source).map(drop).map_err(|error| error.to_string())
 }
 
 /// Keys of `HasHeaderKey`.

@@ -6,7 +6,6 @@
 use super::{compile, record_error};
 use crate::{
     ConnectRecord, Part, Plugin, below,
-    expression::{Dialect, Expression, declared_schema},
     schemas::{SchemaCache, set_field},
     unavailable::{self, Placeholder},
     values::{Taken, put, put_struct, take},
@@ -15,6 +14,7 @@ use levada_connector_api::{
     ConfigDef, ConnectorConfig, ConnectorError, Result, Schema, SchemaType, Value,
     config::{ConfigErrors, Importance, Key, KeyError, Reader, Type},
 };
+use levada_expressions::{Dialect, Expression, declared_schema};
 use std::sync::Arc;
 
 const TYPES: &str =
