@@ -4,6 +4,7 @@
 //! other has. An optional function is null if absent. Memory is freed only through its allocator's `release`. No panic
 //! and no C++ exception crosses the boundary.
 
+mod v10;
 mod v7;
 mod v8;
 mod v9;
@@ -15,6 +16,7 @@ pub use v7::{
 };
 pub use v8::ConnectorV8;
 pub use v9::{SinkContextV9, SourceContextV9, TransformV9};
+pub use v10::{ConnectorV10, SinkContextV10, SinkTaskV10, SourceContextV10, SourceTaskV10};
 
 /// The first eight bytes of the entry: `LEVADA` and two bytes that do not occur in text.
 pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
@@ -22,7 +24,7 @@ pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
 /// and a connector other than the file connectors have used it.
 pub const ABI_MAJOR: u16 = 0;
 /// The ABI's minor version; it grows with each addition at the end of a struct.
-pub const ABI_MINOR: u16 = 9;
+pub const ABI_MINOR: u16 = 10;
 /// Name of the symbol that a library exports.
 pub const ENTRY_SYMBOL: &str = "levada_plugin_entry";
 /// Name of the symbol that a library with transforms exports.

@@ -7,8 +7,14 @@
 //! [`levada_store::use_instance_metadata`].
 
 mod address;
+#[cfg(feature = "azure")]
+mod azure;
+#[cfg(any(feature = "azure", feature = "gcs"))]
+mod backend;
 mod cloud;
 mod connection_string;
+#[cfg(feature = "gcs")]
+mod gcs;
 mod google_file;
 mod location;
 mod open;

@@ -12,7 +12,7 @@ use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, KeyError, Rule},
 };
-use levada_connector_importer::{DetectionKeys, FileFormat, Method, preset};
+use levada_connector_importer::{DetectionKeys, FileFormat, Method, OnChange, VersionKeys, preset};
 use levada_formats::{Compression, ReadFormat, ReadLimits, text::encoding_named};
 use levada_java_compat::regex::{JavaRegex, Options, PatternList, quote};
 use std::{sync::Arc, time::Duration};
@@ -32,9 +32,10 @@ struct ConfluentSourceConfig<K: SourceKeys> {
     /// The bucket and its credentials.
     #[config(flatten)]
     pub store: K,
-    /// `import` reads all objects below `topics.dir` into `topic`, and detects the format and the types of each. It sets
+    /// `table` reads all objects below `topics.dir` into `topic`, detects the format and the types of each, and replaces the
+    /// rows of one that is overwritten. `import` only adds rows. Both set
     /// `mode=GENERIC`, `format.class=AutoFormat`, `behavior.on.error=ignore` and a poll interval of 10 s.
-    #[config(one_of("import"), importance = "high", group = "Source")]
+    #[config(one_of("table", "import"), importance = "high", group = "Source")]
     pub preset: Option<String>,
     /// In `GENERIC` mode without `topic.regex.list`, the topic of all objects.
     #[config(importance = "high", group = "Source")]
@@ -51,7 +52,7 @@ struct ConfluentSourceConfig<K: SourceKeys> {
     pub mode: String,
     /// Format of the objects: `io.confluent.connect.s3.format.json.JsonFormat`, `.avro.AvroFormat`,
     /// `.parquet.ParquetFormat`, `.bytearray.ByteArrayFormat` or `.string.StringFormat`. `mode=GENERIC` also supports
-    /// `CsvFormat`: the header row names the fields, and all values are strings. `AutoFormat` is that of `preset=import`.
+    /// `CsvFormat`: the header row names the fields, and all values are strings. `AutoFormat` is that of the presets.
     #[config(key = "format.class", required, check = rules::source_format, importance = "high", group = "Source")]
     pub format: String,
     /// Top-level directory to read from. In `GENERIC` mode, objects in all directories are read unless this property is
@@ -129,6 +130,9 @@ struct ConfluentSourceConfig<K: SourceKeys> {
     /// Keys that override what is detected.
     #[config(flatten)]
     pub detection: DetectionKeys,
+    /// Keys of `preset=table`.
+    #[config(flatten)]
+    pub versions: VersionKeys,
 }
 
 /// The keys of a source in Aiven's dialect.
@@ -208,6 +212,8 @@ pub(crate) struct SourceSettings {
     pub format: ReadFormat,
     /// Set if each object is validated as a whole before its first record is sent. It then replaces `format`.
     pub import: Option<Method>,
+    /// Set under `preset=table`.
+    pub on_change: Option<OnChange>,
     /// Limits on the size of records.
     pub limits: ReadLimits,
     /// Their compression, where it is known.
@@ -309,9 +315,9 @@ fn csv(keys: &DetectionKeys) -> ReadFormat {
     }
 }
 
-fn confluent<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErrors> {
-    let in_directory = config.contains_key("topics.dir");
-    let config = ConfluentSourceConfig::<K>::parse(config)?;
+fn confluent<K: SourceKeys>(given: &Config) -> Result<SourceSettings, ConfigErrors> {
+    let in_directory = given.contains_key("topics.dir");
+    let config = ConfluentSourceConfig::<K>::parse(given)?;
     let Origin { store, interval, .. } = config.store.origin()?;
     check_prefix(K::CLOUD, "topics.dir", &config.topics_dir)?;
 
@@ -336,6 +342,12 @@ fn confluent<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErr
             &config.mode,
             "this format keeps no types, so it can't restore a topic; use GENERIC",
         ));
+    }
+
+    let on_change = config.versions.on_change(given);
+    if on_change.is_some() && import.is_none() {
+        let reason = "preset=table validates each object before it replaces rows; remove the key";
+        return Err(wrong("format.class", &config.format, reason));
     }
 
     let top = config.topics_dir.trim_end_matches(&config.directory_delimiter);
@@ -384,6 +396,7 @@ fn confluent<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErr
         selection,
         format,
         import,
+        on_change,
         compression: None,
         separator,
         since: if restore { 0 } else { config.since },
@@ -430,6 +443,7 @@ fn aiven<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErrors>
         object_as_key: matches!(format, ReadFormat::Chunks(_)),
         format,
         import: None,
+        on_change: None,
         compression: config.compression,
         separator: Bytes::from_static(b"\n"),
         since: 0,
