@@ -62,7 +62,7 @@ impl Connector {
     fn not_verifiable(&self) -> ConnectorError {
         unusable(format!(
             "connector {} ({}) does not support verification. Levada's CDC sources and its JDBC, Iceberg, directory \
-             and S3 sinks do",
+             and object store sinks do",
             self.name, self.plugin.info.class
         ))
     }
