@@ -15,6 +15,7 @@ extern crate self as levada_connector_api;
 pub mod abi;
 mod backup;
 mod batch_codec;
+pub mod block;
 #[doc(hidden)]
 pub mod cluster;
 pub mod config;
@@ -70,9 +71,9 @@ pub use preview::{PlannedWrite, PreviewLimits};
 pub use problem::{Problem, Severity};
 pub use progress::{Done, Gauge, ItemProgress, Progress};
 pub use projection::Projection;
-pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, TimestampType};
+pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, TimestampType, TopicPartition};
 pub use schema::{Field, Schema, SchemaType, logical};
-pub use sink::{Committed, SinkConnector, SinkTask, SinkTaskContext, TopicPartition};
+pub use sink::{Committed, SinkConnector, SinkTask, SinkTaskContext};
 pub use source::{
     RecordMetadata, SignalCheck, SignalTopic, SourceConnector, SourceTask, SourceTaskContext, TaskSignal,
     TransactionEnd,

@@ -3,20 +3,12 @@
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind, OffsetChange,
     OutputRecord, OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
-    TaskState,
+    TaskState, TopicPartition,
+    block::SinkBlock,
     inventory::{Inventory, RecordOrigin},
     verify::Written,
 };
 use std::{sync::Arc, time::Duration};
-
-/// A topic partition.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TopicPartition {
-    /// Topic.
-    pub topic: Arc<str>,
-    /// Partition.
-    pub partition: i32,
-}
 
 /// A committed position with the metadata that the sink stored with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -260,6 +252,17 @@ pub trait SinkTask: Send {
     /// Receives records in order. They may be buffered, and count as durable only once `pre_commit` returns their
     /// offsets. After a retriable error the same records are passed again.
     fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
+
+    /// [`SinkTask::put`] as the runtime calls it. Override it together with [`SinkTask::reads_blocks`].
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        self.put(&block.unpack())
+    }
+
+    /// Whether [`SinkTask::put_block`] is faster with packed records. Otherwise the runtime builds none. Called once, after
+    /// `start`. The runtime asks only the tasks of connectors that are linked into it.
+    fn reads_blocks(&self) -> bool {
+        false
+    }
 
     /// [`SinkTask::put`] in the [batch layout](crate::abi::batch), for a host that only forwards it.
     #[doc(hidden)]

@@ -52,6 +52,13 @@ pub(crate) fn is_utf8(bytes: &[u8]) -> bool {
     (bytes.len() < 64 && bytes.is_ascii()) || simdutf8::basic::from_utf8(bytes).is_ok()
 }
 
+/// Like [`str::from_utf8`], and faster.
+#[inline]
+pub(crate) fn as_utf8(bytes: &[u8]) -> Option<&str> {
+    // SAFETY: the bytes were just checked.
+    is_utf8(bytes).then(|| unsafe { str::from_utf8_unchecked(bytes) })
+}
+
 impl Deref for Str {
     type Target = str;
     #[inline]
