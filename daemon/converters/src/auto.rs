@@ -8,7 +8,11 @@ use crate::{
     schema::{AnyFormat, SchemaConverter, flag, has_schema_id},
 };
 use bytes::Bytes;
-use levada_connector_api::{Config, Diagnostic, RawHeader, Schema, Value, packed::Part};
+use levada_connector_api::{
+    Config, Diagnostic, RawHeader, Schema, Value,
+    block::{Cell, Cells},
+    packed::Part,
+};
 use std::sync::Arc;
 
 /// How JsonConverter's envelopes begin.
@@ -138,6 +142,13 @@ impl BatchReader for AutoReader<'_> {
             return self.registered.read(headers, bytes);
         }
         self.converter.read_json(bytes).ok()
+    }
+
+    fn read_cells(&mut self, headers: &[RawHeader], bytes: &Bytes, cells: &mut Cells) -> Option<Cell> {
+        if !has_schema_id(self.converter.is_key, headers, bytes) {
+            return None;
+        }
+        self.registered.read_cells(headers, bytes, cells)
     }
 }
 

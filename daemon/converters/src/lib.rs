@@ -37,7 +37,11 @@ pub(crate) use simple_header::SimpleHeaderConverter;
 pub(crate) use string::StringConverter;
 
 use bytes::Bytes;
-use levada_connector_api::{Diagnostic, Header, RawHeader, Schema, Value, packed::Part};
+use levada_connector_api::{
+    Diagnostic, Header, RawHeader, Schema, Value,
+    block::{Cell, Cells},
+    packed::Part,
+};
 use std::sync::Arc;
 
 /// Converts keys or values. Shared by all tasks of a connector.
@@ -118,6 +122,12 @@ pub trait BatchReader {
     /// Deserializes a value, in which the parts that are not picked may be null. Returns `None` for an unknown schema, for
     /// unusual input and for every error; the caller then asks the converter itself.
     fn read(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<SchemaAndValue>;
+
+    /// Like [`Self::read`], into `cells`, which must be the same in each call. The result is a struct, or null if nothing is
+    /// picked. Returns `None` also for any other value, and for a format that builds only trees.
+    fn read_cells(&mut self, _headers: &[RawHeader], _bytes: &Bytes, _cells: &mut Cells) -> Option<Cell> {
+        None
+    }
 }
 
 /// Converts headers. Shared by all tasks of a connector.

@@ -1,7 +1,7 @@
 //! A transform class, which creates instances from a configuration.
 
 use super::{
-    ConnectRecord, Part, Plugin, Transform,
+    ConnectRecord, PackedTransform, Part, Plugin, Transform,
     unavailable::{self, Placeholder},
 };
 use levada_connector_api::{
@@ -89,6 +89,10 @@ impl<T: Plugin, R: ConnectRecord> Transform<R> for Instance<T> {
 
     fn projection(&self, later: &Projection) -> Projection {
         self.inner.projection(later)
+    }
+
+    fn as_packed(&mut self) -> Option<&mut dyn PackedTransform> {
+        self.inner.as_packed().filter(|_| self.required_fields.is_empty())
     }
 }
 

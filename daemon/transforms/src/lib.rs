@@ -36,7 +36,11 @@ pub use chained::Chained;
 pub use class::{Class, below};
 pub use effects::{Effects, effects, hiding_keys};
 
-use levada_connector_api::{ConnectorConfig, Projection, Result, config::KeyError};
+use levada_connector_api::{
+    ConnectorConfig, Projection, Result, TopicPartition,
+    block::{Cells, PackedRow},
+    config::KeyError,
+};
 use levada_expressions::{ConnectRecord, Part};
 use std::sync::Arc;
 use unavailable::Placeholder;
@@ -64,6 +68,18 @@ pub trait Transform<R>: Send {
     fn as_batch_link(&mut self) -> Option<&mut BatchLink<R>> {
         None
     }
+
+    /// The transform's interface for packed sink records, if it has one.
+    fn as_packed(&mut self) -> Option<&mut dyn PackedTransform> {
+        None
+    }
+}
+
+/// A transform that also changes records in their [block](levada_connector_api::block).
+pub trait PackedTransform {
+    /// Does what [`Transform::apply`] does to a record that it keeps. After `None`, the caller discards the row, and passes
+    /// the plain record to that function, which drops it or returns the error.
+    fn apply_packed(&mut self, place: &TopicPartition, row: &mut PackedRow, cells: &mut Cells) -> Option<()>;
 }
 
 /// What one transform of a chain did with a record.
@@ -98,6 +114,11 @@ trait Plugin: Sized + Send + 'static {
     /// See [`Transform::projection`].
     fn projection(&self, _later: &Projection) -> Projection {
         Projection::ALL
+    }
+
+    /// See [`Transform::as_packed`].
+    fn as_packed(&mut self) -> Option<&mut dyn PackedTransform> {
+        None
     }
 
     /// See [`Transform::apply`].

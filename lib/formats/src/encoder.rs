@@ -90,7 +90,7 @@ impl FileEncoder {
 
     /// As [`Self::write`], for the next values of a Parquet file.
     #[cfg(feature = "parquet")]
-    pub fn write_rows(&mut self, rows: &crate::ParquetRows, out: &mut Vec<u8>) -> Result<()> {
+    pub fn write_rows(&mut self, rows: crate::ParquetRows, out: &mut Vec<u8>) -> Result<()> {
         self.encode(rows.count() as u64, out, |writer, out| {
             let parquet = (writer as &mut dyn std::any::Any).downcast_mut::<crate::parquet::ParquetWriter>();
             parquet.ok_or_else(|| crate::FormatError::file("only Parquet files have columns"))?.write_rows(rows, out)

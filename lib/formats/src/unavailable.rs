@@ -66,7 +66,8 @@ impl Placeholder {
         }
     }
 
-    fn is_list(&self, items: &[Value]) -> bool {
+    /// Like [`Self::is`], for the items of an array.
+    pub fn is_list(&self, items: &[Value]) -> bool {
         if let [item @ (Value::String(_) | Value::Bytes(_))] = items {
             return self.is(item)
                 || as_text(item).is_some_and(|text| text == self.uuid.as_str() || text == self.base64.as_str());

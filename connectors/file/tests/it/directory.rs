@@ -3,6 +3,7 @@
 use crate::world::World;
 use levada_connector_api::{
     ErrorKind, Schema, SchemaType, SinkConnector, SinkRecord, TopicPartition, Value,
+    block::{Builder, Cell, PackedRow, SinkBlock},
     testkit::{GroupOffsets, SinkRun, config, record},
 };
 use levada_connector_file::DirectorySink;
@@ -394,7 +395,7 @@ fn csv_files_have_a_header() {
     assert_eq!(files(&world.path("out")), [file]);
 }
 
-/// With the least memory, a file of 1 MB is buffered as columns. With much memory it stays a list of records.
+/// With the least memory, a file of 1 MB is streamed to its encoder. With much memory it waits for its end.
 #[test]
 fn a_parquet_file_that_is_buffered_as_columns_has_the_same_bytes_and_errors() {
     let at = Schema::new(SchemaType::Int64).named("io.debezium.time.MicroTimestamp");
@@ -430,6 +431,77 @@ fn a_parquet_file_that_is_buffered_as_columns_has_the_same_bytes_and_errors() {
         assert_eq!((columns.0.len(), columns.1.len(), &columns.1), (3, 2, &records.1));
         assert!(columns.0 == records.0, "native.types={native}");
     }
+}
+
+fn packed(records: &[SinkRecord]) -> SinkBlock {
+    let place = partition();
+    let mut block = SinkBlock::default();
+    for record in records {
+        let value = block.cells_mut().pack(record.value.clone());
+        let row = PackedRow { offset: record.offset, timestamp: record.timestamp, key: Cell::default(), value };
+        block.push_row(&place, record.timestamp_type, record.headers.clone(), row);
+    }
+    block
+}
+
+/// Twelve open files exceed the least memory, so their columns are spilled. With a file of headers beside it, a file is
+/// buffered as records.
+#[test]
+fn spilled_columns_of_packed_records_give_the_same_files_and_errors_as_plain_records() {
+    const RECORDS: i64 = 18_000;
+    let of = |kind| Arc::new(Schema::new(kind));
+    let id = Arc::new(Schema::new(SchemaType::String).named("io.debezium.data.Uuid").optional());
+    let schema =
+        Arc::new(Schema::structure([("shard", of(SchemaType::Int64)), ("name", of(SchemaType::String)), ("id", id)]));
+    let row = |offset: i64| {
+        let id = match offset {
+            0 | 9001 | 17_999 => Value::string("not a UUID"),
+            _ if offset % 5 == 0 => Value::Null,
+            _ => Value::string(format!("00000000-0000-0000-0000-{offset:012}")),
+        };
+        let values = vec![Value::Int64(offset % 12), Value::string(format!("{offset:<500}")), id];
+        let value = Value::structure(Arc::clone(&schema), values);
+        SinkRecord { value_schema: Some(Arc::clone(&schema)), ..record("t", 0, offset, value) }
+    };
+    let records: Vec<_> = (0..RECORDS).map(row).collect();
+
+    let written = |more: &[(&str, &str)], is_packed: bool| {
+        let world = World::new();
+        let mut group = GroupOffsets::new();
+        let keys = [
+            ("format.class", "ParquetFormat"),
+            ("flush.size", "18000"),
+            ("native.types", "true"),
+            ("partitioner.class", "FieldPartitioner"),
+            ("partition.field.name", "shard"),
+        ];
+        let mut run = start(&world, &group, &[&keys, more].concat());
+        run.context.tolerate_errors();
+        assert_eq!(run.task.reads_blocks(), is_packed);
+
+        for batch in records.chunks(700) {
+            let block = if is_packed { packed(batch) } else { batch.to_vec().into() };
+            run.task.put_block(&block).unwrap();
+        }
+        run.consumed.insert(partition(), RECORDS);
+        commit_until(&mut run, &mut group, RECORDS);
+
+        let mut reported: Vec<_> =
+            run.context.reported().into_iter().map(|(record, error)| (record.offset, error)).collect();
+        reported.sort();
+        run.stop();
+
+        let mut files = files(&world.path("out"));
+        files.retain(|(name, _)| !name.contains("headers"));
+        (files, reported)
+    };
+
+    let (files, reported) = written(&[("buffer.memory.bytes", "16777216")], true);
+    let (expected_files, expected_reports) = written(&[("store.kafka.headers", "true")], false);
+
+    assert_eq!((files.len(), reported.len()), (12, 3));
+    assert_eq!(reported, expected_reports);
+    assert!(files == expected_files);
 }
 
 #[test]

@@ -5,7 +5,10 @@ use crate::{
     name_range::{NameRange, Piece},
     partition::DatePattern,
 };
-use levada_connector_api::{SinkRecord, TopicPartition, Value};
+use levada_connector_api::{
+    Schema, TopicPartition,
+    block::{RecordRef, ValueRef},
+};
 use levada_formats::{FormatError, Result};
 use std::{collections::BTreeSet, fmt::Write};
 
@@ -29,7 +32,7 @@ enum Part {
 #[derive(Clone, Debug)]
 pub struct NameValues<'a> {
     /// A record of the file.
-    pub record: &'a SinkRecord,
+    pub record: RecordRef<'a>,
     /// Offset of the file's first record.
     pub start_offset: i64,
     /// The time for `{{timestamp}}`, as local milliseconds since 1970 in the configured zone.
@@ -158,9 +161,9 @@ impl NameTemplate {
             // Writing to a String cannot fail.
             let _ = match part {
                 Part::Text(text) => name.write_str(text),
-                Part::Topic => name.write_str(&values.record.topic),
-                Part::Partition { padding: true } => write!(name, "{:010}", values.record.partition),
-                Part::Partition { padding: false } => write!(name, "{}", values.record.partition),
+                Part::Topic => name.write_str(values.record.topic()),
+                Part::Partition { padding: true } => write!(name, "{:010}", values.record.partition()),
+                Part::Partition { padding: false } => write!(name, "{}", values.record.partition()),
                 Part::StartOffset { padding: true } => write!(name, "{:020}", values.start_offset),
                 Part::StartOffset { padding: false } => write!(name, "{}", values.start_offset),
                 Part::Timestamp(pattern) => name.write_str(&pattern.format(values.local_ms, 0)),
@@ -175,17 +178,18 @@ impl NameTemplate {
 
 /// Appends the record's key. Bytes that are not valid UTF-8 are percent-encoded, because two keys with the same file
 /// name would overwrite each other's files.
-fn write_key(record: &SinkRecord, name: &mut String) -> std::fmt::Result {
-    let schema = record.key_schema.as_deref();
-    match &record.key {
-        Value::Bytes(bytes) if schema.is_none_or(|schema| schema.scale().is_none()) => {
+fn write_key(record: RecordRef<'_>, name: &mut String) -> std::fmt::Result {
+    let schema = record.key_schema().map(AsRef::as_ref);
+    match record.key() {
+        ValueRef::Bytes(bytes) if schema.is_none_or(|schema: &Schema| schema.scale().is_none()) => {
             for chunk in bytes.utf8_chunks() {
                 name.push_str(chunk.valid());
                 chunk.invalid().iter().try_for_each(|byte| write!(name, "%{byte:02X}"))?;
             }
             Ok(())
         }
-        key => name.write_str(&key.to_text(schema)),
+        ValueRef::String(text) => name.write_str(text),
+        key => name.write_str(&key.to_value().to_text(schema)),
     }
 }
 
@@ -215,6 +219,7 @@ fn variable_part(variable: &str) -> Result<Part> {
 mod tests {
     use super::*;
     use levada_connector_api::{Headers, TimestampType};
+    use levada_connector_api::{SinkRecord, Value};
 
     #[test]
     fn a_name_range_holds_the_names_of_its_partition_only() {
@@ -250,7 +255,7 @@ mod tests {
             original_topic: None,
         };
         let values = NameValues {
-            record: &record,
+            record: (&record).into(),
             start_offset: 7,
             local_ms: 1_709_208_000_000,
             clock_ms: 1_709_251_199_000,
@@ -265,7 +270,7 @@ mod tests {
         assert_eq!(name("{{timestamp:unit=yyyy}}/{{timestamp:unit=HH}}/{{key}}"), "2024/12/k");
         assert_eq!(name("{{ utc_date }}/{{local_date}}"), "2024-02-29/2024-03-01");
         let binary = SinkRecord { key: Value::Bytes(vec![b'k', 0xff].into()), ..record.clone() };
-        let binary = NameValues { record: &binary, ..values.clone() };
+        let binary = NameValues { record: (&binary).into(), ..values.clone() };
         assert_eq!(NameTemplate::parse("{{key}}").unwrap().name(&binary), "k%FF");
         for bad in ["{{topic", "{{offset}}", "{{timestamp:unit=ss}}", "{{partition:padding=x}}"] {
             assert!(matches!(NameTemplate::parse(bad), Err(FormatError::Config(_))), "{bad}");

@@ -2,6 +2,7 @@
 
 use levada_connector_api::{
     ConnectorError, SinkRecord,
+    block::RecordRef,
     config::{ConfigErrors, KeyError},
 };
 use levada_formats::typing::Given;
@@ -50,8 +51,13 @@ impl TypingRule {
 
     /// Fails if validation is on and would skip one of `records`, because its converter has given it a schema.
     pub fn check_applies(&self, records: &[SinkRecord]) -> levada_connector_api::Result<()> {
-        let has_schema = |record: &SinkRecord| record.value_schema.is_some() && !record.value.is_null();
-        if matches!(self, Self::ValidatedFile(_)) && records.iter().any(has_schema) {
+        records.iter().try_for_each(|record| self.check_applies_to(record.into()))
+    }
+
+    /// Like [`Self::check_applies`], for one record.
+    #[inline]
+    pub fn check_applies_to(&self, record: RecordRef<'_>) -> levada_connector_api::Result<()> {
+        if matches!(self, Self::ValidatedFile(_)) && record.value_schema().is_some() && !record.value().is_null() {
             return Err(ConnectorError::config(
                 "schemaless.schema.validate only checks values without a schema: use JsonConverter with schemas.enable=false, or \
                  JsonSchemaConverter with json.fail.invalid.schema=true instead of this key",

@@ -3,7 +3,7 @@
 use super::SinkTaskOptions;
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{ConsumerOptions, PartitionRecords};
-use levada_connector_api::{SinkRecord, TopicPartition};
+use levada_connector_api::{SinkRecord, TopicPartition, block::SinkBlock};
 use levada_connector_mirror::consistency::control;
 use levada_java_compat::regex::{JavaRegex, quote};
 
@@ -47,11 +47,13 @@ pub(super) fn take_control(
     }
 }
 
-/// The first of a batch's ordinary records, and their number.
-pub(super) fn ordinary<'r>(options: &SinkTaskOptions, records: &'r [SinkRecord]) -> (Option<&'r SinkRecord>, u64) {
+/// The timestamp of the first of a batch's ordinary records, and their number.
+pub(super) fn ordinary(options: &SinkTaskOptions, records: &SinkBlock) -> (Option<i64>, u64) {
     if options.cut_topic.is_none() {
-        return (records.first(), records.len() as u64);
+        return (records.records().next().map(|first| first.timestamp()), records.len() as u64);
     }
+
+    let records = records.unpack();
     let ordinary = records.iter().filter(|record| !control::is_control(record));
-    (ordinary.clone().next(), ordinary.count() as u64)
+    (ordinary.clone().next().map(|first| first.timestamp), ordinary.count() as u64)
 }

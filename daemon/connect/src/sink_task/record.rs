@@ -1,6 +1,7 @@
 //! Converts and transforms fetched records into sink records, and applies `errors.*` to failures.
 
 mod headers;
+mod packed;
 mod staged;
 
 use super::{
@@ -11,9 +12,12 @@ use crate::task::{CallGuard, FailedRecord, SharedTaskState, Stage, TaskFailure, 
 use bytes::Bytes;
 use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
-use levada_connector_api::{ConnectorError, Preset, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition};
+use levada_connector_api::{
+    ConnectorError, Preset, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition, block::SinkBlock,
+};
 use levada_connector_mirror::format::is_announcement;
 use levada_converters::{BatchReader, ConvertError, Converter, Picker, SchemaAndValue};
+use packed::Packer;
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -23,11 +27,21 @@ pub(super) type SharedDeadLetters = Arc<Mutex<Option<DeadLetters>>>;
 /// The records whose transforms are monitored as one call, so that the clock is not read for each.
 const RECORDS_PER_CALL: usize = 64;
 
-/// The parts of a fetched record that the transforms or the started task read.
-pub(super) fn projection(spec: &SinkTaskSpec, task: &dyn SinkTask) -> Projection {
-    // The task's copy of a record becomes its dead letter record if the log no longer has the original.
-    let last = if spec.options.dead_letters.is_some() { Projection::ALL } else { task.projection() };
-    spec.transforms.iter().rfold(last, |later, transform| transform.projection(&later))
+/// What the transforms and the started task need of a fetched record.
+pub(super) struct Needs {
+    projection: Projection,
+    /// Whether they all take packed records.
+    is_packed: bool,
+}
+
+impl Needs {
+    pub(super) fn of(spec: &mut SinkTaskSpec, task: &dyn SinkTask) -> Self {
+        // The task's copy of a record becomes its dead letter record if the log no longer has the original.
+        let last = if spec.options.dead_letters.is_some() { Projection::ALL } else { task.projection() };
+        let projection = spec.transforms.iter().rfold(last, |later, transform| transform.projection(&later));
+
+        Self { projection, is_packed: packed::is_supported(spec, task) }
+    }
 }
 
 /// Why the conversion of a partition's records has ended early.
@@ -53,16 +67,15 @@ struct Readers<'a> {
 pub(super) fn convert(
     shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
-    projection: &Projection,
+    Needs { projection, is_packed }: &Needs,
     dead_letters: &SharedDeadLetters,
     mut fetched: PartitionRecords,
-    out: &mut Vec<SinkRecord>,
+    out: &mut SinkBlock,
 ) -> Result<bool, Unconverted> {
     if spec.options.preset != Some(Preset::Mirror) {
         // Any other sink would write an announcement as an empty row, or reject it as a delete without a key.
         fetched.records.retain(|record| record.value.is_some() || !is_announcement(&record.headers));
     }
-    out.reserve(fetched.records.len());
     if staged::is_staged(spec) {
         return staged::convert(shared, spec, dead_letters, &fetched, out);
     }
@@ -75,6 +88,8 @@ pub(super) fn convert(
         headers: HeaderReader::default(),
         call: None,
     };
+    let mut packer = is_packed.then(|| Packer::new(&fetched.partition, projection));
+
     for (index, record) in fetched.records.into_iter().enumerate() {
         if index.is_multiple_of(RECORDS_PER_CALL) {
             readers.call = None;
@@ -91,6 +106,11 @@ pub(super) fn convert(
                 queue.keep(&fetched.partition, original);
             }
         }
+
+        if packer.as_mut().is_some_and(|packer| packer.push(spec, &record, &mut readers, out)) {
+            continue;
+        }
+
         let position = Place {
             partition: &fetched.partition,
             offset: record.offset,

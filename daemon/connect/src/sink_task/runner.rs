@@ -13,7 +13,7 @@ use super::{
     merging::Collected,
     offsets::Offsets,
     put_limit::PutLimit,
-    record::{SharedDeadLetters, Unconverted, convert, projection},
+    record::{Needs, SharedDeadLetters, Unconverted, convert},
     unrecoverable,
 };
 use crate::task::{
@@ -23,7 +23,7 @@ use crate::task::{
 use flow_control::IdlePuts;
 use levada_bus::{BusConsumer, ConsumerEvent, PartitionRecords};
 use levada_connector_api::{
-    Committed, ConnectorError, ErrorKind, Preset, Projection, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Committed, ConnectorError, ErrorKind, Preset, SinkTask, SinkTaskContext, TopicPartition, block::SinkBlock,
 };
 use levada_env::{Instant, memory};
 use parking_lot::Mutex;
@@ -95,7 +95,7 @@ fn run(
     let runner = Box::new(Runner {
         shared: Arc::clone(shared),
         put_limit: PutLimit::new(&spec.options),
-        projection: projection(&spec, &*task),
+        needs: Needs::of(&mut spec, &*task),
         offsets: Offsets::new(spec.options.cut_topic.clone()),
         spec,
         is_movable: task.is_movable(),
@@ -110,7 +110,7 @@ fn run(
         merging: None,
         held: Vec::new(),
         retry_at: None,
-        spare: Vec::new(),
+        spare: SinkBlock::default(),
         last_conversion: Duration::ZERO,
         last_put: Duration::ZERO,
         put_before_last: Duration::ZERO,
@@ -129,7 +129,7 @@ fn run(
 
 /// The converted records of one poll, or of several that were merged.
 struct Batch {
-    records: Vec<SinkRecord>,
+    records: SinkBlock,
     /// The next offset of each partition.
     ends: Vec<(TopicPartition, i64)>,
     /// How many records were read, including those that were dropped.
@@ -160,7 +160,7 @@ impl Batch {
 
     fn put(self, task: &mut dyn SinkTask) -> Put {
         let started = Instant::now();
-        let result = if self.records.is_empty() { Ok(()) } else { task.put(&self.records) };
+        let result = if self.records.is_empty() { Ok(()) } else { task.put_block(&self.records) };
         Put { batch: self, result, took: started.elapsed() }
     }
 }
@@ -174,8 +174,7 @@ enum Reason {
 struct Runner {
     shared: Arc<SharedTaskState>,
     spec: SinkTaskSpec,
-    /// What the transforms and the task read of a fetched record.
-    projection: Projection,
+    needs: Needs,
     task: Overlapped<dyn SinkTask, Put>,
     is_movable: bool,
     consumer: Box<dyn BusConsumer>,
@@ -198,7 +197,7 @@ struct Runner {
     /// `None` unless the task wants empty puts.
     idle_puts: Option<IdlePuts>,
     /// Memory for the next batch.
-    spare: Vec<SinkRecord>,
+    spare: SinkBlock,
     last_conversion: Duration,
     last_put: Duration,
     put_before_last: Duration,
@@ -327,7 +326,7 @@ impl Runner {
         }
         self.idle_polls = self.idle_polls.saturating_add(1);
         if RELEASE_AT_IDLE_POLLS.contains(&self.idle_polls) {
-            self.spare = Vec::new();
+            self.spare = SinkBlock::default();
             self.task.release_thread();
             memory::release_memory();
         }
@@ -491,7 +490,7 @@ impl Runner {
         let next_offset = fetched.next_offset;
 
         let converted =
-            convert(&self.shared, &mut self.spec, &self.projection, &self.dead_letters, fetched, &mut batch.records);
+            convert(&self.shared, &mut self.spec, &self.needs, &self.dead_letters, fetched, &mut batch.records);
         let end_offset = match converted {
             Ok(true) => next_offset,
             Ok(false) => return Ok(false),
@@ -548,11 +547,10 @@ impl Runner {
     fn commit_start(&mut self, batch: &Batch) -> Result<bool, TaskFailure> {
         let mut begun = false;
         for (partition, next) in &batch.ends {
-            let first = batch
-                .records
-                .iter()
-                .find(|record| record.partition == partition.partition && *record.original_topic() == partition.topic);
-            begun |= self.offsets.begin(partition, first.map_or(*next, |record| record.offset));
+            let first = batch.records.records().find(|record| {
+                record.partition() == partition.partition && *record.original_topic() == partition.topic
+            });
+            begun |= self.offsets.begin(partition, first.map_or(*next, |record| record.offset()));
         }
         if !begun {
             return Ok(true);
@@ -574,7 +572,7 @@ impl Runner {
         let metrics = &self.shared.metrics;
         match result {
             Ok(()) => {
-                let (first, count) = cuts::ordinary(&self.spec.options, &batch.records);
+                let (first_timestamp, count) = cuts::ordinary(&self.spec.options, &batch.records);
                 TaskMetrics::add(&metrics.sink_put_time_micros, took.as_micros() as u64);
                 TaskMetrics::add(&metrics.batch_count, 1);
                 TaskMetrics::add(&metrics.sink_record_send, count);
@@ -586,9 +584,9 @@ impl Runner {
                 for (partition, next) in &batch.ends {
                     self.offsets.put(partition, *next);
                 }
-                if let Some(first) = first {
+                if let Some(timestamp) = first_timestamp {
                     self.idle_puts.iter_mut().for_each(IdlePuts::postpone);
-                    metrics.sink_batch_put(first.timestamp, self.shared.runtime.clock.wall_ms());
+                    metrics.sink_batch_put(timestamp, self.shared.runtime.clock.wall_ms());
                 }
                 self.put_limit.accepted(batch.records.len(), batch.spent + took);
                 batch.records.clear();

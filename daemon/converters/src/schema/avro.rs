@@ -8,8 +8,12 @@ use super::{
 };
 use crate::{ConvertError, Picker, RowEncoder, SchemaAndValue};
 use bytes::Bytes;
-use levada_connector_api::{Config, Diagnostic, Schema, Value, packed::Part};
-use levada_formats::avro::{AvroMapping, AvroPlan, AvroSchema, avro_schema, with_original_names};
+use levada_connector_api::{
+    Config, Diagnostic, Schema, Value,
+    block::{Cell, Cells, Trees},
+    packed::Part,
+};
+use levada_formats::avro::{AvroDecoder, AvroMapping, AvroPlan, AvroSchema, avro_schema, with_original_names};
 use levada_schema_registry::{Content, SchemaType};
 
 /// Avro, mapped as Confluent's `AvroData` maps it.
@@ -26,6 +30,7 @@ struct AvroWriter {
 
 struct AvroReader {
     schema: AvroSchema,
+    decoder: AvroDecoder,
     rejects_trailing_data: bool,
 }
 
@@ -90,7 +95,8 @@ impl Format for AvroFormat {
             Some(version) => avro.with_version(version),
             None => avro,
         };
-        Ok(Box::new(AvroReader { schema, rejects_trailing_data: self.rejects_trailing_data }))
+        let decoder = AvroDecoder::new(&schema);
+        Ok(Box::new(AvroReader { schema, decoder, rejects_trailing_data: self.rejects_trailing_data }))
     }
 }
 
@@ -123,7 +129,18 @@ impl ReadValue for AvroReader {
     }
 
     fn pick(&self, bytes: Bytes, picker: &mut Picker<'_>) -> Option<SchemaAndValue> {
-        let value = if self.schema.is_bytes() { Value::Bytes(bytes) } else { self.schema.pick(bytes, picker)? };
+        let value = if self.schema.is_bytes() {
+            Value::Bytes(bytes)
+        } else {
+            self.decoder.decode(bytes, picker, &mut Trees)?
+        };
         Some(SchemaAndValue { schema: picker.reads_any().then(|| self.schema.connect()).flatten(), value })
+    }
+
+    fn pick_cells(&self, bytes: Bytes, picker: &mut Picker<'_, Cell>, cells: &mut Cells) -> Option<Cell> {
+        if !self.decoder.is_record() {
+            return None;
+        }
+        self.decoder.decode(bytes, picker, cells)
     }
 }

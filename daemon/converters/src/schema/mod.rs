@@ -34,7 +34,11 @@ use super::{BatchReader, ConvertError, Converter, Picker, RowEncoder, SchemaAndV
 use bytes::Bytes;
 use cache::Cache;
 use framing::{Id, Placement};
-use levada_connector_api::{Config, Diagnostic, RawHeader, Schema, Value, packed::Part};
+use levada_connector_api::{
+    Config, Diagnostic, RawHeader, Schema, Value,
+    block::{Cell, Cells},
+    packed::Part,
+};
 use levada_schema_registry::{Content, SchemaType};
 use options::{Choice, Options};
 use rules::Direction;
@@ -98,25 +102,51 @@ pub(crate) trait ReadValue: Send + Sync {
     fn pick(&self, bytes: Bytes, _: &mut Picker<'_>) -> Option<SchemaAndValue> {
         self.read(bytes).ok()
     }
+
+    /// As [`BatchReader::read_cells`].
+    fn pick_cells(&self, _bytes: Bytes, _: &mut Picker<'_, Cell>, _: &mut Cells) -> Option<Cell> {
+        None
+    }
 }
 
 /// Reads the values of a batch whose schemas are cached.
 struct CachedReader<'a> {
-    readers: &'a Cache<Id, Box<dyn ReadValue>>,
+    readers: KnownReaders<'a>,
+    picker: Picker<'a>,
+    cell_picker: Picker<'a, Cell>,
+}
+
+/// Finds the cached reader of a record's schema.
+struct KnownReaders<'a> {
+    cache: &'a Cache<Id, Box<dyn ReadValue>>,
     topic: &'a str,
     is_key: bool,
-    picker: Picker<'a>,
     last: Option<(Id, Arc<Box<dyn ReadValue>>)>,
+}
+
+impl KnownReaders<'_> {
+    /// The reader, and the bytes that follow the schema id.
+    #[inline]
+    fn find(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<(&dyn ReadValue, Bytes)> {
+        let (id, body) = framing::split(self.is_key, headers, bytes.clone()).ok()?;
+        if self.last.as_ref().is_none_or(|(known, _)| *known != id) {
+            self.last = Some((id.clone(), self.cache.get(&id, self.topic)?));
+        }
+
+        let (_, reader) = self.last.as_ref()?;
+        Some((reader.as_ref().as_ref(), body))
+    }
 }
 
 impl BatchReader for CachedReader<'_> {
     fn read(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<SchemaAndValue> {
-        let (id, body) = framing::split(self.is_key, headers, bytes.clone()).ok()?;
-        let (_, reader) = match &mut self.last {
-            Some(last) if last.0 == id => last,
-            other => other.insert((id.clone(), self.readers.get(&id, self.topic)?)),
-        };
+        let (reader, body) = self.readers.find(headers, bytes)?;
         reader.pick(body, &mut self.picker)
+    }
+
+    fn read_cells(&mut self, headers: &[RawHeader], bytes: &Bytes, cells: &mut Cells) -> Option<Cell> {
+        let (reader, body) = self.readers.find(headers, bytes)?;
+        reader.pick_cells(body, &mut self.cell_picker, cells)
     }
 }
 
@@ -337,7 +367,8 @@ impl<F: Format> Converter for SchemaConverter<F> {
     }
 
     fn batch_reader<'a>(&'a self, topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
-        Some(Box::new(CachedReader { readers: &self.readers, topic, is_key: self.options.is_key, picker, last: None }))
+        let readers = KnownReaders { cache: &self.readers, topic, is_key: self.options.is_key, last: None };
+        Some(Box::new(CachedReader { readers, cell_picker: picker.for_cells(), picker }))
     }
 
     fn header(

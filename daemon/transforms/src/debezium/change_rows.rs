@@ -1,18 +1,19 @@
 //! `ChangeRows`: turns each change event into one row of a change log, from which a query can rebuild the table.
 
-use super::envelope::{ENVELOPE, nested, struct_mut};
+use super::envelope::ENVELOPE;
 use crate::{
-    ConnectRecord, Part, Plugin,
+    ConnectRecord, PackedTransform, Part, Plugin,
     schemas::{SchemaCache, add_field, basics, logical},
     unavailable::Placeholder,
-    values::get,
 };
 use levada_connector_api::{
-    ConnectorConfig, ConnectorError, Projection, Result, Schema, SchemaType, Struct, Value, config::KeyError,
+    ConnectorConfig, ConnectorError, Projection, Result, Schema, SchemaType, TopicPartition, Value,
+    block::{Builder, Cells, PackedRow, StructRef, Trees, ValueRef},
+    config::KeyError,
     logical::TIMESTAMP,
 };
 use levada_connector_mirror::format::Description;
-use std::{collections::HashSet, mem, sync::Arc};
+use std::{collections::HashSet, iter, mem, sync::Arc};
 
 /// The added columns, without their prefix.
 const ADDED: [&str; 3] = ["op", "commit_time", "offset"];
@@ -41,23 +42,33 @@ pub(super) struct ChangeRows {
     config: Config,
     /// By whether the row has the old row.
     schemas: SchemaCache<bool>,
-    /// Those of the last event.
-    positions: Option<Positions>,
+    /// That of the last event.
+    layout: Option<Layout>,
     placeholder: Arc<Placeholder>,
 }
 
-/// Where the events of one schema have their fields, so that no row searches for them by name.
-struct Positions {
+/// How the events of one schema become rows, so that no event searches for its row by name.
+struct Layout {
     envelope: Arc<Schema>,
     before: Option<usize>,
     after: Option<usize>,
-    source: Option<usize>,
     operation: Option<usize>,
+    source: Option<usize>,
     /// The columns that are lists of a logical type, such as UUIDs or dates.
     typed_lists: Vec<usize>,
+    /// The schema of rows without and with the old row, once it is needed.
+    rows: [Option<Arc<Schema>>; 2],
 }
 
-impl Positions {
+/// The place of a record in its topic.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    topic: &'a str,
+    partition: Option<i32>,
+    offset: Option<i64>,
+}
+
+impl Layout {
     fn of(envelope: &Arc<Schema>) -> Self {
         let index = |name: &str| envelope.field(name).map(|(index, _)| index);
         let columns = envelope.field("after").into_iter().flat_map(|(_, row)| &row.schema.fields);
@@ -68,9 +79,85 @@ impl Positions {
             envelope: Arc::clone(envelope),
             before: index("before"),
             after: index("after"),
-            source: index("source"),
             operation: index("op"),
+            source: index("source"),
+            rows: [None, None],
         }
+    }
+
+    /// Whether an event has values of columns. A truncation has none, and it lacks a key in every table.
+    #[inline]
+    fn has_row(&self, event: StructRef<'_>) -> bool {
+        let mut images = [self.after, self.before].into_iter().filter_map(|image| field_or_default(event, image?));
+        images.any(|image| matches!(image, ValueRef::Struct(row) if !row.is_empty()))
+    }
+
+    #[inline]
+    fn commit_time_ms(&self, event: StructRef<'_>) -> Option<i64> {
+        let ValueRef::Struct(source) = event.get(self.source?)? else { return None };
+        let (time_field, _) = source.schema().field("ts_ms")?;
+        let ValueRef::Int64(time_ms) = field_or_default(source, time_field)? else { return None };
+        Some(time_ms)
+    }
+
+    /// Moves the row out of an event and adds the columns. `None` if the event is malformed.
+    #[inline]
+    fn take_row<B: Builder>(
+        &self,
+        builder: &mut B,
+        mut event: B::Value,
+        schema: &Arc<Schema>,
+        offset: i64,
+        has_old_row: bool,
+    ) -> Option<B::Value> {
+        let columns = schema.fields.len() - ADDED.len() - usize::from(has_old_row);
+
+        let ValueRef::Struct(fields) = builder.view(&event) else { return None };
+        let commit_time = self.commit_time_ms(fields).map_or(Value::Null, Value::Int64);
+        let mut row = match fields.get(self.operation?)? {
+            ValueRef::String("t") => {
+                let nulls = builder.begin_struct(columns);
+                builder.end_struct(nulls, schema)
+            }
+            ValueRef::String("d") => builder.take_field(&mut event, self.before?)?,
+            ValueRef::String(_) => builder.take_field(&mut event, self.after?)?,
+            _ => return None,
+        };
+        if !matches!(builder.view(&row), ValueRef::Struct(row) if row.len() == columns) {
+            return None;
+        }
+
+        let mut old_row = None;
+        if has_old_row {
+            // A delete's old row has been taken above, so only an update has one here.
+            let old = old_row.insert(builder.take_field(&mut event, self.before?)?);
+            builder.extend_struct(old, &schema.fields.last()?.schema, iter::empty());
+        }
+
+        let operation = builder.take_field(&mut event, self.operation?)?;
+        let added = [operation, builder.pack(commit_time), builder.pack(Value::Int64(offset))];
+        builder.extend_struct(&mut row, schema, added.into_iter().chain(old_row));
+        Some(row)
+    }
+
+    /// Replaces the placeholder in the typed lists by null. It is no value of their types, so a target would reject the row,
+    /// or store invented dates and numbers.
+    fn clear_placeholders<B: Builder>(&self, builder: &mut B, row: &mut B::Value, placeholder: &Placeholder) {
+        for column in &self.typed_lists {
+            let ValueRef::Struct(fields) = builder.view(row) else { return };
+            if matches!(fields.get(*column), Some(ValueRef::Array(items)) if placeholder.is_list(items)) {
+                builder.take_field(row, *column);
+            }
+        }
+    }
+}
+
+/// A field as Java's `Struct.get` reads it.
+#[inline]
+fn field_or_default(parent: StructRef<'_>, index: usize) -> Option<ValueRef<'_>> {
+    match parent.get(index)? {
+        ValueRef::Null => parent.schema().fields.get(index)?.schema.default.as_ref().map(ValueRef::from),
+        value => Some(value),
     }
 }
 
@@ -82,7 +169,7 @@ impl Plugin for ChangeRows {
     type Config = Config;
 
     fn new(_: Part, config: Config) -> Result<Self, KeyError> {
-        Ok(Self { config, schemas: SchemaCache::default(), positions: None, placeholder: Arc::default() })
+        Ok(Self { config, schemas: SchemaCache::default(), layout: None, placeholder: Arc::default() })
     }
 
     fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
@@ -97,47 +184,82 @@ impl Plugin for ChangeRows {
         if later.has_key() || self.config.adds_old_rows { own } else { own.without_key() }
     }
 
+    fn as_packed(&mut self) -> Option<&mut dyn PackedTransform> {
+        Some(self)
+    }
+
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
-        let mut event = match mem::take(record.part_mut(Part::Value).1) {
-            Value::Struct(event) if name(&event).ends_with(ENVELOPE) => event,
-            // A tombstone repeats the delete before it.
-            Value::Null => return Ok(None),
-            // Heartbeats, transactions, messages and schema changes belong to no table.
-            Value::Struct(other) if name(&other).starts_with("io.debezium.") => return Ok(None),
-            _ => return Err(not_an_event()),
+        let event = mem::take(record.part_mut(Part::Value).1);
+        let place = Place { topic: record.topic(), partition: record.partition(), offset: record.offset() };
+
+        let Some(Value::Struct(row)) = self.row(&mut Trees, place, record.part(Part::Key).1, event)? else {
+            return Ok(None);
         };
-        let offset = position(&record)?;
-
-        let has_old_row = self.config.adds_old_rows && !identifies_row(record.part(Part::Key).1) && has_row(&event);
-        let schema =
-            self.schemas.get(&event.schema, has_old_row, |envelope| row_schema(envelope, &self.config, has_old_row))?;
-
-        self.positions.take_if(|known| !Arc::ptr_eq(&known.envelope, &event.schema));
-        let positions = self.positions.get_or_insert_with(|| Positions::of(&event.schema));
-
-        let mut row =
-            take_row(Arc::make_mut(&mut event), positions, &schema, offset, has_old_row).ok_or_else(not_an_event)?;
-        clear_placeholders(&mut row, &positions.typed_lists, &self.placeholder);
-        record.set_part(Part::Value, Some(schema), row);
+        record.set_part(Part::Value, Some(Arc::clone(&row.schema)), Value::Struct(row));
         Ok(Some(record))
     }
 }
 
-fn name(value: &Struct) -> &str {
-    value.schema.name.as_deref().unwrap_or_default()
-}
-
-/// A source may take a unique index with a nullable column as the key, which several rows can share.
-fn identifies_row(key: &Value) -> bool {
-    match key {
-        Value::Struct(key) => key.schema.fields.iter().all(|field| !field.schema.optional),
-        other => !other.is_null(),
+impl PackedTransform for ChangeRows {
+    fn apply_packed(&mut self, place: &TopicPartition, row: &mut PackedRow, cells: &mut Cells) -> Option<()> {
+        let place = Place { topic: &place.topic, partition: Some(place.partition), offset: Some(row.offset) };
+        row.value = self.row(cells, place, &row.key, row.value).ok()??;
+        Some(())
     }
 }
 
-/// Whether an event has values of columns. A truncation has none, and it lacks a key in every table.
-fn has_row(event: &Struct) -> bool {
-    ["after", "before"].iter().any(|image| nested(event, image).is_some_and(|row| !row.values.is_empty()))
+impl ChangeRows {
+    /// The row of an event, as a struct. `None` if the record is dropped.
+    fn row<B: Builder>(
+        &mut self,
+        builder: &mut B,
+        place: Place<'_>,
+        key: &B::Value,
+        event: B::Value,
+    ) -> Result<Option<B::Value>> {
+        let fields = match builder.view(&event) {
+            ValueRef::Struct(fields) => fields,
+            // A tombstone repeats the delete before it.
+            ValueRef::Null => return Ok(None),
+            _ => return Err(not_an_event()),
+        };
+
+        let envelope = fields.schema();
+        let layout = match &mut self.layout {
+            Some(known) if Arc::ptr_eq(&known.envelope, envelope) => known,
+            other if name(envelope).ends_with(ENVELOPE) => other.insert(Layout::of(envelope)),
+            // Heartbeats, transactions, messages and schema changes belong to no table.
+            _ if name(envelope).starts_with("io.debezium.") => return Ok(None),
+            _ => return Err(not_an_event()),
+        };
+        let offset = position(place)?;
+
+        let has_old_row = self.config.adds_old_rows && !identifies_row(builder.view(key)) && layout.has_row(fields);
+        let variant = usize::from(has_old_row);
+        if layout.rows[variant].is_none() {
+            let derive = |envelope: &Schema| row_schema(envelope, &self.config, has_old_row);
+            layout.rows[variant] = Some(self.schemas.get(envelope, has_old_row, derive)?);
+        }
+
+        let schema = layout.rows[variant].as_ref();
+        let row = schema.and_then(|schema| layout.take_row(builder, event, schema, offset, has_old_row));
+        let mut row = row.ok_or_else(not_an_event)?;
+        layout.clear_placeholders(builder, &mut row, &self.placeholder);
+        Ok(Some(row))
+    }
+}
+
+fn name(schema: &Schema) -> &str {
+    schema.name.as_deref().unwrap_or_default()
+}
+
+/// A source may take a unique index with a nullable column as the key, which several rows can share.
+#[inline]
+fn identifies_row(key: ValueRef<'_>) -> bool {
+    match key {
+        ValueRef::Struct(key) => key.schema().fields.iter().all(|field| !field.schema.optional),
+        other => !other.is_null(),
+    }
 }
 
 fn not_an_event() -> ConnectorError {
@@ -148,68 +270,15 @@ fn not_an_event() -> ConnectorError {
 }
 
 /// The record's place among the changes of its table.
-fn position(record: &impl ConnectRecord) -> Result<i64> {
-    match (record.offset(), record.partition()) {
+fn position(place: Place<'_>) -> Result<i64> {
+    match (place.offset, place.partition) {
         (Some(offset), Some(0)) => Ok(offset),
         (None, _) => Err(ConnectorError::config("ChangeRows needs offsets; use it in a sink connector")),
         _ => Err(ConnectorError::config(format!(
             "topic {} has several partitions, so its offsets do not order the changes; use a source with preset=changes, \
              whose topics have one",
-            record.topic()
+            place.topic
         ))),
-    }
-}
-
-fn commit_time_ms(event: &Struct, positions: &Positions) -> Option<i64> {
-    let Value::Struct(source) = event.values.get(positions.source?)? else { return None };
-    let (_, Value::Int64(time_ms)) = get(source, "ts_ms")? else { return None };
-    Some(*time_ms)
-}
-
-/// Moves the row out of an event and adds the columns. `None` if the event is malformed.
-fn take_row(
-    event: &mut Struct,
-    positions: &Positions,
-    schema: &Arc<Schema>,
-    offset: i64,
-    has_old_row: bool,
-) -> Option<Value> {
-    let added = ADDED.len() + usize::from(has_old_row);
-    let columns = schema.fields.len() - added;
-    let commit_time = commit_time_ms(event, positions).map_or(Value::Null, Value::Int64);
-
-    let mut take = |index: Option<usize>| event.values.get_mut(index?).map(mem::take);
-    let Value::String(operation) = take(positions.operation)? else { return None };
-    let mut value = match operation.as_str() {
-        "t" => Value::structure(Arc::clone(schema), vec![Value::Null; columns]),
-        "d" => take(positions.before)?,
-        _ => take(positions.after)?,
-    };
-
-    let row = struct_mut(&mut value).filter(|row| row.values.len() == columns)?;
-    row.values.reserve_exact(added);
-    row.values.extend([Value::String(operation), commit_time, Value::Int64(offset)]);
-    row.schema = Arc::clone(schema);
-
-    if has_old_row {
-        // A delete's old row has been taken above, so only an update has one here.
-        let mut old = take(positions.before)?;
-        if let Some(old) = struct_mut(&mut old) {
-            old.schema = Arc::clone(&schema.fields.last()?.schema);
-        }
-        row.values.push(old);
-    }
-    Some(value)
-}
-
-/// Replaces the placeholder in these columns by null. It is no value of their types, so a target would reject the row, or
-/// store invented dates and numbers.
-fn clear_placeholders(row: &mut Value, columns: &[usize], placeholder: &Placeholder) {
-    for column in columns {
-        let value = struct_mut(row).and_then(|row| row.values.get_mut(*column));
-        if let Some(value) = value.filter(|value| placeholder.is(value)) {
-            *value = Value::Null;
-        }
     }
 }
 
@@ -289,7 +358,18 @@ mod tests {
             original_topic: None,
         };
         let config = Config::parse(&config(&[("keyless.old.rows", "true")])).unwrap();
-        let row = ChangeRows::new(Part::Value, config).unwrap().apply(record)?;
+        let mut transform = ChangeRows::new(Part::Value, config).unwrap();
+
+        // Each case also checks that cells give the same row.
+        let mut cells = Cells::default();
+        let (key, value) = (cells.pack(record.key.clone()), cells.pack(record.value.clone()));
+        let mut packed = PackedRow { offset: record.offset, timestamp: 0, key, value };
+        let place = TopicPartition { topic: Arc::clone(&record.topic), partition };
+        let packed = transform.apply_packed(&place, &mut packed, &mut cells).map(|()| cells.unpack(packed.value));
+
+        let row = transform.apply(record);
+        assert_eq!(packed.as_ref(), row.as_ref().ok().and_then(Option::as_ref).map(|row| &row.value));
+        let row = row?;
         Ok(row
             .map(|row| payload(&SourceRecord { value_schema: row.value_schema, ..SourceRecord::new("t", row.value) })))
     }

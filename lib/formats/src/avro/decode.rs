@@ -5,6 +5,7 @@ use crate::{
     limits::{LimitError, MAX_VALUES},
 };
 use levada_connector_api::{Bytes, Str};
+use std::ops::Range;
 
 /// Nulls and empty records take no bytes. A record may have this many values, and more in proportion to its bytes.
 const FREE_VALUES: usize = 16_384;
@@ -32,6 +33,7 @@ fn bad_index(count: usize, of: &str) -> FormatError {
 
 impl Cursor {
     /// Starts at the first byte.
+    #[inline]
     pub(super) fn new(bytes: Bytes) -> Self {
         Self { bytes, ..Self::default() }
     }
@@ -61,6 +63,7 @@ impl Cursor {
     }
 
     /// How many bytes have not been read.
+    #[inline]
     pub(super) fn left(&self) -> usize {
         self.bytes.len().saturating_sub(self.at)
     }
@@ -150,6 +153,7 @@ impl Cursor {
     }
 
     /// A `boolean`.
+    #[inline]
     pub(super) fn boolean(&mut self) -> Result<bool> {
         match self.byte()? {
             byte @ (0 | 1) => Ok(byte == 1),
@@ -185,6 +189,14 @@ impl Cursor {
     pub(super) fn bytes(&mut self) -> Result<Bytes> {
         let length = usize::try_from(self.long()?).map_err(|_| cut())?;
         self.take(length)
+    }
+
+    /// Skips a length-prefixed byte string, and returns the buffer with its place in it.
+    #[inline]
+    pub(super) fn span(&mut self) -> Option<(&Bytes, Range<usize>)> {
+        let length = usize::try_from(self.long().ok()?).ok().filter(|length| *length <= self.left())?;
+        self.at += length;
+        Some((&self.bytes, self.at - length..self.at))
     }
 
     /// A length-prefixed string.

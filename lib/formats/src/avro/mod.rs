@@ -2,9 +2,10 @@
 //!
 //! The binary encoding is simple and the Connect schema has all that a writer needs, so values are converted directly
 //! between Connect's model and bytes. `AvroWriter` and [`AvroReader`] handle object container files. [`avro_schema`],
-//! [`AvroPlan`] and [`AvroSchema`] handle single values, whose schema is stored elsewhere.
+//! [`AvroPlan`], [`AvroSchema`] and [`AvroDecoder`] handle single values, whose schema is stored elsewhere.
 
 mod decode;
+mod decoder;
 mod default;
 pub mod encode;
 mod field_names;
@@ -23,6 +24,7 @@ mod units;
 mod writer;
 
 pub use crate::time_type::LOGICAL_TYPE;
+pub use decoder::AvroDecoder;
 pub use field_names::{with_avro_names, with_original_names};
 pub use mapping::AvroMapping;
 pub use node::AvroSchema;

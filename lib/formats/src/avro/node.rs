@@ -1,7 +1,7 @@
 //! A parsed Avro schema: the Connect schema, with the tree that drives reading and writing values.
 
 use super::{AvroMapping, decode::Cursor, parse, recursive::Recursive, schemaless};
-use crate::{FormatError, Result, limits::STRUCT_VALUES, picker::Picker, slot};
+use crate::{FormatError, Result, limits::STRUCT_VALUES, slot};
 use levada_avro as avro;
 use levada_connector_api::{Bytes, Field, Schema, Str, Value};
 use std::sync::Arc;
@@ -97,20 +97,6 @@ impl AvroSchema {
         Ok((self.0.value(&mut cursor)?, cursor.left()))
     }
 
-    /// As [`Self::read`], but builds only what `picker` reads. After `None`, [`Self::read`] has the value or the error.
-    pub fn pick(&self, bytes: Bytes, picker: &mut Picker<'_>) -> Option<Value> {
-        let cursor = &mut Cursor::new(bytes);
-        let value = match &*self.0.form {
-            _ if !picker.reads_any() => self.0.skip(cursor).map(|()| Value::Null)?,
-            Form::Record(fields) => match picker.blank(&self.0.schema) {
-                Some(blank) => self.0.skip(cursor).map(|()| blank)?,
-                None => self.0.picked(fields, cursor, picker)?,
-            },
-            _ => self.0.value(cursor).ok()?,
-        };
-        (cursor.left() == 0).then_some(value)
-    }
-
     /// The next value.
     pub(super) fn value(&self, cursor: &mut Cursor) -> Result<Value> {
         cursor.start_record();
@@ -121,7 +107,7 @@ impl AvroSchema {
 /// Reads the branch index of a union of at most two types, and returns whether it is the null branch. `null` is the
 /// index of that branch, or negative if there is none.
 #[inline]
-fn is_null(cursor: &mut Cursor, null: i64) -> Result<bool> {
+pub(super) fn is_null(cursor: &mut Cursor, null: i64) -> Result<bool> {
     Ok(cursor.index(if null < 0 { 1 } else { 2 }, "union")? as i64 == null)
 }
 
@@ -164,41 +150,7 @@ impl Node {
         Ok(())
     }
 
-    /// The record with these fields, of which only those that `picker` reads are built.
-    fn picked(&self, fields: &[Arc<Self>], cursor: &mut Cursor, picker: &mut Picker<'_>) -> Option<Value> {
-        picker.bind(&self.schema);
-        let mut values = slot::nulls(fields.len());
-        for (index, (node, slot)) in fields.iter().zip(&mut values).enumerate() {
-            if let Some(known) = picker.repeated(index, cursor.rest()) {
-                cursor.skip_known(known.bytes.len(), known.values)?;
-                slot::fill(slot, known.value.clone());
-                continue;
-            }
-            let start = cursor.mark();
-            if picker.reads(index) { node.field(cursor, slot).ok() } else { node.skip(cursor) }?;
-            let (bytes, count) = cursor.since(start);
-            picker.decoded(index, bytes, count, slot);
-        }
-        cursor.count(fields.len() + STRUCT_VALUES).ok()?;
-        Some(Value::structure(Arc::clone(&self.schema), values))
-    }
-
-    /// Validates a value as [`Self::value`] does, without building records and strings.
-    fn skip(&self, cursor: &mut Cursor) -> Option<()> {
-        match &*self.form {
-            Form::Optional(null, _) if is_null(cursor, *null).ok()? => Some(()),
-            Form::Optional(_, other) => other.skip(cursor),
-            Form::Int64 => cursor.skip_long(),
-            Form::Text => cursor.skip_text(),
-            Form::Record(fields) => {
-                fields.iter().try_for_each(|field| field.skip(cursor))?;
-                cursor.count(fields.len() + STRUCT_VALUES).ok()
-            }
-            _ => self.value(cursor).ok().map(drop),
-        }
-    }
-
-    fn value(&self, cursor: &mut Cursor) -> Result<Value> {
+    pub(super) fn value(&self, cursor: &mut Cursor) -> Result<Value> {
         Ok(match &*self.form {
             Form::Null => Value::Null,
             Form::Boolean => Value::Boolean(cursor.boolean()?),

@@ -1,8 +1,11 @@
 //! Tests the meaning and the limits of untrusted Avro values and schemas.
 
 use super::*;
-use crate::embedded_json;
-use levada_connector_api::{Bytes, Schema, Value};
+use crate::{embedded_json, picker::Picker};
+use levada_connector_api::{
+    Bytes, Projection, Schema, Value,
+    block::{Cells, Trees},
+};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -257,13 +260,70 @@ proptest! {
 
 #[test]
 fn a_key_whose_fields_are_not_read_keeps_its_schema_and_is_still_validated() {
-    let projection = levada_connector_api::Projection::ALL.without_key_fields();
-    let mut picker = crate::picker::Picker::keys(&projection);
+    let projection = Projection::ALL.without_key_fields();
+    let mut picker = Picker::keys(&projection);
 
     for name in ["First", "Second"] {
         let avro = parse(&record(name, json!([{"name": "id", "type": "string"}]))).unwrap();
         let blank = Value::structure(avro.connect().unwrap(), vec![Value::Null]);
-        assert_eq!(avro.pick(Bytes::from_static(b"\x02a"), &mut picker), Some(blank));
-        assert_eq!(avro.pick(Bytes::from_static(b"\x02\xff"), &mut picker), None);
+        let mut pick = |bytes| AvroDecoder::new(&avro).decode(Bytes::from_static(bytes), &mut picker, &mut Trees);
+        assert_eq!(pick(b"\x02a"), Some(blank));
+        assert_eq!(pick(b"\x02\xff"), None);
     }
+}
+
+/// A record with each type, alone and in both kinds of nullable union, and a valid value of it.
+fn every_type() -> (AvroSchema, Vec<u8>) {
+    let pair = record("Pair", json!([{"name": "scale", "type": "int"}, {"name": "value", "type": "bytes"}]));
+    let types: [(Json, &[u8]); 15] = [
+        (json!("boolean"), b"\x01"),
+        (json!("int"), b"\xff\xff\xff\xff\x0f"),
+        (json!({"type": "int", "connect.type": "int16"}), b"\xfe\xff\x03"),
+        (json!("long"), b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
+        (json!("float"), b"1234"),
+        (json!("double"), b"12345678"),
+        (json!("string"), "\x06aé".as_bytes()),
+        (json!("bytes"), b"\x04\xff\0"),
+        (json!(["null", "string"]), b"\x02\x02s"),
+        (json!(["long", "null"]), b"\x02"),
+        (json!(["null", pair]), b"\x02\x04\x02\x07"),
+        (json!({"type": "array", "items": "Pair"}), b"\x02\x04\x02\x07\0"),
+        (json!({"type": "map", "values": "int"}), b"\x02\x02k\x02\0"),
+        (json!({"type": "enum", "name": "State", "symbols": ["A", "B"]}), b"\x02"),
+        (json!(["int", "Pair"]), b"\x02\x04\x02\x07"),
+    ];
+    let fields = types.iter().enumerate().map(|(index, (of, _))| json!({"name": format!("f{index}"), "type": of}));
+
+    let source = record("Source", fields.collect());
+    let fields = json!([{"name": "source", "type": source}, {"name": "after", "type": "Source"}, {"name": "op", "type": "string"}]);
+    let row = types.map(|(_, bytes)| bytes).concat();
+    (parse(&record("t.Envelope", fields)).unwrap(), [&row[..], &row, b"\x02c"].concat())
+}
+
+#[test]
+fn the_decoder_accepts_and_returns_what_the_general_reader_does_after_any_change_of_a_byte() {
+    let (avro, valid) = every_type();
+    let decoder = AvroDecoder::new(&avro);
+    let keyless = Projection::ALL.without_key();
+    let all = Projection::ALL;
+    let (mut tree_picker, mut skipper) = (Picker::values(&all), Picker::keys(&keyless));
+    let (mut cell_picker, mut cells) = (tree_picker.for_cells(), Cells::default());
+
+    let mut accepted = 0;
+    for at in 0..valid.len() {
+        for piece in [&valid[at..=at], b"", b"\0", b"\x01", b"\x02", b"\x04", b"\x7f", b"\x80", b"\xff", b"\x02\x02"] {
+            let bytes = Bytes::from([&valid[..at], piece, &valid[at + 1..]].concat());
+            let expected = avro.read(bytes.clone()).ok();
+            accepted += usize::from(expected.is_some());
+
+            let tree = decoder.decode(bytes.clone(), &mut tree_picker, &mut Trees);
+            let cell = decoder.decode(bytes.clone(), &mut cell_picker, &mut cells);
+            let skipped = decoder.decode(bytes.clone(), &mut skipper, &mut Trees);
+
+            assert_eq!(tree, expected, "{bytes:?}");
+            assert_eq!(cell.map(|cell| cells.unpack(cell)), expected, "{bytes:?}");
+            assert_eq!(skipped.is_some(), expected.is_some(), "{bytes:?}");
+        }
+    }
+    assert!((valid.len() * 2..valid.len() * 8).contains(&accepted), "{accepted}");
 }

@@ -50,6 +50,16 @@ impl ByteValues {
         Self { data, ends: Vec::with_capacity(self.ends.len()) }
     }
 
+    /// The number of values.
+    pub(super) fn count(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// The bytes that it has allocated.
+    pub(super) fn memory(&self) -> usize {
+        self.data.capacity() + self.ends.capacity() * size_of::<usize>()
+    }
+
     /// Bytes of all values.
     pub fn bytes(&self) -> usize {
         self.data.len()

@@ -11,12 +11,14 @@ mod reader;
 mod rows;
 mod sample;
 mod schema;
+mod segment;
 mod thrift;
 mod writer;
 
 pub use byte_values::ByteValues;
+pub use columns::ParquetFields;
 pub use reader::{ParquetReader, Unsigned64, check_parquet_pages, parquet_footer, without_panic};
-pub use rows::{ParquetColumns, ParquetRows};
+pub use rows::{ParquetColumns, ParquetLayout, ParquetRows, ParquetSplitter};
 pub use sample::is_sample_distinct;
 pub(crate) use writer::ParquetWriter;
 pub use writer::{ParquetCodec, ParquetOptions};

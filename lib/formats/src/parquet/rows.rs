@@ -3,21 +3,39 @@
 
 use super::{
     ParquetOptions,
-    columns::{BATCH_ROWS, Columns},
-    schema::{Node, is_same_schema, parquet_schema},
+    columns::{Columns, ParquetFields},
+    schema::{Leaf, Node, is_same_schema, parquet_schema},
+    segment::BATCH_ROWS,
 };
-use levada_connector_api::{Schema, Value};
-use std::{fmt, sync::Arc};
+use levada_connector_api::{Schema, block::ValueRef};
+use std::{fmt, mem, sync::Arc};
 
-/// Collects the values of a Parquet file from its first one on. The file has the same bytes as if each value were passed to
-/// [`FileEncoder::write`](crate::FileEncoder::write).
-pub struct ParquetColumns {
+/// Splits the values of Parquet files. Files of the same schema share its layout, so that an open file costs little.
+#[derive(Debug)]
+pub struct ParquetSplitter {
     row_group_bytes: usize,
-    begun: Option<(Node, ParquetRows)>,
+    last: Option<ParquetLayout>,
+}
+
+/// A schema and its columns.
+#[derive(Clone, Debug)]
+pub struct ParquetLayout {
+    schema: Arc<Schema>,
+    tree: Arc<(Node, Vec<Leaf>)>,
+}
+
+/// The values of one Parquet file from its first one on. The file has the same bytes as if each value were passed to
+/// [`FileEncoder::write`](crate::FileEncoder::write).
+#[derive(Default)]
+pub struct ParquetColumns {
+    /// That of the first value that was added.
+    layout: Option<ParquetLayout>,
     /// The rows and bytes that the current row group has in earlier parts.
     group: (usize, usize),
     /// A part ends wherever the writer may begin to encode.
     parts: Vec<ParquetRows>,
+    parts_memory: usize,
+    open: Option<Columns>,
 }
 
 /// Consecutive rows of a file, for [`FileEncoder::write_rows`](crate::FileEncoder::write_rows).
@@ -26,63 +44,103 @@ pub struct ParquetRows {
     pub(super) columns: Columns,
 }
 
-impl ParquetColumns {
-    /// Starts a file. Its encoder must have the same options.
+impl ParquetSplitter {
+    /// The encoders of the files must have the same options.
     pub fn new(options: &ParquetOptions) -> Self {
-        Self { row_group_bytes: options.row_group_bytes, begun: None, group: (0, 0), parts: Vec::new() }
+        Self { row_group_bytes: options.row_group_bytes, last: None }
     }
 
-    /// Adds a value, and returns about the memory that it takes. `None` means that it was not added; the encoder says why.
-    pub fn push(&mut self, schema: Option<&Arc<Schema>>, value: &Value) -> Option<usize> {
-        let Value::Struct(structure) = value else { return None };
-        let schema = schema.unwrap_or(&structure.schema);
-        self.add(schema, |columns, root| columns.push(root, schema, value))
+    /// Adds a value to a file. `None` means that it was not added; the encoder says why.
+    pub fn push(&mut self, file: &mut ParquetColumns, schema: Option<&Arc<Schema>>, value: ValueRef<'_>) -> Option<()> {
+        let ValueRef::Struct(row) = value else { return None };
+        let schema = schema.unwrap_or(row.schema());
+        self.add(file, schema, |columns, root| columns.push(root, schema, value).ok())
     }
 
-    /// Like [`Self::push`], for the fields of a struct, so that a caller can replace some without copying the others.
-    pub fn push_fields<'a>(
+    /// Like [`Self::push`], for a struct whose fields `fill` adds one by one, so that it can convert them on the way.
+    #[inline]
+    pub fn push_fields(
         &mut self,
+        file: &mut ParquetColumns,
         schema: &Arc<Schema>,
-        values: impl ExactSizeIterator<Item = &'a Value>,
-    ) -> Option<usize> {
-        self.add(schema, |columns, root| columns.push_fields(root, schema, values))
+        fill: impl FnOnce(&mut ParquetFields<'_>) -> Option<()>,
+    ) -> Option<()> {
+        self.add(file, schema, |columns, root| columns.push_fields(root, schema, fill))
     }
 
+    #[inline]
     fn add(
         &mut self,
+        file: &mut ParquetColumns,
         schema: &Arc<Schema>,
-        push: impl FnOnce(&mut Columns, &Node) -> crate::Result<()>,
-    ) -> Option<usize> {
-        if self.begun.is_none() {
-            let (_, root, leaves) = parquet_schema(schema).ok()?;
-            self.begun = Some((root, ParquetRows { schema: Arc::clone(schema), columns: Columns::new(&leaves) }));
-        }
-        let (root, open) = self.begun.as_mut()?;
-        if !is_same_schema(&mut open.schema, schema) {
+        push: impl FnOnce(&mut Columns, &Node) -> Option<()>,
+    ) -> Option<()> {
+        let is_first = file.layout.is_none();
+        let layout = match &mut file.layout {
+            Some(layout) => layout,
+            none => none.insert(self.layout_of(schema)?),
+        };
+        if !is_same_schema(&mut layout.schema, schema) {
             return None;
         }
-        let before = open.columns.bytes;
-        push(&mut open.columns, root).ok()?;
-        let added = open.columns.bytes - before;
-        if self.group.1 + open.columns.bytes >= self.row_group_bytes {
-            self.end_part(false);
-            self.group = (0, 0);
-        } else if (self.group.0 + open.columns.rows).is_multiple_of(BATCH_ROWS) {
-            self.end_part(true);
+
+        let (root, leaves) = &*layout.tree;
+        let open = file.open.get_or_insert_with(|| Columns::new(leaves));
+        if push(open, root).is_none() {
+            // A rejected value does not define the file's schema.
+            if is_first {
+                *file = ParquetColumns::default();
+            }
+            return None;
         }
-        Some(added)
+
+        if file.group.1 + open.bytes >= self.row_group_bytes {
+            file.end_part(false);
+            file.group = (0, 0);
+        } else if (file.group.0 + open.rows).is_multiple_of(BATCH_ROWS) {
+            file.end_part(true);
+        }
+        Some(())
+    }
+
+    fn layout_of(&mut self, schema: &Arc<Schema>) -> Option<ParquetLayout> {
+        if !self.last.as_mut().is_some_and(|last| is_same_schema(&mut last.schema, schema)) {
+            let (_, root, leaves) = parquet_schema(schema).ok()?;
+            self.last = Some(ParquetLayout { schema: Arc::clone(schema), tree: Arc::new((root, leaves)) });
+        }
+        self.last.clone()
+    }
+}
+
+impl ParquetColumns {
+    /// About how much memory the rows so far take.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        self.parts_memory + self.open.as_ref().map_or(0, Columns::estimated_memory)
+    }
+
+    /// `None` until a value is added.
+    pub fn layout(&self) -> Option<&ParquetLayout> {
+        self.layout.as_ref()
     }
 
     /// Removes the rows so far.
     pub fn take(&mut self) -> Vec<ParquetRows> {
         self.end_part(false);
-        std::mem::take(&mut self.parts)
+        self.parts_memory = 0;
+        mem::take(&mut self.parts)
     }
 
+    /// With `reserves`, the next part gets the memory for as many rows at once.
     fn end_part(&mut self, reserves: bool) {
-        let Some((_, open)) = self.begun.as_mut().filter(|(_, open)| open.columns.rows > 0) else { return };
-        self.group = (self.group.0 + open.columns.rows, self.group.1 + open.columns.bytes);
-        self.parts.push(ParquetRows { schema: Arc::clone(&open.schema), columns: open.columns.take(reserves) });
+        let Some((columns, layout)) = self.open.take().filter(|open| open.rows > 0).zip(self.layout.as_ref()) else {
+            return;
+        };
+
+        self.open = reserves.then(|| columns.successor());
+        self.group = (self.group.0 + columns.rows, self.group.1 + columns.bytes);
+        self.parts_memory += columns.memory();
+        self.parts.push(ParquetRows { schema: Arc::clone(&layout.schema), columns });
     }
 }
 
@@ -90,6 +148,18 @@ impl ParquetRows {
     /// The number of rows.
     pub(crate) fn count(&self) -> usize {
         self.columns.rows
+    }
+
+    /// Appends the bytes for [`ParquetLayout::decode`]. They are meant for a spill file, and must not outlive the process.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        self.columns.encode(out);
+    }
+}
+
+impl ParquetLayout {
+    /// Reads rows of this layout from the start of `input`. `None` if the bytes end early.
+    pub fn decode(&self, input: &mut &[u8]) -> Option<ParquetRows> {
+        Some(ParquetRows { schema: Arc::clone(&self.schema), columns: Columns::decode(&self.tree.1, input)? })
     }
 }
 
@@ -109,7 +179,7 @@ impl fmt::Debug for ParquetRows {
 mod tests {
     use super::*;
     use crate::{Compression, FileEncoder, Format, ParquetCodec};
-    use levada_connector_api::SchemaType;
+    use levada_connector_api::{SchemaType, Value};
 
     /// Rows with nulls, lists, a column that is encoded early, and a few values that do not fit.
     fn rows(mut seed: u64) -> Vec<(Value, bool)> {
@@ -134,22 +204,51 @@ mod tests {
         (0..12_000).map(row).collect()
     }
 
+    fn spilled(part: &ParquetRows, layout: &ParquetLayout) -> ParquetRows {
+        let mut bytes = Vec::new();
+        part.encode(&mut bytes);
+
+        assert!(layout.decode(&mut &bytes[..bytes.len() - 1]).is_none());
+        layout.decode(&mut &bytes[..]).unwrap()
+    }
+
+    #[test]
+    fn a_rejected_value_does_not_define_the_schema_of_a_file() {
+        let row = |kind, value| {
+            Value::structure(Arc::new(Schema::structure([("a", Arc::new(Schema::new(kind)))])), vec![value])
+        };
+        let mut splitter = ParquetSplitter::new(&ParquetOptions::default());
+        let mut file = ParquetColumns::default();
+
+        let rows = [
+            row(SchemaType::Int8, Value::Null),
+            row(SchemaType::Int32, Value::Int32(1)),
+            row(SchemaType::Int8, Value::Int8(1)),
+        ];
+
+        assert_eq!(rows.map(|row| splitter.push(&mut file, None, (&row).into()).is_some()), [false, true, false]);
+    }
+
     #[test]
     fn columns_give_the_same_file_as_values_wherever_they_are_taken_or_given_up() {
         let options = ParquetOptions { codec: ParquetCodec::Snappy, row_group_bytes: 4 << 20 };
         for (seed, given_up_at) in [(1, 12_000), (2, 7000)] {
             let (rows, encoder) = (rows(seed), || FileEncoder::new(&Format::Parquet(options), Compression::None, None));
             let (mut general, mut expected) = (encoder().unwrap(), Vec::new());
-            let (mut fast, mut found, mut columns) = (encoder().unwrap(), Vec::new(), ParquetColumns::new(&options));
+            let (mut fast, mut found, mut columns) = (encoder().unwrap(), Vec::new(), ParquetColumns::default());
+            let mut splitter = ParquetSplitter::new(&options);
             for (index, (row, takes)) in rows.iter().enumerate() {
                 let fits = general.write(None, row, &mut expected).is_ok();
                 if index >= given_up_at {
                     assert_eq!(fast.write(None, row, &mut found).is_ok(), fits);
                     continue;
                 }
-                assert_eq!(columns.push(None, row).is_some(), fits);
+                assert_eq!(splitter.push(&mut columns, None, row.into()).is_some(), fits);
                 if *takes || index + 1 == given_up_at {
-                    columns.take().iter().try_for_each(|part| fast.write_rows(part, &mut found)).unwrap();
+                    for part in columns.take() {
+                        let part = if index % 2 == 0 { part } else { spilled(&part, columns.layout().unwrap()) };
+                        fast.write_rows(part, &mut found).unwrap();
+                    }
                 }
             }
             assert!(fast.written() == general.written() && (11_900..12_000).contains(&fast.written()));

@@ -2,8 +2,9 @@
 
 use super::{
     ParquetRows,
-    columns::{BATCH_ROWS, Columns},
+    columns::Columns,
     schema::{Node, is_same_schema, parquet_schema},
+    segment::BATCH_ROWS,
 };
 use crate::{FormatError, FormatWriter, Result};
 use levada_connector_api::{ConfigEnum, Schema, Value};
@@ -120,9 +121,9 @@ impl ParquetWriter {
     }
 
     /// As [`FormatWriter::write`], for values that are already split into columns.
-    pub(crate) fn write_rows(&mut self, rows: &ParquetRows, out: &mut Vec<u8>) -> Result<()> {
+    pub(crate) fn write_rows(&mut self, rows: ParquetRows, out: &mut Vec<u8>) -> Result<()> {
         self.add(&rows.schema, out, |begun| {
-            begun.columns.append(&rows.columns);
+            begun.columns.append(rows.columns);
             Ok(())
         })
     }
@@ -180,7 +181,7 @@ impl FormatWriter for ParquetWriter {
             return Err(FormatError::record(text));
         };
         let schema = schema.unwrap_or(&structure.schema);
-        self.add(schema, out, |begun| begun.columns.push(&begun.root, schema, value))
+        self.add(schema, out, |begun| begun.columns.push(&begun.root, schema, value.into()))
     }
 
     fn finish(&mut self, out: &mut Vec<u8>) -> Result<()> {

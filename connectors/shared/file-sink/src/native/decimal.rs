@@ -1,7 +1,7 @@
 //! Connect's Decimal and Debezium's `VariableScaleDecimal`, as plain digits or with a fixed scale.
 
 use super::error::Unfit;
-use levada_connector_api::{Schema, SchemaType, Value, java_text, logical};
+use levada_connector_api::{Schema, SchemaType, Value, block::ValueRef, java_text, logical};
 use levada_java_compat::decimal::{rescale, write_plain};
 
 /// The logical type of a decimal whose scale is in each value.
@@ -12,6 +12,16 @@ pub(super) const DIGITS: i32 = 38;
 const MAX_BYTES: usize = 4152;
 /// The largest scale of PostgreSQL's `numeric`.
 const MAX_SCALE: u32 = 16_383;
+
+static POWERS_OF_TEN: [i128; DIGITS as usize + 1] = {
+    let mut powers = [1; DIGITS as usize + 1];
+    let mut exponent = 1;
+    while exponent < powers.len() {
+        powers[exponent] = powers[exponent - 1] * 10;
+        exponent += 1;
+    }
+    powers
+};
 
 /// Where the scale of a decimal is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,13 +43,13 @@ impl DecimalField {
     }
 
     /// The unscaled value and the scale.
-    pub fn read(self, value: &Value) -> Result<(&[u8], i32), Unfit> {
-        let (unscaled, scale) = match (self, value) {
-            (Self::Fixed(scale), Value::Bytes(unscaled)) => (unscaled, scale),
-            (Self::Variable, Value::Struct(parts)) => match parts.values.as_slice() {
-                [Value::Int32(scale), Value::Bytes(unscaled)] | [Value::Bytes(unscaled), Value::Int32(scale)] => {
-                    (unscaled, *scale)
-                }
+    #[inline]
+    pub fn read<'a>(self, value: impl Into<ValueRef<'a>>) -> Result<(&'a [u8], i32), Unfit> {
+        let (unscaled, scale) = match (self, value.into()) {
+            (Self::Fixed(scale), ValueRef::Bytes(unscaled)) => (unscaled, scale),
+            (Self::Variable, ValueRef::Struct(parts)) if parts.len() == 2 => match (parts.get(0), parts.get(1)) {
+                (Some(ValueRef::Int32(scale)), Some(ValueRef::Bytes(unscaled)))
+                | (Some(ValueRef::Bytes(unscaled)), Some(ValueRef::Int32(scale))) => (unscaled, scale),
                 _ => return Err(Unfit::Type),
             },
             _ => return Err(Unfit::Type),
@@ -51,7 +61,7 @@ impl DecimalField {
     }
 
     /// All digits, without an exponent.
-    pub fn text(self, value: &Value) -> Result<String, Unfit> {
+    pub fn text<'a>(self, value: impl Into<ValueRef<'a>>) -> Result<String, Unfit> {
         let (unscaled, scale) = self.read(value)?;
         let mut text = Vec::new();
         write_plain(unscaled, scale, &mut text);
@@ -59,20 +69,23 @@ impl DecimalField {
     }
 
     /// The unscaled value at a `scale` that is not below its own, if it has at most `digits` digits. This allocates nothing.
-    pub(super) fn widened(self, value: &Value, scale: i32, digits: i32) -> Option<i128> {
+    pub(super) fn widened(self, value: ValueRef<'_>, scale: i32, digits: i32) -> Option<i128> {
         let (unscaled, own) = self.read(value).ok().filter(|(unscaled, _)| !unscaled.is_empty())?;
-        let factor = 10_i128.checked_pow(u32::try_from(scale.checked_sub(own)?).ok()?)?;
-        integer(unscaled)?.checked_mul(factor).filter(|number| has_digits(*number, digits))
+        let zeros = usize::try_from(scale.checked_sub(own)?).ok().filter(|zeros| *zeros < POWERS_OF_TEN.len())?;
+
+        // With few enough digits before the new zeros, the product cannot overflow.
+        let number = integer(unscaled).filter(|number| has_digits(*number, digits.min(DIGITS) - zeros as i32))?;
+        Some(number * POWERS_OF_TEN[zeros])
     }
 
     /// The unscaled value of the same number at `scale`. A variable decimal must fit into [`DIGITS`] digits.
-    pub(super) fn rescaled(self, value: &Value, scale: i32) -> Result<Value, Unfit> {
+    pub(super) fn rescaled<'a>(self, value: impl Into<ValueRef<'a>>, scale: i32) -> Result<Value, Unfit> {
+        let value = value.into();
         let (unscaled, own) = self.read(value)?;
         if own < scale
             && let Some(number) = self.widened(value, scale, DIGITS)
         {
-            let sign_bytes = ((number ^ (number >> 127)).leading_zeros() as usize - 1) / 8;
-            return Ok(Value::Bytes(number.to_be_bytes()[sign_bytes..].to_vec().into()));
+            return Ok(shortest_bytes(number));
         }
         let failed = if own > scale { Unfit::DecimalScale(scale) } else { Unfit::DecimalSize };
         let unscaled = rescale(unscaled.to_vec(), own, scale).ok_or(failed)?;
@@ -94,17 +107,26 @@ pub(super) fn has_precision(unscaled: &[u8], digits: i32) -> bool {
     is_short || integer(unscaled).is_some_and(|number| has_digits(number, digits))
 }
 
+/// An unscaled value as Connect has it.
+pub(super) fn shortest_bytes(number: i128) -> Value {
+    let sign_bytes = ((number ^ (number >> 127)).leading_zeros() as usize - 1) / 8;
+    Value::Bytes(number.to_be_bytes()[sign_bytes..].to_vec().into())
+}
+
 fn integer(unscaled: &[u8]) -> Option<i128> {
     let sign = -i128::from(unscaled.first().is_some_and(|byte| *byte >= 0x80));
+    if unscaled.len() <= size_of::<i128>() {
+        return Some(unscaled.iter().fold(sign, |high, byte| (high << 8) | i128::from(*byte)));
+    }
     unscaled.iter().try_fold(sign, |number, byte| number.checked_mul(256)?.checked_add((*byte).into()))
 }
 
 fn has_digits(number: i128, digits: i32) -> bool {
-    number.unsigned_abs() < 10_u128.pow(digits.clamp(0, DIGITS) as u32)
+    number.unsigned_abs() < POWERS_OF_TEN[digits.clamp(0, DIGITS) as usize].unsigned_abs()
 }
 
 /// The digits of a decimal; `None` for any other value.
-pub(crate) fn decimal_text(schema: &Schema, value: &Value) -> Option<String> {
+pub(crate) fn decimal_text<'a>(schema: &Schema, value: impl Into<ValueRef<'a>>) -> Option<String> {
     DecimalField::of(schema)?.text(value).ok()
 }
 

@@ -10,7 +10,7 @@ use super::{
     rewriter::NativeTypes,
     time::TimeField,
 };
-use levada_connector_api::{Schema, SchemaType, Value};
+use levada_connector_api::{Schema, SchemaType, Value, block::ValueRef};
 use levada_formats::{Datum, Format, FormatError, NativeType};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,11 +23,11 @@ enum Limited {
 }
 
 impl Limited {
-    fn text(self, value: &Value) -> Result<Value, Unfit> {
+    fn text(self, value: ValueRef<'_>) -> Result<Value, Unfit> {
         let text = match (self, value) {
-            (_, Value::Null) => return Ok(Value::Null),
-            (_, Value::Array(items)) => {
-                return items.iter().map(|item| self.text(item)).collect::<Result<_, _>>().map(Value::Array);
+            (_, ValueRef::Null) => return Ok(Value::Null),
+            (_, ValueRef::Array(items)) => {
+                return items.iter().map(|item| self.text(item.into())).collect::<Result<_, _>>().map(Value::Array);
             }
             (Self::Decimal(decimal, scale), _) => match decimal.rescaled(value, scale) {
                 Ok(rescaled) => DecimalField::Fixed(scale).text(&rescaled)?,
@@ -83,12 +83,13 @@ impl TextFallback {
     }
 
     /// The row with its text columns; `None` if it has none. `warn` gets the name of each column that becomes text.
-    pub(crate) fn apply(&mut self, value: &Value, warn: impl Fn(&str)) -> Result<Option<Datum>, FormatError> {
-        let Value::Struct(row) = value else { return Ok(None) };
-        if self.last.as_ref().is_none_or(|last| !Arc::ptr_eq(&last.given, &row.schema)) {
-            self.last = Some(match self.last.take().filter(|last| last.given == row.schema) {
-                Some(last) => Row { given: Arc::clone(&row.schema), ..last },
-                None => self.plan(&row.schema)?,
+    pub(crate) fn apply(&mut self, value: ValueRef<'_>, warn: impl Fn(&str)) -> Result<Option<Datum>, FormatError> {
+        let ValueRef::Struct(row) = value else { return Ok(None) };
+        let given = row.schema();
+        if self.last.as_ref().is_none_or(|last| !Arc::ptr_eq(&last.given, given)) {
+            self.last = Some(match self.last.take().filter(|last| last.given == *given) {
+                Some(last) => Row { given: Arc::clone(given), ..last },
+                None => self.plan(given)?,
             });
         }
         let Some(Row { columns, textual, .. }) = &mut self.last else { return Ok(None) };
@@ -107,14 +108,14 @@ impl TextFallback {
         // A column has the same type in the row and in the old row.
         for column in columns.iter_mut().filter(|column| column.native.is_some() && self.names.contains(&column.name)) {
             column.native = None;
-            let mut schema = textual.get_or_insert_with(|| Arc::clone(&row.schema));
+            let mut schema = textual.get_or_insert_with(|| Arc::clone(given));
             for index in &column.path {
                 schema = &mut Arc::make_mut(schema).fields[*index].schema;
             }
             *schema = text_schema(schema);
         }
 
-        textual.as_ref().map(|schema| with_texts(value, columns, schema)).transpose()
+        textual.as_ref().map(|schema| with_texts(value.to_value(), columns, schema)).transpose()
     }
 
     fn plan(&mut self, schema: &Arc<Schema>) -> Result<Row, FormatError> {
@@ -153,9 +154,9 @@ impl TextFallback {
     }
 }
 
-fn value_at<'a>(row: &'a Value, path: &[usize]) -> Option<&'a Value> {
+fn value_at<'a>(row: ValueRef<'a>, path: &[usize]) -> Option<ValueRef<'a>> {
     path.iter().try_fold(row, |value, index| match value {
-        Value::Struct(row) => row.values.get(*index),
+        ValueRef::Struct(row) => row.get(*index),
         _ => None,
     })
 }
@@ -169,11 +170,13 @@ fn text_schema(schema: &Schema) -> Arc<Schema> {
     Arc::new(Schema { optional: schema.optional, ..text })
 }
 
-fn with_texts(row: &Value, columns: &[Column], schema: &Arc<Schema>) -> Result<Datum, FormatError> {
-    let mut row = row.clone();
+fn with_texts(mut row: Value, columns: &[Column], schema: &Arc<Schema>) -> Result<Datum, FormatError> {
     for column in columns.iter().filter(|column| column.native.is_none()) {
         if let Some(value) = retyped_at(&mut row, schema, &column.path) {
-            *value = column.limited.text(value).map_err(|reason| FieldError::from(reason).within(&column.name))?;
+            *value = column
+                .limited
+                .text((&*value).into())
+                .map_err(|reason| FieldError::from(reason).within(&column.name))?;
         }
     }
     Ok((Some(Arc::clone(schema)), row))

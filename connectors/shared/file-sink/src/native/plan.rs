@@ -1,15 +1,20 @@
 //! Determines once for each schema its form in a file format, and how its values are converted.
 
 use super::{
-    decimal::{DIGITS, DecimalField, VARIABLE_SCALE, has_precision},
+    decimal::{DIGITS, DecimalField, VARIABLE_SCALE, has_precision, shortest_bytes},
     error::{FieldError, Unfit},
     source_text,
     time::TimeField,
 };
-use levada_connector_api::{Schema, SchemaType, Value, logical};
+use levada_connector_api::{
+    Schema, SchemaType, Value,
+    block::{StructRef, ValueRef},
+    logical,
+};
 use levada_connector_support::change_events::TEXT_OF;
 use levada_formats::{
-    CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, TimeUnit, avro, is_json, write_json,
+    CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, ParquetFields, TimeUnit, avro, is_json,
+    write_json,
 };
 use std::sync::Arc;
 
@@ -253,109 +258,157 @@ fn nested_json() -> Schema {
     schema
 }
 
+/// A value in its form for the file.
+enum Converted {
+    /// The value as it was.
+    Same,
+    /// The unscaled value of a decimal.
+    Decimal(i128),
+    Other(Value),
+}
+
 impl Plan {
-    /// Whether [`Self::apply`] would succeed. An ordinary decimal is not converted for this.
-    pub(super) fn accepts(&self, value: &Value) -> bool {
-        match (&self.step, value) {
-            (Step::Array(plan), Value::Array(items)) => items.iter().all(|item| plan.accepts(item)),
-            _ if self.keeps(value) => true,
-            (&Step::Rescale(from, scale), _) if from.widened(value, scale, DIGITS).is_some() => true,
-            (&Step::Bounded { from, scale, digits }, _) if from.widened(value, scale, digits).is_some() => true,
-            _ => self.apply(value).is_ok(),
-        }
-    }
-
-    /// Whether a value is valid and already has its form in the file, as most have.
+    /// Whether [`Self::apply`] would succeed.
     #[inline]
-    fn keeps(&self, value: &Value) -> bool {
+    pub(super) fn accepts(&self, value: ValueRef<'_>) -> bool {
         match (&self.step, value) {
-            (Step::Keep, _) | (_, Value::Null) => true,
-            (Step::TimeNumber { from, to: to @ NativeType::Timestamp(..), .. }, Value::Int64(number)) => {
-                from.native == *to && number.unsigned_abs() < ORDINARY_TIMESTAMP
-            }
-            (&Step::Bounded { from, scale, digits }, Value::Bytes(unscaled)) => {
-                from == DecimalField::Fixed(scale) && has_precision(unscaled, digits)
-            }
-            (Step::Json, Value::String(text)) => is_json(text),
-            (Step::Uuid, Value::String(text)) => text.len() == 36 && uuid::Uuid::try_parse(text).is_ok(),
-            _ => false,
+            (Step::Array(plan), ValueRef::Array(items)) => items.iter().all(|item| plan.accepts(item.into())),
+            _ => self.convert(value).is_ok(),
         }
-    }
-
-    /// Fills `converted` with the new value of each field of a row, or with `None` if it stays.
-    pub(super) fn convert_fields(&self, row: &[Value], converted: &mut Vec<Option<Value>>) -> Result<(), FieldError> {
-        let plans = match &self.step {
-            Step::Struct(plans) if plans.len() == row.len() => plans,
-            _ => return Err(Unfit::Type.into()),
-        };
-
-        converted.clear();
-        for (plan, value) in plans.iter().zip(row) {
-            converted.push(match plan {
-                // The column parses a UUID, and rejects an invalid one.
-                Some(Self { step: Step::Uuid, .. }) if matches!(value, Value::String(text) if !text.is_empty()) => None,
-                Some(plan) if !plan.keeps(value) => Some(plan.convert(value)?),
-                _ => None,
-            });
-        }
-        Ok(())
     }
 
     /// Converts a value of the schema that the plan was made for.
     pub(super) fn apply(&self, value: &Value) -> Result<Value, FieldError> {
-        if self.keeps(value) { Ok(value.clone()) } else { self.convert(value) }
+        Ok(match self.convert(value.into())? {
+            Converted::Same => value.clone(),
+            Converted::Decimal(unscaled) => shortest_bytes(unscaled),
+            Converted::Other(value) => value,
+        })
     }
 
-    /// Converts a value that the plan does not [keep](Self::keeps).
-    fn convert(&self, value: &Value) -> Result<Value, FieldError> {
+    /// Like [`Self::apply`] for a row, whose fields go straight into their Parquet columns. `None` if one does not fit.
+    pub(super) fn push_fields(&self, row: StructRef<'_>, columns: &mut ParquetFields<'_>) -> Option<()> {
+        let plans = match &self.step {
+            Step::Struct(plans) if plans.len() == row.len() => plans,
+            _ => return None,
+        };
+
+        for (index, plan) in plans.iter().enumerate() {
+            let value = row.get(index)?;
+            let converted = match plan {
+                None => Converted::Same,
+                // The column parses a UUID, and rejects an invalid one.
+                Some(Self { step: Step::Uuid, .. }) if matches!(value, ValueRef::String(text) if !text.is_empty()) => {
+                    Converted::Same
+                }
+                Some(plan) => plan.convert(value).ok()?,
+            };
+
+            let unscaled;
+            columns.push(match &converted {
+                Converted::Same => value,
+                Converted::Decimal(number) => {
+                    unscaled = number.to_be_bytes();
+                    ValueRef::Bytes(&unscaled)
+                }
+                Converted::Other(value) => value.into(),
+            })?;
+        }
+        Some(())
+    }
+
+    /// The one rule for each type. Its ordinary values need no allocation.
+    #[inline]
+    fn convert(&self, value: ValueRef<'_>) -> Result<Converted, FieldError> {
+        match (&self.step, value) {
+            (Step::Keep, _) | (_, ValueRef::Null) => Ok(Converted::Same),
+            (&Step::TimeNumber { from, to, infinite }, _) => Ok(time_number(value, from, to, infinite)?),
+            (&Step::Rescale(from, scale), _) => Ok(rescaled(value, from, scale)?),
+            (&Step::Bounded { from, scale, digits }, _) => Ok(bounded(value, from, scale, digits)?),
+            (Step::Json, ValueRef::String(text)) if is_json(text) => Ok(Converted::Same),
+            (Step::Uuid, ValueRef::String(text)) if text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() => {
+                Ok(Converted::Same)
+            }
+            _ => self.rebuild(value).map(Converted::Other),
+        }
+    }
+
+    /// Converts a value that becomes a new string or container.
+    fn rebuild(&self, value: ValueRef<'_>) -> Result<Value, FieldError> {
         let part = |plan: &Option<Self>, value: &Value| match plan {
             Some(plan) => plan.apply(value),
             None => Ok(value.clone()),
         };
         Ok(match (&self.step, value) {
             (Step::TimeText(from), _) => Value::string(from.text(value)?),
-            (Step::TimeNumber { from, to, infinite }, _) => from.read(value)?.number(*to, *infinite)?,
             (Step::DecimalText(from), _) => Value::string(from.text(value)?),
-            (Step::Rescale(from, scale), _) => from.rescaled(value, *scale)?,
-            (&Step::Bounded { from, scale, digits }, _) => {
-                let rescaled =
-                    if from == DecimalField::Fixed(scale) { value.clone() } else { from.rescaled(value, scale)? };
-                if !matches!(&rescaled, Value::Bytes(unscaled) if has_precision(unscaled, digits)) {
-                    return Err(Unfit::DecimalSize.into());
-                }
-                rescaled
-            }
-            (Step::PaddedText(scale), Value::String(text)) => Value::string(source_text::with_scale(text, *scale)),
-            (Step::FractionText, Value::String(text)) => Value::string(source_text::fraction(text)),
-            (Step::IsoText, Value::String(text)) => Value::string(source_text::iso_timestamp(text)),
+            (Step::PaddedText(scale), ValueRef::String(text)) => Value::string(source_text::with_scale(text, *scale)),
+            (Step::FractionText, ValueRef::String(text)) => Value::string(source_text::fraction(text)),
+            (Step::IsoText, ValueRef::String(text)) => Value::string(source_text::iso_timestamp(text)),
             // Quote a string that is not valid JSON, such as Debezium's placeholder for an unchanged value. Readers
             // reject a JSON column that holds invalid JSON.
-            (Step::Json, Value::String(_)) => {
+            (Step::Json, ValueRef::String(_)) => {
                 let mut quoted = Vec::new();
-                write_json(None, value, DecimalFormat::default(), &mut quoted).map_err(|_| Unfit::Type)?;
+                write_json(None, &value.to_value(), DecimalFormat::default(), &mut quoted).map_err(|_| Unfit::Type)?;
                 Value::string(String::from_utf8(quoted).map_err(|_| Unfit::Type)?)
             }
             // A delete event has this zero value for a NOT NULL column that is not in the replica identity.
-            (Step::Uuid, Value::String(text)) if text.is_empty() && self.schema.name.as_deref() == Some(UUID) => {
+            (Step::Uuid, ValueRef::String("")) if self.schema.name.as_deref() == Some(UUID) => {
                 Value::string("00000000-0000-0000-0000-000000000000")
             }
             (Step::Uuid, _) => return Err(Unfit::InvalidUuid.into()),
-            (Step::Array(plan), Value::Array(items)) => {
+            (Step::Array(plan), ValueRef::Array(items)) => {
                 Value::Array(items.iter().map(|item| plan.apply(item)).collect::<Result<_, _>>()?)
             }
-            (Step::Map(plans), Value::Map(entries)) => {
+            (Step::Map(plans), ValueRef::Map(entries)) => {
                 let [keys, values] = &**plans;
                 let entry = |(key, value): &(Value, Value)| Ok((part(keys, key)?, part(values, value)?));
                 Value::Map(entries.iter().map(entry).collect::<Result<_, FieldError>>()?)
             }
-            (Step::Struct(plans), Value::Struct(given)) if given.values.len() == plans.len() => {
+            (Step::Struct(plans), ValueRef::Struct(given)) if given.len() == plans.len() => {
                 let mut values = Vec::with_capacity(plans.len());
-                for ((plan, value), field) in plans.iter().zip(&given.values).zip(&self.schema.fields) {
-                    values.push(part(plan, value).map_err(|error| error.within(&field.name))?);
+                for (index, (plan, field)) in plans.iter().zip(&self.schema.fields).enumerate() {
+                    let value = given.unpack(index).ok_or(Unfit::Type)?;
+                    values.push(part(plan, &value).map_err(|error| error.within(&field.name))?);
                 }
                 Value::structure(Arc::clone(&self.schema), values)
             }
             _ => return Err(Unfit::Type.into()),
         })
+    }
+}
+
+fn time_number(value: ValueRef<'_>, from: TimeField, to: NativeType, infinite: bool) -> Result<Converted, Unfit> {
+    if let (NativeType::Timestamp(..), ValueRef::Int64(number)) = (to, value)
+        && from.native == to
+        && number.unsigned_abs() < ORDINARY_TIMESTAMP
+    {
+        return Ok(Converted::Same);
+    }
+    from.read(value)?.number(to, infinite).map(Converted::Other)
+}
+
+fn rescaled(value: ValueRef<'_>, from: DecimalField, scale: i32) -> Result<Converted, Unfit> {
+    // At its own scale, a number keeps its bytes.
+    let (_, own) = from.read(value)?;
+    match from.widened(value, scale, DIGITS).filter(|_| own < scale) {
+        Some(unscaled) => Ok(Converted::Decimal(unscaled)),
+        None => from.rescaled(value, scale).map(Converted::Other),
+    }
+}
+
+fn bounded(value: ValueRef<'_>, from: DecimalField, scale: i32, digits: i32) -> Result<Converted, Unfit> {
+    let converted = if from == DecimalField::Fixed(scale) {
+        Converted::Same
+    } else if let Some(unscaled) = from.widened(value, scale, digits) {
+        return Ok(Converted::Decimal(unscaled));
+    } else {
+        Converted::Other(from.rescaled(value, scale)?)
+    };
+
+    let rescaled = if let Converted::Other(rescaled) = &converted { rescaled.into() } else { value };
+    match rescaled {
+        ValueRef::Bytes(unscaled) if has_precision(unscaled, digits) => Ok(converted),
+        _ => Err(Unfit::DecimalSize),
     }
 }

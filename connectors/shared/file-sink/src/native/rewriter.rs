@@ -1,8 +1,11 @@
 //! Applies plans to the parts of a record that a file holds.
 
 use super::plan::{Plan, Planner, Target};
-use levada_connector_api::{Schema, SinkRecord, Value};
-use levada_formats::{Format, ParquetColumns, Result};
+use levada_connector_api::{
+    Schema, SinkRecord, Value,
+    block::{RecordRef, ValueRef},
+};
+use levada_formats::{Format, ParquetColumns, ParquetSplitter, Result};
 use std::sync::Arc;
 
 /// The settings of `native.types=true`.
@@ -35,8 +38,6 @@ impl NativeTypes {
 pub(crate) struct Rewriter {
     key: Option<Part>,
     value: Option<Part>,
-    /// Memory for the fields of a row that change.
-    converted: Vec<Option<Value>>,
 }
 
 /// Rewrites keys or values.
@@ -53,7 +54,7 @@ impl Rewriter {
         let planner = settings.planner(format);
         let part = |enabled: bool| enabled.then_some(Part { planner, last: None });
         let (key, value) = (part(keys), part(values));
-        (key.is_some() || value.is_some()).then_some(Self { key, value, converted: Vec::new() })
+        (key.is_some() || value.is_some()).then_some(Self { key, value })
     }
 
     /// The record with native types.
@@ -68,21 +69,24 @@ impl Rewriter {
         Ok(record)
     }
 
-    /// Adds the record's value to `columns` with native types, as [`ParquetColumns::push`] does. The row is not copied.
-    pub(crate) fn push_value(&mut self, record: &SinkRecord, columns: &mut ParquetColumns) -> Option<usize> {
-        let Value::Struct(row) = &record.value else { return None };
-        let schema = record.value_schema.as_ref().unwrap_or(&row.schema);
+    /// Adds the record's value to a file with native types, as [`ParquetSplitter::push`] does. The row is not copied.
+    pub(crate) fn push_value(
+        &mut self,
+        record: RecordRef<'_>,
+        splitter: &mut ParquetSplitter,
+        file: &mut ParquetColumns,
+    ) -> Option<()> {
+        let value @ ValueRef::Struct(row) = record.value() else { return None };
+        let schema = record.value_schema().unwrap_or(row.schema());
         let plan = match &mut self.value {
             Some(part) => part.plan(schema).ok()?,
             None => None,
         };
-        let Some(plan) = plan else { return columns.push(Some(schema), &record.value) };
 
-        plan.convert_fields(&row.values, &mut self.converted).ok()?;
-        let values = self.converted.iter().zip(&row.values).map(|(new, given)| new.as_ref().unwrap_or(given));
-        let added = columns.push_fields(&plan.schema, values);
-        self.converted.clear();
-        added
+        match plan {
+            Some(plan) => splitter.push_fields(file, &plan.schema, |columns| plan.push_fields(row, columns)),
+            None => splitter.push(file, Some(schema), value),
+        }
     }
 }
 

@@ -1,7 +1,10 @@
 //! Reads dates and times in every form that Connect, Debezium and Avro give them, and writes them as numbers or ISO 8601.
 
 use super::error::Unfit;
-use levada_connector_api::{Schema, SchemaType, Struct, Value};
+use levada_connector_api::{
+    Schema, SchemaType, Value,
+    block::{StructRef, ValueRef},
+};
 use levada_formats::{Clock, NativeType, TimeUnit, time_type::TimeType};
 use levada_java_compat::calendar::{civil, days};
 use std::fmt::Write as _;
@@ -38,14 +41,14 @@ impl TimeField {
     }
 
     /// Reads a value that is not null.
-    pub fn read(self, value: &Value) -> Result<Moment, Unfit> {
+    pub fn read<'a>(self, value: impl Into<ValueRef<'a>>) -> Result<Moment, Unfit> {
         let is_time = matches!(self.native, NativeType::Time(..));
-        match value {
-            Value::Int32(number) => self.read_number((*number).into()),
-            Value::Int64(number) => self.read_number(*number),
-            Value::String(text) if is_time => parse_time(text).map(Moment::At).ok_or(Unfit::InvalidTime),
-            Value::String(text) => parse_iso(text).map(|(moment, _)| moment).ok_or(Unfit::InvalidTime),
-            Value::Struct(parts) => read_structured(parts, is_time).ok_or(Unfit::InvalidTime),
+        match value.into() {
+            ValueRef::Int32(number) => self.read_number(number.into()),
+            ValueRef::Int64(number) => self.read_number(number),
+            ValueRef::String(text) if is_time => parse_time(text).map(Moment::At).ok_or(Unfit::InvalidTime),
+            ValueRef::String(text) => parse_iso(text).map(|(moment, _)| moment).ok_or(Unfit::InvalidTime),
+            ValueRef::Struct(parts) => read_structured(parts, is_time).ok_or(Unfit::InvalidTime),
             _ => Err(Unfit::Type),
         }
     }
@@ -69,7 +72,7 @@ impl TimeField {
     }
 
     /// The value in ISO 8601, with `Z` if it is in UTC, or `infinity` or `-infinity`.
-    pub fn text(self, value: &Value) -> Result<String, Unfit> {
+    pub fn text<'a>(self, value: impl Into<ValueRef<'a>>) -> Result<String, Unfit> {
         let nanos = match self.read(value)? {
             Moment::At(nanos) => nanos,
             Moment::Infinity => return Ok("infinity".to_owned()),
@@ -111,7 +114,8 @@ impl Moment {
             Self::MinusInfinity => -largest,
             Self::At(nanos) => {
                 let unit = unit_ns(native);
-                let number = nanos / unit;
+                // A division of 128 bits is several times slower.
+                let number = i64::try_from(nanos).map_or_else(|_| nanos / unit, |nanos| (nanos / unit as i64).into());
                 if number * unit != nanos {
                     return Err(Unfit::TimePrecision);
                 }
@@ -250,19 +254,18 @@ fn digits(text: &str) -> Option<i64> {
 }
 
 /// Reads the structs of `time.precision.mode=structured`.
-fn read_structured(parts: &Struct, is_time: bool) -> Option<Moment> {
-    let field = |name: &str| parts.schema.field(name).and_then(|(index, _)| parts.values.get(index));
-    let number = |name: &str| match field(name) {
-        None | Some(Value::Null) => Some(0),
-        Some(Value::Int8(number)) => Some(i32::from(*number)),
-        Some(Value::Int16(number)) => Some(i32::from(*number)),
-        Some(Value::Int32(number)) => Some(*number),
+fn read_structured(parts: StructRef<'_>, is_time: bool) -> Option<Moment> {
+    let number = |name: &str| match parts.field(name) {
+        None | Some(ValueRef::Null) => Some(0),
+        Some(ValueRef::Int8(number)) => Some(i32::from(number)),
+        Some(ValueRef::Int16(number)) => Some(i32::from(number)),
+        Some(ValueRef::Int32(number)) => Some(number),
         Some(_) => None,
     };
-    match field("specialValue") {
-        None | Some(Value::Null) => {}
-        Some(Value::String(name)) if !is_time && *name == "POSITIVE_INFINITY" => return Some(Moment::Infinity),
-        Some(Value::String(name)) if !is_time && *name == "NEGATIVE_INFINITY" => return Some(Moment::MinusInfinity),
+    match parts.field("specialValue") {
+        None | Some(ValueRef::Null) => {}
+        Some(ValueRef::String(name)) if !is_time && name == "POSITIVE_INFINITY" => return Some(Moment::Infinity),
+        Some(ValueRef::String(name)) if !is_time && name == "NEGATIVE_INFINITY" => return Some(Moment::MinusInfinity),
         Some(_) => return None,
     }
     let wide = |name: &str| number(name).map(i128::from);

@@ -3,7 +3,7 @@
 use super::FieldPath;
 use crate::native::{Moment, TimeField, parse_iso};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
-use levada_connector_api::{SinkRecord, Value};
+use levada_connector_api::block::{RecordRef, ValueRef};
 use levada_connector_support::change_events::TEXT_OF;
 use levada_formats::{FormatError, NativeType, Result};
 use std::ops::Range;
@@ -35,10 +35,10 @@ pub struct RecordTime {
 
 impl TimestampExtractor {
     /// The time of a record; `None` if an optional field has none. `now` is the wall-clock time.
-    pub fn extract(&self, record: &SinkRecord, now: i64) -> Result<Option<RecordTime>> {
+    pub fn extract(&self, record: RecordRef<'_>, now: i64) -> Result<Option<RecordTime>> {
         Ok(Some(match self {
             Self::Wallclock => instant(now),
-            Self::Record => instant(record.timestamp),
+            Self::Record => instant(record.timestamp()),
             Self::Field(field) => field_time(field, record)?,
             Self::OptionalField(field) => match field_time(field, record) {
                 Err(_) if is_timeless(field, record) => return Ok(None),
@@ -49,9 +49,9 @@ impl TimestampExtractor {
 }
 
 /// Whether a field that gave no time has a value that databases allow in place of one.
-fn is_timeless(field: &FieldPath, record: &SinkRecord) -> bool {
+fn is_timeless(field: &FieldPath, record: RecordRef<'_>) -> bool {
     match field.find(record) {
-        Some((_, Value::Null)) => true,
+        Some((_, ValueRef::Null)) => true,
         Some((Some(schema), value)) => match TimeField::of(schema) {
             Some(time) => matches!(time.read(value), Ok(Moment::Infinity | Moment::MinusInfinity)),
             None => schema.parameters.contains_key(TEXT_OF),
@@ -64,7 +64,7 @@ fn instant(millis: i64) -> RecordTime {
     RecordTime { millis, is_date: false }
 }
 
-fn field_time(field: &FieldPath, record: &SinkRecord) -> Result<RecordTime> {
+fn field_time(field: &FieldPath, record: RecordRef<'_>) -> Result<RecordTime> {
     let name = field.name();
     let rejected = |reason: &str| FormatError::record(format!("field {name:?}, which timestamp.field names, {reason}"));
     let (schema, value) = field
@@ -85,7 +85,7 @@ fn field_time(field: &FieldPath, record: &SinkRecord) -> Result<RecordTime> {
         })
     };
     match (schema.and_then(|schema| TimeField::of(schema)), value) {
-        (_, Value::Null) => {
+        (_, ValueRef::Null) => {
             Err(rejected("is null; set timestamp.field.optional=true, or use timestamp.extractor=Record"))
         }
         (Some(TimeField { native: NativeType::Time(..) }), _) => Err(rejected("is a time of day without a date")),
@@ -93,9 +93,9 @@ fn field_time(field: &FieldPath, record: &SinkRecord) -> Result<RecordTime> {
             let moment = time.read(value).map_err(|reason| rejected(&format!("cannot be read: {reason}")))?;
             finite((moment, time.native == NativeType::Date))
         }
-        (None, Value::Int64(millis)) => number(*millis),
-        (None, Value::Int32(millis)) => number((*millis).into()),
-        (None, Value::String(text)) => {
+        (None, ValueRef::Int64(millis)) => number(millis),
+        (None, ValueRef::Int32(millis)) => number(millis.into()),
+        (None, ValueRef::String(text)) => {
             let text = text.trim();
             match (parse_iso(text), other_iso(text), text.parse()) {
                 (Some(parsed), ..) => finite(parsed),
@@ -120,7 +120,7 @@ fn other_iso(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{Schema, SchemaType, testkit::record};
+    use levada_connector_api::{Schema, SchemaType, Value, testkit::record};
     use std::sync::Arc;
 
     const NOON: i64 = 1_709_208_000_000;
@@ -129,7 +129,7 @@ mod tests {
     fn time(kind: SchemaType, logical: &str, value: Value) -> Result<RecordTime> {
         let field = Schema::new(kind).named(format!("io.debezium.time.{logical}"));
         let row = Value::structure(Arc::new(Schema::structure([("at", Arc::new(field))])), vec![value]);
-        TimestampExtractor::Field(FieldPath::new("at")).extract(&record("t", 0, 0, row), 0).map(Option::unwrap)
+        TimestampExtractor::Field(FieldPath::new("at")).extract((&record("t", 0, 0, row)).into(), 0).map(Option::unwrap)
     }
 
     #[test]

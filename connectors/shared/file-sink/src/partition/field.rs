@@ -1,6 +1,9 @@
 //! Finds nested fields by name.
 
-use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
+use levada_connector_api::{
+    Schema, SchemaType, Value,
+    block::{RecordRef, ValueRef},
+};
 use std::sync::Arc;
 
 /// A field's name, or a path through nested fields such as `order.customer.id`.
@@ -27,9 +30,9 @@ impl FieldPath {
     }
 
     /// The field of a record's value, with its schema if it has one. The fields of a null struct are null.
-    pub fn find<'a>(&self, record: &'a SinkRecord) -> Option<(Option<&'a Arc<Schema>>, &'a Value)> {
-        match find(&self.name, record.value_schema.as_ref(), &record.value) {
-            None if self.is_optional_without_schema && record.value_schema.is_none() => Some((None, &Value::Null)),
+    pub fn find<'a>(&self, record: RecordRef<'a>) -> Option<(Option<&'a Arc<Schema>>, ValueRef<'a>)> {
+        match find(&self.name, record.value_schema(), record.value()) {
+            None if self.is_optional_without_schema && record.value_schema().is_none() => Some((None, ValueRef::Null)),
             found => found,
         }
     }
@@ -38,8 +41,8 @@ impl FieldPath {
 fn find<'a>(
     path: &str,
     schema: Option<&'a Arc<Schema>>,
-    value: &'a Value,
-) -> Option<(Option<&'a Arc<Schema>>, &'a Value)> {
+    value: ValueRef<'a>,
+) -> Option<(Option<&'a Arc<Schema>>, ValueRef<'a>)> {
     if let Some(found) = child(path, schema, value) {
         return Some(found);
     }
@@ -53,19 +56,19 @@ fn find<'a>(
 fn child<'a>(
     name: &str,
     schema: Option<&'a Arc<Schema>>,
-    value: &'a Value,
-) -> Option<(Option<&'a Arc<Schema>>, &'a Value)> {
+    value: ValueRef<'a>,
+) -> Option<(Option<&'a Arc<Schema>>, ValueRef<'a>)> {
     match value {
-        Value::Struct(structure) => {
-            let (index, field) = structure.schema.field(name)?;
-            structure.values.get(index).map(|value| (Some(&field.schema), value))
+        ValueRef::Struct(structure) => {
+            let (index, field) = structure.schema().field(name)?;
+            structure.get(index).map(|value| (Some(&field.schema), value))
         }
-        Value::Map(entries) => {
+        ValueRef::Map(entries) => {
             let named = |key: &Value| matches!(key, Value::String(text) if text.as_str() == name);
-            let value = entries.iter().find(|(key, _)| named(key)).map(|(_, value)| value)?;
+            let value = entries.iter().find(|(key, _)| named(key)).map(|(_, value)| value.into())?;
             Some((schema.and_then(|schema| schema.value_schema.as_ref()), value))
         }
-        Value::Null => match schema.filter(|schema| schema.kind == SchemaType::Struct) {
+        ValueRef::Null => match schema.filter(|schema| schema.kind == SchemaType::Struct) {
             Some(schema) => schema.field(name).map(|(_, field)| (Some(&field.schema), value)),
             None => Some((None, value)),
         },
@@ -74,17 +77,10 @@ fn child<'a>(
 }
 
 /// Formats a number, boolean, string or null. Returns `None` for other values.
-pub(crate) fn field_text(value: &Value) -> Option<String> {
+pub(crate) fn field_text(value: ValueRef<'_>) -> Option<String> {
     match value {
-        Value::Null
-        | Value::Boolean(_)
-        | Value::Int8(_)
-        | Value::Int16(_)
-        | Value::Int32(_)
-        | Value::Int64(_)
-        | Value::Float32(_)
-        | Value::Float64(_)
-        | Value::String(_) => Some(value.to_text(None)),
-        Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => None,
+        ValueRef::Bytes(_) | ValueRef::Array(_) | ValueRef::Map(_) | ValueRef::Struct(_) => None,
+        ValueRef::String(text) => Some(text.to_owned()),
+        other => Some(other.to_value().to_text(None)),
     }
 }

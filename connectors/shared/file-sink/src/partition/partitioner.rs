@@ -2,7 +2,7 @@
 
 use super::{DatePattern, FieldPath, RecordTime, TimestampExtractor, Zone, field_text};
 use crate::native::{TimeField, decimal_text};
-use levada_connector_api::SinkRecord;
+use levada_connector_api::block::RecordRef;
 use levada_formats::{FormatError, Result};
 use std::sync::Arc;
 
@@ -73,12 +73,13 @@ pub struct Partitioned {
 
 impl Partitioner {
     /// The encoded partition of a record. `now` is the wall-clock time in milliseconds since the epoch.
-    pub fn partition(&mut self, record: &SinkRecord, now: i64) -> Result<Partitioned> {
+    pub fn partition<'a>(&mut self, record: impl Into<RecordRef<'a>>, now: i64) -> Result<Partitioned> {
+        let record = record.into();
         let (path, time) = match self {
             Self::Topic(last) => {
-                last.take_if(|(number, _)| *number != record.partition);
-                let (_, path) =
-                    last.get_or_insert_with(|| (record.partition, format!("partition={}", record.partition).into()));
+                last.take_if(|(number, _)| *number != record.partition());
+                let (_, path) = last
+                    .get_or_insert_with(|| (record.partition(), format!("partition={}", record.partition()).into()));
                 (Arc::clone(path), None)
             }
             Self::Flat => (Arc::default(), None),
@@ -101,7 +102,7 @@ impl Partitioner {
 }
 
 impl FieldRule {
-    fn encoded(&self, field: &FieldPath, record: &SinkRecord) -> Result<String> {
+    fn encoded(&self, field: &FieldPath, record: RecordRef<'_>) -> Result<String> {
         let name = field.name();
         let (schema, value) = field.find(record).ok_or_else(|| {
             FormatError::record(format!("the value has no field {name:?}, which partition.field.name names"))
@@ -124,7 +125,7 @@ impl FieldRule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{Headers, Schema, SchemaType, TimestampType, Value};
+    use levada_connector_api::{Headers, Schema, SchemaType, SinkRecord, TimestampType, Value};
 
     fn record(timestamp: i64, value: Value) -> SinkRecord {
         SinkRecord {

@@ -1,22 +1,35 @@
-//! Buffers the records of a file: the newer ones in memory and the older ones on disk, or else as columns.
+//! Buffers the content of a file, the newer part in memory and the older part on disk. A Parquet file with a schema has
+//! columns, and any other has records.
 
 use super::{
     columnar::Columnar,
     spill::{Extent, Spill},
 };
-use levada_connector_api::{Bytes, ConnectorError, Result, SinkRecord, Value, abi::batch};
-use levada_formats::ParquetRows;
-use std::{borrow::Cow, mem};
+use levada_connector_api::{Bytes, ConnectorError, Result, SinkRecord, Value, abi::batch, block::RecordRef};
+use levada_formats::{ParquetColumns, ParquetLayout, ParquetRows};
+use std::mem;
 
-/// Records in order: those in columns, then those on disk, then those in memory.
+/// The content of a file that its writer thread has not got yet.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    /// Takes the next records, until it rejects one or is full.
-    columnar: Option<Box<Columnar>>,
-    columns: Vec<ParquetRows>,
-    spilled: Vec<Extent>,
+    /// Oldest first.
+    spilled: Vec<Spilled>,
+    /// The rows that were taken out of `columns`, and their layout.
+    parts: Option<(ParquetLayout, Vec<ParquetRows>)>,
+    /// Takes the next records, if the file is buffered as columns.
+    columns: Option<Box<ParquetColumns>>,
+    /// The records that are not in columns. Beside columns, they are those that the writer thread will reject and report.
     records: Vec<SinkRecord>,
+    /// The memory of `parts` and `records`.
     bytes: usize,
+}
+
+/// The parts and the records that were moved to disk together.
+#[derive(Debug)]
+struct Spilled {
+    extent: Extent,
+    /// The layout and the number of the parts, which precede the records.
+    parts: Option<(ParquetLayout, usize)>,
 }
 
 /// Consecutive records of a batch.
@@ -26,23 +39,32 @@ pub(super) enum Chunk {
 }
 
 impl Batch {
-    /// Adds a record and returns its memory use.
-    pub(super) fn push(&mut self, record: Cow<'_, SinkRecord>) -> usize {
-        let columnar = self.columnar.as_mut().filter(|columnar| self.bytes < columnar.max_bytes);
-        let bytes = columnar.and_then(|columnar| columnar.push(&record)).unwrap_or_else(|| {
-            // The writer thread reports a record that does not fit, so it gets the rest of the file as records.
-            if let Some(mut columnar) = self.columnar.take() {
-                self.columns.extend(columnar.take());
+    /// An empty batch that splits its records into columns.
+    pub(super) fn of_columns() -> Self {
+        Self { columns: Some(Box::default()), ..Self::default() }
+    }
+
+    /// Adds a record. Without `columnar`, this record and the rest of the file stay records.
+    pub(super) fn push(&mut self, record: RecordRef<'_>, columnar: Option<&mut Columnar>) {
+        match (&mut self.columns, columnar) {
+            (Some(columns), Some(columnar)) => {
+                if columnar.push(record, columns).is_some() {
+                    return;
+                }
             }
-            weight(self.records.push_mut(record.into_owned()))
-        });
-        self.bytes += bytes;
-        bytes
+            (Some(_), None) => {
+                self.take_parts();
+                self.columns = None;
+            }
+            (None, _) => {}
+        }
+
+        self.bytes += weight(self.records.push_mut(record.unpack().into_owned()));
     }
 
     /// Whether records are split into columns.
     pub(super) fn is_columnar(&self) -> bool {
-        self.columnar.is_some()
+        self.columns.is_some()
     }
 
     /// Whether any records are on disk.
@@ -50,63 +72,95 @@ impl Batch {
         !self.spilled.is_empty()
     }
 
-    /// Splits the records into columns, now and from now on. They must be all records of the file, and must be in memory.
-    /// Columns cannot be spilled.
-    pub(super) fn start_columns(&mut self, columnar: Columnar) {
-        (self.columnar, self.bytes) = (Some(Box::new(columnar)), 0);
-        for record in mem::take(&mut self.records) {
-            self.push(Cow::Owned(record));
+    /// Moves the rows of `columns` to `parts`. That does not change [`Self::bytes`].
+    fn take_parts(&mut self) {
+        let Some(columns) = &mut self.columns else { return };
+        self.bytes += columns.memory();
+
+        let rows = columns.take();
+        if let Some(layout) = columns.layout() {
+            self.parts.get_or_insert_with(|| (layout.clone(), Vec::new())).1.extend(rows);
         }
     }
 
     /// Removes the records so far.
     pub(super) fn take(&mut self) -> Self {
+        self.take_parts();
+
         let mut taken = mem::take(self);
-        self.columnar = taken.columnar.take();
-        taken.columns.extend(self.columnar.iter_mut().flat_map(|columnar| columnar.take()));
+        self.columns = taken.columns.take();
         taken
     }
 
     /// Bytes in memory.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.columns.as_ref().map_or(0, |columns| columns.memory())
     }
 
-    /// Discards all buffered records, and returns the memory that this frees.
-    pub(super) fn clear(&mut self) -> usize {
-        self.records.clear();
-        self.spilled.clear();
-        mem::take(&mut self.bytes)
+    /// Discards all buffered records.
+    pub(super) fn clear(&mut self) {
+        *self = Self::default();
     }
 
-    /// Moves the records in memory to disk, and returns the memory that this frees. Returns `None` if the spill limit
-    /// is reached.
+    /// Moves what is in memory to disk, and returns the memory that this frees. Returns `None` if the spill limit is
+    /// reached.
     pub(super) fn spill(&mut self, spill: &mut Spill) -> Result<Option<usize>> {
-        if self.records.is_empty() {
+        if self.bytes() == 0 {
             return Ok(Some(0));
         }
-        let bytes = batch::write_sink(&self.records)?;
+
+        self.take_parts();
+        let mut bytes = Vec::new();
+        self.parts.iter().flat_map(|(_, parts)| parts).for_each(|part| part.encode(&mut bytes));
+        if !self.records.is_empty() {
+            let records = batch::write_sink(&self.records)?;
+            bytes = if bytes.is_empty() { records } else { [bytes, records].concat() };
+        }
+
         let kept = spill.keep(&bytes).map_err(|cause| {
             ConnectorError::retriable(format!("records can't wait on disk, set buffer.spill.directory: {cause}"))
         })?;
         let Some(extent) = kept else { return Ok(None) };
-        self.spilled.push(extent);
+
+        let parts = self.parts.take().map(|(layout, parts)| (layout, parts.len()));
+        self.spilled.push(Spilled { extent, parts });
         self.records = Vec::new();
         Ok(Some(mem::take(&mut self.bytes)))
     }
 
     /// Passes the records of a [taken](Self::take) batch to `take` in order, one chunk at a time.
     pub(super) fn each(self, mut take: impl FnMut(Chunk) -> Result<()>) -> Result<()> {
-        if !self.columns.is_empty() {
-            take(Chunk::Columns(self.columns))?;
+        let mut pass = |parts: Vec<ParquetRows>, records: Vec<SinkRecord>| {
+            if !parts.is_empty() {
+                take(Chunk::Columns(parts))?;
+            }
+            if records.is_empty() { Ok(()) } else { take(Chunk::Records(records)) }
+        };
+
+        for spilled in self.spilled {
+            let (parts, records) = spilled.read()?;
+            pass(parts, records)?;
         }
-        for extent in self.spilled {
-            let bytes = extent.read().map_err(|cause| {
-                ConnectorError::fatal(format!("records that waited on disk can't be read: {cause}"))
-            })?;
-            take(Chunk::Records(batch::read_sink(Bytes::from(bytes))?))?;
+        pass(self.parts.map(|(_, parts)| parts).unwrap_or_default(), self.records)
+    }
+}
+
+impl Spilled {
+    fn read(self) -> Result<(Vec<ParquetRows>, Vec<SinkRecord>)> {
+        let unreadable =
+            |cause: String| ConnectorError::fatal(format!("records that waited on disk can't be read: {cause}"));
+        let bytes = Bytes::from(self.extent.read().map_err(|cause| unreadable(cause.to_string()))?);
+
+        let mut rest = &bytes[..];
+        let mut parts = Vec::new();
+        if let Some((layout, count)) = &self.parts {
+            for _ in 0..*count {
+                parts.push(layout.decode(&mut rest).ok_or_else(|| unreadable("their columns are damaged".to_owned()))?);
+            }
         }
-        if self.records.is_empty() { Ok(()) } else { take(Chunk::Records(self.records)) }
+
+        let records = if rest.is_empty() { Vec::new() } else { batch::read_sink(bytes.slice_ref(rest))? };
+        Ok((parts, records))
     }
 }
 
@@ -141,7 +195,7 @@ mod tests {
         let mut spill = Spill::new(home.path().to_owned(), 1 << 20);
         let mut batch = Batch::default();
         for offset in 0..10 {
-            batch.push(Cow::Owned(record("t", 0, offset, Value::Int64(offset))));
+            batch.push((&record("t", 0, offset, Value::Int64(offset))).into(), None);
             if offset % 3 == 0 {
                 assert!(batch.spill(&mut spill).unwrap().unwrap() > 0);
             }
@@ -155,7 +209,7 @@ mod tests {
         taken.unwrap();
         assert_eq!(offsets, (0..10).collect::<Vec<_>>());
         let mut full = Batch::default();
-        full.push(Cow::Owned(record("t", 0, 0, Value::Int64(1))));
+        full.push((&record("t", 0, 0, Value::Int64(1))).into(), None);
         assert!(full.spill(&mut Spill::new(home.path().to_owned(), 1)).unwrap().is_none() && full.bytes() > 0);
     }
 }

@@ -1,6 +1,6 @@
 //! Handles records whose schema differs from that of the open file.
 
-use levada_connector_api::{Field, Schema, SchemaType, SinkRecord, Value};
+use levada_connector_api::{Field, Schema, SchemaType, Value, block::RecordRef};
 use std::{cmp::Ordering, sync::Arc};
 
 /// `schema.compatibility`.
@@ -29,8 +29,9 @@ pub enum Fit {
 
 impl Compatibility {
     /// Whether a record fits a file whose records have `schema`.
-    pub fn fit(self, schema: Option<&Arc<Schema>>, record: &SinkRecord) -> Fit {
-        let (file, given) = match (schema, record.value_schema.as_ref()) {
+    pub fn fit<'a>(self, schema: Option<&Arc<Schema>>, record: impl Into<RecordRef<'a>>) -> Fit {
+        let record = record.into();
+        let (file, given) = match (schema, record.value_schema()) {
             (None, None) => return Fit::Same,
             (Some(file), Some(given)) if Arc::ptr_eq(file, given) || file == given => return Fit::Same,
             (Some(file), Some(given)) => (file, given),
@@ -49,7 +50,7 @@ impl Compatibility {
         if !allowed || !means_the_same(file, given, self) {
             return Fit::Other;
         }
-        project(file, &record.value).map_or(Fit::Other, Fit::Projected)
+        project(file, &record.unpack().value).map_or(Fit::Other, Fit::Projected)
     }
 }
 
@@ -169,7 +170,7 @@ fn widened(kind: SchemaType, value: &Value) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_api::{Bytes, logical, testkit::record};
+    use levada_connector_api::{Bytes, SinkRecord, logical, testkit::record};
 
     fn schema(version: i32, fields: &[(&str, SchemaType, bool)]) -> Arc<Schema> {
         let field = |(name, kind, optional): &(&str, SchemaType, bool)| {

@@ -52,7 +52,7 @@ pub fn example_file(settings: &Settings, topic: &str) -> Option<String> {
     };
     let is_flat = matches!(settings.layout, Layout::Directories { partitioner: Partitioner::Flat, .. });
 
-    let name = settings.layout.name(&record, if is_flat { "" } else { "partition=0" }, 0, 0);
+    let name = settings.layout.name((&record).into(), if is_flat { "" } else { "partition=0" }, 0, 0);
     Some(format!("{name}{}", settings.kinds.first()?.extension))
 }
 

@@ -19,8 +19,8 @@
 //! The offsets alone cannot show that the target is ahead after a restore, or is another one. The [`ledger`] finds that
 //! out before a partition is written, and [`existing`] decides about a name that is taken all the same.
 //!
-//! A large Parquet file is buffered as columns instead ([`columnar`]), and streamed to its writer thread. A file of
-//! schemaless records is never streamed, because its columns are known only at its end ([`inference`]).
+//! A Parquet file is buffered as columns instead ([`columnar`]), and a large one is streamed to its writer thread. A file
+//! of schemaless records is never streamed, because its columns are known only at its end ([`inference`]).
 //!
 //! Invariants: an offset is committed only after all files before it are complete (invariant 7); memory and disk are bounded
 //! whatever the number of open files (invariant 9).

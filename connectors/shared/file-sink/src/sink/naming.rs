@@ -4,7 +4,7 @@ use super::{Layout, NameRange, SchemaAffix, confine::confine};
 use crate::name_range::Piece;
 use crate::partition::Partitioner;
 use crate::template::NameValues;
-use levada_connector_api::{SinkRecord, TopicPartition};
+use levada_connector_api::{TopicPartition, block::RecordRef};
 use levada_formats::Result;
 use std::sync::Arc;
 
@@ -58,11 +58,11 @@ impl Layout {
     }
 
     /// Assigns a record to a file. `now` is the wall-clock time.
-    pub fn place(&mut self, record: &SinkRecord, now: i64) -> Result<Placed> {
+    pub fn place(&mut self, record: RecordRef<'_>, now: i64) -> Result<Placed> {
         match self {
             Self::Directories { partitioner, schema_affix, directory_delimiter: delimiter, .. } => {
                 let found = partitioner.partition(record, now)?;
-                let schema = record.value_schema.as_ref().and_then(|schema| schema.name.as_deref()).unwrap_or("null");
+                let schema = record.value_schema().and_then(|schema| schema.name.as_deref()).unwrap_or("null");
                 let path = match schema_affix {
                     SchemaAffix::None => found.path,
                     _ if matches!(partitioner, Partitioner::Flat) => format!("schema_name={schema}").into(),
@@ -76,7 +76,7 @@ impl Layout {
     }
 
     /// The name, without its extension, of the file that starts with this record. `start` is the offset in the name.
-    pub fn name(&self, record: &SinkRecord, path: &str, start: i64, now: i64) -> Arc<str> {
+    pub fn name(&self, record: RecordRef<'_>, path: &str, start: i64, now: i64) -> Arc<str> {
         match self {
             Self::Directories {
                 topics_dir,
@@ -86,9 +86,9 @@ impl Layout {
                 partitioner,
                 ..
             } => {
-                let topic = &record.topic;
+                let topic = record.topic();
                 let top = if topics_dir.is_empty() { String::new() } else { format!("{topics_dir}{delimiter}") };
-                let file = format!("{topic}{file_delimiter}{}{file_delimiter}{start:0pad_width$}", record.partition);
+                let file = format!("{topic}{file_delimiter}{}{file_delimiter}{start:0pad_width$}", record.partition());
                 let after_path =
                     if path.is_empty() && matches!(partitioner, Partitioner::Flat) { "" } else { delimiter };
                 confine(&format!("{top}{topic}{delimiter}{path}{after_path}{file}"), !top.is_empty())
@@ -98,7 +98,7 @@ impl Layout {
                 let name = template.name(&NameValues {
                     record,
                     start_offset: start,
-                    local_ms: local(if *event_time { record.timestamp } else { now }),
+                    local_ms: local(if *event_time { record.timestamp() } else { now }),
                     clock_ms: now,
                     local_clock_ms: local(now),
                 });

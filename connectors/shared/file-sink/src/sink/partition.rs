@@ -4,6 +4,7 @@ use super::{
     Author, Content, Field, Layout, Origin, Rotation, Settings,
     batch::Batch,
     boundary::{self, Boundary},
+    columnar::Columnar,
     compatibility::Fit,
     inference::{FileColumns, Inference},
     naming::Placed,
@@ -13,10 +14,14 @@ use super::{
     stamp::Stamp,
 };
 use crate::native::TextFallback;
-use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition, Value, inventory::CompletedFile};
+use levada_connector_api::{
+    Committed, Schema, TopicPartition,
+    block::{RecordRef, ValueRef},
+    inventory::CompletedFile,
+};
+use levada_connector_support::plain_json::with_value;
 use levada_formats::{Datum, Result, typing::kept_fields};
 use std::{
-    borrow::Cow,
     collections::{HashMap, VecDeque},
     mem,
     sync::{
@@ -119,6 +124,8 @@ pub(super) struct Partition {
     extension: String,
     fallback: Option<TextFallback>,
     inference: Option<Inference>,
+    /// Set if files with a schema are buffered as columns.
+    columnar: Option<Columnar>,
     /// Set by the first file, if the files have to appear in order.
     sequence: Option<Arc<Sequence>>,
     /// The offset of the oldest record that is not in a complete file.
@@ -174,10 +181,21 @@ impl Open {
     }
 }
 
+/// The circumstances in which a record is added.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrival<'a> {
+    /// The wall-clock time in milliseconds since the epoch.
+    pub now: i64,
+    /// The path for a null value whose key is written.
+    pub tombstone: Option<&'a str>,
+    /// Whether the record may be split into columns. Otherwise the rest of its file is buffered as records.
+    pub has_room_for_columns: bool,
+}
+
 /// The result of adding a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Taken {
-    /// The change in memory use. It is negative if the record replaced larger ones.
+    /// The change in memory use. It is negative if the record replaced larger ones, or if an estimate was corrected.
     pub bytes: isize,
 }
 
@@ -190,6 +208,7 @@ impl Partition {
             extension: settings.kinds.first().map(|kind| kind.extension.clone()).unwrap_or_default(),
             fallback: settings.text_fallback(),
             inference: settings.inference_rules().map(|rules| Inference::new(rules, &committed.metadata)),
+            columnar: Columnar::new(settings),
             sequence: None,
             base: committed.offset,
             committed: committed.offset.map(|offset| (offset, committed.metadata.clone())),
@@ -211,7 +230,7 @@ impl Partition {
     }
 
     /// The row with the columns that have become text, if there are any. See [`TextFallback::apply`].
-    pub(super) fn with_text_columns(&mut self, row: &Value, warn: impl Fn(&str)) -> Result<Option<Datum>> {
+    pub(super) fn with_text_columns(&mut self, row: ValueRef<'_>, warn: impl Fn(&str)) -> Result<Option<Datum>> {
         self.fallback.as_mut().map_or(Ok(None), |fallback| fallback.apply(row, warn))
     }
 
@@ -238,27 +257,25 @@ impl Partition {
         self.closed.into_iter().flat_map(|closed| closed.files).chain(self.open.files)
     }
 
-    /// Adds a record. `now` is the wall-clock time in milliseconds since the epoch. `tombstone` is the path for a null
-    /// value whose key is written.
+    /// Adds a record. `id` is that of the task's latest file.
     pub(super) fn put(
         &mut self,
         settings: &Settings,
-        mut record: Cow<'_, SinkRecord>,
-        tombstone: Option<&str>,
-        now: i64,
+        record: RecordRef<'_>,
+        arrival: Arrival<'_>,
         id: &mut u64,
     ) -> Result<Taken> {
-        let offset = record.offset;
+        let offset = record.offset();
         self.reach(offset);
         self.base.get_or_insert(offset);
-        let clock = self.clock_of(offset, now);
-        let placed = match (self.layout.place(&record, clock), tombstone) {
+        let clock = self.clock_of(offset, arrival.now);
+        let placed = match (self.layout.place(record, clock), arrival.tombstone) {
             // Ignore an error for a tombstone, because a null value has no field to extract a time from.
             (placed, Some(path)) => Placed { path: path.into(), time: placed.ok().and_then(|placed| placed.time) },
             (placed, None) => placed?,
         };
 
-        if self.is_published(&record, &placed, clock) {
+        if self.is_published(record, &placed, clock) {
             if self.closed.is_empty() && self.open.records == 0 {
                 self.base = Some(offset + 1);
             }
@@ -270,15 +287,13 @@ impl Partition {
         if self.plan.is_empty() && (follows_restore || self.closes(&settings.rotation, &placed)) {
             self.close_open(offset);
         }
+
+        let mut projected = None;
         let mut index = self.open.find(&placed.path);
         if let Some(file) = index.and_then(|index| self.open.files.get(index)) {
-            match fit(settings, file, &record) {
+            match fit(settings, file, record) {
                 Fit::Same => {}
-                Fit::Projected(value) => {
-                    let record = record.to_mut();
-                    record.value = value;
-                    record.value_schema.clone_from(&file.schema);
-                }
+                Fit::Projected(value) => projected = Some(with_value(&record.unpack(), (file.schema.clone(), value))),
                 Fit::Other => {
                     index = None;
                     // Files may be closed only at a pending planned boundary. Until then, the path gets an additional file.
@@ -288,18 +303,20 @@ impl Partition {
                 }
             }
         }
-        let bytes = self.add(settings, record, &placed, index, (clock, now), tombstone.is_some(), id);
+
+        let record = projected.as_ref().map_or(record, RecordRef::from);
+        let bytes = self.add(settings, record, &placed, index, clock, arrival, id);
         if self.plan.is_empty() && settings.rotation.records.is_some_and(|max| self.open.records >= max) {
             self.close_open(offset + 1);
         }
         Ok(Taken { bytes })
     }
 
-    fn is_published(&self, record: &SinkRecord, placed: &Placed, clock: i64) -> bool {
+    fn is_published(&self, record: RecordRef<'_>, placed: &Placed, clock: i64) -> bool {
         let Some(published) = &self.published else { return false };
 
         // The files of directories by the clock follow each other, and a record would now get another one.
-        published.has(record.offset, |file| {
+        published.has(record.offset(), |file| {
             let start = file.start.saturating_add(self.name_base());
             self.layout.uses_clock() || file.name.starts_with(&*self.layout.name(record, &placed.path, start, clock))
         })
@@ -314,18 +331,20 @@ impl Partition {
     fn add(
         &mut self,
         settings: &Settings,
-        record: Cow<'_, SinkRecord>,
+        record: RecordRef<'_>,
         placed: &Placed,
         index: Option<usize>,
-        (clock, now): (i64, i64),
-        tombstones: bool,
+        clock: i64,
+        arrival: Arrival<'_>,
         id: &mut u64,
     ) -> isize {
+        let tombstones = arrival.tombstone.is_some();
+        let is_inferred = self.inference.is_some() && record.value_schema().is_none();
         let name_base = self.name_base();
         let open = &mut self.open;
-        let offset = record.offset;
+        let offset = record.offset();
         if open.records == 0 {
-            (open.start, open.began) = (offset, now);
+            (open.start, open.began) = (offset, arrival.now);
         }
         open.first_time = open.first_time.or(placed.time);
         if self.layout.uses_clock() && open.path.as_ref() != Some(&placed.path) && !tombstones {
@@ -343,15 +362,16 @@ impl Partition {
             // In a name template, the start offset is that of all open files of the partition, unless each key has its
             // own file.
             let start = if is_first && layout.names_partition_start() { start } else { offset };
-            let name = layout.name(&record, &placed.path, start.saturating_add(name_base), clock);
+            let name = layout.name(record, &placed.path, start.saturating_add(name_base), clock);
 
             let sequence = if settings.is_ordered {
                 // Topics that are routed to one name share a thread, so the second finds the file of the first.
-                Arc::clone(self.sequence.get_or_insert_with(|| Sequence::new(&layout.name(&record, "", 0, 0))))
+                Arc::clone(self.sequence.get_or_insert_with(|| Sequence::new(&layout.name(record, "", 0, 0))))
             } else {
                 Sequence::new(&name)
             };
 
+            let has_columns = self.columnar.is_some() && !tombstones && !is_inferred;
             open.files.push(OpenFile {
                 id: *id,
                 name,
@@ -360,22 +380,22 @@ impl Partition {
                 origin: Origin {
                     topic: Arc::clone(record.original_topic()),
                     start: offset,
-                    start_time: record.timestamp,
+                    start_time: record.timestamp(),
                     author: self.author,
                     is_rewound: self.is_rewound,
                     is_inherited: self.stamp.as_ref().is_none_or(|stamp| stamp.is_inherited),
                 },
                 last: offset,
                 count: 0,
-                batch: Batch::default(),
+                batch: if has_columns { Batch::of_columns() } else { Batch::default() },
                 streaming: false,
                 is_inferred: false,
                 columns: None,
-                nullable_keys: admits_null_keys(&record),
+                nullable_keys: admits_null_keys(record),
                 has_key: false,
-                topic: Arc::clone(&record.topic),
-                schema: record.value_schema.clone(),
-                key_schema: record.key_schema.clone(),
+                topic: Arc::clone(record.topic()),
+                schema: record.value_schema().cloned(),
+                key_schema: record.key_schema().cloned(),
                 kept: Vec::new(),
             });
             open.files.len() - 1
@@ -384,24 +404,30 @@ impl Partition {
             open.last = Some((Arc::clone(&placed.path), index));
         }
         let file = &mut open.files[index];
-        if !file.has_key && !record.key.is_null() {
+        if !file.has_key && !record.key().is_null() {
             file.has_key = true;
-            file.key_schema.clone_from(&record.key_schema);
+            file.key_schema = record.key_schema().cloned();
         }
         if let Some(inference) = &mut self.inference
-            && record.value_schema.is_none()
-            && !record.value.is_null()
+            && is_inferred
+            && !record.value().is_null()
         {
+            let value = &record.unpack().value;
             if !file.is_inferred {
-                file.kept = kept_fields(&record.value).into_iter().map(|(field, _)| field.clone()).collect();
+                file.kept = kept_fields(value).into_iter().map(|(field, _)| field.clone()).collect();
             }
             file.is_inferred = true;
-            inference.add(&file.topic, &record.value);
+            inference.add(&file.topic, value);
         }
-        let freed = if settings.latest_only { file.batch.clear() } else { 0 };
         file.last = offset;
         file.count += 1;
-        file.batch.push(record) as isize - freed as isize
+
+        let bytes_before = file.batch.bytes();
+        if settings.latest_only {
+            file.batch.clear();
+        }
+        file.batch.push(record, self.columnar.as_mut().filter(|_| arrival.has_room_for_columns));
+        file.batch.bytes() as isize - bytes_before as isize
     }
 
     /// The wall-clock time for a record. Before a planned boundary, it is the time that the earlier task stored.
@@ -557,9 +583,9 @@ impl Partition {
     }
 }
 
-fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
+fn fit(settings: &Settings, file: &OpenFile, record: RecordRef<'_>) -> Fit {
     // Transforms may route records of one partition to several topics, which have different directories.
-    if !is_same(&file.topic, &record.topic) && matches!(settings.layout, Layout::Directories { .. }) {
+    if !is_same(&file.topic, record.topic()) && matches!(settings.layout, Layout::Directories { .. }) {
         return Fit::Other;
     }
     if !key_fits(settings, file, record) {
@@ -569,8 +595,8 @@ fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
         return Fit::Same;
     }
 
-    let is_inferred = file.is_inferred && record.value_schema.is_none() && !record.value.is_null();
-    if is_inferred && !kept_fields(&record.value).into_iter().map(|(field, _)| field).eq(&file.kept) {
+    let is_inferred = file.is_inferred && record.value_schema().is_none() && !record.value().is_null();
+    if is_inferred && !kept_fields(&record.unpack().value).into_iter().map(|(field, _)| field).eq(&file.kept) {
         return Fit::Other;
     }
     settings.compatibility.fit(file.schema.as_ref(), record)
@@ -582,10 +608,10 @@ fn is_same(one: &Arc<str>, other: &Arc<str>) -> bool {
 }
 
 /// Whether the record's key fits the files that have one schema for all their keys.
-fn key_fits(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> bool {
+fn key_fits(settings: &Settings, file: &OpenFile, record: RecordRef<'_>) -> bool {
     settings.kinds.iter().filter(|kind| kind.format.has_one_schema()).all(|kind| match &kind.content {
-        Content::Key if record.key.is_null() => file.nullable_keys,
+        Content::Key if record.key().is_null() => file.nullable_keys,
         Content::Key if !file.has_key => true,
-        content => !content.has(Field::Key) || file.key_schema == record.key_schema,
+        content => !content.has(Field::Key) || file.key_schema.as_ref() == record.key_schema(),
     })
 }

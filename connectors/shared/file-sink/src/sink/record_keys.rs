@@ -3,7 +3,7 @@
 //! A file admits null keys if its first record has none; a later null key starts a new file. So topics whose records all
 //! have keys keep the key's own schema, and the same records always give the same files.
 
-use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
+use levada_connector_api::{Schema, SchemaType, Value, block::RecordRef};
 use levada_formats::{Datum, FileEncoder, Format, FormatError, Result, implied_schema};
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use std::sync::Arc;
 const KEY_COLUMN: &str = "__kafka_key";
 
 /// Whether a file that starts with this record admits null keys.
-pub(super) fn admits_null_keys(first: &SinkRecord) -> bool {
-    first.key.is_null()
-        || first.key_schema.as_ref().is_some_and(|schema| schema.optional && schema.kind != SchemaType::Struct)
+pub(super) fn admits_null_keys(first: RecordRef<'_>) -> bool {
+    first.key().is_null()
+        || first.key_schema().is_some_and(|schema| schema.optional && schema.kind != SchemaType::Struct)
 }
 
 /// Writes the keys of one file.

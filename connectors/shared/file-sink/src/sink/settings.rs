@@ -8,7 +8,7 @@ use crate::{
 };
 use levada_connector_api::{ConfigEnum, Declaration};
 use levada_connector_support::TypingRule;
-use levada_formats::{Compression, Format, avro::is_avro_name, typing::Rules};
+use levada_formats::{Compression, Format, ParquetOptions, avro::is_avro_name, typing::Rules};
 use std::{path::PathBuf, time::Duration};
 
 /// How null values are handled.
@@ -179,6 +179,19 @@ impl Settings {
             rules.allows_name = is_avro_name;
         }
         Some(rules)
+    }
+
+    /// The only kind of file, if it is Parquet and keeps all records. Its records are then buffered as columns.
+    pub(super) fn columnar_kind(&self) -> Option<(&FileKind, &ParquetOptions)> {
+        let [kind @ FileKind { format: Format::Parquet(options), content, .. }] = &self.kinds[..] else {
+            return None;
+        };
+        (!self.latest_only && !matches!(content, Content::Key)).then_some((kind, options))
+    }
+
+    /// Whether packed records reach their files without being unpacked.
+    pub(super) fn reads_blocks(&self) -> bool {
+        self.columnar_kind().is_some_and(|(kind, _)| matches!(kind.content, Content::Value))
     }
 
     /// The buffered bytes from which a file may be streamed to its encoder.

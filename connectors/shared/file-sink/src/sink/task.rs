@@ -4,9 +4,8 @@ pub(super) mod preview;
 
 use super::{
     Nulls, Settings, Target,
-    columnar::Columnar,
     ledger::Ledger,
-    partition::Partition,
+    partition::{Arrival, Partition},
     spill::Spill,
     typing::Typing,
     writers::{Failure, WriterContext, Writers},
@@ -14,10 +13,10 @@ use super::{
 use levada_connector_api::{
     Committed, Config, ConnectorError, ErrorKind, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
+    block::{RecordRef, SinkBlock},
 };
 use levada_connector_support::plain_json::with_value;
 use std::{
-    borrow::Cow,
     cmp::Reverse,
     collections::HashMap,
     sync::{
@@ -38,6 +37,10 @@ const LAST_WAIT: Duration = Duration::from_secs(10);
 const MAX_STREAMS: usize = 4;
 /// The buffered bytes from which a schemaless file that is already on disk is spilled again.
 const SPILL_STEP_BYTES: usize = 256 * 1024;
+
+/// The buffered bytes from which no record is split into columns, unless the task has more memory. A null struct takes memory
+/// in each of its columns, so one small batch could otherwise grow without bound (invariant 9).
+const MAX_COLUMN_BYTES: usize = 32 << 20;
 
 /// Parses a configuration and opens the target. The flag is set when the task stops, which must end all waits.
 pub(crate) type Begin = Box<dyn Fn(&Config, Arc<AtomicBool>) -> Result<(Settings, Box<dyn Target>)> + Send>;
@@ -130,28 +133,17 @@ impl SinkTask for FilesTask {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        let running = self.running()?;
-        running.handle_failures()?;
+        self.running()?.put(&records.iter().map(RecordRef::from).collect::<Vec<_>>())
+    }
 
-        let runs: Vec<_> =
-            records.chunk_by(|a, b| a.partition == b.partition && a.original_topic() == b.original_topic()).collect();
-        running.wait_for_admission(&runs)?;
-        running.wait_for_memory()?;
-        // Retriable steps run before any record is accepted, because the runtime then delivers all records again.
-        running.enforce_memory_limit()?;
-        running.typing.prepare(records, &running.shared)?;
-        let now = now();
-        running.tick(now);
-        for records in runs {
-            running.take(records, now)?;
-        }
-        running.typing.report(&running.shared);
-        running.stream_columns();
-        // These records are already accepted, so ignore an error here. It recurs before the next records are accepted.
-        let _ = running.enforce_memory_limit();
-        running.continue_spills();
-        running.release();
-        Ok(())
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        let mut records = Vec::with_capacity(block.len());
+        block.records().for_each(|record| records.push(record));
+        self.running()?.put(&records)
+    }
+
+    fn reads_blocks(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.settings.reads_blocks())
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
@@ -229,6 +221,29 @@ impl SinkTask for FilesTask {
 }
 
 impl Running {
+    fn put(&mut self, records: &[RecordRef<'_>]) -> Result<()> {
+        self.handle_failures()?;
+
+        let runs: Vec<_> = records.chunk_by(|one, other| one.shares_partition(*other)).collect();
+        self.wait_for_admission(&runs)?;
+        self.wait_for_memory()?;
+        // Retriable steps run before any record is accepted, because the runtime then delivers all records again.
+        self.enforce_memory_limit()?;
+        self.typing.prepare(records, &self.shared)?;
+        let now = now();
+        self.tick(now);
+        for records in runs {
+            self.take(records, now)?;
+        }
+        self.typing.report(&self.shared);
+        self.stream_columns();
+        // These records are already accepted, so ignore an error here. It recurs before the next records are accepted.
+        let _ = self.enforce_memory_limit();
+        self.continue_spills();
+        self.release();
+        Ok(())
+    }
+
     /// Stops the tables whose files could not be written, or returns the error that fails the task.
     fn handle_failures(&mut self) -> Result<()> {
         for Failure { file, error } in self.shared.take_failures() {
@@ -257,12 +272,12 @@ impl Running {
     }
 
     /// Waits until the target has been checked for the partition of each run of records (invariant 20).
-    fn wait_for_admission(&mut self, runs: &[&[SinkRecord]]) -> Result<()> {
+    fn wait_for_admission(&mut self, runs: &[&[RecordRef<'_>]]) -> Result<()> {
         let Some(ledger) = &mut self.ledger else { return Ok(()) };
-        let mut firsts: Vec<_> = runs.iter().filter_map(|records| records.first()).collect();
-        firsts.retain(|first| !self.stopped.contains_key(&partition_of(first)));
+        let mut firsts: Vec<_> = runs.iter().filter_map(|records| records.first().copied()).collect();
+        firsts.retain(|first| !self.stopped.contains_key(&partition_of(*first)));
         for first in &firsts {
-            ledger.request(&partition_of(first), first, &self.writers);
+            ledger.request(&partition_of(*first), *first, &self.writers);
         }
 
         let deadline = Instant::now() + ADMISSION_TIMEOUT;
@@ -275,21 +290,21 @@ impl Running {
 
             if ledger.is_blocked_alone(&place) && error.kind == ErrorKind::Retriable {
                 let cause = ConnectorError::config("its folder does not fit the sink, as another report explains");
-                self.context.stop_table(&place, first.offset, cause).or(Err(error))?;
+                self.context.stop_table(&place, first.offset(), cause).or(Err(error))?;
             } else if error.kind == ErrorKind::Retriable {
                 return Err(error);
             } else {
-                self.context.stop_table(&place, first.offset, error)?;
+                self.context.stop_table(&place, first.offset(), error)?;
             }
-            self.stopped.insert(place, first.offset);
+            self.stopped.insert(place, first.offset());
         }
         Ok(())
     }
 
     /// Takes records of one topic partition.
-    fn take(&mut self, records: &[SinkRecord], now: i64) -> Result<()> {
+    fn take(&mut self, records: &[RecordRef<'_>], now: i64) -> Result<()> {
         let Some(first) = records.first() else { return Ok(()) };
-        let place = partition_of(first);
+        let place = partition_of(*first);
         if self.stopped.contains_key(&place) {
             return Ok(());
         }
@@ -297,59 +312,68 @@ impl Running {
             let text = format!("a record of {}-{} came, which the task does not own", place.topic, place.partition);
             return Err(ConnectorError::fatal(text));
         };
-        let records = self.ledger.as_mut().map_or(Cow::Borrowed(records), |ledger| ledger.prepare(partition, records));
+        let shifted = self.ledger.as_mut().and_then(|ledger| ledger.prepare(partition, records));
 
-        let mut take_one = |record: &SinkRecord| {
+        let mut take_one = |record: RecordRef<'_>| {
+            let report = |error: ConnectorError| self.context.report(&record.unpack(), error);
+            let name = || format!("record {} of {}-{}", record.offset(), place.topic, place.partition);
+
             let mut tombstone = None;
-            if record.value.is_null() {
+            if record.value().is_null() {
                 match &self.settings.nulls {
                     Nulls::Keep => {}
                     Nulls::Write(path) => tombstone = Some(path.as_str()),
                     Nulls::Ignore(reported) => {
                         if *reported {
                             // The record is skipped even without error tolerance or a dead letter queue.
-                            let _ = self.context.report(record, ConnectorError::data("the record has a null value"));
+                            let _ = report(ConnectorError::data("the record has a null value"));
                         }
                         return Ok(());
                     }
                     Nulls::Fail => {
-                        let text = format!(
-                            "record {} of {}-{} has a null value; set behavior.on.null.values to ignore or write",
-                            record.offset, place.topic, place.partition
-                        );
-                        return self.context.report(record, ConnectorError::data(text));
+                        let text =
+                            format!("{} has a null value; set behavior.on.null.values to ignore or write", name());
+                        return report(ConnectorError::data(text));
                     }
                 }
             }
-            self.settings.typing.check_applies(std::slice::from_ref(record))?;
-            let mut taken = match self.typing.apply(record) {
-                Ok(taken) => taken,
-                Err(error) => {
-                    let text = format!("record {} of {}-{}: {error}", record.offset, place.topic, place.partition);
-                    return self.context.report(record, ConnectorError::data(text));
-                }
+
+            self.settings.typing.check_applies_to(record)?;
+            let mut replacement = match self.typing.apply(record) {
+                Ok(replacement) => replacement,
+                Err(error) => return report(ConnectorError::data(format!("{}: {error}", name()))),
             };
+
             let warn = |column: &str| {
                 self.context.warn(&format!(
                     "column {column} of topic {} is text in new files, because its type there cannot hold all its values",
                     place.topic
                 ));
             };
-            match partition.with_text_columns(&taken.value, warn) {
+            let value = replacement.as_ref().map_or_else(|| record.value(), |(_, value)| value.into());
+            match partition.with_text_columns(value, warn) {
                 Ok(None) => {}
-                Ok(Some(row)) => taken = Cow::Owned(with_value(record, row)),
-                Err(error) => return self.context.report(record, error.into()),
+                Ok(row) => replacement = row,
+                Err(error) => return report(error.into()),
             }
-            match partition.put(&self.settings, taken, tombstone, now, &mut self.last_file) {
+
+            let replaced = replacement.map(|row| with_value(&record.unpack(), row));
+            let has_room_for_columns = self.held < self.settings.memory.max(MAX_COLUMN_BYTES);
+            let arrival = Arrival { now, tombstone, has_room_for_columns };
+            let taken = replaced.as_ref().map_or(record, RecordRef::from);
+            match partition.put(&self.settings, taken, arrival, &mut self.last_file) {
                 Ok(taken) => {
                     self.held = self.held.saturating_add_signed(taken.bytes);
                     Ok(())
                 }
-                Err(error) => self.context.report(record, error.into()),
+                Err(error) => report(error.into()),
             }
         };
 
-        let rejected = records.iter().find_map(|record| Some((record.offset, take_one(record).err()?)));
+        let rejected = records.iter().enumerate().find_map(|(index, record)| {
+            let record = shifted.as_ref().map_or(*record, |shifted| (&shifted[index]).into());
+            Some((record.offset(), take_one(record).err()?))
+        });
         if let Some((offset, error)) = rejected {
             self.context.stop_table(&place, offset, error)?;
             self.stopped.insert(place, offset);
@@ -440,27 +464,21 @@ impl Running {
         MAX_STREAMS.saturating_sub(streams.count())
     }
 
-    /// Passes the columns of large Parquet files to their encoders, and switches files that have become large to columns.
+    /// Passes the columns of large Parquet files to their encoders.
     fn stream_columns(&mut self) {
         let large = self.settings.stream_bytes();
         if self.held < large {
             return;
         }
+
         let mut free = self.free_streams();
         for file in self.partitions.values_mut().flat_map(Partition::open_files) {
             let bytes = file.batch.bytes();
-            if bytes < large || file.is_inferred {
+            if bytes < large || !file.batch.is_columnar() || (free == 0 && !file.streaming) {
                 continue;
             }
-            if free > 0
-                && !(file.streaming || file.tombstones || file.batch.has_spilled())
-                && let Some(columnar) = Columnar::new(&self.settings)
-            {
-                free -= 1;
-                file.batch.start_columns(columnar);
-            } else if !file.batch.is_columnar() {
-                continue;
-            }
+
+            free -= usize::from(!file.streaming);
             self.writers.stream(file);
             self.held = self.held.saturating_sub(bytes);
         }
@@ -527,8 +545,8 @@ impl Running {
     }
 }
 
-fn partition_of(record: &SinkRecord) -> TopicPartition {
-    TopicPartition { topic: Arc::clone(record.original_topic()), partition: record.partition }
+fn partition_of(record: RecordRef<'_>) -> TopicPartition {
+    TopicPartition { topic: Arc::clone(record.original_topic()), partition: record.partition() }
 }
 
 fn now() -> i64 {

@@ -1,13 +1,16 @@
 //! Decides for each record whether it has a schema, gets one now, or gets one when its file closes.
 
 use super::{Settings, writers::WriterContext};
-use levada_connector_api::{Result, Schema, SinkRecord, Value};
-use levada_connector_support::plain_json::{omitted_finding, with_value};
+use levada_connector_api::{
+    Result, Schema, Value,
+    block::{RecordRef, ValueRef},
+};
+use levada_connector_support::plain_json::omitted_finding;
 use levada_formats::{
-    FormatError,
+    Datum, FormatError,
     typing::{Given, Kind, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
 };
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 /// Deeper values could not wait on disk for the end of their file.
 const MAX_DEPTH: u32 = 100;
@@ -32,25 +35,25 @@ impl Typing {
     }
 
     /// Under `preset=json`, compares the declared schemas of rows with their topics' columns. It may be retried.
-    pub(super) fn prepare(&mut self, records: &[SinkRecord], shared: &WriterContext) -> Result<()> {
+    pub(super) fn prepare(&mut self, records: &[RecordRef<'_>], shared: &WriterContext) -> Result<()> {
         let Some(rules) = self.rules.filter(|rules| rules.is_flat) else { return Ok(()) };
         self.declared.drain(..self.declared.len().saturating_sub(1));
 
         for record in records {
-            let Some(schema) = &record.value_schema else { continue };
-            if is_dictionary(schema) || self.find(&record.topic, schema).is_some() {
+            let Some(schema) = record.value_schema() else { continue };
+            if is_dictionary(schema) || self.find(record.topic(), schema).is_some() {
                 continue;
             }
 
-            let is_kept = match record.value {
-                Value::Struct(_) if is_flat_row(schema) => {
-                    shared.shared_columns(&record.topic, &|columns| columns.declare(schema, rules))?.matches(schema)
+            let is_kept = match record.value() {
+                ValueRef::Struct(_) if is_flat_row(schema) => {
+                    shared.shared_columns(record.topic(), &|columns| columns.declare(schema, rules))?.matches(schema)
                 }
-                Value::Null => continue,
-                Value::Struct(_) => has_known_scales(&record.topic, schema, rules, shared)?,
+                ValueRef::Null => continue,
+                ValueRef::Struct(_) => has_known_scales(record.topic(), schema, rules, shared)?,
                 _ => false,
             };
-            self.declared.push(Declared { topic: Arc::clone(&record.topic), schema: Arc::clone(schema), is_kept });
+            self.declared.push(Declared { topic: Arc::clone(record.topic()), schema: Arc::clone(schema), is_kept });
         }
         Ok(())
     }
@@ -59,28 +62,29 @@ impl Typing {
         self.declared.iter().rfind(|known| known.topic == *topic && known.schema == *schema)
     }
 
-    /// The record for a file. If it has no schema, the file's columns are inferred.
-    pub(super) fn apply<'r>(&mut self, record: &'r SinkRecord) -> levada_formats::Result<Cow<'r, SinkRecord>> {
-        match (&record.value_schema, &mut self.given, self.rules) {
-            _ if record.value.is_null() => {}
+    /// The value for a file, if it is not the record's own. If it has no schema, the file's columns are inferred.
+    pub(super) fn apply(&mut self, record: RecordRef<'_>) -> levada_formats::Result<Option<Datum>> {
+        match (record.value_schema(), &mut self.given, self.rules) {
+            _ if record.value().is_null() => {}
             (Some(schema), _, Some(rules)) if rules.is_flat && is_dictionary(schema) => {
-                return Ok(Cow::Owned(with_value(record, (None, with_wide_nested_decimals(&record.value)))));
+                return Ok(Some((None, with_wide_nested_decimals(&record.unpack().value))));
             }
             (Some(schema), ..) => {
-                if self.find(&record.topic, schema).is_some_and(|known| !known.is_kept) {
-                    return Ok(Cow::Owned(with_value(record, (None, record.value.clone()))));
+                if self.find(record.topic(), schema).is_some_and(|known| !known.is_kept) {
+                    return Ok(Some((None, record.unpack().value.clone())));
                 }
             }
-            (None, Some(given), _) => return Ok(Cow::Owned(with_value(record, given.apply(&record.value)?))),
+            (None, Some(given), _) => return given.apply(&record.unpack().value).map(Some),
             (None, None, Some(rules)) => {
-                rules.check(&record.value)?;
-                if is_deeper(&record.value, MAX_DEPTH) {
+                let value = &record.unpack().value;
+                rules.check(value)?;
+                if is_deeper(value, MAX_DEPTH) {
                     return Err(FormatError::record(format!("the value is nested deeper than {MAX_DEPTH} levels")));
                 }
             }
             (None, None, None) => {}
         }
-        Ok(Cow::Borrowed(record))
+        Ok(None)
     }
 
     /// Reports what the schema file has left out.

@@ -460,8 +460,11 @@ impl Worker {
                     }
                 }
                 Chunk::Columns(parts) => {
+                    let [file] = &mut files[..] else {
+                        return Err(ConnectorError::fatal("columns were buffered for several kinds of file"));
+                    };
                     for rows in parts {
-                        files.iter_mut().try_for_each(|file| file.encoder.write_rows(&rows, &mut file.bytes))?;
+                        file.encoder.write_rows(rows, &mut file.bytes)?;
                     }
                 }
             }

@@ -8,7 +8,7 @@ use crate::{
     task::{SharedTaskState, Stage},
 };
 use levada_bus::{ConsumedRecord, PartitionRecords};
-use levada_connector_api::{SinkRecord, TopicPartition};
+use levada_connector_api::{SinkRecord, TopicPartition, block::SinkBlock};
 use levada_converters::{raw_headers, serialized_bytes, serialized_header, serialized_value};
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(super) fn convert(
     spec: &mut SinkTaskSpec,
     dead_letters: &SharedDeadLetters,
     fetched: &PartitionRecords,
-    out: &mut Vec<SinkRecord>,
+    out: &mut SinkBlock,
 ) -> Result<bool, Unconverted> {
     let partition = &fetched.partition;
     let records = fetched.records.iter().map(|record| serialized(partition, record)).collect();

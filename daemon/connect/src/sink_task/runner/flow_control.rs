@@ -37,14 +37,16 @@ impl Batch {
         if ends.is_empty() {
             return None;
         }
-        let records: Vec<_> = (self.records)
+        let records: Vec<_> = self
+            .records
+            .to_mut()
             .extract_if(.., |record| {
                 record.partition == partition.partition && *record.original_topic() == partition.topic
             })
             .collect();
         let read = self.read.min(records.len() as u64);
         self.read -= read;
-        Some(Self { records, ends, read, attempts: 0, spent: Duration::ZERO })
+        Some(Self { records: records.into(), ends, read, attempts: 0, spent: Duration::ZERO })
     }
 
     /// Moves the records beyond `limit` into a batch of their own. A batch that is being retried stays whole.
@@ -52,7 +54,7 @@ impl Batch {
         if self.records.len() <= limit || self.attempts > 0 {
             return None;
         }
-        let records = self.records.split_off(limit);
+        let records = self.records.to_mut().split_off(limit);
         // Records are in the order of `ends`, so the first one that moves decides which partitions are unfinished.
         let first: &SinkRecord = records.first()?;
         let partition = TopicPartition { topic: first.original_topic().clone(), partition: first.partition };
@@ -61,7 +63,7 @@ impl Batch {
         self.ends.push((partition, first.offset));
         let read = self.read.min(records.len() as u64);
         self.read -= read;
-        Some(Self { records, ends, read, attempts: 0, spent: Duration::ZERO })
+        Some(Self { records: records.into(), ends, read, attempts: 0, spent: Duration::ZERO })
     }
 }
 

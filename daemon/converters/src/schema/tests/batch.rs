@@ -1,7 +1,7 @@
 //! Compares the batch readers of JSON and Avro with their converters, on seeded change events that are partly damaged.
 
 use super::*;
-use levada_connector_api::Projection;
+use levada_connector_api::{Projection, block::ValueRef};
 use proptest::{prelude::*, sample::Index};
 
 /// The bytes that damage an event.
@@ -122,6 +122,13 @@ proptest! {
             let (mut batch, mut picker) = (json.batch_reader("t", picker()).unwrap(), picker());
             compare(&texts, projection, |bytes| json.to_connect("t", Some(bytes.clone())), |bytes| batch.read(&[], bytes));
             compare(&messages, projection, |bytes| reader.read(bytes.clone()), |bytes| reader.pick(bytes.clone(), &mut picker));
+
+            let (mut picker, mut cells) = (picker.for_cells(), Cells::default());
+            compare(&messages, projection, |bytes| reader.read(bytes.clone()), |bytes| {
+                let cell = reader.pick_cells(bytes.clone(), &mut picker, &mut cells)?;
+                let schema = if let ValueRef::Struct(event) = cells.get(cell) { Some(Arc::clone(event.schema())) } else { None };
+                Some(SchemaAndValue { schema, value: cells.unpack(cell) })
+            });
         }
     }
 }

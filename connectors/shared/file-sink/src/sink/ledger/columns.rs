@@ -1,6 +1,9 @@
 //! The two columns of a change log that concern its folder: the operation and the offset.
 
-use levada_connector_api::{Config, SinkRecord, Value};
+use levada_connector_api::{
+    Config, SinkRecord, Value,
+    block::{RecordRef, ValueRef},
+};
 use std::sync::Arc;
 
 /// Their names.
@@ -16,33 +19,33 @@ impl Columns {
         Self { operation: format!("{prefix}op"), offset: format!("{prefix}offset") }
     }
 
-    pub(super) fn is_truncation(&self, record: &SinkRecord) -> bool {
+    pub(super) fn is_truncation(&self, record: RecordRef<'_>) -> bool {
         self.operation(record) == Some("t")
     }
 
     /// Whether a restored source sends this record again, and a second copy leaves the current rows right. It does not
     /// repeat a read or the truncation before one, and a row without a key would count twice.
-    pub(super) fn is_repeatable(&self, record: &SinkRecord) -> bool {
-        let Value::Struct(key) = &record.key else { return false };
+    pub(super) fn is_repeatable(&self, record: RecordRef<'_>) -> bool {
+        let ValueRef::Struct(key) = record.key() else { return false };
 
         // Several rows can share a key with a nullable column.
         matches!(self.operation(record), Some("c" | "u" | "d"))
-            && key.schema.fields.iter().all(|field| !field.schema.optional)
+            && key.schema().fields.iter().all(|field| !field.schema.optional)
     }
 
-    fn operation<'a>(&self, record: &'a SinkRecord) -> Option<&'a str> {
-        let Value::Struct(row) = &record.value else { return None };
+    fn operation<'a>(&self, record: RecordRef<'a>) -> Option<&'a str> {
+        let ValueRef::Struct(row) = record.value() else { return None };
 
         // Without the preset's transform, the value is the whole event.
-        let from_end = |name: &str| row.schema.fields.iter().rposition(|field| field.name == name);
+        let from_end = |name: &str| row.schema().fields.iter().rposition(|field| field.name == name);
         let index = from_end(&self.operation).or_else(|| from_end("op"))?;
-        let Value::String(operation) = row.values.get(index)? else { return None };
-        Some(operation.as_str())
+        let ValueRef::String(operation) = row.get(index)? else { return None };
+        Some(operation)
     }
 
     /// The record with `base` added to its offset column.
-    pub(super) fn shifted(&self, record: &SinkRecord, base: i64) -> SinkRecord {
-        let mut record = record.clone();
+    pub(super) fn shifted(&self, record: RecordRef<'_>, base: i64) -> SinkRecord {
+        let mut record = record.unpack().into_owned();
         if let Value::Struct(row) = &mut record.value
             && let Some(index) = row.schema.field(&self.offset).map(|(index, _)| index)
             && let Some(Value::Int64(offset)) = Arc::make_mut(row).values.get_mut(index)

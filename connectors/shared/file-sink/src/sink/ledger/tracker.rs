@@ -16,10 +16,10 @@ use crate::sink::{
 use const_fnv1a_hash::fnv1a_hash_str_64;
 use levada_connector_api::{
     Committed, Config, ConnectorError, Result, SinkRecord, TopicPartition,
+    block::RecordRef,
     cluster::{Cluster, TRIMMED},
 };
 use std::{
-    borrow::Cow,
     collections::HashMap,
     sync::{
         Arc,
@@ -137,13 +137,13 @@ impl Ledger {
     }
 
     /// Begins the admission that `record` needs, unless one is running.
-    pub(in crate::sink) fn request(&mut self, place: &TopicPartition, record: &SinkRecord, writers: &Writers) {
+    pub(in crate::sink) fn request(&mut self, place: &TopicPartition, record: RecordRef<'_>, writers: &Writers) {
         let Some(entry) = self.entries.get_mut(place) else { return };
         match entry.stage {
             Stage::NeedsRecord => {
                 let is_truncation = self.columns.is_truncation(record);
                 entry.admission.first =
-                    Some(First { topic: Arc::clone(&record.topic), offset: record.offset, is_truncation });
+                    Some(First { topic: Arc::clone(record.topic()), offset: record.offset(), is_truncation });
                 entry.begin(writers);
             }
             Stage::Blocked => entry.begin(writers),
@@ -155,7 +155,7 @@ impl Ledger {
     pub(in crate::sink) fn wait(
         &mut self,
         partition: &mut Partition,
-        record: &SinkRecord,
+        record: RecordRef<'_>,
         writers: &Writers,
         deadline: Instant,
     ) -> Result<()> {
@@ -181,46 +181,40 @@ impl Ledger {
         is_blocked && self.entries.values().any(shows_target)
     }
 
-    /// The records of an admitted partition as they are written.
-    pub(in crate::sink) fn prepare<'a>(
+    /// Notes the records of an admitted partition. Returns them as they are written, if that differs.
+    pub(in crate::sink) fn prepare(
         &mut self,
         partition: &mut Partition,
-        records: &'a [SinkRecord],
-    ) -> Cow<'a, [SinkRecord]> {
+        records: &[RecordRef<'_>],
+    ) -> Option<Vec<SinkRecord>> {
         if let Some(stamp) = &mut partition.stamp {
             self.track_repeatable(stamp, records);
         }
 
-        let Some(folder) = partition.stamp.as_ref().and_then(|stamp| stamp.record.as_ref()) else {
-            return Cow::Borrowed(records);
-        };
-
+        let folder = partition.stamp.as_ref()?.record.as_ref()?;
         if folder.incomplete.is_some()
             && let Some(entry) = self.entries.get_mut(partition.place())
             && entry.truncation.is_none()
         {
             // A truncation that the files already have precedes what they lack.
             let published = partition.published.as_ref().map_or(0, Published::end_offset);
-            let mut truncations = records.iter().filter(|record| self.columns.is_truncation(record));
-            entry.truncation = truncations.find(|record| record.offset >= published).map(|record| record.offset);
+            let mut truncations = records.iter().filter(|record| self.columns.is_truncation(**record));
+            entry.truncation = truncations.find(|record| record.offset() >= published).map(|record| record.offset());
         }
 
-        if folder.base == 0 {
-            return Cow::Borrowed(records);
-        }
-        records.iter().map(|record| self.columns.shifted(record, folder.base)).collect()
+        (folder.base != 0).then(|| records.iter().map(|record| self.columns.shifted(*record, folder.base)).collect())
     }
 
-    fn track_repeatable(&self, stamp: &mut Stamp, records: &[SinkRecord]) {
+    fn track_repeatable(&self, stamp: &mut Stamp, records: &[RecordRef<'_>]) {
         let Some((folder, first)) = stamp.record.as_ref().zip(records.first()) else { return };
 
         // A restore may forget that the folder waits for a repair.
         let last_other =
-            records.iter().rfind(|record| folder.incomplete.is_some() || !self.columns.is_repeatable(record));
+            records.iter().rfind(|record| folder.incomplete.is_some() || !self.columns.is_repeatable(**record));
 
-        let from = stamp.repeatable_from.get_or_insert(first.offset);
+        let from = stamp.repeatable_from.get_or_insert(first.offset());
         if let Some(record) = last_other {
-            *from = record.offset.saturating_add(1).max(*from);
+            *from = record.offset().saturating_add(1).max(*from);
         }
     }
 

@@ -4,6 +4,7 @@ use super::{FilesTask, now, partition_of};
 use crate::sink::{NameRange, Nulls, Origin, Output, Range, RetryPolicy, Settings, Target};
 use levada_connector_api::{
     Committed, Config, ConnectorError, PlannedWrite, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    block::RecordRef,
 };
 use levada_connector_support::preview::text_or_size;
 use std::{
@@ -28,18 +29,19 @@ pub fn preview(
         (settings.kinds.iter().map(|kind| kind.extension.clone()).collect::<Vec<_>>(), recorder.clone());
     let mut task = FilesTask::new("", Box::new(move |_, _| Ok((settings.clone(), Box::new(target.clone())))));
     task.start(Arc::new(recorder.clone()), Config::new())?;
-    let partitions: BTreeSet<_> = records.iter().map(partition_of).collect();
+    let views: Vec<_> = records.iter().map(RecordRef::from).collect();
+    let partitions: BTreeSet<_> = views.iter().copied().map(partition_of).collect();
     let committed = |partition| Committed { partition, offset: None, metadata: String::new() };
     task.open(&partitions.into_iter().map(committed).collect::<Vec<_>>(), &[])?;
     let Some(mut running) = task.running.take() else { return Ok(Vec::new()) };
 
-    running.typing.prepare(records, &running.shared)?;
+    running.typing.prepare(&views, &running.shared)?;
     let (now, mut indexes_by_file) = (now(), HashMap::<u64, Vec<usize>>::new());
     for (index, record) in records.iter().enumerate() {
-        if let Err(error) = running.take(std::slice::from_ref(record), now) {
+        if let Err(error) = running.take(&[record.into()], now) {
             recorder.report(record, error)?;
         }
-        let Some(partition) = running.partitions.get_mut(&partition_of(record)) else { continue };
+        let Some(partition) = running.partitions.get_mut(&partition_of(record.into())) else { continue };
         let open = partition.open_files().find(|file| file.last == record.offset).map(|file| file.id);
         let id = open.or_else(|| partition.closed_files().find(|file| file.last == record.offset).map(|file| file.id));
         if let Some(id) = id {
@@ -66,7 +68,7 @@ pub fn preview(
 
     let Recorded { files, rejected } = std::mem::take(&mut *recorder.recorded());
     let index_of = |(partition, offset): &(TopicPartition, i64)| {
-        records.iter().position(|record| record.offset == *offset && partition_of(record) == *partition)
+        records.iter().position(|record| record.offset == *offset && partition_of(record.into()) == *partition)
     };
     let rejected: Vec<_> =
         rejected.into_iter().filter_map(|(record, error)| Some((index_of(&record)?, error))).collect();
@@ -124,7 +126,7 @@ impl SinkTaskContext for Recorder {
     }
 
     fn report(&self, record: &SinkRecord, error: ConnectorError) -> Result<()> {
-        self.recorded().rejected.push(((partition_of(record), record.offset), error.message));
+        self.recorded().rejected.push(((partition_of(record.into()), record.offset), error.message));
         Ok(())
     }
 }
