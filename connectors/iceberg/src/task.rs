@@ -13,7 +13,8 @@ use crate::{
 };
 use levada_connector_api::{
     Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress,
-    Progress, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
+    Progress, Projection, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
+    block::{RecordRef, SinkBlock, Unpacker},
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::{catalog::Catalog, storage::Observer};
@@ -52,6 +53,20 @@ impl IcebergTask {
 
     fn running(&mut self) -> Result<&mut Running> {
         self.running.as_mut().ok_or_else(|| ConnectorError::fatal("the task is not started"))
+    }
+
+    fn is_history(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.services.settings.keys.is_history())
+    }
+
+    fn put_all(&mut self, records: &[RecordRef<'_>]) -> Result<()> {
+        let running = self.running()?;
+        let result = running.put(records);
+        // The runtime commits offsets once more before it fails the task, so make the table commit due now.
+        if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Data) {
+            running.schedule.hurry();
+        }
+        result
     }
 }
 
@@ -126,13 +141,21 @@ impl SinkTask for IcebergTask {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        let running = self.running()?;
-        let result = running.put(records);
-        // The runtime commits offsets once more before it fails the task, so make the table commit due now.
-        if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Data) {
-            running.schedule.hurry();
-        }
-        result
+        self.put_all(&records.iter().map(RecordRef::from).collect::<Vec<_>>())
+    }
+
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        self.put_all(&block.records().collect::<Vec<_>>())
+    }
+
+    /// The events of a history become rows before any tree is built. Other tables read whole events.
+    fn reads_blocks(&self) -> bool {
+        self.is_history()
+    }
+
+    /// A history only appends rows.
+    fn projection(&self) -> Projection {
+        if self.is_history() { Projection::ALL.without_key_fields() } else { Projection::ALL }
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
@@ -285,7 +308,7 @@ impl Running {
         Ok(())
     }
 
-    fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+    fn put(&mut self, records: &[RecordRef<'_>]) -> Result<()> {
         if self.is_full() {
             self.commit_tables(true, true)?;
             self.services.context.request_commit();
@@ -305,9 +328,10 @@ impl Running {
         }
         // A preset creates and alters its tables here, which can take long with many of them.
         let mut reported_at = self.services.settings.keys.has_preset().then(Instant::now);
+        let mut unpacker = Unpacker::default();
         for (done, record) in records.iter().enumerate() {
             let begins_topic = done > 0 && records[done - 1].original_topic() != record.original_topic();
-            let reads_clock = begins_topic || record.value.is_null() || done.is_multiple_of(RECORDS_PER_CLOCK_READ);
+            let reads_clock = begins_topic || record.value().is_null() || done.is_multiple_of(RECORDS_PER_CLOCK_READ);
             if reads_clock && reported_at.is_some_and(|at| at.elapsed() >= PROGRESS_INTERVAL) {
                 self.services.report_step("writing", done, records.len());
                 reported_at = Some(Instant::now());
@@ -316,14 +340,14 @@ impl Running {
                 self.services.context.request_commit();
                 return Ok(());
             }
-            self.put_record(record)?;
+            self.put_record(unpacker.unpack(*record))?;
         }
         self.check_stopped()?;
-        let is_same =
-            |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
-        for last in records.chunk_by(is_same).filter_map(<[_]>::last) {
-            if let Some(owned) = self.assignment.of_record(last).and_then(|slot| self.assignment.get_mut(slot)) {
-                owned.acknowledged = last.offset + 1;
+
+        for last in records.chunk_by(|one, other| one.shares_partition(*other)).filter_map(<[_]>::last) {
+            let slot = self.assignment.find(last.original_topic(), last.partition());
+            if let Some(owned) = slot.and_then(|slot| self.assignment.get_mut(slot)) {
+                owned.acknowledged = last.offset() + 1;
             }
         }
         Ok(())

@@ -148,6 +148,12 @@ impl Partitioner {
         Ok(Self { sources: spec.fields.iter().map(source).collect::<Result<_>>()? })
     }
 
+    /// Whether [`Self::partition`] reads the column with this index.
+    #[inline]
+    pub fn reads(&self, column: usize) -> bool {
+        self.sources.iter().any(|source| source.position.first() == Some(&column))
+    }
+
     /// The partition of a row.
     pub fn partition(&self, row: &[Value]) -> Result<Partition> {
         let value = |source: &Source| {

@@ -93,6 +93,27 @@ pub(crate) fn cells(bytes: &Bytes, start: usize) -> Option<impl Iterator<Item = 
     Some((0..length).map_while(move |_| decoder.cell()))
 }
 
+/// As [`decode`], but sets only the `wanted` columns of `row`. Returns the bytes of the whole row, or `None` also if
+/// another column is not primitive.
+pub(crate) fn decode_columns(
+    bytes: &Bytes,
+    start: usize,
+    wanted: impl Fn(usize) -> bool,
+    row: &mut Vec<Value>,
+) -> Option<usize> {
+    let mut decoder = Decoder { bytes, at: start };
+    row.resize(decoder.length()?, Value::Null);
+
+    for (column, value) in row.iter_mut().enumerate() {
+        if wanted(column) {
+            *value = decoder.value()?;
+        } else {
+            decoder.cell()?;
+        }
+    }
+    Some(decoder.at - start)
+}
+
 struct Decoder<'a> {
     bytes: &'a Bytes,
     at: usize,
@@ -198,6 +219,11 @@ mod tests {
         ];
         let mut flat = Vec::new();
         encode(&scalars, &mut flat);
+
+        let mut sparse = Vec::new();
+        assert_eq!(decode_columns(&flat.clone().into(), 0, |column| column == 7, &mut sparse), Some(flat.len()));
+        assert_eq!(sparse[6..], [Value::Null, scalars[7].clone(), Value::Null]);
+
         assert!(cells(&flat.into(), 0).unwrap().map(Some).eq(scalars.iter().map(Cell::of)));
         let map = Value::Map(vec![(Value::string("k"), Value::Array(scalars.clone()))]);
         let (row, mut bytes) = (vec![structure(scalars), map], vec![0xff]);

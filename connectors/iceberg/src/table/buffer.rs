@@ -133,11 +133,29 @@ impl Buffer {
         }
     }
 
-    /// The values of a sealed row of a flat table, if the row is complete and was checked against `schema`.
-    pub(super) fn cells(&self, index: u32, schema: &Arc<Schema>) -> Option<impl Iterator<Item = Cell<'_>>> {
+    /// The chunk and the start of a sealed row, if the row is complete and was checked against `schema`.
+    fn final_row(&self, index: u32, schema: &Arc<Schema>) -> Option<(&Bytes, usize)> {
         let (chunk, start) = self.operations.get(index as usize).filter(|it| it.incomplete.is_none())?.row;
         let (bytes, _) = self.chunks.get(chunk as usize).filter(|(_, own)| Arc::ptr_eq(own, schema))?;
-        codec::cells(bytes, start as usize)
+        Some((bytes, start as usize))
+    }
+
+    /// The values of a [final row](Self::final_row) of a flat table.
+    pub(super) fn cells(&self, index: u32, schema: &Arc<Schema>) -> Option<impl Iterator<Item = Cell<'_>>> {
+        let (bytes, start) = self.final_row(index, schema)?;
+        codec::cells(bytes, start)
+    }
+
+    /// Reads some columns of a [final row](Self::final_row), as [`codec::decode_columns`] does.
+    pub(super) fn columns(
+        &self,
+        index: u32,
+        schema: &Arc<Schema>,
+        wanted: impl Fn(usize) -> bool,
+        row: &mut Vec<Value>,
+    ) -> Option<usize> {
+        let (bytes, start) = self.final_row(index, schema)?;
+        codec::decode_columns(bytes, start, wanted, row)
     }
 
     /// The sealed row of an operation, with the columns of `schema`.

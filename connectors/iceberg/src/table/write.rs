@@ -135,12 +135,22 @@ impl RowWriter<'_> {
             return self.write_partition(spec.spec_id, &Partition::default(), &self.rows.operations, written);
         }
         let mut partitions = HashMap::<Partition, (Vec<u32>, usize)>::new();
+        let mut row = Vec::new();
         for &index in &self.rows.operations {
-            let row = self.row(index)?;
+            // Most rows need not be built to find their partition.
+            let size = match self.buffer.columns(index, self.schema, |column| partitioner.reads(column), &mut row) {
+                Some(bytes) => ValueSize { bytes, values: row.len() },
+                None => {
+                    row = self.row(index)?;
+                    row.iter().map(ValueSize::of).fold(ValueSize::default(), |sum, size| sum + size)
+                }
+            };
+
             let (rows, bytes) = partitions.entry(partitioner.partition(&row)?).or_default();
             rows.push(index);
-            *bytes += row.iter().map(|value| ValueSize::of(value).memory()).sum::<usize>();
+            *bytes += size.memory();
         }
+
         let mut rounds = BTreeMap::<usize, Vec<_>>::new();
         for (partition, (rows, bytes)) in &partitions {
             rounds.entry(concurrency(*bytes)).or_default().push((partition, rows));
