@@ -2,16 +2,22 @@
 
 use crate::{Target, seeds_of};
 use bytes::Bytes;
-use levada_connector_api::testkit;
+use levada_connector_api::{
+    Projection,
+    block::{Cells, Trees},
+    testkit,
+};
 use levada_converters::{Converter, JsonConverter};
 use levada_formats::{
     Compression, Datum, FileEncoder, Format, ReadFormat,
-    avro::{AvroMapping, AvroOptions, AvroSchema},
+    avro::{AvroDecoder, AvroMapping, AvroOptions, AvroSchema},
     csv_read::{CsvReadOptions, CsvReader},
+    picker::Picker,
 };
 use std::{io::Cursor, sync::LazyLock};
 
 pub(crate) const AVRO_DATA: Target = Target { name: "avro-data", seeds: avro_values, run: avro_data };
+pub(crate) const AVRO_BLOCKS: Target = Target { name: "avro-blocks", seeds: avro_batches, run: avro_blocks };
 pub(crate) const AVRO_SCHEMA: Target = Target { name: "avro-schema", seeds: avro_schemas, run: avro_schema };
 pub(crate) const JSON: Target = Target { name: "json", seeds: json_messages, run: json };
 pub(crate) const CSV: Target = Target { name: "csv", seeds: csv_files, run: csv };
@@ -70,6 +76,49 @@ fn avro_schema(input: &[u8]) {
     let Ok(text) = str::from_utf8(parts.next().unwrap_or_default()) else { return };
     if let Ok(schema) = AvroSchema::parse(text, &[], AvroMapping::default()) {
         let _ = schema.read(Bytes::copy_from_slice(parts.next().unwrap_or_default()));
+    }
+}
+
+const AVRO_EVENT: &str = r#"{"type":"record","name":"t.Envelope","fields":[{"name":"before","type":["null",{"type":"record","name":"Row",
+    "fields":[{"name":"id","type":"long"},{"name":"on","type":["boolean","null"]},{"name":"tags","type":{"type":"array","items":"string"}}]}]},
+    {"name":"after","type":["null","Row"]},{"name":"source","type":{"type":"record","name":"Source","fields":[{"name":"db","type":"string"},
+    {"name":"lsn","type":["null","int"]}]}},{"name":"op","type":"string"}]}"#;
+
+/// A zero byte ends the schema. Each value that follows begins with its length, in one byte.
+fn avro_batches() -> Vec<Vec<u8>> {
+    let event = b"\x0d\0\x02\x02\0\x01\0\x02d\x02\x02\x04cc";
+    let mut seeds = vec![[AVRO_EVENT.as_bytes(), b"\0", event, event].concat()];
+    seeds.extend(AVRO_SCHEMAS.map(|schema| [schema.as_bytes(), b"\0\x04\x02\0\0\0"].concat()));
+    seeds
+}
+
+/// The compiled decoder must give the general reader's value or nothing, as cells and as a tree. It must also skip no invalid value.
+fn avro_blocks(input: &[u8]) {
+    let mut parts = input.splitn(2, |byte| *byte == 0);
+    let Ok(text) = str::from_utf8(parts.next().unwrap_or_default()) else { return };
+    let Ok(schema) = AvroSchema::parse(text, &[], AvroMapping::default()) else { return };
+    let decoder = AvroDecoder::new(&schema);
+
+    let (all, keyless) = (Projection::ALL, Projection::ALL.without_key());
+    let mut tree_picker = Picker::values(&all);
+    let mut cell_picker = tree_picker.for_cells();
+    let mut skipper = Picker::keys(&keyless);
+    let mut cells = Cells::default();
+
+    // A few bytes may hold thousands of nulls, so only the first values are read.
+    let mut rest = parts.next().unwrap_or_default();
+    for _ in 0..8 {
+        let Some(length) = rest.split_off_first() else { return };
+        let Some(bytes) = rest.split_off(..usize::from(*length)).map(Bytes::copy_from_slice) else { return };
+        let expected = schema.read(bytes.clone()).ok();
+
+        let tree = decoder.decode(bytes.clone(), &mut tree_picker, &mut Trees);
+        let unpacked = decoder.decode(bytes.clone(), &mut cell_picker, &mut cells).map(|cell| cells.unpack(cell));
+        for found in [tree, unpacked].iter().filter(|found| found.is_some()) {
+            // NaN does not equal itself.
+            assert!(*found == expected || format!("{found:?}") == format!("{expected:?}"));
+        }
+        assert!(decoder.decode(bytes, &mut skipper, &mut Trees).is_none() || expected.is_some());
     }
 }
 

@@ -22,6 +22,7 @@ const TARGETS: &[Target] = &[
     binary::KAFKA_FRAME,
     binary::RECORD_BATCH,
     formats::AVRO_DATA,
+    formats::AVRO_BLOCKS,
     formats::AVRO_SCHEMA,
     formats::JSON,
     formats::CSV,
