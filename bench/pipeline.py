@@ -1,7 +1,8 @@
 """The main job: a PostgreSQL table -> topic -> Parquet files, with preset=changes and with ExtractNewRecordState, and the mirror into Iceberg.
 
-The references are a direct copy without a log, and Debezium on Apache Connect, which only fills a topic. The clock runs from the first POST
-until the target has every row. CPU is that of the node, the two JVMs or the copying process; the database's is not included.
+The references are a direct copy without a log, the same by dlt with connectorx, and Debezium on Apache Connect, which only fills a topic.
+The clock runs from the first POST until the target has every row. CPU is that of the node, the two JVMs or the copying process; the
+database's is not included.
 
 With LEVADA_EARLIER_BIN, that binary also runs the job with preset=changes, in turns with the current one."""
 import argparse
@@ -202,6 +203,26 @@ def direct_copy(server: Any, rows: int) -> Result:
     return result
 
 
+def dlt_copy(server: Any, rows: int) -> Result:
+    """Copies the table with dlt's fastest backend. Its imports are not measured."""
+    os.environ["RUNTIME__DLTHUB_TELEMETRY"] = "false"
+    os.environ["DATA_WRITER__COMPRESSION"] = "zstd"
+    import dlt
+    from dlt.sources.sql_database import sql_table
+
+    home = fresh("pipeline-target")
+    before, start = time.process_time(), time.monotonic()
+
+    url = f"postgresql://postgres@127.0.0.1:{server.port}/postgres"
+    table = sql_table(url.replace("://", "+psycopg2://"), table="t0", schema="shop", backend="connectorx", backend_kwargs={"conn": url})
+    lake = dlt.destinations.filesystem(str(home / "lake"))
+    dlt.pipeline("bench", destination=lake, pipelines_dir=str(home / "state")).run(table, loader_file_format="parquet")
+    result = Result(rows / (time.monotonic() - start), (time.process_time() - before) / rows * 1e6)
+
+    assert sum(pyarrow.parquet.read_metadata(file).num_rows for file in home.glob("lake/*/t0/*.parquet")) == rows
+    return result
+
+
 def debezium(server: Any, rows: int) -> Result:
     os.environ["PEER_PLUGINS"] = str(levada.TOOLS / "debezium")
     source, peer = new_source(server), Peer("broker", "connect")
@@ -282,6 +303,7 @@ def main(options: argparse.Namespace) -> None:
         for job in JOBS:
             report(job.name, shape.rows, [on_levada(server, job, shape) for _ in runs], direct)
         if options.peer:
+            report("dlt with connectorx, no log", shape.rows, [dlt_copy(server, shape.rows) for _ in runs], direct)
             report("Debezium into a topic", shape.rows, [debezium(server, shape.rows)], direct)
         latency(server)
         if options.history_commits:

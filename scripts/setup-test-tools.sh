@@ -544,6 +544,6 @@ case "${1:-test}" in
   api) want_build; apt_install; check_cargo; cargo_tool cargo-semver-checks 0.51.0 ;;
   mysql) setup_test; setup_mysql ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
-    setup_seaweedfs; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
+    setup_seaweedfs; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver and dlt"; setup_java_plugins debezium-mariadb ;;
   *) say "unknown: $1 (the head of this script lists the choices)"; exit 2 ;;
 esac
