@@ -10,8 +10,8 @@ use super::{
     rewriter::NativeTypes,
     time::TimeField,
 };
-use levada_connector_api::{Schema, SchemaType, Value, block::ValueRef};
-use levada_formats::{Datum, Format, FormatError, NativeType};
+use levada_connector_api::{Schema, SchemaType, SinkRecord, Value, block::{RecordRef, ValueRef}};
+use levada_formats::{Format, FormatError, NativeType};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The type of a column, or of its elements.
@@ -82,8 +82,9 @@ impl TextFallback {
         })
     }
 
-    /// The row with its text columns; `None` if it has none. `warn` gets the name of each column that becomes text.
-    pub(crate) fn apply(&mut self, value: ValueRef<'_>, warn: impl Fn(&str)) -> Result<Option<Datum>, FormatError> {
+    /// The record with its text columns; `None` if it has none. `warn` gets the name of each column that becomes text.
+    pub(crate) fn apply(&mut self, record: RecordRef<'_>, warn: impl Fn(&str)) -> Result<Option<SinkRecord>, FormatError> {
+        let value = record.value();
         let ValueRef::Struct(row) = value else { return Ok(None) };
         let given = row.schema();
         if self.last.as_ref().is_none_or(|last| !Arc::ptr_eq(&last.given, given)) {
@@ -115,7 +116,7 @@ impl TextFallback {
             *schema = text_schema(schema);
         }
 
-        textual.as_ref().map(|schema| with_texts(value.to_value(), columns, schema)).transpose()
+        textual.as_ref().map(|schema| with_texts(record.unpack().into_owned(), columns, schema)).transpose()
     }
 
     fn plan(&mut self, schema: &Arc<Schema>) -> Result<Row, FormatError> {
@@ -170,16 +171,16 @@ fn text_schema(schema: &Schema) -> Arc<Schema> {
     Arc::new(Schema { optional: schema.optional, ..text })
 }
 
-fn with_texts(mut row: Value, columns: &[Column], schema: &Arc<Schema>) -> Result<Datum, FormatError> {
+fn with_texts(mut record: SinkRecord, columns: &[Column], schema: &Arc<Schema>) -> Result<SinkRecord, FormatError> {
     for column in columns.iter().filter(|column| column.native.is_none()) {
-        if let Some(value) = retyped_at(&mut row, schema, &column.path) {
+        if let Some(value) = retyped_at(&mut record.value, schema, &column.path) {
             *value = column
                 .limited
                 .text((&*value).into())
                 .map_err(|reason| FieldError::from(reason).within(&column.name))?;
         }
     }
-    Ok((Some(Arc::clone(schema)), row))
+    Ok(SinkRecord { value_schema: Some(Arc::clone(schema)), ..record })
 }
 
 /// The value at `path`. The structs on the way get their part of `schema`.

@@ -15,12 +15,12 @@ use super::{
 };
 use crate::native::TextFallback;
 use levada_connector_api::{
-    Committed, Schema, TopicPartition,
-    block::{RecordRef, ValueRef},
+    Committed, Schema, SinkRecord, TopicPartition,
+    block::RecordRef,
     inventory::CompletedFile,
 };
 use levada_connector_support::plain_json::with_value;
-use levada_formats::{Datum, Result, typing::kept_fields};
+use levada_formats::{Result, typing::kept_fields};
 use std::{
     collections::{HashMap, VecDeque},
     mem,
@@ -229,9 +229,9 @@ impl Partition {
         &self.place
     }
 
-    /// The row with the columns that have become text, if there are any. See [`TextFallback::apply`].
-    pub(super) fn with_text_columns(&mut self, row: ValueRef<'_>, warn: impl Fn(&str)) -> Result<Option<Datum>> {
-        self.fallback.as_mut().map_or(Ok(None), |fallback| fallback.apply(row, warn))
+    /// The record with the columns that have become text, if there are any. See [`TextFallback::apply`].
+    pub(super) fn with_text_columns(&mut self, record: RecordRef<'_>, warn: impl Fn(&str)) -> Result<Option<SinkRecord>> {
+        self.fallback.as_mut().map_or(Ok(None), |fallback| fallback.apply(record, warn))
     }
 
     /// Open files.

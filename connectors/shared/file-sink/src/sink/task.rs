@@ -15,7 +15,6 @@ use levada_connector_api::{
     TopicPartition,
     block::{RecordRef, SinkBlock},
 };
-use levada_connector_support::plain_json::with_value;
 use std::{
     cmp::Reverse,
     collections::HashMap,
@@ -350,17 +349,15 @@ impl Running {
                     place.topic
                 ));
             };
-            let value = replacement.as_ref().map_or_else(|| record.value(), |(_, value)| value.into());
-            match partition.with_text_columns(value, warn) {
+            match partition.with_text_columns(replacement.as_ref().map_or(record, RecordRef::from), warn) {
                 Ok(None) => {}
-                Ok(row) => replacement = row,
+                Ok(textual) => replacement = textual,
                 Err(error) => return report(error.into()),
             }
 
-            let replaced = replacement.map(|row| with_value(&record.unpack(), row));
             let has_room_for_columns = self.held < self.settings.memory.max(MAX_COLUMN_BYTES);
             let arrival = Arrival { now, tombstone, has_room_for_columns };
-            let taken = replaced.as_ref().map_or(record, RecordRef::from);
+            let taken = replacement.as_ref().map_or(record, RecordRef::from);
             match partition.put(&self.settings, taken, arrival, &mut self.last_file) {
                 Ok(taken) => {
                     self.held = self.held.saturating_add_signed(taken.bytes);

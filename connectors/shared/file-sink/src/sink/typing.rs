@@ -2,12 +2,12 @@
 
 use super::{Settings, writers::WriterContext};
 use levada_connector_api::{
-    Result, Schema, Value,
+    Result, Schema, SinkRecord, Value,
     block::{RecordRef, ValueRef},
 };
-use levada_connector_support::plain_json::omitted_finding;
+use levada_connector_support::plain_json::{omitted_finding, with_value};
 use levada_formats::{
-    Datum, FormatError,
+    FormatError,
     typing::{Given, Kind, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
 };
 use std::sync::Arc;
@@ -62,19 +62,23 @@ impl Typing {
         self.declared.iter().rfind(|known| known.topic == *topic && known.schema == *schema)
     }
 
-    /// The value for a file, if it is not the record's own. If it has no schema, the file's columns are inferred.
-    pub(super) fn apply(&mut self, record: RecordRef<'_>) -> levada_formats::Result<Option<Datum>> {
+    /// The record for a file, if that has another value. If it has no schema, the file's columns are inferred.
+    pub(super) fn apply(&mut self, record: RecordRef<'_>) -> levada_formats::Result<Option<SinkRecord>> {
         match (record.value_schema(), &mut self.given, self.rules) {
             _ if record.value().is_null() => {}
             (Some(schema), _, Some(rules)) if rules.is_flat && is_dictionary(schema) => {
-                return Ok(Some((None, with_wide_nested_decimals(&record.unpack().value))));
+                let record = record.unpack();
+                return Ok(Some(with_value(&record, (None, with_wide_nested_decimals(&record.value)))));
             }
             (Some(schema), ..) => {
                 if self.find(record.topic(), schema).is_some_and(|known| !known.is_kept) {
-                    return Ok(Some((None, record.unpack().value.clone())));
+                    return Ok(Some(SinkRecord { value_schema: None, ..record.unpack().into_owned() }));
                 }
             }
-            (None, Some(given), _) => return given.apply(&record.unpack().value).map(Some),
+            (None, Some(given), _) => {
+                let record = record.unpack();
+                return Ok(Some(with_value(&record, given.apply(&record.value)?)));
+            }
             (None, None, Some(rules)) => {
                 let value = &record.unpack().value;
                 rules.check(value)?;
