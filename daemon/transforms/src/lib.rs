@@ -21,6 +21,7 @@ mod field_path;
 mod iceberg;
 pub mod predicate;
 mod schemas;
+mod table_rows;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

@@ -12,7 +12,9 @@ pub mod preview;
 pub mod problems;
 mod spill_directory;
 mod storage;
+pub mod table;
 mod typing_rule;
+pub mod wrapped_list;
 mod zone;
 
 pub use spill_directory::{nameless_file, spill_directory, use_data_directory};
