@@ -15,6 +15,7 @@ extern crate self as levada_connector_api;
 pub mod abi;
 mod backup;
 mod batch_codec;
+pub mod block;
 #[doc(hidden)]
 pub mod cluster;
 pub mod config;
