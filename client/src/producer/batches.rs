@@ -244,9 +244,13 @@ impl BatchProducer {
 
     /// Submits the batches that were held back, in shared requests.
     pub(super) fn release(&mut self) {
-        if !std::mem::take(&mut self.is_holding) {
-            return;
+        if std::mem::take(&mut self.is_holding) {
+            self.submit_all();
         }
+    }
+
+    /// Submits the next batch of each partition, in shared requests.
+    fn submit_shared(&mut self) {
         let (mut batches, mut entries, mut bytes) = (Vec::new(), Vec::new(), 0);
         for index in 0..self.partitions.len() {
             if bytes >= SHARED_REQUEST_BYTES {
@@ -264,7 +268,6 @@ impl BatchProducer {
         if !batches.is_empty() {
             self.hand_over(batches, entries, None);
         }
-        self.submit_all();
     }
 
     /// Adds a group's offsets to the transaction.
@@ -460,6 +463,11 @@ impl BatchProducer {
     fn submit_all(&mut self) {
         if self.id.is_renewing() || self.revoked {
             return;
+        }
+
+        // Each request may cost a write of the transaction's whole list of partitions, and so may each retry.
+        if self.transaction.is_some() && self.owners.is_empty() {
+            self.submit_shared();
         }
         for index in 0..self.partitions.len() {
             while !self.revoked && self.submit_one(index) {}

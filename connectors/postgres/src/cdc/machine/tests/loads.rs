@@ -48,6 +48,23 @@ fn changes_flow_during_a_load_and_replace_their_rows() {
 }
 
 #[test]
+fn the_stream_waits_only_for_the_first_part_and_for_one_after_a_rewrite() {
+    for (rewrites, awaited_parts) in [(false, 1), (true, 2)] {
+        let mut world = world(&[ONE_BY_ONE]);
+        world.server.fill(A, 9);
+        world.take(2);
+
+        if rewrites {
+            world.server.rewrite(A, 0);
+        }
+        settle(&mut world);
+
+        world.assert_copied(A);
+        assert_eq!(world.setup.awaited_parts, awaited_parts);
+    }
+}
+
+#[test]
 fn a_resync_sends_nothing_until_its_table_can_be_read() {
     let mut world = world(&[("signal.poll.interval.ms", "100")]);
     world.server.fill(A, 1);

@@ -71,6 +71,8 @@ pub(super) struct Setup {
     pub stalled_steps: usize,
     /// Whether the next part that would send rows loses its session instead.
     pub releases_part: bool,
+    /// Counts the parts of table `a` that the stream has waited for.
+    pub awaited_parts: usize,
 }
 
 /// The job of each busy session, and its remaining lines.
@@ -340,6 +342,8 @@ impl Shell<'_> {
     fn execute_part(&mut self, streaming: &mut Streaming, command: PartCommand) -> Option<Response> {
         match command {
             PartCommand::Open(request) => {
+                self.setup.awaited_parts +=
+                    usize::from(matches!(request, PartRequest::Member { oid: super::server::A, .. }));
                 assert!(streaming.opened.replace(self.server.view()).is_none(), "the last transaction is still open");
                 assert!(streaming.running.len() < streaming.machine.capture.sessions(), "there are too many sessions");
                 return Some(Response::Opened(self.open_part(&streaming.machine.capture, &request)));
