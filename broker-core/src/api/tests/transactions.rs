@@ -510,6 +510,8 @@ async fn a_damaged_abort_marker_hides_no_committed_record() {
     world.services.logs.shutdown().await;
     world.crash().await;
     world.sim.disk.edit(&segment, |bytes| bytes[batch_size + 65] ^= 1).unwrap();
+    // The coordinator repeats the last marker, and no time passes while the test reads.
+    sleep(Duration::from_secs(1)).await;
     assert_eq!(world.visible().await, ["end"]);
     assert_eq!(world.services.logs.losses().len(), 1);
 }

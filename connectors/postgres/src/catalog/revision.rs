@@ -5,7 +5,12 @@
 //! The other covers the columns, constraints and indexes of only those tables.
 
 use super::{TableId, number, publication::shown, text};
-use crate::{config::SourceConfig, error::Result, filter::Filters, net::Sql};
+use crate::{
+    config::SourceConfig,
+    error::Result,
+    filter::Filters,
+    net::{Sql, literal},
+};
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{Mutex, MutexGuard, PoisonError},
@@ -39,7 +44,8 @@ const DETAILS: [&str; 6] = [
     "pg_enum",
     "pg_index WHERE indrelid IN (TABLE scope)",
     "pg_policy",
-    "pg_type WHERE typtype IN ('e', 'r') OR (typtype = 'c' AND typrelid IN (TABLE scope))",
+    "pg_type WHERE oid = ANY (ARRAY(SELECT enumtypid FROM pg_catalog.pg_enum UNION SELECT rngtypid FROM pg_catalog.pg_range \
+     UNION SELECT reltype FROM pg_catalog.pg_class WHERE oid IN (TABLE scope)))",
 ];
 
 const COLUMNS: &str = "pg_attribute WHERE attnum > 0 AND attrelid IN (TABLE scope)";
@@ -63,6 +69,17 @@ struct Scope {
     /// The outline that was read before `oids`.
     outline: String,
     oids: Vec<u32>,
+    /// The last digest of these tables.
+    digest: Option<Digest>,
+}
+
+/// A revision, and how it was read.
+#[derive(Clone, Debug, Default)]
+struct Digest {
+    revision: Revision,
+    /// The query's snapshot. While that stays the same on a primary, no transaction has ended.
+    snapshot: String,
+    has_all_columns: bool,
 }
 
 impl Revisions {
@@ -75,15 +92,21 @@ impl Revisions {
         config: &SourceConfig,
         filters: &Filters,
     ) -> Result<Revision> {
-        let known = self.scope().clone();
-        let revision = digest(sql, version, filters, &known.oids).await?;
-        if revision.outline == known.outline {
-            return Ok(revision);
+        let mut scope = self.scope().clone();
+        let mut current = digest(sql, version, filters, &scope.oids, scope.digest.take()).await?;
+
+        if current.revision.outline != scope.outline {
+            scope.outline.clone_from(&current.revision.outline);
+            let oids = relevant_relations(sql, version, config, filters).await?;
+            if oids != scope.oids {
+                current = digest(sql, version, filters, &oids, None).await?;
+                scope.oids = oids;
+            }
         }
 
-        let oids = relevant_relations(sql, version, config, filters).await?;
-        *self.scope() = Scope { outline: revision.outline.clone(), oids: oids.clone() };
-        if oids == known.oids { Ok(revision) } else { digest(sql, version, filters, &oids).await }
+        let revision = current.revision.clone();
+        *self.scope() = Scope { digest: Some(current), ..scope };
+        Ok(revision)
     }
 
     fn scope(&self) -> MutexGuard<'_, Scope> {
@@ -91,20 +114,27 @@ impl Revisions {
     }
 }
 
-async fn digest(sql: &Sql, version: u32, filters: &Filters, oids: &[u32]) -> Result<Revision> {
+/// Returns the `last` digest of these tables without reading the catalog, if no transaction has ended since.
+async fn digest(sql: &Sql, version: u32, filters: &Filters, oids: &[u32], last: Option<Digest>) -> Result<Digest> {
+    let has_all_columns = filters.redaction.hides_columns();
+    let last = last.filter(|last| last.has_all_columns == has_all_columns).unwrap_or_default();
+
     let sum = |rows: &str| format!("(SELECT sum(hashtext(xmin::text)) FROM pg_catalog.{rows})");
     let outline = OUTLINE.into_iter().chain((version >= 150_000).then_some("pg_publication_namespace"));
-    let details = DETAILS.into_iter().chain([if filters.redaction.hides_columns() { ALL_COLUMNS } else { COLUMNS }]);
+    let details = DETAILS.into_iter().chain([if has_all_columns { ALL_COLUMNS } else { COLUMNS }]);
 
     let query = format!(
-        "SET LOCAL jit = off; WITH {TEMPORARY}, scope AS (SELECT unnest('{{{}}}'::oid[])) SELECT ROW({}), ROW({})",
+        "SET LOCAL jit = off; WITH {TEMPORARY}, scope AS (SELECT unnest('{{{}}}'::oid[])) \
+         SELECT ROW({}), ROW({}), txid_current_snapshot() WHERE pg_is_in_recovery() OR txid_current_snapshot()::text <> {}",
         oids.iter().map(u32::to_string).collect::<Vec<_>>().join(","),
         outline.map(sum).collect::<Vec<_>>().join(", "),
         details.map(sum).collect::<Vec<_>>().join(", "),
+        literal(&last.snapshot),
     );
 
-    let Some(row) = sql.row(ACTION, &query).await? else { return Ok(Revision::default()) };
-    Ok(Revision { outline: text(&row, 0)?.to_owned(), details: text(&row, 1)?.to_owned() })
+    let Some(row) = sql.row(ACTION, &query).await? else { return Ok(last) };
+    let revision = Revision { outline: text(&row, 0)?.to_owned(), details: text(&row, 1)?.to_owned() };
+    Ok(Digest { revision, snapshot: text(&row, 2)?.to_owned(), has_all_columns })
 }
 
 /// The tables that are published (invariant 14) or selected, their partitions and ancestors, and the relations that are the

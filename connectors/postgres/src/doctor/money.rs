@@ -12,14 +12,16 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Remedy, Severity::Note};
 
-/// The columns of `money`, and of its domains and arrays. The last field says whether it is an array.
+/// The columns of `money`, and of its domains and arrays. The last field says whether it is an array. A join with the types
+/// would sort all columns of the database, because the server overestimates a recursive query.
 const COLUMNS: &str = "SET LOCAL jit = off; WITH RECURSIVE types AS (\
     SELECT 'pg_catalog.money'::regtype::oid AS oid, false AS is_array \
     UNION SELECT t.oid, is_array OR t.typelem <> 0 FROM pg_type t \
     JOIN types ON types.oid IN (t.typbasetype, t.typelem)) \
-    SELECT n.nspname, c.relname, a.attname, is_array FROM pg_attribute a JOIN types ON types.oid = a.atttypid \
+    SELECT n.nspname, c.relname, a.attname, a.atttypid IN (SELECT oid FROM types WHERE is_array) FROM pg_attribute a \
     JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
-    WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' ORDER BY 1, 2, a.attnum";
+    WHERE a.atttypid = ANY (ARRAY(SELECT oid FROM types)) \
+    AND c.relkind IN ('r', 'p') AND c.relpersistence <> 't' ORDER BY 1, 2, a.attnum";
 
 /// The factor between an amount in the C locale and in a currency with this `scale`.
 pub(crate) fn money_factor(scale: u8) -> u64 {

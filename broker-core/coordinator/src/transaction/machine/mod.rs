@@ -10,7 +10,6 @@
 //! - a producer that was fenced, or whose transaction the coordinator has aborted, changes nothing any more;
 //! - no transaction begins before the markers of the previous one are written.
 
-mod continuation;
 mod end;
 mod next;
 #[cfg(test)]
