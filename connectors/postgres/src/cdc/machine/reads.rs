@@ -192,8 +192,8 @@ impl Reads {
         self.scheduler.parts.take_cancelled().into_iter().map(|id| Command::Part(PartCommand::Cancel(id))).collect()
     }
 
-    /// Opens a part. Queries nearly always see the streamed commits, so its own snapshot checks that. A separate check
-    /// comes first only after a deferral, or if an earlier stream may have sent a commit.
+    /// Opens a part. Queries nearly always see the streamed commits, so the part of a whole table checks that with its own
+    /// snapshot. A separate check comes first after a deferral, or if an earlier stream may have sent a commit.
     fn attempt_part(
         &mut self,
         capture: &mut Capture,
@@ -204,7 +204,8 @@ impl Reads {
     ) -> Vec<Command> {
         self.scheduler.attempted(purpose);
 
-        if commits.any_inherited() || (commits.any_streamed() && self.commit_wait.is_waiting()) {
+        let checks_itself = matches!(purpose, Purpose::Load(_) | Purpose::Copy(_)) && !self.commit_wait.is_waiting();
+        if commits.any_inherited() || (commits.any_streamed() && !checks_itself) {
             self.attempt = Some(Attempt::Part(purpose));
             return vec![Command::Query(Query::Snapshot)];
         }

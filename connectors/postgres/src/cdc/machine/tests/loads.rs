@@ -48,8 +48,9 @@ fn changes_flow_during_a_load_and_replace_their_rows() {
 }
 
 #[test]
-fn the_stream_waits_only_for_the_first_part_and_for_one_after_a_rewrite() {
-    for (rewrites, awaited_parts) in [(false, 1), (true, 2)] {
+fn the_stream_waits_only_for_the_first_part_and_after_a_rewrite() {
+    // Each of the two sessions may find the rewrite.
+    for (rewrites, awaited_parts) in [(false, 1..=1), (true, 2..=3)] {
         let mut world = world(&[ONE_BY_ONE]);
         world.server.fill(A, 9);
         world.take(2);
@@ -60,7 +61,7 @@ fn the_stream_waits_only_for_the_first_part_and_for_one_after_a_rewrite() {
         settle(&mut world);
 
         world.assert_copied(A);
-        assert_eq!(world.setup.awaited_parts, awaited_parts);
+        assert!(awaited_parts.contains(&world.setup.awaited_parts), "{}", world.setup.awaited_parts);
     }
 }
 
