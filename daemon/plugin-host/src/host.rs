@@ -25,6 +25,7 @@ pub struct Host {
     /// The log level that was last sent to the child.
     log_level: Mutex<&'static str>,
     runs_inline_stages: bool,
+    has_extensions: bool,
     /// The Java plugins that were last sent to the child.
     plugins: Mutex<Arc<[JavaPlugin]>>,
 }
@@ -41,6 +42,7 @@ impl Host {
             last_object: AtomicU32::new(HOST),
             log_level: Mutex::new(log_level),
             runs_inline_stages: false,
+            has_extensions: false,
             plugins: Mutex::default(),
         };
         let hello = json!({
@@ -49,6 +51,7 @@ impl Host {
             "log_level": log_level,
             "max_data_bytes": MAX_DATA_BYTES,
             "load": load,
+            "extensions": true,
             "node": NodeSettings::installed().map(NodeSettings::to_json),
         });
         let result = host.call_host("hello", spec.limits.start, hello)?;
@@ -60,12 +63,18 @@ impl Host {
             )));
         }
         host.runs_inline_stages = result["inline_stages"] == true;
+        host.has_extensions = result["extensions"] == true;
         Ok(Arc::new(host))
     }
 
     /// Whether the child's tasks accept [`crate::InlineStages`]. The Java hosts of earlier releases do not.
     pub fn runs_inline_stages(&self) -> bool {
         self.runs_inline_stages
+    }
+
+    /// Whether the child serves the request `extension`. The Java host and the Python package do not.
+    pub fn has_extensions(&self) -> bool {
+        self.has_extensions
     }
 
     /// Lets a JVM load classes from these plugins. Does nothing for other children.
