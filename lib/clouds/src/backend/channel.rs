@@ -2,7 +2,7 @@
 
 use super::{Credential, Dialect, wire::receive};
 use futures_util::stream;
-use http::{HeaderMap, Request, Response, StatusCode, request::Parts};
+use http::{HeaderMap, Request, Response, StatusCode, header::CONTENT_LENGTH, request::Parts};
 use levada_store::{Error, Permission, Progress, Result, counted_body, root_cause};
 use opendal_core::{Buffer, HttpBody, HttpTransport, HttpTransporter, OperationContext};
 use parking_lot::Mutex;
@@ -139,7 +139,13 @@ impl Connection {
 
         let mut response = Response::new(body.ok_or_else(foreign)?);
         *response.status_mut() = status;
-        *response.headers_mut() = headers;
+        if *streams {
+            // The caller interprets the real headers. OpenDAL would fail on an object that has no length, as one that GCS
+            // decompresses.
+            response.headers_mut().insert(CONTENT_LENGTH, 0.into());
+        } else {
+            *response.headers_mut() = headers;
+        }
         Ok(response)
     }
 

@@ -1,7 +1,7 @@
 //! Credentials, proxies, trust and optional settings on GCS and Azure. The emulators check none of these, so mocks do.
 
 use crate::{
-    contract::{kind, only_new},
+    contract::{downloaded, kind, only_new},
     emulator::network,
     mock::{self, Message},
 };
@@ -9,7 +9,7 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use levada_clouds::{AzureCredentials, AzureOptions, GcsCredentials, GcsOptions, IssueToken, Network, Options, Token};
 use levada_server_test::needs_server;
-use levada_store::{ErrorKind, NextPage, Outage, Proxy, Result, TrustStoreFile, WriteOptions};
+use levada_store::{ErrorKind, Listed, NextPage, Outage, Proxy, Result, TrustStoreFile, WriteOptions};
 use parking_lot::Mutex;
 use reqwest::Url;
 use ring::signature::{RSA_PKCS1_2048_8192_SHA256, RsaKeyPair, UnparsedPublicKey};
@@ -272,6 +272,21 @@ fn a_private_certificate_needs_the_trust_store() {
     for options in anonymous(&endpoint, &Network { trust_store: Some(trust_store), ..network() }) {
         list_twice(options).unwrap();
     }
+}
+
+#[test]
+fn an_object_that_gcs_decompresses_is_read_without_a_length() {
+    let endpoint = mock::serve(|_| {
+        let headers = [("x-goog-stored-content-encoding", "gzip"), ("transfer-encoding", "chunked")];
+        let mut response = Message::response(200, &headers, "6\r\nabcdef\r\n0\r\n\r\n");
+        response.headers.remove("content-length");
+        Some(response)
+    });
+    let store = levada_clouds::open(Options::Gcs(gcs(&endpoint, GcsCredentials::Anonymous))).unwrap();
+    let object = Listed { key: "k".to_owned(), size: Some(26), version: "1".to_owned(), modified: 0 };
+
+    assert_eq!(downloaded(&*store, &object, 2).unwrap(), b"cdef");
+    assert!(store.download(Arc::new(()), &object, 0).unwrap().is_decompressed());
 }
 
 /// The first request of a write in a storage class.
