@@ -125,7 +125,7 @@ fn denying(emulator: &Emulator, denied: Permission) -> Arc<dyn Store> {
 
 pub(crate) fn a_wrong_bucket_is_not_a_missing_object(emulator: &Emulator) {
     let mut target = emulator.target();
-    target.bucket = "no-such-bucket".to_owned();
+    target.bucket.push_str("-missing");
     let outcomes = outcomes(&*target.open());
 
     // S3's response to HEAD does not say what is missing.
