@@ -1,5 +1,6 @@
 /* Three sources that produce nothing and misbehave in poll while the file of their key `trigger` exists:
- * c.Segfault writes through a null pointer, c.Hang never returns, and c.Leak allocates 512 MiB. */
+ * c.Segfault writes through a null pointer, c.Hang never returns, and c.Leak allocates 512 MiB.
+ * Each also opens the check of a verification, and misbehaves when that is asked for its tables. */
 #define _POSIX_C_SOURCE 200809L
 #include "connector.h"
 
@@ -84,6 +85,17 @@ static int32_t task_poll(void *self, uint64_t max_wait_ms, levada_buffer *out) {
     return LEVADA_OK;
 }
 
+static int is_named(levada_slice name, const char *text) {
+    return name.len == strlen(text) && memcmp(name.data, text, name.len) == 0;
+}
+
+static int32_t extension(void *self, levada_slice name, levada_slice request, int32_t *supported, levada_buffer *out) {
+    (void)request;
+    if (is_named(name, "verify.tables")) ((instance *)self)->fault();
+    *supported = is_named(name, "verify.open");
+    return *supported ? respond(out, "{}") : LEVADA_OK;
+}
+
 static int32_t stop(void *self, levada_buffer *out) {
     (void)self, (void)out;
     return LEVADA_OK;
@@ -110,7 +122,7 @@ static const levada_source_task tasks = {
     static const levada_connector fault##_source = {                                                              \
         .struct_size = sizeof(levada_connector), .kind = LEVADA_SOURCE, .source_task = &tasks,                    \
         .info = fault##_info, .create = fault##_create, .start = connector_start, .task_configs = task_configs,   \
-        .create_task = create_task, .stop = stop, .release = release,                                             \
+        .create_task = create_task, .stop = stop, .release = release, .extension = extension,                     \
     };
 
 SOURCE(segfault, "c.Segfault")

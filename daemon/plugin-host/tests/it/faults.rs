@@ -6,7 +6,7 @@ use crate::{
     recorder::Recorder,
 };
 use levada_connector_api::{
-    ConnectorError, ErrorKind, ExactlyOnceSupport, Value,
+    Config, ConnectorError, ErrorKind, ExactlyOnceSupport, Value,
     testkit::{config, record},
 };
 use levada_plugin_host::{Host, HostSpec, Limits, Load, Program, is_host_failure};
@@ -57,6 +57,22 @@ fn a_hanging_call_names_its_deadline() {
         "the plugin process was killed because poll did not return within task.call.timeout.ms=3000\n\
          Last lines of stderr:\n\twaiting for a lock"
     );
+}
+
+#[test]
+fn a_hanging_check_misses_its_deadline_and_then_reaches_no_barrier() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spec = spec(Load::Library { path: compile("tests/data/faulty.c", directory.path(), &[]) });
+    spec.limits.task_call.time = Duration::from_secs(3);
+    let host = Host::spawn(&spec).unwrap();
+    let mut check = host.source(&info(&host, "c.Hang")).unwrap().verifier(&Config::new()).unwrap().unwrap();
+
+    let error = check.tables().unwrap_err();
+
+    assert!(error.message.contains("extension did not return within task.call.timeout.ms=3000"), "{error}");
+    assert!(!check.has_reached(&serde_json::Value::Null, &[]));
+    assert!(check.has_pending_cascades(&[]));
+    assert!(is_host_failure(&check.take_error().unwrap_err()));
 }
 
 #[test]
