@@ -12,6 +12,7 @@ pub mod preview;
 pub mod problems;
 mod spill_directory;
 mod storage;
+pub mod table;
 mod typing_rule;
 mod zone;
 
