@@ -21,6 +21,7 @@ from test_webhooks import Receiver
 from waiting import kinds, wait_for_health
 
 NAMES = ("file", "http", "postgres", "s3")
+AVRO = "io.confluent.connect.avro.AvroConverter"
 ORDERS = "shop.public.orders"
 # More rows than one page of a verification's scan has.
 TABLES = """CREATE TABLE orders (id int PRIMARY KEY, item text);
@@ -149,9 +150,9 @@ def test_a_library_verifies_a_copy_in_a_database(node: levada.Daemon, pg: postgr
     pg.sql("CREATE DATABASE copy")
     sink = {"connector.class": "PostgresSink", "topics": ORDERS, "connection.username": "postgres",
             "connection.url": f"jdbc:postgresql://127.0.0.1:{pg.port}/copy", "insert.mode": "upsert",
-            "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic", "preset": "changes"}
+            "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic"}
     worker = create(node, shop=source(pg))
-    created = worker.create("copy", sink)
+    created = worker.create("copy", sink | dict.fromkeys(["key.converter", "value.converter"], AVRO))
     assert created.status == 201, created
     eventually(lambda: pg.sql("SELECT count(*) FROM shop_public_orders", "copy", check=False), "3000", worker)
 
@@ -181,10 +182,17 @@ def test_a_library_lists_tables_and_has_its_slot_watched(node: levada.Daemon, pg
 @pytest.mark.long
 def test_a_sink_that_would_feed_its_source_is_rejected(node: levada.Daemon, scratch: pathlib.Path) -> None:
     worker = create(node, inbox={"connector.class": "DirectorySource", "preset": "import", "input.path": str(scratch), "topic": "rows"})
-    sink = {"connector.class": "DirectorySink", "preset": "import", "topics": "rows"}
+    sink = {"connector.class": "DirectorySink", "preset": "json", "topics": "rows"}
 
     assert "would be imported again" in worker.create("loop", sink | {"path": str(scratch / "out")}).text
     assert worker.create("apart", sink | {"path": "lake"}).status == 201
+
+
+@pytest.mark.long
+def test_a_draft_is_offered_the_preset_of_its_library(node: levada.Daemon) -> None:
+    draft = connect.Connect(node.rest_url).call("POST", "/v1/drafts/describe", {"connector.class": "PostgresSource"})
+
+    assert draft.body["fitting_preset"] == "changes", draft
 
 
 def test_a_webhook_rejects_only_the_request_that_fails_a_transform(node: levada.Daemon) -> None:

@@ -4,7 +4,7 @@
 use super::{error::HerderError, handle::HerderHandle};
 use crate::{
     pipeline::{self, End, Profile},
-    plugin::{Placement, Plugin},
+    plugin::Plugin,
     validate::{self, FindingList, RawConfig},
 };
 use levada_bus::BoxFuture;
@@ -38,7 +38,8 @@ impl Draft {
             if let Some(profile) = herder.profile(&written, is_valid).await {
                 let end = End::new(Arc::clone(&profile), Vec::new());
                 let candidates = candidates(&profile, &herder.view.ends_with(end.clone()));
-                fitting_preset = candidates.into_iter().find(|preset| has_preset(herder, plugin, preset));
+                let has_preset = |preset: &&str| !herder.view.presets.keys_of(plugin, preset).is_empty();
+                fitting_preset = candidates.into_iter().find(has_preset);
                 if is_valid {
                     warnings = herder.view.findings_on_joining(end);
                 }
@@ -76,16 +77,6 @@ fn candidates(connector: &Profile, ends: &[End]) -> Vec<&'static str> {
         Some(source) => Vec::from_iter(Preset::of(&source.stored).map(Preset::name)),
         None => vec![keyed_rows::PRESET],
     }
-}
-
-/// Only a built-in class, or a library that replaces one, is known to give a preset the usual meaning.
-fn has_preset(herder: &HerderHandle, plugin: &Plugin, preset: &str) -> bool {
-    if plugin.placement == Placement::Java {
-        return false;
-    }
-
-    let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
-    plugin.built_in_namesake().is_some_and(|own| herder.view.presets.apply_built_in(own, config).len() > 1)
 }
 
 async fn defaults(herder: &HerderHandle, plugin: Arc<Plugin>, written: &Config) -> Result<Config, HerderError> {

@@ -2,15 +2,19 @@
 //! without running plugin code.
 
 use levada_connector_api::{
-    ConnectorKind, Result,
+    Config, ConnectorKind, Preset, Result,
     abi::host::{Library, LibraryConnector},
     extension::{
         Extension,
         calls::{KindRules, Kinds},
     },
 };
-use levada_connector_mirror::setup::remote::{DatabaseTraits, Describe};
+use levada_connector_mirror::{
+    format::keyed_rows,
+    setup::remote::{DatabaseTraits, Describe},
+};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The first minor version of the C interface with the call `extension`.
 const EXTENSIONS_MINOR: u16 = 10;
@@ -24,6 +28,8 @@ pub struct Abilities {
     pub(super) kinds: Vec<KindRules>,
     /// The database of a source that has one.
     pub(super) database: Option<DatabaseTraits>,
+    /// The defaults of each preset that the web UI offers, for a configuration without other keys.
+    pub(super) presets: BTreeMap<String, Config>,
 }
 
 impl Abilities {
@@ -46,17 +52,26 @@ impl Abilities {
     }
 
     fn ask(connector: &LibraryConnector) -> Result<Self> {
-        let (kinds, database) = match connector.info.kind {
+        let (kinds, database, presets) = match connector.info.kind {
             ConnectorKind::Source => {
                 let source = connector.source()?;
                 let send = |name: &str, request: &[u8]| source.extension(name, request);
-                (Kinds {}.call(send)?, Describe {}.call(send)?)
+                (Kinds {}.call(send)?, Describe {}.call(send)?, presets(|config| source.preset_defaults(config)))
             }
             ConnectorKind::Sink => {
                 let sink = connector.sink()?;
-                (Kinds {}.call(|name, request| sink.extension(name, request))?, None)
+                let kinds = Kinds {}.call(|name, request| sink.extension(name, request))?;
+                (kinds, None, presets(|config| sink.preset_defaults(config)))
             }
         };
-        Ok(Self { has_extensions: true, kinds: kinds.unwrap_or_default(), database })
+        Ok(Self { has_extensions: true, kinds: kinds.unwrap_or_default(), database, presets })
     }
+}
+
+fn presets(defaults_of: impl Fn(&Config) -> Config) -> BTreeMap<String, Config> {
+    let with_defaults = |preset: &str| {
+        let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
+        (preset.to_owned(), defaults_of(&config))
+    };
+    [Preset::Changes.name(), keyed_rows::PRESET].into_iter().map(with_defaults).collect()
 }

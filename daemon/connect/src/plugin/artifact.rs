@@ -12,6 +12,7 @@ use levada_env::FileIdentity;
 use levada_plugin_host::{Deadline, Host, HostSpec, Limits, Load, Program, Validation};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher},
     io,
     path::{Path, PathBuf},
@@ -102,6 +103,8 @@ pub(super) struct Artifact {
     pub(super) has_extensions: bool,
     /// The databases of a library's sources.
     pub(super) databases: Vec<LibraryDatabase>,
+    /// The scanned defaults of a library's presets, by class and then by preset.
+    pub(super) presets: BTreeMap<String, BTreeMap<String, Config>>,
     pub(super) processes: Arc<Processes>,
 }
 
@@ -132,6 +135,7 @@ impl Artifact {
             is_first_party: false,
             has_extensions: false,
             databases: Vec::new(),
+            presets: BTreeMap::new(),
             processes: Arc::clone(processes),
         }
     }
@@ -146,6 +150,7 @@ impl Artifact {
             is_first_party: classes.iter().any(|class| class.is_first_party),
             has_extensions: classes.iter().any(|class| class.abilities.has_extensions),
             databases: classes.iter().filter_map(database).collect(),
+            presets: classes.iter().map(|scanned| (scanned.class.clone(), scanned.abilities.presets.clone())).collect(),
             ..self
         }
     }

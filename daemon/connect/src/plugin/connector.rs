@@ -154,6 +154,12 @@ impl Plugin {
         self.origin == Origin::Static || self.artifact.as_ref().is_some_and(|artifact| artifact.has_extensions)
     }
 
+    /// The defaults that the scan of one of Levada's own libraries has found for a preset.
+    pub(crate) fn scanned_preset(&self, preset: &str) -> Option<&Config> {
+        let artifact = self.artifact.as_ref().filter(|artifact| artifact.is_first_party)?;
+        artifact.presets.get(&self.info.class)?.get(preset)
+    }
+
     /// The database of a library's source, if it has one.
     pub(super) fn database(self: &Arc<Self>) -> Option<&'static dyn SourceDatabase> {
         let database = self.artifact.as_ref()?.databases.iter().find(|database| database.class == self.info.class)?;

@@ -89,12 +89,30 @@ impl Presets {
     /// Adds the defaults of the configuration's preset, if it has one. Explicit keys win. Runs plugin code, so call it
     /// outside the herder's loop (invariant 10).
     pub fn apply(self, plugin: &Plugin, config: Config) -> Result<Effective> {
-        let mut config = modernized(plugin, config);
+        let config = modernized(plugin, config);
         let own = match &plugin.factory {
             _ if !config.contains_key(Preset::KEY) || plugin.placement == Placement::Java => Config::new(),
             Factory::Source(create) => create()?.try_preset_defaults(&config)?,
             Factory::Sink(create) => create()?.try_preset_defaults(&config)?,
         };
+        Ok(self.with_defaults(plugin, config, own))
+    }
+
+    /// The keys that `preset` alone gives one of Levada's own classes, or a library that replaces one. Only built-in code runs.
+    pub(crate) fn keys_of(self, plugin: &Plugin, preset: &str) -> Vec<String> {
+        let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
+        let built_in = plugin.built_in_namesake().filter(|_| plugin.placement != Placement::Java);
+
+        let effective = match (plugin.scanned_preset(preset), built_in) {
+            (Some(own), _) => self.with_defaults(plugin, config, own.clone()).config,
+            (None, Some(built_in)) => self.apply_built_in(built_in, config),
+            (None, None) => config,
+        };
+        effective.into_keys().filter(|key| key != Preset::KEY).collect()
+    }
+
+    /// Adds the connector's `own` defaults, and then the worker's.
+    fn with_defaults(self, plugin: &Plugin, mut config: Config, own: Config) -> Effective {
         let preset = Preset::of(&config).filter(|_| !own.is_empty());
         let runs_last = keyed_rows::is_selected(&config);
         for (key, value) in own {
@@ -112,7 +130,7 @@ impl Presets {
         if !has_registry && converter(&config, "value.converter", &[AUTO]).is_some() {
             add(&mut config, "value.converter.", &[("write.envelope", "true")]);
         }
-        Ok(Effective { config, preset })
+        Effective { config, preset }
     }
 
     /// Like [`Self::apply`], but only built-in code runs: any other plugin gets no defaults.
@@ -158,14 +176,7 @@ impl Presets {
 
 /// The keys that a preset supplies for a built-in class, or for a library that replaces one. Only built-in code runs.
 pub fn supplied_keys(plugin: &Plugin) -> Vec<String> {
-    let Some(own) = plugin.built_in_namesake().filter(|_| plugin.placement != Placement::Java) else {
-        return Vec::new();
-    };
-
-    let supplied = |preset: &str| {
-        let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
-        Presets::default().apply_built_in(own, config).into_keys().filter(|key| key != Preset::KEY)
-    };
+    let supplied = |preset: &str| Presets::default().keys_of(plugin, preset);
     [Preset::Changes.name(), keyed_rows::PRESET].into_iter().flat_map(supplied).collect()
 }
 
