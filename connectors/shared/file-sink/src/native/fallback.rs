@@ -10,7 +10,10 @@ use super::{
     rewriter::NativeTypes,
     time::TimeField,
 };
-use levada_connector_api::{Schema, SchemaType, SinkRecord, Value, block::{RecordRef, ValueRef}};
+use levada_connector_api::{
+    Schema, SchemaType, SinkRecord, Value,
+    block::{RecordRef, ValueRef},
+};
 use levada_formats::{Format, FormatError, NativeType};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -83,7 +86,11 @@ impl TextFallback {
     }
 
     /// The record with its text columns; `None` if it has none. `warn` gets the name of each column that becomes text.
-    pub(crate) fn apply(&mut self, record: RecordRef<'_>, warn: impl Fn(&str)) -> Result<Option<SinkRecord>, FormatError> {
+    pub(crate) fn apply(
+        &mut self,
+        record: RecordRef<'_>,
+        warn: impl Fn(&str),
+    ) -> Result<Option<SinkRecord>, FormatError> {
         let value = record.value();
         let ValueRef::Struct(row) = value else { return Ok(None) };
         let given = row.schema();

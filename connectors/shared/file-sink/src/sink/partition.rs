@@ -14,11 +14,7 @@ use super::{
     stamp::Stamp,
 };
 use crate::native::TextFallback;
-use levada_connector_api::{
-    Committed, Schema, SinkRecord, TopicPartition,
-    block::RecordRef,
-    inventory::CompletedFile,
-};
+use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition, block::RecordRef, inventory::CompletedFile};
 use levada_connector_support::plain_json::with_value;
 use levada_formats::{Result, typing::kept_fields};
 use std::{
@@ -230,7 +226,11 @@ impl Partition {
     }
 
     /// The record with the columns that have become text, if there are any. See [`TextFallback::apply`].
-    pub(super) fn with_text_columns(&mut self, record: RecordRef<'_>, warn: impl Fn(&str)) -> Result<Option<SinkRecord>> {
+    pub(super) fn with_text_columns(
+        &mut self,
+        record: RecordRef<'_>,
+        warn: impl Fn(&str),
+    ) -> Result<Option<SinkRecord>> {
         self.fallback.as_mut().map_or(Ok(None), |fallback| fallback.apply(record, warn))
     }
 
