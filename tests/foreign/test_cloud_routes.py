@@ -111,7 +111,7 @@ def test_a_tiered_topic_is_restored_from_a_checkpoint(site, object_store):
     wait_until_offloaded(restored, "lines")
 
 
-def test_an_import_reads_each_object_once(daemons, cloud_store):
+def test_an_import_reads_new_and_changed_objects_once(daemons, cloud_store):
     def rows(count):
         values = [json.loads(record.value()) for record in first_records(node, "orders", count)]
         return [value.get("payload", value) for value in values]
@@ -119,7 +119,7 @@ def test_an_import_reads_each_object_once(daemons, cloud_store):
     cloud_store.put("in/a b+ü.csv", b"id,zip\n1,01067\n2,10115\n")
     cloud_store.put("other/x.csv", b"id,zip\n9,99999\n")
     node = daemons()
-    keys = {"preset": "import", "topics.dir": "in", "topic": "orders", "value.converter": connect.JSON}
+    keys = {"preset": "table", "topics.dir": "in", "topic": "orders", "value.converter": connect.JSON}
     rest = create(node, orders=cloud_keys.source(cloud_store) | keys)
     assert [(row["id"], row["zip"]) for row in rows(2)] == [(1, "01067"), (2, "10115")]
 
@@ -127,6 +127,9 @@ def test_an_import_reads_each_object_once(daemons, cloud_store):
     node.restart()
     cloud_store.put("in/deeper/b.csv.gz", gzip.compress(b"id,zip\n3,04109\n"))
     assert [row["id"] for row in rows(3)] == [1, 2, 3]
+
+    cloud_store.put("in/deeper/b.csv.gz", gzip.compress(b"id,zip\n3,04110\n"))
+    assert rows(4)[3]["zip"] == "04110"
 
 
 def test_a_wrong_bucket_key_or_endpoint_is_named(cloud_store, scratch):
@@ -292,7 +295,7 @@ def test_the_azure_guides_signatures_have_exactly_the_permissions_that_are_neede
 
     printed = json.loads(guide.split("```json\n")[1].split("```")[0])["config"]
     place = {"azblob.account.name": store.account, "azblob.container.name": store.bucket, "store.url": store.endpoint}
-    reader = place | {"connector.class": "AzureBlobSource", "preset": "import", "topic": "t"}
+    reader = place | {"connector.class": "AzureBlobSource", "preset": "table", "topic": "t"}
     tables = HISTORY | {"iceberg.catalog.warehouse": store.location("tables"), "iceberg.catalog.adls.connection-string": store.endpoint}
 
     for config, key, needed in [(printed | place, "azblob.sas.token", "rwl"), (reader, "azblob.sas.token", "rl"),
