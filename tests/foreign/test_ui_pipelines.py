@@ -342,15 +342,14 @@ def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):
     store.put("in/orders.csv", ORDERS.encode())
 
     def enter_bucket(more):
+        page.get_by_role("radio", name="Google Cloud Storage" if store.cloud == "gcs" else "Azure Blob Storage").check()
+        # The endpoint comes first, so that no draft names the real cloud.
+        fill_more(page, {"Endpoint": store.endpoint, **more})
         if store.cloud == "gcs":
-            page.get_by_role("radio", name="Google Cloud Storage").check()
             fill(page, {"Bucket": store.bucket})
-            fill_more(page, {"Endpoint": store.endpoint, **more})
-            page.get_by_label("Use default credentials").locator("visible=true").select_option("false")
+            page.get_by_label("Use default credentials").select_option("false")
         else:
-            page.get_by_role("radio", name="Azure Blob Storage").check()
             fill(page, {"Storage account": store.account, "Container": store.bucket, "Account key": store.account_key})
-            fill_more(page, {"Endpoint": store.endpoint, **more})
 
     page.get_by_role("link", name="Folder to files or a table").click()
     fill(page, {"Pipeline name": "orders"})
