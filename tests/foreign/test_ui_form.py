@@ -64,7 +64,7 @@ def test_a_new_pair_gets_its_presets_and_a_password_is_tried_only_on_request(bro
         assert connect.Connect(view.url).get("/connectors/shop/config").body["database.password"] == PASSWORD
 
         view.open("new?job=directory-sink")
-        for pattern, preset in (("clicks", "json"), ("shop[.].*", "changes")):
+        for pattern, preset in (("clicks", "table"), ("shop[.].*", "changes")):
             fill(page, {"topics.regex": pattern})
             expect(page.get_by_label("preset", exact=True)).to_have_value(preset)
         expect(page.get_by_label("format.class", exact=True)).to_contain_text("default (ParquetFormat)")

@@ -80,7 +80,7 @@ pub(super) struct DirectorySettings {
     pub input: PathBuf,
     /// Without it, unreadable files stay.
     pub error: Option<PathBuf>,
-    /// Whether `preset=import` applies, which writes no markers and is stricter about unfinished files.
+    /// Whether a preset applies, which writes no markers and is stricter about unfinished files.
     pub is_import: bool,
     pub pattern: JavaRegex,
     pub recursive: bool,
