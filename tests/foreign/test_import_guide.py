@@ -6,7 +6,6 @@ import subprocess
 import duckdb
 
 import connect
-import levada
 import postgres
 from change_files import eventually
 from test_changes_edges import cli
@@ -43,7 +42,7 @@ def test_two_posts_turn_a_csv_file_into_a_typed_table(daemons, scratch):
     (scratch / "in").mkdir()
     (scratch / "in/orders.csv").write_text(block("csv"))
     subprocess.run(["bash", "-ec", block("sh")], check=True, capture_output=True, timeout=120)
-    cli(node, "connectors", "set", "orders-lake", "rotate.schedule.interval.ms=300")
+    cli(node, "connectors", "config", "orders-lake", "--set", "rotate.schedule.interval.ms=300")
 
     first_query, second_query, choice = blocks(PAGE, "console")
     expect_output(first_query)
@@ -61,4 +60,4 @@ def test_two_posts_turn_a_csv_file_into_a_typed_table(daemons, scratch):
 
     expect_output(second_query)
     cli(node, *choice.split()[2:])
-    levada.wait_for(lambda: worker.get("/connectors/orders-in/config").body.get("file.on.change") == "add", 60, "the key is set")
+    assert worker.get("/connectors/orders-in/config").body["file.on.change"] == "add"

@@ -19,7 +19,6 @@ import mariadb
 import postgres
 from change_files import eventually
 from test_changes_edges import cli
-from test_data_health import problems
 from test_s3 import bucket, store  # noqa: F401
 from waiting import kinds, wait_for_health
 
@@ -198,9 +197,9 @@ def test_an_unrelated_version_waits_for_the_choice(daemons: Any, store: Any, buc
     pipe.kill()
     put("other.csv", csv([(4, 4)]))
     pipe.expect([(1, 1), (2, 2), (4, 4)])
-    assert "levada connectors set in file.on.change=add" in json.dumps(pipe.expect_kinds("in", "DEGRADED", "file_waits"))
+    assert "levada connectors config in --set file.on.change=add" in json.dumps(pipe.expect_kinds("in", "DEGRADED", "file_waits"))
 
-    cli(pipe.daemon, "connectors", "set", "in", f"file.on.change={choice}")
+    cli(pipe.daemon, "connectors", "config", "in", "--set", f"file.on.change={choice}")
     pipe.expect([(3, 3), (4, 4), *([(1, 1), (2, 2)] if choice == "add" else [])])
     pipe.expect_kinds("in", "HEALTHY")
 
@@ -230,13 +229,29 @@ def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     pipe.expect([(1, 1)])
     pipe.expect_kinds("embedded", "DEGRADED", "deletions_ignored")
 
-    cli(pipe.daemon, "connectors", "set", "embedded", "preset=table")
+    cli(pipe.daemon, "connectors", "config", "embedded", "--set", "preset=table")
     put("b.csv", csv([(2, 2)]))
-    levada.wait_for(lambda: "lacks the primary key __key" in pipe.worker.get("/v1/connectors/embedded/health").text, 60,
-                    lambda: problems(pipe.worker, "embedded"))
+    eventually(lambda: "lacks the primary key __key" in pipe.worker.get("/v1/connectors/embedded/health").text, True, pipe.worker)
 
     rejected = pipe.worker.create("lake", LAKE | {"schemaless.schema.file": "schema.json"})
     assert "preset=json" in rejected.text
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("keys", [
+    {"partitioner.class": "FieldPartitioner", "partition.field.name": "id"},
+    {"partitioner.class": "DailyPartitioner", "timestamp.extractor": "RecordField", "timestamp.field": "id", "timezone": "UTC", "locale": "en"},
+    {"format.class": "JsonFormat"},
+])
+def test_deletions_reach_files_of_other_layouts(daemons: Any, keys: dict[str, str]) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in", **{"file.on.change": "replace"})
+    pipe.lake(**keys)
+
+    put("a.csv", csv([(1, 1), (2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
+    put("a.csv", csv([(3, 3)]))
+    pipe.expect([(3, 3)])
 
 
 @pytest.mark.long

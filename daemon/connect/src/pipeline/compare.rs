@@ -19,7 +19,9 @@ pub(super) fn pair(
 ) -> impl Iterator<Item = Diagnostic> {
     // What happens to nulls depends on the converter that the user will choose.
     let of_values = mismatch(source, sink).or_else(|| nulls_in_sink(source, sink, nullable?));
-    let all = [of_values, tombstones(source, sink), incomplete_changes(source, sink), deletions(source, sink)];
+    // Accepting tombstones would not help a sink that cannot apply them.
+    let of_deletions = deletions(source, sink).or_else(|| tombstones(source, sink));
+    let all = [of_values, of_deletions, incomplete_changes(source, sink)];
     all.into_iter().flatten().map(|found| found.with_occurrence(&source.name))
 }
 
