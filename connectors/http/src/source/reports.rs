@@ -133,7 +133,7 @@ pub(super) fn wrong_guess() -> Diagnostic {
 /// The last pass before `watermark` has found records that all earlier ones had missed, so there may be more.
 pub(super) fn unconfirmed_watermark(watermark: &str) -> Diagnostic {
     let message = format!(
-        "the watermark advanced to {watermark} although every pass found older records that the passes before it \
+        "the watermark advanced to {watermark} although passes kept finding older records that the passes before them \
          had missed, so there may be more; use preset=table, or page by cursor or request larger pages, and reset the offsets to read the list again"
     );
     Diagnostic::note(message).with_kind(MISSED_RECORDS).with_key("sync.watermark.pointer").with_occurrence(watermark)

@@ -33,8 +33,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
 /// A busy list is never the same twice. Its candidate is accepted after this many passes, all of which would have to
-/// skip the same record to lose it. That risk is reported only if the last of them has still found a skipped one.
+/// skip the same record to lose it. A pass that has found a skipped record does not accept it.
 const MAX_PASSES: u16 = 4;
+/// If passes still find skipped records after this many, the candidate is accepted anyway, and the risk is reported.
+const MAX_UNSETTLED_PASSES: u16 = 12;
 /// How often in a row a pass starts over because the server rejects one of its later pages.
 const MAX_RESTARTS: u32 = 3;
 /// Where a response has named a page that the server withholds.
@@ -542,11 +544,12 @@ impl Passes {
 
         let passes = candidate.passes.saturating_add(1);
         let is_snapshot = self.pass.pages == 1;
-        if is_confirmed || is_snapshot {
+        let is_settled = passes >= MAX_PASSES && self.knows_list && !self.observed.has_straggler;
+        if is_confirmed || is_snapshot || is_settled {
             self.watermark = Some(candidate.watermark);
-        } else if passes >= MAX_PASSES && self.knows_list {
+        } else if passes >= MAX_UNSETTLED_PASSES && self.knows_list {
             // With deletions, the next whole pass finds any record that was skipped.
-            if self.observed.has_straggler && self.deletions.is_none() {
+            if self.deletions.is_none() {
                 self.pass.unconfirmed = Some(candidate.watermark.clone());
             }
             self.watermark = Some(candidate.watermark);

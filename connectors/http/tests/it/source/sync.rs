@@ -261,13 +261,13 @@ fn an_unconfirmed_watermark_is_reported_across_restarts() {
     for (is_busy, expected) in [(false, None), (true, Some("missed_records Note"))] {
         let server = Server::start(move |request, before| {
             let id = if is_busy { before } else { 0 };
-            let item = if request.path == "/" { format!(r#"{{"id":{id},"at":1000}}"#) } else { String::new() };
-            Reply::new(200, format!(r#"{{"items":[{item}]}}"#))
+            let items = format!(r#"{{"id":"newest","at":1000}},{{"id":{id},"at":100}}"#);
+            Reply::new(200, format!(r#"{{"items":[{}]}}"#, if request.path == "/" { &items } else { "" }))
         });
         let keys = [&WATERMARK[..], &[("pagination.mode", "page")]].concat();
         let offsets = Offsets::default();
 
-        for requests in [15, 3] {
+        for requests in [45, 3] {
             let mut task = sync(&server, &keys, &offsets);
             poll_requests(&mut task, &server, requests);
             assert_eq!(reports(&task), expected.as_slice());
