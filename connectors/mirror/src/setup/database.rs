@@ -8,6 +8,7 @@ use super::{
 };
 use crate::cutover::{CutoverSource, CutoverTarget};
 use levada_connector_api::{Config, Diagnostic, Gauge, Result, SourceOffset};
+use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
 /// The kind under which a source's verification returns a geometry as four bytes of SRID and well-known binary, in hexadecimal digits.
@@ -58,7 +59,8 @@ pub trait SourceDatabase: Endpoint {
 }
 
 /// The state of a slot, as it is found without its source's task.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SlotObservation {
     /// The slot's name.
     pub name: String,
@@ -109,7 +111,7 @@ pub trait SourceSlot: Sync {
 }
 
 /// Something that a source keeps on its server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerObject {
     /// What it is.
     pub kind: ServerObjectKind,
@@ -122,7 +124,8 @@ pub struct ServerObject {
 }
 
 /// The kinds of [`ServerObject`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum ServerObjectKind {
     /// A replication slot.
     Slot,
@@ -131,7 +134,8 @@ pub enum ServerObjectKind {
 }
 
 /// Whose a [`ServerObject`] is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Ownership {
     /// It was recorded as created for this source, or has the name that its preset derives. Only such an object is droppable.
     Own,
