@@ -66,7 +66,7 @@ pub use node::NodeSettings;
 pub use offset::{OffsetMap, SourceOffset, SourcePartition};
 pub use output::{OutputRecord, OutputTopic};
 pub use preset::Preset;
-pub use preview::{PlannedWrite, PreviewLimits};
+pub use preview::{PlannedWrite, PreviewLimits, SourcePreview};
 pub use problem::{Problem, Severity};
 pub use progress::{Done, Gauge, ItemProgress, Progress};
 pub use projection::Projection;

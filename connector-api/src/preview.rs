@@ -1,5 +1,6 @@
 //! Previews: what a connector would read or write, found without side effects.
 
+use crate::{Diagnostic, SourceRecord};
 use std::time::Duration;
 
 /// How much work a preview may do. A connector stops at the first limit that it reaches.
@@ -18,6 +19,23 @@ impl PreviewLimits {
     /// Creates limits.
     pub fn new(records: usize, bytes: usize, timeout: Duration) -> Self {
         Self { records, bytes, timeout }
+    }
+}
+
+/// What a source would produce and report at first.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SourcePreview {
+    /// Its first records.
+    pub records: Vec<SourceRecord>,
+    /// What it would report about their input.
+    pub findings: Vec<Diagnostic>,
+}
+
+impl SourcePreview {
+    /// Creates a preview.
+    pub fn new(records: Vec<SourceRecord>, findings: Vec<Diagnostic>) -> Self {
+        Self { records, findings }
     }
 }
 

@@ -47,6 +47,12 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
+    /// [`Self::preview`], with what the connector would report. The worker calls this method of a built-in connector,
+    /// and only `preview` of one in a library or a process.
+    fn preview_with_findings(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<crate::SourcePreview>> {
+        Ok(self.preview(config, limits)?.map(|records| crate::SourcePreview::new(records, Vec::new())))
+    }
+
     /// Connects to the source for a verification; `None` if the connector cannot be verified. Called without `start`.
     fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn crate::verify::SourceCheck>>> {
         Ok(None)

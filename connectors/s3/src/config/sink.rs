@@ -197,6 +197,7 @@ fn aiven(parsed: &AivenSinkConfig, config: &Config) -> Result<SinkSettings, Conf
             age_ms: Some(files.age_ms),
         },
         typing: TypingRule::None,
+        widens_integers: false,
         native_types: None,
         closes_by_schema: kind.format.has_one_schema(),
         latest_only: !template.has_offset(),

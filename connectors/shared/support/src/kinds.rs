@@ -14,7 +14,8 @@ levada_connector_api::declare_kinds! {
     pub(crate) OMITTED_PROPERTY = "omitted_property", MissingData, AtDismissal;
 
     /// A field has values of [conflicting types](../guides/plain-json.md#conflicting-types). Those that do not fit its
-    /// first column are kept in a second one, so a query of the first alone misses them. Read both columns. In a
-    /// database, the report also ends with the first record after you drop the second columns.
+    /// first column are kept in a second one, so a query of the first alone misses them. Read both columns.
+    /// `widen.integers=true` keeps the fractions of further fields in their first columns. In a database, the report
+    /// also ends with the first record after you drop the second columns.
     pub(crate) SECOND_COLUMN = "second_column", MissingData, AtDismissal;
 }

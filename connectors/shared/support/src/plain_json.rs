@@ -4,7 +4,7 @@ use crate::kinds::{EXTRA_COLUMN, OMITTED_PROPERTY, SECOND_COLUMN};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Preset, SinkRecord};
 use levada_formats::{
     Datum,
-    typing::{Columns, EXTRA, Given},
+    typing::{ColumnType, Columns, EXTRA, Given, Kind},
 };
 use std::sync::Arc;
 
@@ -42,7 +42,13 @@ pub fn column_findings(subject: &str, columns: &Columns, max_columns: usize) -> 
     let second = columns.paths(|column| column.second_of.is_some());
     if !second.is_empty() {
         let names = listed(&second);
-        let text = format!("{subject} has values of conflicting types, which are kept in second columns: {names}");
+        let mut text = format!("{subject} has values of conflicting types, which are kept in second columns: {names}");
+        if has_fractions_beside_integers(columns) {
+            text.push_str(
+                ". With `widen.integers=true` from the start, fractions stay in the column of their integers, unless \
+                 it cannot be altered or a value would be rounded",
+            );
+        }
         let finding = Diagnostic::note(text).with_kind(SECOND_COLUMN).with_series(subject);
         findings.push(finding.with_occurrence(format!("{subject}: {names}")));
     }
@@ -57,6 +63,14 @@ pub fn column_findings(subject: &str, columns: &Columns, max_columns: usize) -> 
         findings.push(Diagnostic::note(text).with_kind(EXTRA_COLUMN).with_series(subject).with_occurrence(subject));
     }
     findings
+}
+
+fn has_fractions_beside_integers(columns: &Columns) -> bool {
+    columns.all().iter().any(|column| {
+        let first = column.second_of.as_ref().and_then(|field| columns.of_field(field).first());
+        matches!(column.holds, ColumnType::Scalar(Kind::Double | Kind::Decimal(_)))
+            && first.is_some_and(|first| columns.all()[*first].holds == ColumnType::Scalar(Kind::Integer))
+    })
 }
 
 /// Reports the properties that records have and the schema file lacks.

@@ -27,6 +27,7 @@ mod target;
 mod textual;
 mod transaction;
 mod verify;
+mod widen;
 mod writer;
 
 pub use survey::survey_target;

@@ -4,6 +4,7 @@ use super::{
     ddl::{self, NewColumn},
     encode::Encoder,
     target::Target,
+    widen,
 };
 use crate::{
     catalog::{self, Table, UniqueKey},
@@ -143,6 +144,18 @@ impl Catalog for Target {
             }
         }
         Ok(())
+    }
+
+    async fn widen(&self, connection: &mut Connection, table: &Arc<Table>, fields: &[FieldSelection]) -> Result<bool> {
+        let inferred = fields.iter().filter(|field| field.schema.parameters.contains_key(plan::WIDENS));
+        let wider = inferred.map(|field| {
+            let mut schema = Schema::clone(&field.schema);
+            schema.parameters.remove(plan::WIDENS);
+            ddl::column(connection.backend, self, &FieldSelection { schema: Arc::new(schema), ..field.clone() }, fields)
+        });
+
+        let wider = wider.collect::<Result<_>>()?;
+        widen::integers(connection, table, wider).await
     }
 
     fn encoder(

@@ -145,13 +145,18 @@ impl Run<'_> {
         }
         let deadline = Instant::now() + self.limits.timeout;
         let config = self.config.clone().into_iter().chain(self.node.source_state.clone()).collect();
-        let Some(mut records) = connector.preview(&config, &self.limits)? else {
+        let Some(preview) = connector.preview_with_findings(&config, &self.limits)? else {
             self.report.note(format!(
                 "{} cannot preview its records with this configuration; provide sample input to test the transforms",
                 self.class
             ));
             return Ok(Vec::new());
         };
+        for finding in preview.findings {
+            self.report.note(finding.message);
+        }
+
+        let mut records = preview.records;
         records.truncate(self.limits.records);
         if records.len() < self.limits.records && Instant::now() >= deadline {
             self.report.truncate();

@@ -1,8 +1,9 @@
 //! The columns of a table or of a topic's files, and how they grow to hold the records of a census.
 
 use super::{
-    Census, Kind, Rules,
+    Census, Kind, Rules, Widening,
     census::{Fields, Tally},
+    declared::owner_of_odd_cells,
     field_of_second_column,
     scalar::Class,
 };
@@ -51,6 +52,41 @@ pub struct Column {
     /// Its type.
     #[serde(rename = "type")]
     pub holds: ColumnType,
+    /// For a column of integers under [`Widening::IfExact`], whether a double holds all that it has had.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_safe_integers: bool,
+}
+
+impl Column {
+    /// A column about whose values nothing is recorded.
+    pub fn new(name: String, second_of: Option<String>, holds: ColumnType) -> Self {
+        Self { name, second_of, holds, has_safe_integers: false }
+    }
+
+    /// Grows as far as it may, and returns whether it then holds all values of this class.
+    fn admit(&mut self, class: Class, tally: &Tally, rules: Rules) -> bool {
+        if class.fits(Kind::Integer) {
+            self.has_safe_integers &= class.fits(Kind::Double);
+        } else if class.is_number() {
+            self.widen_exactly(tally.kind_for(Class::Integer, rules), rules);
+        }
+        self.holds.admit(class, tally, rules)
+    }
+
+    /// Gives a first column of integers the type `wider`, if readers that unite both types round none of them.
+    fn widen_exactly(&mut self, wider: Kind, rules: Rules) {
+        let is_exact = match wider {
+            Kind::Double => self.has_safe_integers,
+            Kind::Decimal(_) => Class::LargeInteger.fits(wider),
+            _ => false,
+        };
+        let is_first_of_integers = self.second_of.is_none() && self.holds == ColumnType::Scalar(Kind::Integer);
+
+        if rules.widens == Widening::IfExact && is_first_of_integers && is_exact {
+            self.holds = ColumnType::Scalar(wider);
+            self.has_safe_integers = false;
+        }
+    }
 }
 
 /// Columns in the order in which they were added. A value belongs to the first column of its field that holds it.
@@ -107,12 +143,19 @@ impl Columns {
         self.grow_fields(&census.fields, census.rules);
     }
 
-    /// Adds a column for each field of a [flat row](super::is_flat_row) that has none and can have one.
+    /// Adds a column for each field of a [flat row](super::is_flat_row) that has none and can have one, and widens
+    /// those that it may.
     pub fn declare(&mut self, row: &Schema, rules: Rules) {
-        for field in &row.fields {
-            if let Some(kind) = Kind::of(&field.schema)
-                && self.of_field(&field.name).is_empty()
-            {
+        for (index, field) in row.fields.iter().enumerate() {
+            let Some(kind) = Kind::of(&field.schema) else { continue };
+
+            if let Some(owner) = owner_of_odd_cells(row, index) {
+                if self.text_column(owner).is_none() && !self.of_field(owner).is_empty() {
+                    self.add(owner, ColumnType::Scalar(Kind::Text), rules);
+                }
+            } else if let Some(&first) = self.of_field(&field.name).first() {
+                self.all[first].widen_exactly(kind, rules);
+            } else {
                 self.add(&field.name, ColumnType::Scalar(kind), rules);
             }
         }
@@ -120,10 +163,30 @@ impl Columns {
 
     /// Whether each field of a flat row has the type of its first column, so that it needs no conversion.
     pub fn matches(&self, row: &Schema) -> bool {
-        row.fields.iter().all(|field| match (self.of_field(&field.name).first(), Kind::of(&field.schema)) {
-            (Some(first), Some(kind)) => self.all[*first].holds == ColumnType::Scalar(kind),
-            _ => false,
+        row.fields.iter().enumerate().all(|(index, field)| {
+            let column = match owner_of_odd_cells(row, index) {
+                Some(owner) => self.text_column(owner),
+                None => self.of_field(&field.name).first().map(|first| &self.all[*first]),
+            };
+            column.zip(Kind::of(&field.schema)).is_some_and(|(column, kind)| column.holds == ColumnType::Scalar(kind))
         })
+    }
+
+    /// Whether the first column of `field` [may still become a double](Column::has_safe_integers).
+    pub fn has_safe_integers(&self, field: &str) -> bool {
+        self.of_field(field).first().is_some_and(|first| self.all[*first].has_safe_integers)
+    }
+
+    /// Records that `field` has an integer that a double would round.
+    pub fn note_large_integer(&mut self, field: &str) {
+        if let Some(&first) = self.of_field(field).first() {
+            self.all[first].has_safe_integers = false;
+        }
+    }
+
+    fn text_column(&self, field: &str) -> Option<&Column> {
+        let mut own = self.of_field(field).iter().map(|index| &self.all[*index]);
+        own.find(|column| column.holds == ColumnType::Scalar(Kind::Text))
     }
 
     fn grow_fields(&mut self, fields: &Fields, rules: Rules) {
@@ -135,7 +198,7 @@ impl Columns {
         }
 
         if needs_extra && self.extra.is_none() {
-            self.push(Column { name: EXTRA.to_owned(), second_of: None, holds: ColumnType::Scalar(Kind::Json) });
+            self.push(Column::new(EXTRA.to_owned(), None, ColumnType::Scalar(Kind::Json)));
         }
     }
 
@@ -146,7 +209,7 @@ impl Columns {
         }
 
         let mut own = self.by_field.get(field).into_iter().flatten();
-        own.any(|index| self.all[*index].holds.admit(class, tally, rules))
+        own.any(|index| self.all[*index].admit(class, tally, rules))
             || self.add(field, ColumnType::Scalar(tally.kind_for(class, rules)), rules)
     }
 
@@ -169,7 +232,9 @@ impl Columns {
             return false;
         }
 
-        self.push(Column { name, second_of, holds });
+        let has_safe_integers =
+            rules.widens == Widening::IfExact && second_of.is_none() && holds == ColumnType::Scalar(Kind::Integer);
+        self.push(Column { name, second_of, holds, has_safe_integers });
         true
     }
 
@@ -238,7 +303,7 @@ impl ColumnType {
             (Self::Foreign, _) => true,
             (Self::AnyTimestamp, _) => matches!(class.kind(), Kind::LocalTimestamp | Kind::Instant),
             (Self::Scalar(kind), _) => {
-                if rules.widens && *kind == Kind::Integer && class.is_number() && !class.fits(*kind) {
+                if rules.widens == Widening::Always && *kind == Kind::Integer && class.is_number() && !class.fits(*kind) {
                     *kind = tally.kind_for(Class::Integer, rules);
                 }
                 class.fits(*kind)

@@ -53,10 +53,30 @@ impl Reading {
     }
 }
 
+/// The typed field whose odd cells the field at `index` holds. An imported row has them in `NAME__text`, after `NAME`.
+pub(super) fn owner_of_odd_cells(row: &Schema, index: usize) -> Option<&str> {
+    let [owner, field] = row.fields.get(index.checked_sub(1)?..=index)? else { return None };
+    let is_pair = field.name.strip_suffix("__text") == Some(&owner.name)
+        && Kind::of(&field.schema) == Some(Kind::Text)
+        && Kind::of(&owner.schema).is_some_and(|kind| kind != Kind::Text);
+    is_pair.then_some(&owner.name)
+}
+
 /// Calls `visit` with each field that gets an inferred column.
 pub(super) fn for_each_inferred<'a>(row: &'a Struct, mut visit: impl FnMut(&'a str, Option<Classified<'a>>)) {
     let in_dictionary = is_dictionary(&row.schema);
-    for (field, value) in row.schema.fields.iter().zip(&row.values) {
+    for (index, (field, value)) in row.schema.fields.iter().zip(&row.values).enumerate() {
+        // An odd cell is a value of its owner. If both have a value, they are separate fields after all.
+        if let Some(owner) = owner_of_odd_cells(&row.schema, index) {
+            if value.is_null() {
+                continue;
+            }
+            if row.values[index - 1].is_null() {
+                visit(owner, Classified::plain(value));
+                continue;
+            }
+        }
+
         let classified = match Reading::of(&field.schema, in_dictionary) {
             Some(Reading::Declared(kind)) => Classified::new(value, Some(kind), false),
             Some(Reading::IsoText) => Classified::new(value, None, true),

@@ -105,7 +105,7 @@ impl Kind {
     }
 
     /// The name of a second column of this kind for `field`.
-    pub(super) fn second_column(self, field: &str) -> String {
+    pub fn second_column(self, field: &str) -> String {
         if let Self::Decimal(scale) = self {
             return format!("{field}__decimal{scale}");
         }

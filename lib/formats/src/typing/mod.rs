@@ -34,6 +34,6 @@ pub use json_schema::{Dialect, plan};
 pub use kind::{INSTANT, Kind, WIDE_SCALE, field_of_second_column, is_flat_row};
 pub use node::{ENUM, Form, Node, ONE_OF, Object, SCALARS};
 pub use rows::RowBuilder;
-pub use rules::Rules;
-pub use scalar::Classified;
+pub use rules::{Rules, Widening};
+pub use scalar::{Classified, MAX_SAFE_INTEGER};
 pub use time::iso_time;

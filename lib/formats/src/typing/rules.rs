@@ -7,13 +7,24 @@ use levada_connector_api::Value;
 /// The field of a record that is not an object.
 const WHOLE_VALUE: &str = "__value";
 
+/// Whether an existing column of integers may get a type with fractions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Widening {
+    /// The fractions get a second column.
+    Never,
+    /// Only if the columns have recorded that no earlier integer would be rounded.
+    IfExact,
+    /// The target takes care of the earlier integers.
+    Always,
+}
+
 /// The rules for one target.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     /// Whether nested values are JSON, and ISO 8601 strings are times. Otherwise they are structs, lists and strings.
     pub is_flat: bool,
     /// Whether an existing column of integers may get a type with fractions.
-    pub widens: bool,
+    pub widens: Widening,
     /// Whether the target has [`super::Kind::Numeric`].
     pub has_numeric: bool,
     /// The maximum number of columns in a row or struct, apart from [`super::EXTRA`].
@@ -26,14 +37,14 @@ impl Rules {
     /// `preset=json`.
     pub const FLAT: Self = Self {
         is_flat: true,
-        widens: false,
+        widens: Widening::Never,
         has_numeric: false,
         max_columns: 500,
         allows_name: |name| !name.is_empty() && !name.contains('\0'),
     };
 
     /// `schemaless.schema.infer`.
-    pub const NESTED: Self = Self { is_flat: false, widens: true, max_columns: 2000, ..Self::FLAT };
+    pub const NESTED: Self = Self { is_flat: false, widens: Widening::Always, max_columns: 2000, ..Self::FLAT };
 
     /// Fails for a record that cannot become a row.
     pub fn check(self, record: &Value) -> Result<()> {

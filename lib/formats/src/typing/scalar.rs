@@ -13,7 +13,7 @@ use levada_connector_api::{Value, java_text};
 use std::borrow::Cow;
 
 /// A double holds every integer up to this one.
-const MAX_SAFE_INTEGER: u64 = 1 << 53;
+pub const MAX_SAFE_INTEGER: u64 = 1 << 53;
 /// The digits of the largest `int64`.
 const INTEGER_DIGITS: u8 = 19;
 /// The scales of new columns for [`Class::FreeDecimal`], in order of preference. Python's quotients have 28 digits.

@@ -1,12 +1,12 @@
 //! The columns of each topic under `preset=json`, which all tasks share through the target.
 //!
-//! Each version is a small file that is created only if it does not exist, and that only appends columns. So a name has
-//! one type in all data files. A data file takes the earliest version that holds its records, which is the same when
-//! the file is written again after a crash.
+//! Each version is a small file that is created only if it does not exist. It appends columns, or with `widen.integers`
+//! changes one of integers. So a name has types that readers unite exactly. A data file takes the earliest version that
+//! holds its records, which is the same when the file is written again after a crash.
 
 use super::{Layout, confine::confine};
 use levada_connector_api::{ConnectorError, Result, TopicPartition};
-use levada_formats::typing::{Column, Columns};
+use levada_formats::typing::{Column, ColumnType, Columns, Kind};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError},
@@ -32,27 +32,60 @@ struct Versions {
     latest: Vec<Column>,
     /// The number of columns in each version.
     lengths: Vec<usize>,
+    /// The earlier states of columns, oldest first.
+    replaced: Vec<Replaced>,
+}
+
+/// A column as it was before a version changed it.
+struct Replaced {
+    version: usize,
+    index: usize,
+    column: Column,
 }
 
 impl Versions {
     fn push(&mut self, columns: Vec<Column>) {
-        // This happens if an earlier version was deleted and created again.
-        if !columns.starts_with(&self.latest) {
+        let earlier = std::mem::replace(&mut self.latest, columns);
+        let follows = |(before, now): (&Column, &Column)| {
+            before == now || (before.name == now.name && before.holds == ColumnType::Scalar(Kind::Integer))
+        };
+
+        if earlier.len() <= self.latest.len() && earlier.iter().zip(&self.latest).all(follows) {
+            let version = self.lengths.len();
+            let changed = earlier.into_iter().enumerate().filter(|(index, column)| *column != self.latest[*index]);
+            self.replaced.extend(changed.map(|(index, column)| Replaced { version, index, column }));
+        } else {
+            // This happens if an earlier version was deleted and created again.
             self.lengths.fill(0);
+            self.replaced.clear();
         }
-        self.lengths.push(columns.len());
-        self.latest = columns;
+        self.lengths.push(self.latest.len());
     }
 
-    /// The earliest version to which `grow` adds nothing.
+    fn columns_of(&self, version: usize) -> Columns {
+        let mut columns = self.latest[..self.lengths[version]].to_vec();
+        for replaced in self.replaced.iter().rev().take_while(|replaced| replaced.version > version) {
+            if let Some(column) = columns.get_mut(replaced.index) {
+                column.clone_from(&replaced.column);
+            }
+        }
+        columns.into()
+    }
+
+    /// The earliest version that `grow` does not change.
     fn sufficient(&self, grow: &dyn Fn(&mut Columns)) -> Option<Columns> {
-        let version = |length: &usize| Columns::from(self.latest[..*length].to_vec());
-        let is_too_small = |length: &usize| {
-            let mut columns = version(length);
-            grow(&mut columns);
-            columns.all().len() > *length
+        let if_sufficient = |version: &usize| {
+            let columns = self.columns_of(*version);
+            let mut grown = columns.clone();
+            grow(&mut grown);
+            (grown.all() == columns.all()).then_some(columns)
         };
-        self.lengths.get(self.lengths.partition_point(is_too_small)).map(version)
+
+        let versions: Vec<_> = (0..self.lengths.len()).collect();
+        let first = versions.partition_point(|version| if_sufficient(version).is_none());
+
+        // A column that has become a decimal no longer holds `7.0`, so a later version can be the insufficient one.
+        versions[first..].iter().chain(versions.last()).find_map(if_sufficient)
     }
 }
 
@@ -95,7 +128,7 @@ impl ColumnLog {
             self.catch_up(store, topic, versions)?;
         }
 
-        // Each round adds a column, also if another task's version wins, and the number of columns is limited.
+        // Each round adds or changes a column, also if another task's version wins, and both can happen only so often.
         loop {
             if let Some(columns) = versions.sufficient(grow) {
                 return Ok(columns);
@@ -145,7 +178,7 @@ impl ColumnLog {
 mod tests {
     use super::*;
     use levada_connector_api::Value;
-    use levada_formats::typing::{Census, Rules};
+    use levada_formats::typing::{Census, Rules, Widening};
     use std::cell::RefCell;
 
     #[derive(Default)]
@@ -177,5 +210,28 @@ mod tests {
         assert_eq!(names(&task(), Value::string("a")), ["n", "n__text"]);
         assert_eq!(names(&first, Value::Boolean(true)), ["n", "n__text", "n__boolean"]);
         assert_eq!(names(&task(), Value::Int64(1)), ["n"]);
+    }
+
+    #[test]
+    fn integers_gain_fractions_unless_an_earlier_one_would_be_rounded() {
+        let (small, large, fraction) = (Value::Int64(1), Value::Int64((1 << 53) + 1), Value::Float64(0.5));
+        for (values, expected) in [
+            ([&small, &fraction, &small], [&[Kind::Integer][..], &[Kind::Double], &[Kind::Integer]]),
+            ([&small, &large, &fraction], [&[Kind::Integer], &[Kind::Integer], &[Kind::Integer, Kind::Double]]),
+            ([&small, &fraction, &large], [&[Kind::Integer], &[Kind::Double], &[Kind::Double, Kind::Integer]]),
+        ] {
+            // The first task writes the first and the last file, and knows nothing of the second.
+            let store = Memory::default();
+            let tasks = [(); 2].map(|()| ColumnLog { directory: "columns".to_owned(), topics: Mutex::default() });
+
+            for (number, (value, kinds)) in values.into_iter().zip(expected).enumerate() {
+                let mut census = Census::new(Rules { widens: Widening::IfExact, ..Rules::FLAT });
+                census.add(&Value::Map(vec![(Value::string("n"), value.clone())]));
+                let columns = tasks[number % 2].resolve(Some(&store), &"t".into(), &|columns| columns.grow(&census));
+
+                let found: Vec<_> = Vec::from(columns.unwrap()).into_iter().map(|column| column.holds).collect();
+                assert_eq!(found, Vec::from_iter(kinds.iter().copied().map(ColumnType::Scalar)), "{values:?}");
+            }
+        }
     }
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 use levada_connector_api::{ConfigEnum, Declaration};
 use levada_connector_support::TypingRule;
-use levada_formats::{Compression, Format, avro::is_avro_name, typing::Rules};
+use levada_formats::{Compression, Format, avro::is_avro_name, typing::{Rules, Widening}};
 use std::{path::PathBuf, time::Duration};
 
 /// How null values are handled.
@@ -114,6 +114,8 @@ pub struct Settings {
     pub rotation: Rotation,
     /// How values without a schema get one.
     pub typing: TypingRule,
+    /// Whether a preset's column of integers may gain fractions.
+    pub widens_integers: bool,
     /// Set if logical types become those of the file format.
     pub native_types: Option<NativeTypes>,
     /// How null values are handled.
@@ -171,6 +173,7 @@ impl Settings {
         let kind = self.kinds.first().filter(|kind| kind.format.has_one_schema() && kind.content.has(Field::Value))?;
         let mut rules = match self.typing {
             TypingRule::Infer => Rules::NESTED,
+            TypingRule::Preset if self.widens_integers => Rules { widens: Widening::IfExact, ..Rules::FLAT },
             TypingRule::Preset => Rules::FLAT,
             _ => return None,
         };

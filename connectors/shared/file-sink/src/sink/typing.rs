@@ -5,7 +5,7 @@ use levada_connector_api::{Result, Schema, SinkRecord, Value};
 use levada_connector_support::plain_json::{omitted_finding, with_value};
 use levada_formats::{
     FormatError,
-    typing::{Given, Kind, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
+    typing::{Given, Kind, MAX_SAFE_INTEGER, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
 };
 use std::{borrow::Cow, sync::Arc};
 
@@ -18,6 +18,38 @@ struct Declared {
     schema: Arc<Schema>,
     /// Whether its rows are written as they are. Otherwise the topic's columns have other types.
     is_kept: bool,
+    /// The fields whose columns may still become doubles, until one has an integer that a double would round.
+    safe_integers: Vec<usize>,
+}
+
+impl Declared {
+    /// Compares a flat row with the topic's columns. The fields `large` have integers that a double would round.
+    fn of_flat_row(
+        topic: &Arc<str>,
+        schema: &Arc<Schema>,
+        large: &[usize],
+        rules: Rules,
+        shared: &WriterContext,
+    ) -> Result<Self> {
+        let name = |index: &usize| schema.fields[*index].name.as_str();
+        let columns = shared.shared_columns(topic, &|columns| {
+            columns.declare(schema, rules);
+            large.iter().for_each(|index| columns.note_large_integer(name(index)));
+        })?;
+
+        let is_kept = columns.matches(schema);
+        let safe_integers = (0..schema.fields.len()).filter(|index| is_kept && columns.has_safe_integers(name(index)));
+        Ok(Self { topic: Arc::clone(topic), schema: Arc::clone(schema), is_kept, safe_integers: safe_integers.collect() })
+    }
+
+    /// The fields among `safe_integers` in which a row has an integer that a double would round.
+    fn large_integers(&self, row: &Value) -> Vec<usize> {
+        let Value::Struct(row) = row else { return Vec::new() };
+        let is_large = |index: &usize| {
+            matches!(row.values.get(*index), Some(Value::Int64(number)) if number.unsigned_abs() > MAX_SAFE_INTEGER)
+        };
+        self.safe_integers.iter().copied().filter(is_large).collect()
+    }
 }
 
 pub(super) struct Typing {
@@ -38,19 +70,33 @@ impl Typing {
 
         for record in records {
             let Some(schema) = &record.value_schema else { continue };
-            if is_dictionary(schema) || self.find(&record.topic, schema).is_some() {
+            if is_dictionary(schema) {
                 continue;
             }
 
-            let is_kept = match record.value {
-                Value::Struct(_) if is_flat_row(schema) => {
-                    shared.shared_columns(&record.topic, &|columns| columns.declare(schema, rules))?.matches(schema)
-                }
-                Value::Null => continue,
-                Value::Struct(_) => has_known_scales(&record.topic, schema, rules, shared)?,
-                _ => false,
-            };
-            self.declared.push(Declared { topic: Arc::clone(&record.topic), schema: Arc::clone(schema), is_kept });
+            if self.find(&record.topic, schema).is_none() {
+                let other = |is_kept| Declared {
+                    topic: Arc::clone(&record.topic),
+                    schema: Arc::clone(schema),
+                    is_kept,
+                    safe_integers: Vec::new(),
+                };
+                self.declared.push(match record.value {
+                    Value::Struct(_) if is_flat_row(schema) => {
+                        Declared::of_flat_row(&record.topic, schema, &[], rules, shared)?
+                    }
+                    Value::Null => continue,
+                    Value::Struct(_) => other(has_known_scales(&record.topic, schema, rules, shared)?),
+                    _ => other(false),
+                });
+            }
+
+            // A kept row passes no census, so its large integers are recorded here, before any file has them.
+            let Some(known) = self.find(&record.topic, schema) else { continue };
+            let large = known.large_integers(&record.value);
+            if !large.is_empty() {
+                self.declared.push(Declared::of_flat_row(&record.topic, schema, &large, rules, shared)?);
+            }
         }
         Ok(())
     }

@@ -1,14 +1,20 @@
 //! Detects the types of a table's columns from the text of all their cells. Pure.
 //!
-//! A column gets a type only if that type holds every cell exactly. `01/02/2026` and `1,234` have two readings, so each
-//! column is profiled in both [notations](Notation), and stays text unless its other cells rule one out.
+//! A type holds each cell exactly, and the few cells that it cannot hold are odd ones, which stay text. `01/02/2026` and
+//! `1,234` have two readings, so each column is profiled in both [notations](Notation). It stays text unless its other
+//! cells, its file or earlier files rule one out.
 
+mod amount;
+mod decision;
 mod number;
 mod parser;
 mod profile;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod time;
 
-pub use parser::{Cell, CellParser, ColumnType, DateParser, DecimalMark, Notation, Origin};
-pub use profile::{ColumnProfile, Example, TextReason};
+pub use amount::Currency;
+pub use decision::{ColumnType, Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason};
+pub use parser::{Amounts, Cell, CellParser, DateParser, DecimalMark, Notation, Origin};
+pub use profile::ColumnProfile;

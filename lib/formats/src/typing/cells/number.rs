@@ -77,6 +77,15 @@ impl Number {
         Self::parse(&(whole.replace(separators, "").replace('\u{2212}', "-") + &fraction.replacen(mark, ".", 1)))
     }
 
+    /// The other reading of a number such as `1.234`, whose `text` was parsed with a decimal point.
+    #[inline]
+    pub(super) fn as_thousands(self, text: &str) -> Option<Self> {
+        let is_two_groups = self.scale == 3
+            && (4..=6).contains(&self.digits)
+            && text.trim_start_matches('-').len() == self.digits as usize + 1;
+        is_two_groups.then(|| Self { scale: 0, double: self.unscaled as i64 as f64, ..self })
+    }
+
     /// Whether the nearest double prints as this number.
     #[inline]
     pub(super) fn is_double(self) -> bool {

@@ -1,6 +1,8 @@
 //! What one cell can mean, and its value in a column of a known type.
 
 use super::{
+    amount::{Amount, Style},
+    decision::ColumnType,
     number::{Number, has_leading_zero},
     time::{date_readings, time_of_day},
 };
@@ -56,13 +58,16 @@ pub enum DecimalMark {
     Unknown,
 }
 
-/// The type of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ColumnType {
-    /// The type of its values.
-    pub kind: Kind,
-    /// Its notation, if cells have shown it.
-    pub notation: Option<Notation>,
+/// Whether currencies, parentheses and spaces may belong to a number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Amounts {
+    /// Such cells are text.
+    #[default]
+    Unread,
+    /// They are numbers if their column can hardly be anything else.
+    Detected,
+    /// The user has declared that the column has numbers.
+    Declared,
 }
 
 /// Parses dates in the formats that the user has declared.
@@ -76,13 +81,24 @@ pub trait DateParser: fmt::Debug + Send + Sync {
 pub(super) enum Meaning {
     Null,
     Boolean(bool),
-    Number(Number),
+    Number(Number, Style),
     Time(Kind, i64),
     /// It looks like a date, but is not one in this notation.
     UnreadDate,
+    /// It would be a number if amounts were read.
+    UnreadAmount,
     /// Digits with a leading zero.
     Code,
+    /// Text without a digit, such as `n/a`.
+    Word,
     Text,
+}
+
+impl Meaning {
+    #[inline]
+    pub(super) fn is_typed(self) -> bool {
+        matches!(self, Self::Boolean(_) | Self::Number(..) | Self::Time(..))
+    }
 }
 
 /// The meanings of a cell.
@@ -96,6 +112,8 @@ pub(super) enum Readings {
 pub struct CellParser {
     /// The decimal mark.
     pub decimal_mark: DecimalMark,
+    /// Whether amounts are numbers.
+    pub amounts: Amounts,
     /// The declared date formats.
     pub dates: Option<Arc<dyn DateParser>>,
     /// The strings that stand for null.
@@ -121,9 +139,9 @@ impl CellParser {
             (_, Kind::Text) => self.text(cell).map_or(Value::Null, Value::string),
             (Meaning::Null, _) => Value::Null,
             (Meaning::Boolean(yes), Kind::Boolean) => Value::Boolean(yes),
-            (Meaning::Number(number), Kind::Integer) => Value::Int64(number.integer()?),
-            (Meaning::Number(number), Kind::Double) => Value::Float64(number.double),
-            (Meaning::Number(number), Kind::Decimal(scale)) => decimal_value(number.at_scale(scale)?),
+            (Meaning::Number(number, _), Kind::Integer) => Value::Int64(number.integer()?),
+            (Meaning::Number(number, _), Kind::Double) => Value::Float64(number.double),
+            (Meaning::Number(number, _), Kind::Decimal(scale)) => decimal_value(number.at_scale(scale)?),
             (Meaning::Time(Kind::Date, days), Kind::Date) => Value::Int32(i32::try_from(days).ok()?),
             (Meaning::Time(Kind::Date, days), Kind::LocalTimestamp) => Value::Int64(days.checked_mul(DAY_MICROS)?),
             (Meaning::Time(found, micros), kind) if found == kind => Value::Int64(micros),
@@ -153,42 +171,79 @@ impl CellParser {
             return Readings::One(Meaning::Time(kind, time));
         }
 
-        let has_point = matches!(self.decimal_mark, DecimalMark::LikelyPoint | DecimalMark::Declared('.'));
-        if cell.origin != Origin::SheetText
-            && let Some(number) = Number::parse(text)
-            && (has_point || cell.origin == Origin::SheetNumber || !text.contains('.'))
-        {
-            return Readings::One(Meaning::Number(number));
+        let may_be_number = cell.origin != Origin::SheetText || self.amounts == Amounts::Declared;
+        if may_be_number && let Some(number) = Number::parse(text) {
+            let american = Meaning::Number(number, Style::Plain);
+            if self.decimal_mark == DecimalMark::Declared('.') || cell.origin == Origin::SheetNumber || !text.contains('.') {
+                return Readings::One(american);
+            }
+
+            let thousands = number.as_thousands(text);
+            let european = thousands.map_or(Meaning::Text, |number| {
+                Meaning::Number(number, Style::of_separated(text, ',', number))
+            });
+            return match self.decimal_mark {
+                DecimalMark::Declared(_) => Readings::One(european),
+                _ => Readings::Two { american, european },
+            };
         }
 
         match iso_time(text) {
             Some((kind, time)) => Readings::One(Meaning::Time(kind, time)),
-            None => self.read_other(text, cell.origin),
+            None => self.read_other(text, may_be_number),
         }
     }
 
     /// Reads a cell that is neither a plain number nor in ISO 8601.
-    fn read_other(&self, text: &str, origin: Origin) -> Readings {
+    fn read_other(&self, text: &str, may_be_number: bool) -> Readings {
         if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") {
             return Readings::One(Meaning::Boolean(text.eq_ignore_ascii_case("true")));
+        }
+        if !text.bytes().any(|byte| byte.is_ascii_digit()) {
+            return Readings::One(Meaning::Word);
         }
         if let Some(micros) = time_of_day(text) {
             return Readings::One(Meaning::Time(Kind::Time, micros));
         }
 
-        let number = |mark| Number::parse_formatted(text, mark).map_or(Meaning::Text, Meaning::Number);
         let date =
             |date: Option<(Kind, i64)>| date.map_or(Meaning::UnreadDate, |(kind, time)| Meaning::Time(kind, time));
-        let [american, european] = match (date_readings(text), self.decimal_mark) {
+        let [american, european] = match date_readings(text) {
             // Beside declared formats, a detected one could swap days and months within a column.
-            (Some([one, other]), _) if one != other && self.dates.is_some() => [Meaning::UnreadDate; 2],
-            (Some(dates), _) => dates.map(date),
-            _ if has_leading_zero(text) => [Meaning::Code; 2],
-            _ if origin == Origin::SheetText => [Meaning::Text; 2],
-            (None, DecimalMark::Declared(mark)) => [number(mark); 2],
-            (None, _) => ['.', ','].map(number),
+            Some([one, other]) if one != other && self.dates.is_some() => [Meaning::UnreadDate; 2],
+            Some(dates) => dates.map(date),
+            None if has_leading_zero(text) => [Meaning::Code; 2],
+            None => self.read_number(text, may_be_number),
         };
 
         if american == european { Readings::One(american) } else { Readings::Two { american, european } }
+    }
+
+    /// Reads a number with separators, or an amount, in both notations. Only a currency overrides `may_be_number`.
+    fn read_number(&self, text: &str, may_be_number: bool) -> [Meaning; 2] {
+        let marks = if let DecimalMark::Declared(mark) = self.decimal_mark { [mark; 2] } else { ['.', ','] };
+        let meaning = |read: Option<(Number, Style)>| {
+            read.map_or(Meaning::Text, |(number, style)| Meaning::Number(number, style))
+        };
+
+        let separated = marks.map(|mark| {
+            Number::parse_formatted(text, mark).map(|number| (number, Style::of_separated(text, mark, number)))
+        });
+        if separated != [None; 2] {
+            return if may_be_number { separated.map(meaning) } else { [Meaning::Text; 2] };
+        }
+
+        let Some(amount) = Amount::of(text) else { return [Meaning::Text; 2] };
+        let is_allowed = |(_, style): &(Number, Style)| may_be_number || matches!(style, Style::Money(_));
+        let [american, european] = marks.map(|mark| amount.read(mark).filter(is_allowed));
+
+        if self.amounts == Amounts::Unread {
+            let is_clear = matches!(american.or(european), Some((_, Style::Clear | Style::Money(_))));
+            return [if is_clear { Meaning::UnreadAmount } else { Meaning::Text }; 2];
+        }
+        if american.is_some() && marks[0] != marks[1] && amount.has_comma_for_thousands() {
+            return [meaning(american), Meaning::Text];
+        }
+        [american, european].map(meaning)
     }
 }

@@ -1,150 +1,92 @@
-//! A summary of a column's cells in constant memory, and the type that follows from it.
+//! A summary of a column's cells in constant memory, and the choice of their notation.
 
 use super::{
-    number::MAX_DIGITS,
-    parser::{Cell, CellParser, ColumnType, DecimalMark, Meaning, Notation, Readings},
+    decision::{ColumnType, Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason},
+    parser::{Amounts, Cell, CellParser, DecimalMark, Notation, Readings},
+    tally::{Group, RARE, Tally},
 };
 use crate::typing::Kind;
 
 /// Once a column has this many more strings than typed cells, its cells are no longer parsed.
 const CLEARLY_TEXT: u64 = 1000;
-const EXAMPLE_CHARS: usize = 40;
 
-/// A cell that a report quotes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Example {
-    /// Its line or row.
-    pub line: u64,
-    /// The start of its text.
-    pub text: String,
+/// What is kept from the first cell with two readings.
+#[derive(Clone, Debug)]
+struct SecondReading {
+    european: Tally,
+    /// That cell.
+    first: Example,
+    /// The cells that have a type in only one notation.
+    only_american: u64,
+    only_european: u64,
+    /// The first cell that has a different value in each.
+    ambiguous: Option<Example>,
 }
 
-impl Example {
-    fn new(cell: Cell, line: u64) -> Self {
-        Self { line, text: cell.text.chars().take(EXAMPLE_CHARS).collect() }
-    }
-}
-
-/// Why a column that looks typed stays text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TextReason {
-    /// The format of its dates is not certain.
-    AmbiguousDate,
-    /// Its decimal mark is not certain.
-    AmbiguousNumber,
-    /// Some cells are text, and at least as many are not.
-    OddCells,
-}
-
-/// The cells of a column in one notation.
-#[derive(Clone, Debug, Default)]
-struct Tally {
-    typed: u64,
-    /// What the typed cells have in common: `Double` for all numbers, and `Text` for nothing.
-    family: Option<Kind>,
-    untyped: u64,
-    unread_dates: u64,
-    has_code: bool,
-    first_untyped: Option<Example>,
-    exceeds_integer: bool,
-    exceeds_double: bool,
-    whole_digits: i32,
-    scale: i32,
-    sum: f64,
-    last_number: f64,
-}
-
-impl Tally {
-    #[inline]
-    fn add(&mut self, meaning: Meaning, cell: Cell, line: u64) {
-        self.last_number = 0.0;
-        let family = match meaning {
-            Meaning::Null => return,
-            Meaning::Boolean(_) => Kind::Boolean,
-            Meaning::Time(kind, _) => kind,
-            Meaning::Number(number) => {
-                self.exceeds_integer |= number.integer().is_none();
-                self.exceeds_double = self.exceeds_double || !number.is_double();
-                self.whole_digits = self.whole_digits.max(number.digits - number.scale);
-                self.scale = self.scale.max(number.scale);
-                self.sum += number.double;
-                self.last_number = number.double;
-                Kind::Double
-            }
-            Meaning::UnreadDate | Meaning::Code | Meaning::Text => {
-                self.untyped += 1;
-                self.unread_dates += u64::from(meaning == Meaning::UnreadDate);
-                self.has_code |= meaning == Meaning::Code;
-                self.first_untyped.get_or_insert_with(|| Example::new(cell, line));
-                return;
-            }
-        };
-
-        self.typed += 1;
-        self.family = Some(match (self.family.unwrap_or(family), family) {
-            (known, _) if known == family => known,
-            (Kind::Date | Kind::LocalTimestamp, Kind::Date | Kind::LocalTimestamp) => Kind::LocalTimestamp,
-            _ => Kind::Text,
-        });
-    }
-
-    fn holds(&self, kind: Kind) -> bool {
-        match (self.family, kind) {
-            (_, Kind::Text) => true,
-            _ if self.untyped > 0 => false,
-            (None, _) | (Some(Kind::Date), Kind::LocalTimestamp) => true,
-            (Some(Kind::Double), Kind::Integer) => !self.exceeds_integer,
-            (Some(Kind::Double), Kind::Double) => !self.exceeds_double,
-            (Some(Kind::Double), Kind::Decimal(scale)) => {
-                self.scale <= i32::from(scale) && self.whole_digits + i32::from(scale) <= MAX_DIGITS
-            }
-            (Some(family), _) => family == kind,
+impl SecondReading {
+    /// The notation that the cells themselves show.
+    fn shown(&self) -> Shown {
+        let (american, european) = (self.only_american, self.only_european);
+        if american == european {
+            return if american == 0 { Shown::Neither } else { Shown::Both };
         }
-    }
 
-    /// The narrowest type that holds all cells.
-    fn kind(&self) -> Kind {
-        let Some(family) = self.family else { return Kind::Text };
-        let decimal = Kind::Decimal(self.scale.min(MAX_DIGITS) as u8);
-        [Kind::Integer, family, decimal].into_iter().find(|kind| self.holds(*kind)).unwrap_or(Kind::Text)
-    }
-
-    fn text_reason(&self) -> Option<(TextReason, Example)> {
-        let example = self.first_untyped.clone()?;
-        if self.unread_dates == self.untyped {
-            return Some((TextReason::AmbiguousDate, example));
+        // A few cells in the other notation are odd ones, and so are any if no cell can be misread.
+        if american.min(european) * RARE > american.max(european) && self.ambiguous.is_some() {
+            return Shown::Both;
         }
-        let is_mostly_typed = !self.has_code && self.untyped <= self.typed;
-        is_mostly_typed.then_some((TextReason::OddCells, example))
+        Shown::Only(if american > european { Notation::American } else { Notation::European })
     }
+}
+
+/// What decides a column's notation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Basis {
+    /// Its own cells, or the file's other columns.
+    File,
+    OtherFiles,
 }
 
 /// The cells of a column so far.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnProfile {
     american: Tally,
-    /// Kept from the first cell with two readings, which is the example.
-    european: Option<(Tally, Example)>,
+    second: Option<Box<SecondReading>>,
 }
 
 impl ColumnProfile {
     /// Adds the next cell.
     pub fn add(&mut self, parser: &CellParser, cell: Cell, line: u64) {
-        let best = self.best().0;
-        if best.untyped > best.typed + CLEARLY_TEXT {
+        if self.is_clearly_text() {
             return;
         }
 
-        let (american, european) = match parser.read(cell) {
-            Readings::One(meaning) => (meaning, meaning),
-            Readings::Two { american, european } => {
-                self.european.get_or_insert_with(|| (self.american.clone(), Example::new(cell, line)));
-                (american, european)
+        match parser.read(cell) {
+            Readings::One(meaning) => {
+                self.american.add(meaning, cell, line);
+                if let Some(second) = &mut self.second {
+                    second.european.add(meaning, cell, line);
+                }
             }
-        };
-        self.american.add(american, cell, line);
-        if let Some((tally, _)) = &mut self.european {
-            tally.add(european, cell, line);
+            Readings::Two { american, european } => {
+                let second = self.second.get_or_insert_with(|| {
+                    Box::new(SecondReading {
+                        european: self.american.clone(),
+                        first: Example::new(cell, line),
+                        only_american: 0,
+                        only_european: 0,
+                        ambiguous: None,
+                    })
+                });
+                match (american.is_typed(), european.is_typed()) {
+                    (true, true) => _ = second.ambiguous.get_or_insert_with(|| Example::new(cell, line)),
+                    (true, false) => second.only_american += 1,
+                    (false, true) => second.only_european += 1,
+                    (false, false) => {}
+                }
+                second.european.add(european, cell, line);
+                self.american.add(american, cell, line);
+            }
         }
     }
 
@@ -155,53 +97,145 @@ impl ColumnProfile {
 
     /// Whether some cell is a number, a time or a boolean.
     pub fn has_typed_cells(&self) -> bool {
-        self.best().0.typed > 0
+        self.best().typed > 0
     }
 
     /// Whether the last cell is the sum of two or more numbers above it.
     pub fn ends_with_sum(&self) -> bool {
-        let Tally { typed, sum, last_number, .. } = *self.best().0;
-        typed > 2 && (sum - 2.0 * last_number).abs() < last_number.abs() * 1e-9
+        self.best().ends_with_sum()
     }
 
-    /// The column's type, and why it is text if it looks typed. `preferred` is chosen if it holds all cells.
-    pub fn decide(
-        &self,
-        mark: DecimalMark,
-        preferred: Option<ColumnType>,
-    ) -> (ColumnType, Option<(TextReason, Example)>) {
-        let (mut tally, best_notation) = self.best();
-        let mut notation = preferred.and_then(|column| column.notation);
-
-        if let Some((european, example)) = &self.european
-            && tally.untyped == 0
-        {
-            let is_number = tally.family == Some(Kind::Double);
-            // `100,200,300` and `1,2` may be lists, and `192.168.100.200` is an address.
-            let may_be_list = is_number
-                && (tally.scale == 0 || (best_notation == Notation::European && mark == DecimalMark::LikelyPoint));
-
-            match notation {
-                Some(Notation::European) if european.untyped == 0 => tally = european,
-                Some(Notation::American) if self.american.untyped == 0 => {}
-                _ if european.untyped != self.american.untyped && !may_be_list => notation = Some(best_notation),
-                _ => {
-                    let reason = if is_number { TextReason::AmbiguousNumber } else { TextReason::AmbiguousDate };
-                    return (ColumnType { kind: Kind::Text, notation: None }, Some((reason, example.clone())));
-                }
-            }
+    /// Adds the notation that the cells show to those of their file.
+    pub fn show_notation(&self, file: &mut FileNotations) {
+        let Some(Shown::Only(notation)) = self.second.as_ref().map(|second| second.shown()) else { return };
+        let tally = self.tally(notation);
+        if tally.untyped > tally.typed {
+            return;
         }
 
-        let kind = preferred.map(|column| column.kind).filter(|kind| tally.holds(*kind));
-        (ColumnType { kind: kind.unwrap_or_else(|| tally.kind()), notation }, tally.text_reason())
+        match tally.main_group() {
+            // `1,2` may be a list.
+            Some(Group::Number) if notation == Notation::European && !tally.numbers.has_clear => {}
+            Some(Group::Number) => file.numbers.add(notation),
+            Some(_) => file.dates.add(notation),
+            None => {}
+        }
+    }
+
+    /// The column's type.
+    pub fn decide(&self, hints: &Hints) -> Decision {
+        // The later cells of such a column are unknown, so no other type is safe.
+        let hints = &Hints { declared: self.is_clearly_text().then_some(Kind::Text).or(hints.declared), ..*hints };
+        let earlier = hints.previous.unwrap_or(ColumnType::TEXT);
+
+        let (kind, doubt) = self.best().decide(hints);
+        let Some(second) = &self.second else {
+            return decision(&self.american, kind, doubt, earlier.notation, earlier);
+        };
+        if kind == Kind::Text && (doubt.is_some() || self.best().untyped > 0) {
+            return Decision::text(doubt);
+        }
+
+        let is_number = self.best().main_group() == Some(Group::Number);
+        let (notation, basis) = match self.notation(second, is_number, hints) {
+            Ok(chosen) => chosen,
+            Err(reason) => {
+                let example = second.ambiguous.as_ref().unwrap_or(&second.first);
+                return Decision::text(Some(Doubt::new(reason, example.clone())));
+            }
+        };
+
+        // A decimal point in such a file says nothing about files with another separator.
+        let is_default = is_number && notation == Notation::American && self.has_only_points(hints);
+        let tally = self.tally(notation);
+        let (kind, doubt) = tally.decide(hints);
+        let mut decision = decision(tally, kind, doubt, (!is_default).then_some(notation), earlier);
+
+        if basis == Basis::OtherFiles && kind != Kind::Text {
+            let is_unusual = |example: &&Example| match notation {
+                _ if is_number => notation == Notation::European && hints.mark == DecimalMark::LikelyPoint,
+                Notation::European => !example.text.trim_start().chars().take(3).any(|letter| letter == '.'),
+                Notation::American => true,
+            };
+            decision.assumption = second.ambiguous.as_ref().filter(is_unusual).cloned();
+        }
+        decision
+    }
+
+    /// Adds the cells of the same column in another file, in the notation that was decided there.
+    pub fn absorb(&mut self, other: &Self, notation: Option<Notation>) {
+        self.american.absorb(notation.map_or_else(|| other.best(), |notation| other.tally(notation)).clone());
+    }
+
+    fn notation(&self, second: &SecondReading, is_number: bool, hints: &Hints) -> Result<(Notation, Basis), TextReason> {
+        let ambiguous = if is_number { TextReason::AmbiguousNumber } else { TextReason::AmbiguousDate };
+        let previous = hints.previous.and_then(|column| column.notation);
+        let others = if is_number { hints.file.numbers } else { hints.file.dates };
+        let has_only_points = is_number && self.has_only_points(hints);
+
+        let (notation, basis) = match (second.shown(), others, previous) {
+            (Shown::Only(own), ..) => (own, Basis::File),
+            (Shown::Both, _, Some(previous)) if second.ambiguous.is_none() => (previous, Basis::File),
+            (Shown::Both, ..) => return Err(ambiguous),
+            (_, Shown::Only(Notation::American), _) | (_, Shown::Neither, None) if has_only_points => {
+                (Notation::American, Basis::File)
+            }
+            _ if hints.declared == Some(Kind::Integer) && !has_only_points => {
+                let is_american = self.american.numbers.holds(Kind::Integer);
+                (if is_american { Notation::American } else { Notation::European }, Basis::File)
+            }
+            (_, Shown::Only(file), _) if previous.is_none_or(|previous| previous == file) => (file, Basis::File),
+            (_, Shown::Neither, Some(previous)) => (previous, Basis::OtherFiles),
+            _ => return Err(ambiguous),
+        };
+
+        // `100,200,300` and `1,2` may be lists, and `192.168.100.200` is an address.
+        let numbers = &self.tally(notation).numbers;
+        let is_unusual = numbers.scale == 0 || (notation == Notation::European && hints.mark == DecimalMark::LikelyPoint);
+        if !is_number || !numbers.has_formatted || !is_unusual || previous == Some(notation) {
+            return Ok((notation, basis));
+        }
+
+        match hints.amounts {
+            Amounts::Declared => Ok((notation, basis)),
+            Amounts::Detected if numbers.has_clear => Ok((notation, basis)),
+            _ => Err(ambiguous),
+        }
+    }
+
+    /// Whether the numbers have no separator but a point, in a file where that is the usual decimal mark.
+    fn has_only_points(&self, hints: &Hints) -> bool {
+        hints.mark == DecimalMark::LikelyPoint && !self.american.numbers.has_formatted
+    }
+
+    #[inline]
+    fn is_clearly_text(&self) -> bool {
+        let best = self.best();
+        best.untyped > best.typed + CLEARLY_TEXT
+    }
+
+    fn tally(&self, notation: Notation) -> &Tally {
+        match &self.second {
+            Some(second) if notation == Notation::European => &second.european,
+            _ => &self.american,
+        }
     }
 
     /// The notation in which more cells are typed.
     #[inline]
-    fn best(&self) -> (&Tally, Notation) {
-        match &self.european {
-            Some((european, _)) if european.untyped < self.american.untyped => (european, Notation::European),
-            _ => (&self.american, Notation::American),
+    fn best(&self) -> &Tally {
+        match &self.second {
+            Some(second) if second.european.untyped < self.american.untyped => &second.european,
+            _ => &self.american,
         }
     }
+}
+
+fn decision(tally: &Tally, kind: Kind, doubt: Option<Doubt>, notation: Option<Notation>, earlier: ColumnType) -> Decision {
+    if kind == Kind::Text {
+        return Decision::text(doubt);
+    }
+
+    let currency = tally.numbers.currency.as_ref().map(|(currency, _)| *currency).or(earlier.currency);
+    Decision { column: ColumnType { kind, notation, currency }, doubt, assumption: None }
 }

@@ -253,6 +253,10 @@ pub struct OwnKeys {
     /// Whether to infer a schema for schemaless values from the records of the topic.
     #[config(key = "schemaless.schema.infer", default = "false", importance = "low", group = "Levada")]
     pub infer: bool,
+    /// With `preset=json` or `preset=table`, whether a column of integers gets a type with fractions in later files
+    /// when its field gains them. If that would round an earlier value, the fractions get a second column.
+    #[config(key = "widen.integers", default = "false", importance = "low", group = "Levada")]
+    pub widens_integers: bool,
 }
 
 fn check_schema(file: &str) -> Result<(), String> {

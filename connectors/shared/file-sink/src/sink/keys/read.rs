@@ -117,6 +117,7 @@ pub fn settings(
             _ => Compatibility::None,
         },
         typing: TypingRule::None,
+        widens_integers: false,
         native_types: None,
         closes_by_schema: true,
         latest_only: false,
@@ -142,6 +143,7 @@ impl Settings {
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer)
             .with_preset(plain_json::is_selected(config))
             .validating(own.validate_schema);
+        self.widens_integers = own.widens_integers;
         self.native_types = own.native_types.then_some(NativeTypes {
             decimal_scale: own.decimal_scale,
             is_adaptive: own.adapts_types,

@@ -107,6 +107,10 @@ pub(crate) struct OwnConfig {
     /// PostgreSQL only.
     #[config(key = "widen.columns", default = "false", group = "Levada")]
     pub widen: bool,
+    /// With `preset=json` or `preset=table`, whether a column of integers in MySQL, MariaDB or SQLite gets a type with
+    /// fractions when its field gains them, unless that would round a stored value. In PostgreSQL, it always does.
+    #[config(key = "widen.integers", default = "false", importance = "low", group = "Levada")]
+    pub widens_integers: bool,
     /// Let the database round or truncate a value that has more precision than its column, instead of rejecting the record.
     #[config(key = "rounding.allowed", default = "false", importance = "low", group = "Levada")]
     pub rounding: bool,

@@ -135,6 +135,8 @@ pub struct Settings {
     pub decimal_scale: Option<i32>,
     /// Whether to widen columns.
     pub widen: bool,
+    /// Whether a preset's column of integers may gain fractions, also outside PostgreSQL.
+    pub widens_integers: bool,
     /// The server may round and truncate values.
     pub rounding: bool,
     /// Deferrable constraints are checked at the end.
@@ -342,6 +344,7 @@ impl Settings {
             native: given.own.native,
             decimal_scale: Some(given.own.decimal_scale).filter(|scale| given.own.native && *scale >= 0),
             widen: given.own.widen,
+            widens_integers: given.own.widens_integers,
             rounding: given.own.rounding,
             defer: given.own.defer,
             column_types: ColumnTypes::new(given.own.column_types.as_deref().unwrap_or_default()),

@@ -24,7 +24,7 @@ use levada_connector_support::{
     problems::Problems,
 };
 use levada_formats::typing::{
-    Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, field_of_second_column, kept_fields,
+    Census, Column, ColumnType, Columns, EXTRA, Kind, RowBuilder, Rules, Widening, field_of_second_column, kept_fields,
     with_kept_fields,
 };
 use std::{
@@ -143,7 +143,7 @@ impl Input<'_> {
                 ColumnType::List(_) => ColumnType::Foreign,
                 holds => holds,
             };
-            columns.push(Column { name, second_of, holds });
+            columns.push(Column::new(name, second_of, holds));
         }
         columns
     }
@@ -191,7 +191,8 @@ impl Input<'_> {
 impl Layout {
     /// The layout of `preset=json`.
     pub(super) fn by_type(input: &Input<'_>) -> Self {
-        let rules = Rules { widens: input.may_widen, ..flat_rules(input.settings.url.backend) };
+        let widens = if input.may_widen { Widening::Always } else { Widening::Never };
+        let rules = Rules { widens, ..flat_rules(input.settings.url.backend) };
         let existing = input.existing_columns();
         let mut columns = input.grown(existing.clone(), rules);
         let first = input.documents.first().filter(|_| input.table.is_none());
@@ -202,7 +203,7 @@ impl Layout {
             .collect();
         if columns.all().is_empty() && kept.is_empty() {
             // An empty object is a row too, and a table needs a column.
-            columns.push(Column { name: EXTRA.to_owned(), second_of: None, holds: ColumnType::Scalar(Kind::Json) });
+            columns.push(Column::new(EXTRA.to_owned(), None, ColumnType::Scalar(Kind::Json)));
         }
 
         let slot = |(index, column): (usize, &Column)| {

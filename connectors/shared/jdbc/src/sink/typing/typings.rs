@@ -152,9 +152,11 @@ impl Typings {
     }
 
     fn layout(&mut self, settings: &Settings, group: &Group<'_>, table: Option<&dyn TableDescription>) -> Layout {
-        let may_widen = settings.url.backend == Backend::Postgres
-            && (settings.evolve || settings.widen)
-            && !self.unalterable.contains(&group.table);
+        let is_widening = match settings.url.backend {
+            Backend::Postgres => settings.evolve || settings.widen,
+            _ => settings.evolve && settings.widens_integers && settings.typing == TypingRule::Preset,
+        };
+        let may_widen = is_widening && !self.unalterable.contains(&group.table);
         let documents: Vec<_> = group.documents.iter().map(|(_, document)| &**document).collect();
         let input = Input { settings, topic: group.topic, table, documents: &documents, may_widen };
 
