@@ -11,7 +11,7 @@ use super::{
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
-    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourcePreview, SourceRecord, SourceTask,
     config::{ConfigDef, Rule},
     inventory::FileFilter,
 };
@@ -157,6 +157,10 @@ impl SourceConnector for SpoolDir {
     }
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        Ok(self.preview_with_findings(config, limits)?.map(|preview| preview.records))
+    }
+
+    fn preview_with_findings(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<SourcePreview>> {
         first_records((self.read_config)(config)?, limits).map(Some)
     }
 

@@ -218,6 +218,15 @@ impl DirectorySettings {
 
     /// This task's pending files in order, except those for which `skip` returns true.
     pub(super) fn scan(&self, skip: impl Fn(&InputFile) -> bool) -> io::Result<Vec<InputFile>> {
+        self.find(|file, metadata| !skip(file) && self.wants(file, metadata))
+    }
+
+    /// The files of all tasks in order, with those that are too recent to be read.
+    pub(super) fn scan_all(&self) -> io::Result<Vec<InputFile>> {
+        self.find(|file, _| file.length > 0 && self.wants_name(&file.name))
+    }
+
+    fn find(&self, is_wanted: impl Fn(&InputFile, &Metadata) -> bool) -> io::Result<Vec<InputFile>> {
         let (mut files, mut open) = (Vec::new(), vec![self.input.clone()]);
         while let Some(directory) = open.pop() {
             for entry in fs::read_dir(&directory).map_err(|error| explained(&directory, error))? {
@@ -236,7 +245,7 @@ impl DirectorySettings {
                     }
                 } else if metadata.is_file() {
                     let file = InputFile::new(&self.input, path, &metadata);
-                    if !skip(&file) && self.wants(&file, &metadata) && local_files::check(&file.path).is_ok() {
+                    if is_wanted(&file, &metadata) && local_files::check(&file.path).is_ok() {
                         files.push(file);
                     }
                 }

@@ -10,6 +10,7 @@ mod directory;
 mod headers;
 mod preview;
 mod renames;
+mod sample;
 mod task;
 
 pub use connector::SpoolDir;

@@ -1,16 +1,14 @@
-//! The first records of the waiting files. No file is marked or moved.
+//! The first records of the waiting files, and their findings. No file is marked or moved.
 
-use super::{config::TaskSettings, directory::InputFile, headers::FileHeaders, task::describe};
-use levada_connector_api::{ConnectorError, PreviewLimits, Result, SourceRecord};
+use super::{config::TaskSettings, directory::InputFile, headers::FileHeaders, sample, task::describe};
+use levada_connector_api::{ConnectorError, Diagnostic, PreviewLimits, Result, SourcePreview};
 use levada_connector_importer::TopicColumns;
-use levada_connector_support::preview::Collector;
+use levada_connector_support::preview::{Collector, MAX_FINDINGS};
 use std::time::{Duration, Instant};
 
 /// Fails on an invalid file, because a task would send none of its records.
-pub(super) fn first_records(mut settings: TaskSettings, limits: &PreviewLimits) -> Result<Vec<SourceRecord>> {
+pub(super) fn first_records(mut settings: TaskSettings, limits: &PreviewLimits) -> Result<SourcePreview> {
     let mut collector = Collector::new(limits);
-    // A preview is meant to show records, so validating the rest of a large file gets only part of the timeout.
-    let check_until = Instant::now() + limits.timeout / 4;
     settings.directory.check_exist()?;
     if settings.directory.is_import {
         settings.directory.minimum_age = Duration::ZERO;
@@ -20,29 +18,44 @@ pub(super) fn first_records(mut settings: TaskSettings, limits: &PreviewLimits) 
         let input = settings.directory.input.display();
         ConnectorError::config(format!("`input.path` names {input}, which cannot be read: {error}"))
     })?;
+
+    let mut columns = TopicColumns::default();
+    if let Some(mut sample) = sample::start(&settings, &columns)
+        && !sample::advance(&mut sample, &mut columns, Instant::now() + limits.timeout / 4)
+    {
+        sample.finish(&mut columns);
+    }
+
+    // A preview is meant to show records, so validating the rest of a large file gets only part of the timeout.
+    let check_until = Instant::now() + limits.timeout / 4;
+    let mut findings = Vec::new();
     for file in files {
         if collector.is_done() {
             break;
         }
-        read(&settings, &file, &mut collector, check_until).map_err(|reason| {
+        let own = read(&settings, &file, &mut columns, &mut collector, check_until).map_err(|reason| {
             let path = file.path.display();
             let action = if settings.directory.error.is_some() { "move it to `error.path`" } else { "reject it" };
             ConnectorError::data(format!("{path}: {reason}. The connector would {action}"))
         })?;
+        findings.extend(own);
     }
-    Ok(collector.finish())
+
+    findings.truncate(MAX_FINDINGS);
+    Ok(SourcePreview::new(collector.finish(), findings))
 }
 
 fn read(
     settings: &TaskSettings,
     file: &InputFile,
+    columns: &mut TopicColumns,
     collector: &mut Collector,
     check_until: Instant,
-) -> levada_formats::Result<()> {
+) -> levada_formats::Result<Vec<Diagnostic>> {
     let mut import = settings.open(file)?;
     let is_checked = import.check(check_until, None)?;
     let checked_to = import.offset();
-    import.rewind(&mut TopicColumns::default())?;
+    let findings = import.rewind(columns)?;
 
     let mut headers = FileHeaders::new(file);
     // The detected types hold only for the rows that were checked.
@@ -51,5 +64,5 @@ fn read(
         describe(&mut record, settings, file, || headers.at(import.offset()));
         collector.extend([record.unpack()]);
     }
-    Ok(())
+    Ok(findings)
 }

@@ -10,6 +10,7 @@ use super::{
     directory::{Cleanup, InputFile},
     headers::FileHeaders,
     renames::{Contents, Earlier, content_of},
+    sample,
 };
 use crate::access::{Need, diagnose};
 use levada_connector_api::{
@@ -18,7 +19,7 @@ use levada_connector_api::{
     packed::{PackedBatch, PolledRecord},
 };
 use levada_connector_importer::{
-    Admission, Arrival, Import, Method, TopicColumns, Versions,
+    Admission, Arrival, Import, Method, Sample, TopicColumns, Versions,
     findings::Findings,
     kinds::{FILE_PARTLY_SENT, FILE_REJECTED, FILE_WAITS},
 };
@@ -64,6 +65,8 @@ struct Running {
     contents: Contents,
     moved: MovedFiles,
     columns: TopicColumns,
+    /// Set while the types of a new topic are being found.
+    sample: Option<Sample<InputFile>>,
     /// Set under `preset=table`.
     versions: Option<Versions>,
     findings: Findings,
@@ -150,6 +153,7 @@ impl SourceTask for SpoolTask {
             contents: Contents::default(),
             moved: MovedFiles::default(),
             columns,
+            sample: None,
             versions,
             findings,
             failure: None,
@@ -217,6 +221,13 @@ impl Running {
         if self.current.is_none() {
             self.next_file()?;
         }
+        if let Some(sample) = &mut self.sample
+            && !sample::advance(sample, &mut self.columns, deadline)
+        {
+            return Ok(batch);
+        }
+        self.sample = None;
+
         let Some(mut current) = self.current.take() else { return Ok(batch) };
         let outcome = if current.import.is_checking() {
             self.check(&mut current, deadline)
@@ -269,6 +280,9 @@ impl Running {
                     self.settings.directory.input.display()
                 ))
             })?;
+            if !files.is_empty() && self.sample.is_none() {
+                self.sample = sample::start(&self.settings, &self.columns);
+            }
             self.found = files.into();
         }
         while let Some(file) = self.found.pop_front() {

@@ -7,12 +7,12 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, ExactlyOnceSupport, OffsetChange,
-    PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask,
+    PreviewLimits, Result, SourceConnector, SourcePreview, SourceRecord, SourceTask,
     config::{KeyError, Rule},
     inventory::FileFilter,
 };
 use levada_connector_importer::{is_auxiliary, preset};
-use levada_connector_support::preview::poll_task;
+use levada_connector_support::preview::poll_task_with_findings;
 use levada_store::{Access, Listed};
 use std::time::Duration;
 
@@ -122,8 +122,13 @@ impl SourceConnector for S3Source {
     }
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
+        Ok(self.preview_with_findings(config, limits)?.map(|preview| preview.records))
+    }
+
+    fn preview_with_findings(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<SourcePreview>> {
         self.info().config_def.check(config)?;
-        poll_task(Box::new(S3SourceTask::for_preview(self.dialect)), config, limits, PREVIEW_MAX_IDLE).map(Some)
+        poll_task_with_findings(Box::new(S3SourceTask::for_preview(self.dialect)), config, limits, PREVIEW_MAX_IDLE)
+            .map(Some)
     }
 
     /// Offsets are committed with the records, and the same objects always yield the same records.

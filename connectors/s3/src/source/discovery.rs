@@ -164,6 +164,11 @@ impl Discovery {
         if self.next.is_some() { None } else { self.found.pop_first().map(|(_, found)| found) }
     }
 
+    /// The objects of the listing that are yet to be read.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &Candidate> {
+        self.found.values()
+    }
+
     /// Discards the listing, which may be outdated.
     pub(super) fn forget(&mut self) {
         self.found.clear();

@@ -8,8 +8,9 @@ use super::{
 };
 use crate::config::SourceSettings;
 use levada_connector_api::{Checkpoint, ConnectorError, Result, SourceTaskContext, packed::PolledRecord};
-use levada_connector_importer::{Admission, Arrival, Import, Method, RawFile, TopicColumns, Versions};
+use levada_connector_importer::{Admission, Arrival, Import, Method, RawFile, Sample, TopicColumns, Versions};
 use levada_formats::{FormatError, ValueSize};
+use levada_store::Listed;
 use std::time::Instant;
 
 /// An object being imported.
@@ -23,6 +24,8 @@ pub(super) struct Importing {
     copy: Option<LocalCopy>,
     /// Set from then on.
     import: Option<Import>,
+    /// Set while the types of a new topic are being found.
+    sample: Option<Sample<Listed>>,
     /// The records that an earlier run has sent, and that are yet to be skipped.
     to_skip: u64,
 }
@@ -43,7 +46,40 @@ fn invalid(settings: &SourceSettings, candidate: &Candidate, error: FormatError)
 impl Importing {
     pub(super) fn open(method: &Method, bucket: &Bucket, candidate: Candidate, current: Current) -> Result<Self> {
         let copy = Some(LocalCopy::start(bucket, &candidate.object)?);
-        Ok(Self { to_skip: current.records, current, candidate, method: method.clone(), copy, import: None })
+        Ok(Self {
+            to_skip: current.records,
+            current,
+            candidate,
+            method: method.clone(),
+            copy,
+            import: None,
+            sample: None,
+        })
+    }
+
+    /// Reads a sample of the `waiting` objects until the deadline, if the topic is new. Returns whether that is done.
+    pub(super) fn sample<'a>(
+        &mut self,
+        settings: &SourceSettings,
+        bucket: &Bucket,
+        waiting: impl Iterator<Item = &'a Candidate>,
+        columns: &mut TopicColumns,
+        deadline: Instant,
+    ) -> bool {
+        // The object's own download ends first, so that its connection is not left idle.
+        let is_downloaded = self.import.as_ref().is_some_and(Import::is_checking);
+        if self.sample.is_none() && is_downloaded && columns.needs_sample() {
+            let others = waiting.filter(|other| other.selected.topic == self.candidate.selected.topic);
+            let objects = [self.candidate.object.clone()].into_iter().chain(others.map(|other| other.object.clone()));
+            self.sample = Sample::of(&self.method, settings.limits, objects.map(|object| (object.key.clone(), object)));
+        }
+
+        let Some(sample) = &mut self.sample else { return true };
+        let is_complete = sample.advance(columns, deadline, |object| {
+            RawFile::new(LocalCopy::of_start(bucket, object, Sample::<Listed>::FILE_BYTES).ok()?, &object.key).ok()
+        });
+        self.sample.take_if(|_| is_complete);
+        is_complete
     }
 
     /// Works towards the first new record until the deadline.
@@ -73,6 +109,9 @@ impl Importing {
                 versions.compare(&mut import)?;
             }
             self.import = Some(import);
+            if columns.needs_sample() && matches!(self.method, Method::Detected(_)) {
+                return Ok(Readiness::Pending);
+            }
         }
         let Some(import) = &mut self.import else { return Ok(Readiness::Pending) };
 

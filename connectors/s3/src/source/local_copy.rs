@@ -32,6 +32,13 @@ impl LocalCopy {
         Ok(read == 0)
     }
 
+    /// Downloads about the first `max_bytes` of an object.
+    pub(super) fn of_start(bucket: &Bucket, object: &Listed, max_bytes: u64) -> Result<File> {
+        let mut copy = Self::start(bucket, object)?;
+        while !copy.copy_more(bucket)? && copy.file.stream_position().is_ok_and(|length| length < max_bytes) {}
+        Ok(copy.file)
+    }
+
     pub(super) fn into_file(self) -> File {
         self.file
     }

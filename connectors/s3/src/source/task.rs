@@ -310,6 +310,10 @@ impl Running {
                 }
                 (entry, _) => entry.or_default(),
             };
+            if !importing.sample(&self.settings, &self.bucket, self.discovery.waiting(), columns, end) {
+                return Ok(Progress::More);
+            }
+
             let versions = self.versions.as_mut();
             match importing.prepare(&self.settings, &self.bucket, &*self.context, columns, versions, end)? {
                 Readiness::Pending => return Ok(Progress::More),

@@ -1,11 +1,11 @@
 //! The import of one file: a pass that validates it, and a pass that returns its records.
 
 use crate::{
-    detect::{Detected, Detection, FileNamer, Survey, TopicColumns, TypedRows},
+    contents::Contents,
+    detect::{Detection, TopicColumns},
     input::RawFile,
-    item::FileReader,
     reader::FileFormat,
-    versions::{Delivery, Fingerprint, RowHash},
+    versions::{Delivery, Fingerprint},
 };
 use levada_connector_api::{Diagnostic, SourceTaskContext, packed::PolledRecord};
 use levada_formats::{FormatError, ReadLimits, Result, ValueSize};
@@ -27,24 +27,11 @@ pub enum Method {
     Detected(Arc<Detection>),
 }
 
-enum Reader {
-    /// Either pass through a file whose records need no detection of types.
-    Items(Arc<FileFormat>, Box<dyn FileReader>),
-    /// The first pass through a table.
-    Survey(Box<Survey>),
-    /// The second pass through a table.
-    Rows(Box<TypedRows>),
-}
-
 /// A file that is being imported. Call [`Self::check`] until it is done, then [`Self::rewind`], and then
 /// [`Self::next_record`].
 pub struct Import {
-    file: RawFile,
-    topic: Arc<str>,
-    limits: ReadLimits,
-    reader: Reader,
+    contents: Contents,
     is_checking: bool,
-    namer: Option<FileNamer>,
     /// The topic's `max.message.bytes`, looked up on demand.
     topic_limit: OnceCell<Option<usize>>,
     /// With `preset=table`, what the first pass has found.
@@ -55,26 +42,10 @@ pub struct Import {
 
 impl Import {
     /// Starts the first pass.
-    pub fn open(mut file: RawFile, method: &Method, topic: &Arc<str>, limits: ReadLimits) -> Result<Self> {
-        let items = |format: Arc<FileFormat>, file: &RawFile| {
-            format.open(file, limits).map(|reader| Reader::Items(format, reader))
-        };
-        let reader = match method {
-            Method::Configured(format) => items(Arc::clone(format), &file)?,
-            Method::Detected(detection) => match Detected::of(&mut file, limits)? {
-                Detected::Records(format) => items(format, &file)?,
-                Detected::Table(format) => Reader::Survey(Box::new(Survey::open(&file, format, detection, limits)?)),
-            },
-        };
-
-        let namer = matches!(method, Method::Detected(_)).then(|| FileNamer::new(&file.name));
+    pub fn open(file: RawFile, method: &Method, topic: &Arc<str>, limits: ReadLimits) -> Result<Self> {
         Ok(Self {
-            file,
-            topic: Arc::clone(topic),
-            limits,
-            reader,
+            contents: Contents::open(file, method, topic, limits)?,
             is_checking: true,
-            namer,
             topic_limit: OnceCell::new(),
             fingerprint: None,
             delivery: None,
@@ -83,7 +54,7 @@ impl Import {
 
     /// Omits the first pass of a file that has just been opened, unless its types come from that pass.
     pub fn skip_check(&mut self) {
-        self.is_checking = matches!(self.reader, Reader::Survey(_));
+        self.is_checking = !self.contents.skip_check();
     }
 
     /// Whether the second pass has yet to start.
@@ -95,8 +66,8 @@ impl Import {
     pub fn check(&mut self, deadline: Instant, context: Option<&dyn SourceTaskContext>) -> Result<bool> {
         let mut work = 0;
         loop {
-            let Some(size) = self.check_next()? else { return Ok(true) };
-            self.check_size(size, context)?;
+            let checked = self.check_next(context).map_err(|error| self.contents.explain(error))?;
+            let Some(size) = checked else { return Ok(true) };
 
             work += size.memory();
             if work >= STRIDE_BYTES {
@@ -109,19 +80,10 @@ impl Import {
     }
 
     /// Validates the next record, and returns its size; `None` at the end.
-    fn check_next(&mut self) -> Result<Option<ValueSize>> {
-        Ok(match (&mut self.reader, &mut self.fingerprint) {
-            (Reader::Items(_, reader), None) => reader.check_next()?,
-            (Reader::Items(_, reader), Some(fingerprint)) => reader.next()?.map(|item| {
-                fingerprint.add(RowHash::of_value(&item.value));
-                item.size()
-            }),
-            (Reader::Survey(survey), None) => survey.add_next()?,
-            (Reader::Survey(survey), Some(fingerprint)) => {
-                survey.add_next()?.inspect(|_| fingerprint.add(survey.row_hash()))
-            }
-            (Reader::Rows(_), _) => None,
-        })
+    fn check_next(&mut self, context: Option<&dyn SourceTaskContext>) -> Result<Option<ValueSize>> {
+        let Some(size) = self.contents.check_next(self.fingerprint.as_mut())? else { return Ok(None) };
+        self.check_size(size, context)?;
+        Ok(Some(size))
     }
 
     /// Rejects a record that is too large for the topic. Producing it would fail the task in the middle of the file.
@@ -130,7 +92,7 @@ impl Import {
             return Ok(());
         }
 
-        let topic = &self.topic;
+        let topic = &self.contents.topic;
         match *self.topic_limit.get_or_init(|| context?.max_record_bytes(topic)) {
             Some(limit) if size.bytes + BATCH_HEADER_BYTES > limit => Err(FormatError::record(format!(
                 "the record at line or position {} has {} bytes, and topic {topic} accepts {limit}: raise its \
@@ -144,37 +106,19 @@ impl Import {
 
     /// Starts the second pass, and returns the findings of the first. A table's columns replace those in `known`.
     pub fn rewind(&mut self, known: &mut TopicColumns) -> Result<Vec<Diagnostic>> {
-        let mut findings = Vec::new();
-        match &mut self.reader {
-            Reader::Items(format, reader) => {
-                findings = reader.findings();
-                reader.close();
-                *reader = format.open(&self.file, self.limits)?;
-            }
-            Reader::Survey(survey) => {
-                let columns = survey.columns(known)?;
-                findings = survey.findings(&columns, known);
-                let rows = TypedRows::new(survey.reopen(&self.file)?, &columns, &self.topic, &self.file.name);
-                known.replace(&columns);
-                self.reader = Reader::Rows(Box::new(rows));
-            }
-            Reader::Rows(_) => {}
-        }
-
+        let findings = self.contents.rewind(known)?;
         self.is_checking = false;
-        for finding in &mut findings {
-            finding.message = format!("{}: {}", self.file.name, finding.message);
-        }
         Ok(findings)
     }
 
     /// The next record of the second pass, with its size; `None` at the end.
     pub fn next_record(&mut self) -> Result<Option<(PolledRecord, ValueSize)>> {
-        if let Some(deletion) = self.delivery.as_mut().and_then(|delivery| delivery.next_deletion(&self.topic)) {
+        let topic = &self.contents.topic;
+        if let Some(deletion) = self.delivery.as_mut().and_then(|delivery| delivery.next_deletion(topic)) {
             return Ok(Some((deletion, ValueSize::default())));
         }
 
-        let Some((record, size)) = self.read_record()? else { return Ok(None) };
+        let Some((record, size)) = self.contents.next_record()? else { return Ok(None) };
         Ok(Some(match &mut self.delivery {
             Some(delivery) => (delivery.next_row(record), size),
             None => (record, size),
@@ -186,7 +130,7 @@ impl Import {
     pub fn skip_sent(&mut self, deadline: Instant) -> Result<bool> {
         let mut work = 0;
         while self.delivery.as_mut().is_some_and(Delivery::skip_row) {
-            let Some((_, size)) = self.read_record()? else { break };
+            let Some((_, size)) = self.contents.next_record()? else { break };
 
             work += size.memory();
             if work >= STRIDE_BYTES && Instant::now() >= deadline {
@@ -199,7 +143,7 @@ impl Import {
 
     /// Whether the records since the last call may differ from the validated ones, because the file was written to.
     pub fn is_modified(&self) -> bool {
-        self.file.is_modified()
+        self.contents.file.is_modified()
     }
 
     /// With `preset=table`, whether the accepted version has any row.
@@ -208,7 +152,7 @@ impl Import {
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.file.name
+        &self.contents.file.name
     }
 
     /// Has the first pass add each row to `fingerprint`.
@@ -229,27 +173,8 @@ impl Import {
         self.delivery.as_ref()
     }
 
-    fn read_record(&mut self) -> Result<Option<(PolledRecord, ValueSize)>> {
-        match &mut self.reader {
-            Reader::Rows(rows) => rows.next_record(),
-            Reader::Survey(_) => Err(FormatError::file("its types are not known yet")),
-            Reader::Items(_, reader) => {
-                let Some(mut item) = reader.next()? else { return Ok(None) };
-                if let Some(namer) = &mut self.namer {
-                    namer.add_name(&mut item);
-                }
-                let size = item.size();
-                Ok(Some((item.into_record(&self.topic).into(), size)))
-            }
-        }
-    }
-
     /// The position of the last record: a line number for text formats, and a record count for the others.
     pub fn offset(&self) -> u64 {
-        match &self.reader {
-            Reader::Items(_, reader) => reader.offset(),
-            Reader::Survey(survey) => survey.line(),
-            Reader::Rows(rows) => rows.line(),
-        }
+        self.contents.offset()
     }
 }

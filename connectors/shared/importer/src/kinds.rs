@@ -12,6 +12,10 @@ levada_connector_api::declare_kinds! {
     /// `csv.skip.lines` or `excel.skip.rows`.
     pub(crate) COLUMNS_NAMED = "columns_named", None, AsEvent;
 
+    /// Amounts have lost their currency sign, because their column is numeric. To keep it, declare the column as text
+    /// in `column.types`.
+    pub(crate) CURRENCY_REMOVED = "currency_removed", None, AsEvent;
+
     /// Rows without a value were skipped, so the table has fewer rows than the file. If such rows matter, export a
     /// column that is never empty.
     pub(crate) EMPTY_ROWS = "empty_rows", None, AsEvent;
@@ -38,6 +42,13 @@ levada_connector_api::declare_kinds! {
     /// is not imported until you set `file.on.change` to `replace` or `add`, or give it another name. This is a cause.
     pub FILE_WAITS = "file_waits", MissingData, WithCondition;
 
+    /// An archive has files in unknown formats, which were skipped. Set `zip.file.pattern` to select the others.
+    pub(crate) FILES_NOT_READ = "files_not_read", None, WithCondition;
+
+    /// A workbook has formulas without a saved value, as libraries such as openpyxl write them. They were read as empty
+    /// cells. Open the workbook in a spreadsheet program, save it, and deliver it again.
+    pub(crate) FORMULA_WITHOUT_VALUE = "formula_without_value", MissingData, AtDismissal;
+
     /// A file's header adds or lacks columns of the previous file. A renamed column becomes a new column in the target.
     /// Check that the change is intended.
     pub(crate) HEADER_CHANGED = "header_changed", None, AsEvent;
@@ -46,9 +57,32 @@ levada_connector_api::declare_kinds! {
     /// `csv.first.row.as.header` or `excel.first.row.as.header` to `false`.
     pub(crate) HEADER_LIKE_DATA = "header_like_data", MissingData, AtDismissal;
 
+    /// The records of a JSON file were taken from a list such as `results`, and the members beside it were not imported.
+    pub(crate) LIST_UNWRAPPED = "list_unwrapped", None, AsEvent;
+
+    /// The records of a JSON file were taken from a list with an unusual name, and the members beside it were not
+    /// imported. Set `json.list.pointer` to that list, or to `none` if the whole file is one record.
+    pub(crate) MEMBERS_NOT_READ = "members_not_read", None, WithCondition;
+
     /// A file lacks columns that `column.types` names, or fields of `value.schema`, which are then sent as null.
     /// Correct the file or the key.
     pub(crate) MISSING_COLUMN = "missing_column", MissingData, AtDismissal;
+
+    /// Cells such as `02/03/2026` have two readings, and nothing in their file decides between them. They were read as
+    /// in the topic's other files, which is wrong if this file comes from another country. Set the key in the report.
+    pub(crate) NOTATION_ASSUMED = "notation_assumed", None, WithCondition;
+
+    /// A file has days and months in another order than the previous one, or another decimal mark. Its own cells show
+    /// that, and were read accordingly. From now on, the column stays text in a file that does not show its notation.
+    pub(crate) NOTATION_CHANGED = "notation_changed", None, AsEvent;
+
+    /// Some cells lack the type of their column. They were sent in a second field, `NAME__text`, and are null in the
+    /// column itself. If they mean null, list them in `null.values`. If the column has strings, declare it as text in
+    /// `column.types`.
+    pub(crate) ODD_CELLS = "odd_cells", None, WithCondition;
+
+    /// A file is in UTF-8, although `csv.file.charset` names another encoding. It was read as UTF-8.
+    pub(crate) READ_AS_UTF8 = "read_as_utf8", None, AsEvent;
 
     /// A backslash in a CSV file was removed as an escape character. Set `csv.rfc.4180.parser.enabled=true` to keep it,
     /// or `csv.escape.char=92` if that is intended.
@@ -62,7 +96,11 @@ levada_connector_api::declare_kinds! {
     /// skip such a line at the end of each file.
     pub(crate) TOTALS_ROW = "totals_row", WrongData, AtDismissal;
 
-    /// A line looks like units or a second header. It was sent as a row, so its columns are text. Raise
+    /// A line looks like units or a second header. It was sent as a row, with its cells as text. Raise
     /// `skip.first.rows` to skip such a line.
     pub(crate) UNITS_ROW = "units_row", WrongData, AtDismissal;
+
+    /// A JSON file was sent as one record, but seems to wrap a list of records. Set `json.list.pointer` to `auto` to
+    /// import those, or to `none` if the file is one record.
+    pub(crate) WRAPPED_LIST = "wrapped_list", None, WithCondition;
 }

@@ -2,8 +2,10 @@
 //!
 //! An [`Import`] reads a file twice. The first pass validates it, so that an invalid file sends no record. With
 //! `preset=import`, that pass also finds the types of its columns (`detect`). Otherwise the configuration gives the
-//! format (`reader`) and the schema (`table`).
+//! format (`reader`) and the schema (`table`). `contents` takes a file, or each file of an `archive`, through both `passes`.
 
+mod archive;
+mod contents;
 mod convert;
 mod dates;
 mod detect;
@@ -14,6 +16,7 @@ mod input;
 mod item;
 mod json;
 pub mod kinds;
+mod passes;
 pub mod preset;
 mod reader;
 mod schema;
@@ -22,7 +25,7 @@ mod versions;
 
 pub use convert::Parsing;
 pub use dates::{DateFormats, InvalidFormat};
-pub use detect::{Detection, DetectionKeys, TopicColumns, check_charset, check_dates, is_auxiliary};
+pub use detect::{Detection, DetectionKeys, Sample, TopicColumns, check_charset, check_dates, is_auxiliary};
 pub use excel::SheetSettings;
 pub use import::{Import, Method};
 pub use input::RawFile;

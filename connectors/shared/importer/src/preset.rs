@@ -13,7 +13,7 @@ const CONVERTERS: [(&str, &str); 2] = [
 ];
 
 /// What `preset=table` adds to those of `preset=import`.
-const TABLE: &[(&str, &str)] = &[table::HEADER_CONVERTER];
+const TABLE: &[(&str, &str)] = &[table::HEADER_CONVERTER, ("parser.amounts", "true"), ("json.list.pointer", "auto")];
 
 /// Whether a configuration selects one of the presets.
 pub fn is_selected(config: &Config) -> bool {

@@ -53,8 +53,9 @@ pub enum FileFormat {
     Parquet,
     /// Rows of a worksheet.
     Excel(SheetSettings, TableSettings),
-    /// JSON documents as values without a schema, whose numbers keep their digits.
-    JsonValues,
+    /// JSON documents as values without a schema, whose numbers keep their digits. With a path, they are the items of
+    /// the list there.
+    JsonValues(Vec<String>),
     /// The values of a format as they are, with the compression detected.
     Values(ReadFormat),
 }
@@ -85,8 +86,8 @@ impl FileFormat {
             Self::JsonText(encoding) => {
                 Box::new(Texts { documents: Documents::new(text(*encoding)?, limits), schema: string(), read: 0 })
             }
-            Self::JsonValues => {
-                Box::new(JsonValues { documents: Documents::new(text(None)?, limits), limits, read: 0 })
+            Self::JsonValues(path) => {
+                Box::new(JsonValues { documents: Documents::new(text(None)?, limits).within(path), limits, read: 0 })
             }
             Self::Values(format) => {
                 Box::new(Records { reader: format.reader_with(Box::new(input::open(file)?), None, limits)?, read: 0 })

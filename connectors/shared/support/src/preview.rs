@@ -1,8 +1,8 @@
 //! What the previews of several connectors share: limits, and a way to run a source task that only reads.
 
 use levada_connector_api::{
-    Config, ConnectorError, ErrorKind, PreviewLimits, Problem, Result, Severity, SourceOffset, SourcePartition,
-    SourceRecord, SourceTask, SourceTaskContext,
+    Config, ConnectorError, Diagnostic, ErrorKind, PreviewLimits, Problem, Result, Severity, SourceOffset,
+    SourcePartition, SourcePreview, SourceRecord, SourceTask, SourceTaskContext,
 };
 use levada_formats::ValueSize;
 use std::{
@@ -13,6 +13,9 @@ use std::{
 
 /// Longest wait of one poll.
 const POLL: Duration = Duration::from_millis(50);
+
+/// The most findings that a preview shows.
+pub const MAX_FINDINGS: usize = 50;
 
 /// Collects a source's first records within the limits of a preview.
 #[derive(Debug)]
@@ -63,11 +66,21 @@ impl Collector {
 /// It ends at a limit, or when the task has been waiting for records for `max_idle`. Without records, a problem that the task
 /// reported is the error.
 pub fn poll_task(
-    mut task: Box<dyn SourceTask>,
+    task: Box<dyn SourceTask>,
     config: &Config,
     limits: &PreviewLimits,
     max_idle: Duration,
 ) -> Result<Vec<SourceRecord>> {
+    poll_task_with_findings(task, config, limits, max_idle).map(|preview| preview.records)
+}
+
+/// [`poll_task`], with the task's last reports.
+pub fn poll_task_with_findings(
+    mut task: Box<dyn SourceTask>,
+    config: &Config,
+    limits: &PreviewLimits,
+    max_idle: Duration,
+) -> Result<SourcePreview> {
     let mut collector = Collector::new(limits);
     let name = config.get("name").cloned().unwrap_or_default();
     let context = Arc::new(Context { name, deadline: collector.deadline, state: Mutex::default() });
@@ -87,7 +100,7 @@ pub fn poll_task(
     match problem.filter(|_| records.is_empty()) {
         Some(Problem { severity: Severity::Note, text }) => Err(ConnectorError::config(text)),
         Some(Problem { text, .. }) => Err(ConnectorError::fatal(text)),
-        None => Ok(records),
+        None => Ok(SourcePreview::new(records, std::mem::take(&mut context.state().findings))),
     }
 }
 
@@ -103,6 +116,7 @@ struct State {
     idle_since: Option<Instant>,
     /// The most severe of the current problems.
     problem: Option<Problem>,
+    findings: Vec<Diagnostic>,
 }
 
 impl Context {
@@ -138,6 +152,12 @@ impl SourceTaskContext for Context {
     /// short, so the waker does nothing.
     fn waker(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
         Some(Arc::new(|| ()))
+    }
+
+    fn set_diagnostics(&self, mut diagnostics: Vec<Diagnostic>) {
+        self.set_problems(diagnostics.iter().cloned().map(Problem::from).collect());
+        diagnostics.truncate(MAX_FINDINGS);
+        self.state().findings = diagnostics;
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {

@@ -7,11 +7,12 @@ pub const HEADER_CONVERTER: (&str, &str) =
     ("header.converter", "org.apache.kafka.connect.storage.SimpleHeaderConverter");
 
 /// A sink's defaults for the transform that identifies rows. `output` is the value of its key with that name.
-pub fn sink_defaults(output: &'static str) -> [(&'static str, &'static str); 4] {
+pub fn sink_defaults(output: &'static str) -> [(&'static str, &'static str); 5] {
     [
         HEADER_CONVERTER,
         ("transforms", PRESET),
         ("transforms.table.type", "TableRows"),
         ("transforms.table.output", output),
+        ("widen.integers", "true"),
     ]
 }

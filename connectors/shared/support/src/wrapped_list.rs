@@ -27,7 +27,8 @@ impl List {
         self.path.iter().flat_map(|name| ["/".to_owned(), name.replace('~', "~0").replace('/', "~1")]).collect()
     }
 
-    fn has_usual_name(&self) -> bool {
+    /// Whether its name is one that lists of records usually have.
+    pub fn has_usual_name(&self) -> bool {
         self.path.last().is_some_and(|name| is_among(name, &RECORD_NAMES))
     }
 

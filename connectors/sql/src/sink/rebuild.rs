@@ -82,7 +82,11 @@ async fn drop_column(connection: &mut Connection, table: &Table, name: &str, spa
     connection.run(&action, format!("ALTER TABLE {} DROP COLUMN {spare}", table.sql)).await.map(drop)
 }
 
-pub(super) async fn rebuild(connection: &mut Connection, table: &Table, edit: impl FnOnce(&mut TableText)) -> Result<()> {
+pub(super) async fn rebuild(
+    connection: &mut Connection,
+    table: &Table,
+    edit: impl FnOnce(&mut TableText),
+) -> Result<()> {
     let own = format!(
         "SELECT sql FROM sqlite_schema WHERE tbl_name = {} COLLATE NOCASE AND sql IS NOT NULL",
         text(&table.name.name)

@@ -303,7 +303,8 @@ impl ColumnType {
             (Self::Foreign, _) => true,
             (Self::AnyTimestamp, _) => matches!(class.kind(), Kind::LocalTimestamp | Kind::Instant),
             (Self::Scalar(kind), _) => {
-                if rules.widens == Widening::Always && *kind == Kind::Integer && class.is_number() && !class.fits(*kind) {
+                if rules.widens == Widening::Always && *kind == Kind::Integer && class.is_number() && !class.fits(*kind)
+                {
                     *kind = tally.kind_for(Class::Integer, rules);
                 }
                 class.fits(*kind)

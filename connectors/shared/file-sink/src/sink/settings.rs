@@ -8,7 +8,11 @@ use crate::{
 };
 use levada_connector_api::{ConfigEnum, Declaration};
 use levada_connector_support::TypingRule;
-use levada_formats::{Compression, Format, avro::is_avro_name, typing::{Rules, Widening}};
+use levada_formats::{
+    Compression, Format,
+    avro::is_avro_name,
+    typing::{Rules, Widening},
+};
 use std::{path::PathBuf, time::Duration};
 
 /// How null values are handled.

@@ -39,15 +39,18 @@ impl Declared {
 
         let is_kept = columns.matches(schema);
         let safe_integers = (0..schema.fields.len()).filter(|index| is_kept && columns.has_safe_integers(name(index)));
-        Ok(Self { topic: Arc::clone(topic), schema: Arc::clone(schema), is_kept, safe_integers: safe_integers.collect() })
+        Ok(Self {
+            topic: Arc::clone(topic),
+            schema: Arc::clone(schema),
+            is_kept,
+            safe_integers: safe_integers.collect(),
+        })
     }
 
     /// The fields among `safe_integers` in which a row has an integer that a double would round.
     fn large_integers(&self, row: &Value) -> Vec<usize> {
         let Value::Struct(row) = row else { return Vec::new() };
-        let is_large = |index: &usize| {
-            matches!(row.values.get(*index), Some(Value::Int64(number)) if number.unsigned_abs() > MAX_SAFE_INTEGER)
-        };
+        let is_large = |index: &usize| matches!(row.values.get(*index), Some(Value::Int64(number)) if number.unsigned_abs() > MAX_SAFE_INTEGER);
         self.safe_integers.iter().copied().filter(is_large).collect()
     }
 }

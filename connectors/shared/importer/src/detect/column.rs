@@ -2,7 +2,7 @@
 
 use levada_formats::typing::{
     Kind,
-    cells::{ColumnType, Example, TextReason},
+    cells::{Decision, Doubt},
 };
 use std::collections::{HashMap, HashSet};
 
@@ -25,10 +25,32 @@ pub(crate) struct Column {
     /// Its place in the file's rows.
     pub index: usize,
     pub name: String,
-    pub detected: ColumnType,
+    pub decision: Decision,
     /// Whether it has no values, and so says nothing about its type.
     pub is_empty: bool,
-    pub text_reason: Option<(TextReason, Example)>,
+    /// Whether values in any file, or the user, have given it a type. Until then, its rows have no field for it.
+    pub has_type: bool,
+}
+
+impl Column {
+    pub(super) fn kind(&self) -> Kind {
+        self.decision.column.kind
+    }
+
+    /// Why the whole column is text, although it looks typed.
+    pub(super) fn text_reason(&self) -> Option<&Doubt> {
+        self.decision.doubt.as_ref().filter(|_| self.kind() == Kind::Text)
+    }
+}
+
+/// The field for the odd cells of a column. Sinks know it as that column's second one.
+pub(super) fn odd_field(column: &str) -> String {
+    Kind::Text.second_column(column)
+}
+
+/// The name of a column without one. `index` begins at 0.
+pub(super) fn generated_name(index: usize) -> String {
+    format!("column{:02}", index + 1)
 }
 
 /// The type with this name in `column.types` and in offsets.
@@ -60,8 +82,8 @@ pub(super) fn distinct_names(header: &[String]) -> Vec<String> {
     let mut last_numbers = HashMap::new();
 
     let mut names = Vec::new();
-    for (place, cell) in (1..).zip(header) {
-        let base = if cell.is_empty() { format!("column{place:02}") } else { cell.clone() };
+    for (index, cell) in header.iter().enumerate() {
+        let base = if cell.is_empty() { generated_name(index) } else { cell.clone() };
         let number = last_numbers.entry(base.to_lowercase()).or_insert(1);
 
         let mut name = base.clone();

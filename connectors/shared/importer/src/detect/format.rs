@@ -20,7 +20,11 @@ pub(crate) enum TableFormat {
 /// The format of a file.
 pub(crate) enum Detected {
     Table(TableFormat),
+    Json,
     Records(Arc<FileFormat>),
+    /// A ZIP archive of other files.
+    Archive,
+    Unknown,
 }
 
 impl Detected {
@@ -37,19 +41,27 @@ impl Detected {
 
         match (Binary::of_signature(&start), extension(&file.name).as_str()) {
             (Some(Binary::Avro), _) => records(FileFormat::Avro),
-            (Some(Binary::Zip), "zip") => Err(FormatError::file("it is a ZIP archive: extract its files")),
             (Some(_), _) if is_compressed => Err(FormatError::file("it is a compressed binary file: decompress it")),
+            (Some(Binary::Zip) | None, "zip") => Ok(Self::Archive),
             (Some(Binary::Parquet), _) | (_, "parquet") => records(FileFormat::Parquet),
             (Some(Binary::Zip | Binary::Office), _) | (_, "xlsx") => Ok(Self::Table(TableFormat::Workbook)),
-            (None, "json" | "jsonl" | "ndjson") => records(FileFormat::JsonValues),
-            (None, _) if looks_like_json => records(FileFormat::JsonValues),
+            (None, "json" | "jsonl" | "ndjson") => Ok(Self::Json),
+            (None, _) if looks_like_json => Ok(Self::Json),
             (None, "tsv" | "tab") if start.contains(&b'\t') => Ok(Self::Table(TableFormat::Tsv)),
             (None, "csv" | "tsv" | "tab" | "psv" | "txt" | "dat" | "") => Ok(Self::Table(TableFormat::Csv)),
-            _ => Err(FormatError::file(
-                "it is not recognized as CSV, JSON, xlsx, Parquet or Avro: end its name with .csv if it is a table",
-            )),
+            _ => Ok(Self::Unknown),
         }
     }
+}
+
+/// Whether a file with this name may be a table, or an archive with tables.
+pub(super) fn may_be_table(path: &str) -> bool {
+    !matches!(extension(path).as_str(), "json" | "jsonl" | "ndjson" | "parquet" | "avro")
+}
+
+/// Whether a file with this name is taken for an archive.
+pub(super) fn is_archive(path: &str) -> bool {
+    extension(path) == "zip"
 }
 
 /// The last extension that is neither a compression nor a number, in lower case.

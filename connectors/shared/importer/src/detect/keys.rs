@@ -1,6 +1,9 @@
 //! The keys that override what is detected.
 
-use super::column::{header_name, kind_named};
+use super::{
+    column::{header_name, kind_named},
+    json_list::JsonList,
+};
 use crate::{dates::DateFormats, excel::SheetSettings};
 use levada_connector_api::ConnectorConfig;
 use levada_connector_support::Zone;
@@ -9,12 +12,13 @@ use levada_formats::{
     text::encoding_named,
     typing::{
         Kind,
-        cells::{CellParser, DateParser, DecimalMark},
+        cells::{Amounts, CellParser, DateParser, DecimalMark},
     },
 };
+use levada_java_compat::regex::{JavaRegex, Options};
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
-/// The keys of `preset=import` that directories and buckets share.
+/// The keys of the presets that directories and buckets share.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub struct DetectionKeys {
     /// Character code of the field separator, such as 59 for `;`. If unset, it is detected in each file.
@@ -24,43 +28,55 @@ pub struct DetectionKeys {
     #[config(key = "csv.file.charset", check = check_charset, importance = "low", group = "Import")]
     #[config(display = "Encoding")]
     pub charset: Option<String>,
-    /// With `preset=import`, whether CSV files have a header.
+    /// With a preset, whether CSV files have a header.
     #[config(key = "csv.first.row.as.header", default = "true", importance = "low", group = "Import")]
     pub csv_header: bool,
-    /// With `preset=import`, the lines above the header of a CSV file. If unset, a title is detected.
+    /// With a preset, the lines above the header of a CSV file. If unset, a title is detected.
     #[config(key = "csv.skip.lines", min = 0, importance = "low", group = "Import")]
     pub skip_lines: Option<i32>,
-    /// With `preset=import`, the worksheet to read. By default, the first visible one.
+    /// With a preset, the worksheet to read. By default, the first visible one.
     #[config(key = "excel.sheet.name", importance = "low", group = "Import")]
     #[config(display = "Worksheet")]
     pub sheet: Option<String>,
-    /// With `preset=import`, whether worksheets have a header.
+    /// With a preset, whether worksheets have a header.
     #[config(key = "excel.first.row.as.header", default = "true", importance = "low", group = "Import")]
     pub sheet_header: bool,
-    /// With `preset=import`, the rows above the header of a worksheet. If unset, a title is detected.
+    /// With a preset, the rows above the header of a worksheet. If unset, a title is detected.
     #[config(key = "excel.skip.rows", min = 0, importance = "low", group = "Import")]
     pub skip_sheet_rows: Option<i32>,
-    /// With `preset=import`, the rows to skip below the header, such as units. Blank rows do not count.
+    /// With a preset, the rows to skip below the header, such as units. Blank rows do not count.
     #[config(key = "skip.first.rows", default = "0", min = 0, max = 1000, importance = "low", group = "Import")]
     pub skip_first: i32,
-    /// With `preset=import`, the rows to skip at the end of each table, such as totals. Blank rows do not count.
+    /// With a preset, the rows to skip at the end of each table, such as totals. Blank rows do not count.
     #[config(key = "skip.last.rows", default = "0", min = 0, max = 10, importance = "low", group = "Import")]
     pub skip_last: i32,
-    /// With `preset=import`, the cells that stand for null besides empty ones, such as `NA,#N/A`.
+    /// With a preset, the cells that stand for null besides empty ones, such as `NA,#N/A`.
     #[config(key = "null.values", default = "", importance = "low", group = "Import")]
     pub null_values: Vec<String>,
-    /// With `preset=import`, types that replace detected ones, such as `zip:text,price:decimal(2)`. The others are
+    /// With a preset, types that replace detected ones, such as `zip:text,price:decimal(2)`. The others are
     /// `boolean`, `integer`, `double`, `date`, `time`, `timestamp` and `timestamptz`. A value that does not fit rejects
     /// its file.
     #[config(key = "column.types", default = "", check = check_types, importance = "low", group = "Import")]
     #[config(display = "Column types")]
     pub column_types: Vec<String>,
-    /// With `preset=import`, patterns of Java's SimpleDateFormat for dates that are not detected, such as `dd/MM/yyyy`.
+    /// With a preset, patterns of Java's SimpleDateFormat for dates that are not detected, such as `dd/MM/yyyy`.
     #[config(key = "parser.timestamp.date.formats", check = check_dates, importance = "low", group = "Import")]
     pub date_formats: Option<String>,
-    /// With `preset=import`, the decimal separator: `.` or `,`. If unset, it is detected in each column.
+    /// With a preset, the decimal separator: `.` or `,`. If unset, it is detected in each column.
     #[config(key = "parser.decimal.separator", one_of(".", ","), importance = "low", group = "Import")]
     pub decimal_separator: Option<String>,
+    /// With a preset, whether amounts such as `$1,234.50`, `1 234,56 €` and `(12.00)` are numbers, in columns that have
+    /// one currency and one reading. `preset=table` sets it. Columns that `column.types` declares as numbers always are.
+    #[config(key = "parser.amounts", default = "false", importance = "low", group = "Import")]
+    pub reads_amounts: bool,
+    /// With a preset, where a JSON file that is one object has its records: a JSON pointer such as `/data/items`,
+    /// `auto` to detect the list, or `none` if the object is itself the record. `preset=table` sets `auto`.
+    #[config(key = "json.list.pointer", check = check_list, importance = "low", group = "Import")]
+    pub json_list: Option<String>,
+    /// With a preset, a regular expression for the names of the files that are read in a ZIP archive, without their
+    /// directories. By default, all are.
+    #[config(key = "zip.file.pattern", check = check_pattern, importance = "low", group = "Import")]
+    pub member_pattern: Option<String>,
 }
 
 /// The settings of [`DetectionKeys`].
@@ -73,8 +89,17 @@ pub struct Detection {
     pub(super) parser: CellParser,
     /// By the column's name in lower case.
     pub(super) declared: HashMap<String, Kind>,
+    pub(crate) json_list: JsonList,
+    member_pattern: Option<JavaRegex>,
     /// The values of the keys that decide types. Stored types count only while these stay the same.
     pub(super) signature: String,
+}
+
+impl Detection {
+    /// Whether the file with this name in an archive is read.
+    pub(crate) fn selects_member(&self, name: &str) -> bool {
+        self.member_pattern.as_ref().is_none_or(|pattern| pattern.matches(name).unwrap_or(false))
+    }
 }
 
 impl DetectionKeys {
@@ -101,13 +126,23 @@ impl DetectionKeys {
         let mark = self.decimal_separator.as_ref().and_then(|mark| mark.chars().next());
         let parser = CellParser {
             decimal_mark: mark.map_or(DecimalMark::LikelyPoint, DecimalMark::Declared),
+            amounts: if self.reads_amounts { Amounts::Detected } else { Amounts::Unread },
             dates: dates.map(|dates| Arc::new(dates) as Arc<dyn DateParser>),
             null_values: self.null_values.clone(),
         };
 
-        let signature =
+        let mut signature =
             serde_json::json!([formats, mark, self.null_values, self.column_types, self.skip_first, self.skip_last]);
+        // Without the key, the signature is that of earlier releases.
+        if let Some(values) = signature.as_array_mut().filter(|_| self.reads_amounts) {
+            values.push(true.into());
+        }
+
+        let member_pattern = self.member_pattern.as_deref().filter(|pattern| !pattern.is_empty());
         Detection {
+            json_list: self.json_list.as_deref().and_then(JsonList::parse).unwrap_or(JsonList::Unset),
+            member_pattern: member_pattern
+                .and_then(|pattern| JavaRegex::with_options(pattern, Options::CONNECTOR).ok()),
             csv,
             sheet,
             skip_first: self.skip_first as usize,
@@ -133,6 +168,14 @@ fn check_types(list: &str) -> Result<(), String> {
         )),
         None => Ok(()),
     }
+}
+
+fn check_list(pointer: &str) -> Result<(), String> {
+    JsonList::parse(pointer).map(drop).ok_or_else(|| "use auto, none, or a JSON pointer such as /data/items".to_owned())
+}
+
+fn check_pattern(pattern: &str) -> Result<(), String> {
+    JavaRegex::with_options(pattern, Options::CONNECTOR).map(drop).map_err(|error| error.to_string())
 }
 
 fn check_separator(code: &str) -> Result<(), String> {

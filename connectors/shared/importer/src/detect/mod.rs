@@ -2,13 +2,17 @@
 //!
 //! `format` recognizes the file. CSV files and worksheets become rows of text (`text_rows`). The `survey` of all rows
 //! gives each `column` a name and a type, with the help of the topic's previous file (`topic_columns`), and `remarks`
-//! reports what looks odd. `records` then builds the records.
+//! reports what looks odd. `records` then builds the records. A new topic starts with the types of a `sample` of all
+//! waiting files.
 
+mod charset;
 mod column;
 mod format;
+mod json_list;
 mod keys;
 mod records;
 mod remarks;
+mod sample;
 mod survey;
 mod text_rows;
 mod topic_columns;
@@ -16,6 +20,7 @@ mod topic_columns;
 pub(crate) use format::Detected;
 pub use format::is_auxiliary;
 pub use keys::{Detection, DetectionKeys, check_charset, check_dates};
-pub(crate) use records::{FileNamer, TypedRows};
+pub(crate) use records::{FileNamer, TablePlan, TypedRows};
+pub use sample::Sample;
 pub(crate) use survey::Survey;
 pub use topic_columns::TopicColumns;

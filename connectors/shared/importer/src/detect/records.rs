@@ -1,10 +1,10 @@
 //! Builds the records of `preset=import`, each of which names its file.
 
 use super::{
-    column::{Column, FILE_FIELD},
-    text_rows::TextRows,
+    column::{Column, FILE_FIELD, odd_field},
+    text_rows::{TableSource, TextRows},
 };
-use crate::item::Item;
+use crate::{input::RawFile, item::Item};
 use levada_connector_api::{
     Field, Schema, Value,
     packed::{Part, PolledRecord, RecordTemplate, Row},
@@ -15,26 +15,58 @@ use levada_formats::{
 };
 use std::sync::Arc;
 
+/// What the first pass has decided about a table.
+pub(crate) struct TablePlan {
+    pub(super) source: TableSource,
+    pub(super) columns: Vec<Column>,
+    /// By index, whether `column.types` declares a column as a number.
+    pub(super) declared_numbers: Vec<bool>,
+}
+
+/// How the values of one column are built.
+struct TypedColumn {
+    /// The index of its cell.
+    index: usize,
+    holds: ColumnType,
+    is_declared_number: bool,
+    /// Whether a field for its odd cells follows its own.
+    has_odd_cells: bool,
+}
+
 /// The second pass through a table.
 pub(crate) struct TypedRows {
     rows: TextRows,
-    /// The index of each field's cell, and its type.
-    columns: Vec<(usize, ColumnType)>,
+    columns: Vec<TypedColumn>,
+    /// The number of fields that come from cells.
+    width: usize,
     template: Arc<RecordTemplate>,
 }
 
 impl TypedRows {
-    pub(crate) fn new(rows: TextRows, columns: &[Column], topic: &Arc<str>, file: &str) -> Self {
-        let fields = columns.iter().map(|column| (column.name.as_str(), column.detected.kind));
-        let fields = fields.chain([(FILE_FIELD, Kind::Text)]).map(|(name, kind)| (name, Arc::new(kind.schema())));
-        let parts = (0..columns.len()).map(Part::Cell).chain([Part::Constant(Value::string(file))]);
-        let value = Part::Struct(Arc::new(Schema::structure(fields)), parts.collect());
+    pub(crate) fn open(file: &RawFile, plan: &TablePlan, topic: &Arc<str>) -> Result<Self> {
+        let mut fields = Vec::new();
+        let mut columns = Vec::new();
+        for column in plan.columns.iter().filter(|column| column.has_type) {
+            let has_odd_cells = column.decision.has_odd_cells();
+            fields.push((column.name.clone(), column.kind()));
+            fields.extend(has_odd_cells.then(|| (odd_field(&column.name), Kind::Text)));
 
-        Self {
-            rows,
-            columns: columns.iter().map(|column| (column.index, column.detected)).collect(),
-            template: Arc::new(RecordTemplate::new(Arc::clone(topic), value)),
+            let is_declared_number = plan.declared_numbers[column.index];
+            columns.push(TypedColumn {
+                index: column.index,
+                holds: column.decision.column,
+                is_declared_number,
+                has_odd_cells,
+            });
         }
+
+        let width = fields.len();
+        fields.push((FILE_FIELD.to_owned(), Kind::Text));
+        let schema = Schema::structure(fields.iter().map(|(name, kind)| (name, Arc::new(kind.schema()))));
+        let parts = (0..width).map(Part::Cell).chain([Part::Constant(Value::string(file.name.as_str()))]);
+        let template = RecordTemplate::new(Arc::clone(topic), Part::Struct(Arc::new(schema), parts.collect()));
+
+        Ok(Self { rows: TextRows::open(file, &plan.source)?, columns, width, template: Arc::new(template) })
     }
 
     /// The next record with its size; `None` at the end.
@@ -43,20 +75,36 @@ impl TypedRows {
             return Ok(None);
         }
 
-        let TextRows { row, parser, .. } = &self.rows;
-        let size = ValueSize { values: self.columns.len(), ..row.size() };
+        let TextRows { row, parsers, .. } = &self.rows;
+        let size = ValueSize { values: self.width, ..row.size() };
         let mut values = Row::with_capacity(size.values, size.bytes);
-        for (index, column) in &self.columns {
-            let cell = row.cell(*index);
-            if column.kind == Kind::Text
+        for column in &self.columns {
+            let cell = row.cell(column.index);
+            let parser = parsers.of_column(column.is_declared_number);
+            if column.holds.kind == Kind::Text
                 && let Some(text) = parser.text(cell)
             {
                 values.push_text(text);
                 continue;
             }
 
-            let changed = || FormatError::file(format!("line {} has changed since the file was validated", row.line));
-            values.push(parser.value(cell, *column).ok_or_else(changed)?);
+            match (parser.value(cell, column.holds), column.has_odd_cells) {
+                (Some(value), false) => values.push(value),
+                (Some(value), true) => {
+                    values.push(value);
+                    values.push(Value::Null);
+                }
+                (None, true) => {
+                    values.push(Value::Null);
+                    values.push_text(cell.text);
+                }
+                (None, false) => {
+                    return Err(FormatError::file(format!(
+                        "line {} has changed since the file was validated",
+                        row.line
+                    )));
+                }
+            }
         }
         Ok(Some((PolledRecord::packed(&self.template, values), size)))
     }

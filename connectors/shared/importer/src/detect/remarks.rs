@@ -1,23 +1,23 @@
 //! The findings about a table. They rest on heuristics, so none of them removes or changes a row. Pure.
 
 use super::{
-    column::{Column, header_name},
+    column::{Column, header_name, odd_field},
     format::TableFormat,
-    keys::Detection,
-    text_rows::{TextRow, TextRows},
+    text_rows::{TableSource, TextRow, TextRows},
     topic_columns::TopicColumns,
 };
 use crate::{
+    excel::Uncalculated,
     findings::{empty_rows, shown},
     kinds::{
-        COLUMN_STAYS_TEXT, COLUMNS_NAMED, HEADER_CHANGED, HEADER_LIKE_DATA, MISSING_COLUMN, SHEETS_NOT_READ,
-        TOTALS_ROW, UNITS_ROW,
+        COLUMN_STAYS_TEXT, COLUMNS_NAMED, CURRENCY_REMOVED, HEADER_CHANGED, HEADER_LIKE_DATA, MISSING_COLUMN,
+        NOTATION_ASSUMED, NOTATION_CHANGED, ODD_CELLS, READ_AS_UTF8, SHEETS_NOT_READ, TOTALS_ROW, UNITS_ROW,
     },
 };
 use levada_connector_api::Diagnostic;
 use levada_formats::typing::{
     Kind,
-    cells::{Cell, ColumnProfile, Example, TextReason},
+    cells::{Cell, ColumnProfile, Doubt, Example, Notation, TextReason},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,29 +34,34 @@ fn is_totals_label(text: &str) -> bool {
     TOTALS_LABELS.iter().any(|label| label.eq_ignore_ascii_case(text))
 }
 
-/// The key that gives such a column its type.
+/// The key that gives such cells their type.
 fn key_for(reason: TextReason) -> &'static str {
     match reason {
         TextReason::AmbiguousDate => "parser.timestamp.date.formats",
         TextReason::AmbiguousNumber => "parser.decimal.separator",
+        TextReason::UnreadAmount => "parser.amounts",
+        TextReason::MixedCurrencies => "column.types",
         TextReason::OddCells => "null.values",
     }
 }
 
-/// The cause and the fix of a column that stays text.
-pub(super) fn explain(reason: TextReason, Example { line, text }: &Example) -> String {
+/// The cause and the fix of cells that stay text.
+pub(super) fn explain(Doubt { reason, example: Example { line, text }, .. }: &Doubt) -> String {
     let (cause, value) = match reason {
         TextReason::AmbiguousDate => ("is an ambiguous or unknown form of date", "its pattern, such as dd/MM/yyyy"),
-        TextReason::AmbiguousNumber => ("is ambiguous as a number", "a point or a comma"),
+        TextReason::AmbiguousNumber => ("is ambiguous as a number", "its decimal mark, a point or a comma"),
+        TextReason::UnreadAmount => ("is written as an amount", "true to read it as a number"),
+        TextReason::MixedCurrencies => {
+            ("has another currency than earlier values", "NAME:text to accept this, or import each currency separately")
+        }
         TextReason::OddCells => ("lacks the type of the other values", "such cells if they mean null"),
     };
-    format!("{text:?} in line {line} {cause}. Set `{}` to {value}", key_for(reason))
+    format!("{text:?} in line {line} {cause}. Set `{}` to {value}", key_for(*reason))
 }
 
 /// The result of a survey.
 pub(super) struct Evidence<'a> {
-    pub detection: &'a Detection,
-    pub format: TableFormat,
+    pub source: &'a TableSource,
     pub rows: &'a TextRows,
     pub profiles: &'a [ColumnProfile],
     pub first_row: Option<&'a TextRow>,
@@ -67,8 +72,11 @@ pub(super) struct Evidence<'a> {
 impl Evidence<'_> {
     pub(super) fn findings(&self, known: &TopicColumns) -> Vec<Diagnostic> {
         let mut findings = Vec::from_iter(self.other_sheets());
-        if let Some(csv) = self.rows.csv() {
-            findings.extend(csv.empty_rows().map(empty_rows));
+        findings.extend(self.rows.empty_rows.map(empty_rows));
+        findings.extend(self.rows.uncalculated.map(Uncalculated::finding));
+        if self.source.is_utf8_instead {
+            let text = "it is in UTF-8, so it was not read in the encoding of `csv.file.charset`";
+            findings.push(Diagnostic::note(text).with_kind(READ_AS_UTF8));
         }
         if self.columns.is_empty() {
             return findings;
@@ -82,7 +90,7 @@ impl Evidence<'_> {
         let units = self.units_line();
         if let Some(line) = units {
             let text = format!(
-                "line {line} looks like units or a second header. It was sent as a row, so its columns are text. Raise \
+                "line {line} looks like units or a second header. It was sent as a row, with its cells as text. Raise \
                  `skip.first.rows` to skip such a row"
             );
             findings.push(Diagnostic::note(text).with_kind(UNITS_ROW).with_key("skip.first.rows"));
@@ -97,7 +105,10 @@ impl Evidence<'_> {
             findings.push(Diagnostic::note(text).with_kind(TOTALS_ROW).with_key("skip.last.rows"));
         }
 
-        findings.extend(self.text_columns([units, totals]));
+        findings.extend(self.text_cells([units, totals]));
+        findings.extend(self.assumed_notations());
+        findings.extend(self.changed_notations(known));
+        findings.extend(self.removed_currencies(known));
         findings
     }
 
@@ -140,7 +151,7 @@ impl Evidence<'_> {
             return None;
         }
 
-        let key = if self.format == TableFormat::Workbook { "excel.skip.rows" } else { "csv.skip.lines" };
+        let key = if self.source.format == TableFormat::Workbook { "excel.skip.rows" } else { "csv.skip.lines" };
         let text = format!(
             "blank or repeated header cells in line {} were given names ({names}). Set `{key}` if the header is further down",
             header.line
@@ -150,13 +161,16 @@ impl Evidence<'_> {
 
     fn header_like_data(&self) -> Option<Diagnostic> {
         let header = self.rows.header.as_ref()?;
-        let mut typed = self.columns.iter().filter(|column| column.detected.kind != Kind::Text).peekable();
+        let mut typed = self.columns.iter().filter(|column| column.kind() != Kind::Text).peekable();
         if typed.peek().is_none() || !typed.all(|column| self.is_typed(header.cell(column.index))) {
             return None;
         }
 
-        let key =
-            if self.format == TableFormat::Workbook { "excel.first.row.as.header" } else { "csv.first.row.as.header" };
+        let key = if self.source.format == TableFormat::Workbook {
+            "excel.first.row.as.header"
+        } else {
+            "csv.first.row.as.header"
+        };
         let text = format!(
             "line {} was taken as the header, but looks like data. If it is, set `{key}` to false",
             header.line
@@ -165,7 +179,7 @@ impl Evidence<'_> {
     }
 
     fn unused_types(&self) -> Option<Diagnostic> {
-        let mut unused: BTreeSet<_> = self.detection.declared.keys().collect();
+        let mut unused: BTreeSet<_> = self.source.detection.declared.keys().collect();
         for column in self.columns {
             unused.remove(&column.name.to_lowercase());
         }
@@ -180,7 +194,10 @@ impl Evidence<'_> {
     /// The first row, if it has only text, also in a column whose other cells are typed.
     fn units_line(&self) -> Option<u64> {
         let first = self.first_row?;
-        let is_odd_here = |column: &Column| matches!(&column.text_reason, Some((TextReason::OddCells, example)) if example.line == first.line);
+        let is_odd_here = |column: &Column| {
+            let doubt = column.decision.doubt.as_ref();
+            doubt.is_some_and(|doubt| doubt.reason == TextReason::OddCells && doubt.example.line == first.line)
+        };
         let is_units = self.columns.iter().any(is_odd_here) && !first.cells().any(|cell| self.is_typed(cell));
         is_units.then_some(first.line)
     }
@@ -199,28 +216,93 @@ impl Evidence<'_> {
         self.totals_line
     }
 
-    /// One finding for each key that would give columns a type. `reported` are the lines that have a finding already.
-    fn text_columns(&self, reported: [Option<u64>; 2]) -> Vec<Diagnostic> {
-        let mut by_key = BTreeMap::new();
+    /// One finding for each key that would give cells a type. `reported` are the lines that have a finding already.
+    fn text_cells(&self, reported: [Option<u64>; 2]) -> Vec<Diagnostic> {
+        let mut groups = BTreeMap::new();
         for column in self.columns {
-            let Some((reason, example)) = &column.text_reason else { continue };
-            if *reason == TextReason::OddCells && reported.contains(&Some(example.line)) {
+            let Some(doubt) = &column.decision.doubt else { continue };
+            let have_moved = column.decision.has_odd_cells();
+            let is_reported = doubt.reason == TextReason::OddCells && reported.contains(&Some(doubt.example.line));
+            if is_reported && (doubt.cells == 1 || !have_moved) {
                 continue;
             }
-            let (_, names) = by_key.entry(key_for(*reason)).or_insert_with(|| (explain(*reason, example), Vec::new()));
-            names.push(&column.name);
+
+            let (_, cells, names) = groups.entry((have_moved, doubt.reason)).or_insert((doubt, 0, Vec::new()));
+            *cells += doubt.cells;
+            names.push(if have_moved { odd_field(&column.name) } else { column.name.clone() });
         }
 
-        let findings = by_key.into_iter().map(|(key, (cause, names))| {
-            let text = format!("columns stay text ({}), because {cause}", shown(names.into_iter()));
-            Diagnostic::note(text).with_kind(COLUMN_STAYS_TEXT).with_key(key)
+        let findings = groups.into_iter().map(|((have_moved, reason), (first, cells, names))| {
+            let (names, cause) = (shown(names.iter()), explain(first));
+            let finding = if have_moved {
+                let text = format!("odd cells ({cells}) are sent in second fields ({names}), because {cause}");
+                Diagnostic::note(text).with_kind(ODD_CELLS)
+            } else {
+                Diagnostic::note(format!("columns stay text ({names}), because {cause}")).with_kind(COLUMN_STAYS_TEXT)
+            };
+            finding.with_key(key_for(reason))
         });
         findings.collect()
     }
 
+    /// One finding for the dates, and one for the numbers, whose notation comes from other files.
+    fn assumed_notations(&self) -> Vec<Diagnostic> {
+        let mut by_key = BTreeMap::new();
+        for column in self.columns {
+            let Some(example) = &column.decision.assumption else { continue };
+            let is_date = matches!(column.kind(), Kind::Date | Kind::LocalTimestamp | Kind::Instant);
+            let (reason, reading) = match (is_date, column.decision.column.notation) {
+                (true, Some(Notation::European)) => (TextReason::AmbiguousDate, "the day first"),
+                (true, _) => (TextReason::AmbiguousDate, "the month first"),
+                (false, _) => (TextReason::AmbiguousNumber, "a decimal comma"),
+            };
+            by_key.entry((key_for(reason), reading)).or_insert((example, Vec::new())).1.push(&column.name);
+        }
+
+        let findings = by_key.into_iter().map(|((key, reading), (Example { line, text }, names))| {
+            let text = format!(
+                "{text:?} in line {line} has two readings. Its columns ({}) were read with {reading}, as in other \
+                 files. Check that this file is written like those, and set `{key}` to confirm it",
+                shown(names.into_iter())
+            );
+            Diagnostic::note(text).with_kind(NOTATION_ASSUMED).with_key(key)
+        });
+        findings.collect()
+    }
+
+    fn changed_notations(&self, known: &TopicColumns) -> Option<Diagnostic> {
+        let changed = self.columns.iter().filter(|column| {
+            let before = known.type_of(&column.name).and_then(|previous| previous.notation);
+            before.zip(column.decision.column.notation).is_some_and(|(before, now)| before != now)
+        });
+        let names = shown(changed.map(|column| &column.name));
+        if names.is_empty() {
+            return None;
+        }
+
+        let text = format!(
+            "columns have another order of days and months, or another decimal mark, than in earlier files ({names}). \
+             They were read as their own cells show. In later files, their ambiguous cells stay text"
+        );
+        Some(Diagnostic::note(text).with_kind(NOTATION_CHANGED))
+    }
+
+    /// Names the currency of each column once.
+    fn removed_currencies(&self, known: &TopicColumns) -> Option<Diagnostic> {
+        let is_new = |column: &&Column| known.type_of(&column.name).is_none_or(|previous| previous.currency.is_none());
+        let described = |column: &Column| Some(format!("{} in {}", column.decision.column.currency?, column.name));
+        let currencies: Vec<_> = self.columns.iter().filter(is_new).filter_map(described).collect();
+        if currencies.is_empty() {
+            return None;
+        }
+
+        let text = format!("amounts are sent as numbers, without their currency ({})", shown(currencies.iter()));
+        Some(Diagnostic::note(text).with_kind(CURRENCY_REMOVED))
+    }
+
     fn is_typed(&self, cell: Cell) -> bool {
         let mut profile = ColumnProfile::default();
-        profile.add(&self.rows.parser, cell, 0);
+        profile.add(&self.rows.parsers.usual, cell, 0);
         profile.has_typed_cells()
     }
 }

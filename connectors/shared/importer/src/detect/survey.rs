@@ -1,32 +1,42 @@
 //! The first pass through a table, which profiles every cell.
 
 use super::{
-    column::{Column, distinct_names, header_name, kind_name},
+    charset::is_utf8_instead,
+    column::{Column, distinct_names, generated_name, header_name, kind_name, odd_field},
     format::TableFormat,
     keys::Detection,
+    records::TablePlan,
     remarks::{self, Evidence},
-    text_rows::{TextRow, TextRows},
+    text_rows::{TableSource, TextRow, TextRows},
     topic_columns::TopicColumns,
 };
 use crate::{input::RawFile, versions::RowHash};
 use levada_connector_api::Diagnostic;
 use levada_formats::{
     FormatError, ReadLimits, Result, ValueSize,
-    typing::cells::{ColumnProfile, ColumnType},
+    typing::{
+        Kind,
+        cells::{ColumnProfile, FileNotations, Hints},
+    },
 };
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// Limits that keep a table's schema and its stored columns within one record each (invariant 9).
-const MAX_COLUMNS: usize = 4000;
-const MAX_HEADER_BYTES: usize = 128 * 1024;
+pub(super) const MAX_COLUMNS: usize = 4000;
+pub(super) const MAX_HEADER_BYTES: usize = 128 * 1024;
+/// The start of a file in which UTF-8 is recognized.
+const CHARSET_BYTES: u64 = 1 << 30;
 
 /// What the rows so far show about a table.
 pub(crate) struct Survey {
-    detection: Arc<Detection>,
-    format: TableFormat,
-    limits: ReadLimits,
+    source: TableSource,
     rows: TextRows,
     profiles: Vec<ColumnProfile>,
+    /// By index, whether `column.types` declares a column as a number.
+    declared_numbers: Vec<bool>,
     first_row: Option<TextRow>,
     /// The last line that is labelled as a total.
     totals_line: Option<u64>,
@@ -39,14 +49,30 @@ impl Survey {
         detection: &Arc<Detection>,
         limits: ReadLimits,
     ) -> Result<Self> {
-        let rows = TextRows::open(file, format, detection, limits)?;
-        let profiles = vec![ColumnProfile::default(); rows.header.as_ref().map_or(0, TextRow::width)];
+        Self::open_start(file, format, detection, limits, CHARSET_BYTES)
+    }
+
+    /// For a survey that ends after about `max_bytes`.
+    pub(super) fn open_start(
+        file: &RawFile,
+        format: TableFormat,
+        detection: &Arc<Detection>,
+        limits: ReadLimits,
+        max_bytes: u64,
+    ) -> Result<Self> {
+        let is_utf8_instead = match detection.csv.encoding {
+            Some(declared) if format != TableFormat::Workbook => is_utf8_instead(file, declared, limits, max_bytes)?,
+            _ => false,
+        };
+        let source = TableSource { format, is_utf8_instead, detection: Arc::clone(detection), limits };
+        let rows = TextRows::open(file, &source)?;
+
+        let names = distinct_names(&header_of(&rows));
         Ok(Self {
-            detection: Arc::clone(detection),
-            format,
-            limits,
+            profiles: vec![ColumnProfile::default(); names.len()],
+            declared_numbers: names.iter().map(|name| is_declared_number(detection, name)).collect(),
+            source,
             rows,
-            profiles,
             first_row: None,
             totals_line: None,
         })
@@ -59,11 +85,12 @@ impl Survey {
         }
 
         let row = &self.rows.row;
-        if self.profiles.len() < row.width() {
-            self.profiles.resize_with(row.width(), ColumnProfile::default);
+        for index in self.profiles.len()..row.width() {
+            self.profiles.push(ColumnProfile::default());
+            self.declared_numbers.push(is_declared_number(&self.source.detection, &generated_name(index)));
         }
-        for (profile, cell) in self.profiles.iter_mut().zip(row.cells()) {
-            profile.add(&self.rows.parser, cell, row.line);
+        for ((profile, is_declared), cell) in self.profiles.iter_mut().zip(&self.declared_numbers).zip(row.cells()) {
+            profile.add(self.rows.parsers.of_column(*is_declared), cell, row.line);
         }
 
         if self.first_row.is_none() {
@@ -85,60 +112,91 @@ impl Survey {
         self.rows.row.line
     }
 
-    /// The columns. Each keeps the type that it has in `known`, if that type holds its cells.
+    /// The number of cells in the widest row.
+    pub(crate) fn width(&self) -> usize {
+        self.profiles.len()
+    }
+
+    pub(super) fn profile(&self, index: usize) -> &ColumnProfile {
+        &self.profiles[index]
+    }
+
+    /// Ends the pass, and releases the file.
+    pub(crate) fn close(&mut self) {
+        self.rows.close();
+    }
+
+    /// The columns, or why the table cannot have them. Each keeps the type that it has in `known`, if that holds its cells.
     pub(crate) fn columns(&self, known: &TopicColumns) -> Result<Vec<Column>> {
-        let mut header: Vec<_> =
-            self.rows.header.iter().flat_map(TextRow::cells).map(|cell| header_name(cell.text)).collect();
-        header.resize(self.profiles.len(), String::new());
-
-        // A sink has no column for a name that differs from another only in case.
-        let spellings: HashMap<_, _> = known.names().map(|name| (name.to_lowercase(), name)).collect();
-
-        let mut columns = Vec::new();
-        for (index, name) in distinct_names(&header).into_iter().enumerate() {
-            if !header[index].is_empty() || !self.profiles[index].is_empty() {
-                let name = spellings.get(&name.to_lowercase()).map_or(name, |known| (*known).clone());
-                columns.push(self.column(index, name, known)?);
-            }
-        }
-
-        if columns.len() > MAX_COLUMNS || header.iter().map(String::len).sum::<usize>() > MAX_HEADER_BYTES {
+        let mut columns = self.decided_columns(known);
+        let header_bytes: usize = header_of(&self.rows).iter().map(String::len).sum();
+        if columns.len() > MAX_COLUMNS || header_bytes > MAX_HEADER_BYTES {
             return Err(FormatError::file(format!(
                 "it has more than {MAX_COLUMNS} columns, or a header of more than {MAX_HEADER_BYTES} bytes: split it"
             )));
         }
-        Ok(columns)
-    }
 
-    fn column(&self, index: usize, name: String, known: &TopicColumns) -> Result<Column> {
-        let profile = &self.profiles[index];
-        let previous = known.type_of(&name);
-        let declared = self.detection.declared.get(&name.to_lowercase()).copied();
-
-        let notation = previous.and_then(|previous| previous.notation);
-        let preferred = declared.map(|kind| ColumnType { kind, notation }).or(previous);
-        let (detected, mut text_reason) = profile.decide(self.rows.parser.decimal_mark, preferred);
-
-        if let Some(declared) = declared {
-            if declared != detected.kind {
-                let detail = text_reason
-                    .map(|(reason, example)| format!(", or note that {}", remarks::explain(reason, &example)));
+        for column in &mut columns {
+            let Some(declared) = self.declared(&column.name) else { continue };
+            let doubt = column.decision.doubt.take();
+            if declared != column.kind() {
+                let detail = doubt.map(|doubt| format!(", or note that {}", remarks::explain(&doubt)));
                 return Err(FormatError::record(format!(
-                    "not all values of the column {name:?} fit the type {}: correct `column.types`{}",
+                    "not all values of the column {:?} fit the type {}: correct `column.types`{}",
+                    column.name,
                     kind_name(declared),
                     detail.unwrap_or_default()
                 )));
             }
-            text_reason = None;
         }
-        Ok(Column { index, name, detected, is_empty: profile.is_empty(), text_reason })
+        Ok(columns)
+    }
+
+    pub(super) fn decided_columns(&self, known: &TopicColumns) -> Vec<Column> {
+        let mut header = header_of(&self.rows);
+        header.resize(self.profiles.len(), String::new());
+        let names = distinct_names(&header);
+        let taken: HashSet<_> = names.iter().map(|name| name.to_lowercase()).collect();
+
+        // A sink has no column for a name that differs from another only in case.
+        let spellings: HashMap<_, _> = known.all_names().map(|name| (name.to_lowercase(), name)).collect();
+
+        let mut file = FileNotations::default();
+        self.profiles.iter().for_each(|profile| profile.show_notation(&mut file));
+
+        let mut columns = Vec::new();
+        for (index, (name, profile)) in names.into_iter().zip(&self.profiles).enumerate() {
+            if header[index].is_empty() && profile.is_empty() {
+                continue;
+            }
+
+            let name = spellings.get(&name.to_lowercase()).map_or(name, |known| (*known).clone());
+            let parser = self.rows.parsers.of_column(self.declared_numbers[index]);
+            let hints = Hints {
+                mark: parser.decimal_mark,
+                amounts: parser.amounts,
+                file,
+                declared: self.declared(&name),
+                previous: known.type_of(&name),
+                is_sent: known.is_sent(&name),
+                keeps_cells_together: taken.contains(&odd_field(&name).to_lowercase()),
+            };
+
+            let is_empty = profile.is_empty();
+            let has_type = !is_empty || hints.declared.is_some() || hints.previous.is_some();
+            columns.push(Column { index, name, decision: profile.decide(&hints), is_empty, has_type });
+        }
+        columns
+    }
+
+    fn declared(&self, name: &str) -> Option<Kind> {
+        self.source.detection.declared.get(&name.to_lowercase()).copied()
     }
 
     /// What the user should check in a table with these columns.
     pub(crate) fn findings(&self, columns: &[Column], known: &TopicColumns) -> Vec<Diagnostic> {
         let evidence = Evidence {
-            detection: &self.detection,
-            format: self.format,
+            source: &self.source,
             rows: &self.rows,
             profiles: &self.profiles,
             first_row: self.first_row.as_ref(),
@@ -148,9 +206,16 @@ impl Survey {
         evidence.findings(known)
     }
 
-    /// The rows for the second pass.
-    pub(crate) fn reopen(&mut self, file: &RawFile) -> Result<TextRows> {
-        self.rows.close();
-        TextRows::open(file, self.format, &self.detection, self.limits)
+    /// What the second pass needs.
+    pub(crate) fn plan(self, columns: Vec<Column>) -> TablePlan {
+        TablePlan { source: self.source, columns, declared_numbers: self.declared_numbers }
     }
+}
+
+fn header_of(rows: &TextRows) -> Vec<String> {
+    rows.header.iter().flat_map(TextRow::cells).map(|cell| header_name(cell.text)).collect()
+}
+
+fn is_declared_number(detection: &Detection, name: &str) -> bool {
+    matches!(detection.declared.get(&name.to_lowercase()), Some(Kind::Integer | Kind::Double | Kind::Decimal(_)))
 }

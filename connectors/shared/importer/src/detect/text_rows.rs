@@ -2,15 +2,16 @@
 
 use super::{format::TableFormat, keys::Detection};
 use crate::{
-    excel::{SheetCell, SheetStream},
+    excel::{SheetCell, SheetStream, Uncalculated},
     input::{self, RawFile},
 };
+use encoding_rs::UTF_8;
 use levada_formats::{
     FormatError, ReadLimits, Result, ValueSize,
-    csv_read::{CsvReadOptions, CsvReader, uneven_row},
-    typing::cells::{Cell, CellParser, DecimalMark, Origin},
+    csv_read::{CsvReadOptions, CsvReader, EmptyRows, uneven_row},
+    typing::cells::{Amounts, Cell, CellParser, DecimalMark, Origin},
 };
-use std::{collections::VecDeque, ops::Range};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 /// A row whose buffers are reused.
 #[derive(Clone, Default)]
@@ -56,6 +57,7 @@ impl TextRow {
 enum Source {
     Csv(Box<CsvReader>),
     Sheet(SheetStream),
+    Closed,
 }
 
 impl Source {
@@ -65,6 +67,7 @@ impl Source {
         row.cells.clear();
 
         match self {
+            Self::Closed => return Ok(false),
             Self::Csv(reader) => {
                 let Some(found) = reader.next_raw_row()? else { return Ok(false) };
                 row.line = found.line;
@@ -98,14 +101,40 @@ fn exact_text(number: f64) -> String {
     }
 }
 
+/// How the cells of one table are found.
+#[derive(Clone)]
+pub(super) struct TableSource {
+    pub format: TableFormat,
+    /// Whether it is read as UTF-8 instead of `csv.file.charset`.
+    pub is_utf8_instead: bool,
+    pub detection: Arc<Detection>,
+    pub limits: ReadLimits,
+}
+
+/// The parsers of one table's columns.
+pub(super) struct Parsers {
+    pub usual: CellParser,
+    for_declared_numbers: CellParser,
+}
+
+impl Parsers {
+    #[inline]
+    pub(super) fn of_column(&self, is_declared_number: bool) -> &CellParser {
+        if is_declared_number { &self.for_declared_numbers } else { &self.usual }
+    }
+}
+
 /// One pass through a table.
 pub(crate) struct TextRows {
     source: Source,
     /// How this file's cells are read.
-    pub(super) parser: CellParser,
+    pub(super) parsers: Parsers,
     pub(super) header: Option<TextRow>,
     /// The sheets that are not read, unless the user has chosen one.
     pub(super) other_sheets: Vec<String>,
+    /// What the rows have left out. It is known once they are closed.
+    pub(super) empty_rows: Option<EmptyRows>,
+    pub(super) uncalculated: Option<Uncalculated>,
     /// The current row, which stays after the end.
     pub(super) row: TextRow,
     /// The rows that were read ahead, so that the last ones can be skipped.
@@ -117,7 +146,8 @@ pub(crate) struct TextRows {
 }
 
 impl TextRows {
-    pub(super) fn open(file: &RawFile, format: TableFormat, detection: &Detection, limits: ReadLimits) -> Result<Self> {
+    pub(super) fn open(file: &RawFile, table: &TableSource) -> Result<Self> {
+        let &TableSource { format, is_utf8_instead, ref detection, limits } = table;
         let mut parser = detection.parser.clone();
         let (mut source, has_header, other_sheets) = if format == TableFormat::Workbook {
             let is_chosen = detection.sheet.name.is_some();
@@ -128,6 +158,9 @@ impl TextRows {
             (Source::Sheet(stream), detection.sheet.has_header, others)
         } else {
             let mut options = CsvReadOptions { limits, ..detection.csv.clone() };
+            if is_utf8_instead {
+                options.encoding = Some(UTF_8);
+            }
             if format == TableFormat::Tsv && !options.separator_given {
                 options.dialect.separator = b'\t';
                 options.separator_given = true;
@@ -149,7 +182,12 @@ impl TextRows {
 
         Ok(Self {
             source,
-            parser,
+            parsers: Parsers {
+                for_declared_numbers: CellParser { amounts: Amounts::Declared, ..parser.clone() },
+                usual: parser,
+            },
+            empty_rows: None,
+            uncalculated: None,
             width: header.as_ref().map(TextRow::width),
             header,
             other_sheets,
@@ -158,12 +196,6 @@ impl TextRows {
             spare,
             skip_last: detection.skip_last,
         })
-    }
-
-    /// The reader, unless the table is a worksheet.
-    pub(super) fn csv(&self) -> Option<&CsvReader> {
-        let Source::Csv(reader) = &self.source else { return None };
-        Some(reader)
     }
 
     /// Moves to the next data row. Returns false at the end.
@@ -199,10 +231,18 @@ impl TextRows {
         Err(error)
     }
 
-    /// Stops reading ahead, so that another pass can use the file.
+    /// Releases the file and the buffers, so that another pass can use the file.
     pub(super) fn close(&mut self) {
-        if let Source::Sheet(stream) = &mut self.source {
-            stream.close();
+        match std::mem::replace(&mut self.source, Source::Closed) {
+            Source::Csv(reader) => self.empty_rows = reader.empty_rows(),
+            Source::Sheet(mut stream) => {
+                stream.close();
+                self.uncalculated = stream.uncalculated;
+            }
+            Source::Closed => {}
         }
+
+        self.ahead.clear();
+        self.spare = TextRow::default();
     }
 }

@@ -1,15 +1,16 @@
-//! The columns of a topic's previous table, which are stored as a source offset.
+//! The columns of a topic's tables, which are stored as a source offset.
 //!
 //! They keep a column's type the same from file to file: postal codes stay text in a file in which none begins with 0.
 
 use super::{
     column::{Column, kind_name, kind_named},
     keys::Detection,
+    survey::{MAX_COLUMNS, MAX_HEADER_BYTES},
 };
 use levada_connector_api::{Checkpoint, Result, SourceOffset, SourcePartition, SourceTaskContext};
 use levada_formats::typing::{
     Kind,
-    cells::{ColumnType, Notation},
+    cells::{ColumnType, Currency, Decision, Notation, Shown},
 };
 use serde_json::json;
 use std::{
@@ -17,20 +18,32 @@ use std::{
     sync::Arc,
 };
 
-/// By name: the type, and whether the notation is European.
-type Stored = BTreeMap<String, Option<(String, Option<bool>)>>;
+/// The type, and whether the notation is European.
+type StoredType = (String, Option<bool>);
+/// By name. A column that has had no value has no type.
+type Stored = BTreeMap<String, Option<StoredType>>;
 
-/// The names and types of a topic's columns. The default knows none.
-#[derive(Debug, Default)]
-pub struct TopicColumns {
-    partition: Arc<SourcePartition>,
-    signature: String,
-    /// A column that has had no value has no type.
+/// What an offset holds.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct State {
+    /// The columns of the previous file.
     columns: Stored,
+    /// The columns of earlier files and of the sample, which the previous file lacked.
+    absent: Stored,
+    currencies: BTreeMap<String, String>,
     /// The columns that have had both notations, so that the previous file says nothing about the next.
     mixed: BTreeSet<String>,
     /// The columns that have stayed text with a finding, whose remedy must be able to change their type.
     reported: BTreeSet<String>,
+}
+
+/// The names and types of a topic's columns. The default knows none.
+#[derive(Clone, Debug, Default)]
+pub struct TopicColumns {
+    partition: Arc<SourcePartition>,
+    signature: String,
+    state: State,
+    is_sampled: bool,
     has_changed: bool,
 }
 
@@ -41,30 +54,32 @@ impl TopicColumns {
         let offset = context.offsets(std::slice::from_ref(&partition))?.pop().flatten().unwrap_or_default();
         let text = |name| offset.get(name).and_then(serde_json::Value::as_str).unwrap_or_default();
 
-        let mut columns: Stored = serde_json::from_str(text("columns")).unwrap_or_default();
-        let mut reported: BTreeSet<String> = serde_json::from_str(text("reported")).unwrap_or_default();
+        let mut state = State {
+            columns: serde_json::from_str(text("columns")).unwrap_or_default(),
+            absent: serde_json::from_str(text("absent")).unwrap_or_default(),
+            currencies: serde_json::from_str(text("currencies")).unwrap_or_default(),
+            mixed: serde_json::from_str(text("mixed")).unwrap_or_default(),
+            reported: serde_json::from_str(text("reported")).unwrap_or_default(),
+        };
         if text("settings") != detection.signature {
             // The other types stay, because the target has them. The new settings decide on the notations.
-            for (name, stored) in &mut columns {
-                *stored = stored.take().filter(|_| !reported.contains(name)).map(|(kind, _)| (kind, None));
+            for (name, stored) in state.columns.iter_mut().chain(&mut state.absent) {
+                *stored = stored.take().filter(|_| !state.reported.contains(name)).map(|(kind, _)| (kind, None));
             }
-            reported.clear();
+            state.reported.clear();
         }
 
-        let mixed = serde_json::from_str(text("mixed")).unwrap_or_default();
-        Ok(Self {
-            partition: Arc::new(partition),
-            signature: detection.signature.clone(),
-            columns,
-            mixed,
-            reported,
-            has_changed: false,
-        })
+        Ok(Self { partition: Arc::new(partition), signature: detection.signature.clone(), state, ..Self::default() })
     }
 
     /// Whether a source partition is one that holds columns.
     pub fn is_partition(partition: &SourcePartition) -> bool {
         partition.contains_key("columnsOf")
+    }
+
+    /// Whether the topic has had neither a table nor a [sample](super::Sample).
+    pub fn needs_sample(&self) -> bool {
+        !self.is_sampled && self.state.columns.is_empty()
     }
 
     /// The checkpoint for the start of a batch, if the columns have changed since the last one.
@@ -73,55 +88,111 @@ impl TopicColumns {
             return None;
         }
 
+        let State { columns, absent, currencies, mixed, reported } = &self.state;
+        let parts = [
+            ("columns", json!(columns)),
+            ("absent", json!(absent)),
+            ("currencies", json!(currencies)),
+            ("mixed", json!(mixed)),
+            ("reported", json!(reported)),
+        ];
+
         // Kafka Connect allows only primitive values in an offset.
-        let mut offset = SourceOffset::new();
-        offset.insert("columns".to_owned(), json!(json!(self.columns).to_string()));
-        offset.insert("mixed".to_owned(), json!(json!(self.mixed).to_string()));
-        offset.insert("reported".to_owned(), json!(json!(self.reported).to_string()));
+        let mut offset = SourceOffset::from_iter(parts.map(|(name, part)| (name.to_owned(), json!(part.to_string()))));
         offset.insert("settings".to_owned(), json!(self.signature));
         Some(Checkpoint::new(0, Arc::clone(&self.partition), offset))
     }
 
+    /// The names in the previous file.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        self.columns.keys()
+        self.state.columns.keys()
+    }
+
+    /// The names in any known file.
+    pub(super) fn all_names(&self) -> impl Iterator<Item = &String> {
+        self.state.absent.keys().chain(self.names())
+    }
+
+    /// Whether the rows of the previous file have had a typed field of this name.
+    pub(super) fn is_sent(&self, name: &str) -> bool {
+        self.state.columns.get(name).is_some_and(Option::is_some)
     }
 
     pub(super) fn type_of(&self, name: &str) -> Option<ColumnType> {
-        let (kind, is_european) = self.columns.get(name)?.as_ref()?;
-        let is_european = is_european.filter(|_| !self.mixed.contains(name));
+        let State { columns, absent, currencies, mixed, .. } = &self.state;
+        let (kind, is_european) = columns.get(name).or_else(|| absent.get(name))?.as_ref()?;
+
+        let is_european = is_european.filter(|_| !mixed.contains(name));
         let notation = is_european.map(|is_european| if is_european { Notation::European } else { Notation::American });
-        Some(ColumnType { kind: kind_named(kind)?, notation })
+        let currency = currencies.get(name).and_then(|sign| Currency::named(sign));
+        Some(ColumnType { kind: kind_named(kind)?, notation, currency })
+    }
+
+    /// Takes the columns of a sample, each with the notations that its files have shown.
+    pub(super) fn start_with(&mut self, sampled: impl Iterator<Item = (String, Decision, Shown)>) {
+        self.is_sampled = true;
+        for (name, Decision { column, doubt, .. }, notations) in sampled {
+            if column.kind == Kind::Text && doubt.is_some() {
+                self.state.reported.insert(name.clone());
+            }
+            if notations == Shown::Both {
+                self.state.mixed.insert(name.clone());
+            }
+
+            let notation = if let Shown::Only(notation) = notations { Some(notation) } else { None };
+            self.state.absent.insert(name, Some(stored(ColumnType { notation, ..column })));
+        }
     }
 
     /// Takes the columns of the next table.
     pub(crate) fn replace(&mut self, columns: &[Column]) {
+        if columns.is_empty() {
+            return;
+        }
+
+        let mut next = State { columns: Stored::new(), ..self.state.clone() };
+        next.absent.extend(self.state.columns.clone());
         for column in columns {
-            if column.text_reason.is_some() && self.type_of(&column.name).is_none() {
-                self.reported.insert(column.name.clone());
-            }
-
-            let before = self.type_of(&column.name).and_then(|previous| previous.notation);
-            if before.zip(column.detected.notation).is_some_and(|(before, now)| before != now) {
-                self.mixed.insert(column.name.clone());
-            }
+            self.add(column, &mut next);
         }
 
-        let stored = |column: &Column| {
-            let kept = match self.type_of(&column.name) {
-                None if column.is_empty => return None,
-                // One odd file must not turn the column of all later ones into text.
-                Some(previous) if column.detected.kind == Kind::Text => previous,
-                _ => column.detected,
-            };
-            Some((kind_name(kept.kind), kept.notation.map(|notation| notation == Notation::European)))
-        };
-
-        let next: Stored = columns.iter().map(|column| (column.name.clone(), stored(column))).collect();
-        if !next.is_empty() && next != self.columns {
-            self.mixed.retain(|name| next.contains_key(name));
-            self.reported.retain(|name| next.contains_key(name));
-            self.columns = next;
-            self.has_changed = true;
+        next.absent.retain(|_, stored| stored.is_some());
+        if next.absent.len() > MAX_COLUMNS || next.absent.keys().map(String::len).sum::<usize>() > MAX_HEADER_BYTES {
+            next.absent.clear();
         }
+        let is_known = |name: &String| next.columns.contains_key(name) || next.absent.contains_key(name);
+        next.currencies.retain(|name, _| is_known(name));
+        next.mixed.retain(is_known);
+        next.reported.retain(is_known);
+
+        self.has_changed |= next != self.state;
+        self.state = next;
     }
+
+    fn add(&self, column: &Column, next: &mut State) {
+        let Column { name, decision, .. } = column;
+        let previous = self.type_of(name);
+        let is_sent = self.is_sent(name);
+
+        if column.text_reason().is_some() && !is_sent {
+            next.reported.insert(name.clone());
+        }
+        let before = previous.and_then(|previous| previous.notation);
+        if before.zip(decision.column.notation).is_some_and(|(before, now)| before != now) {
+            next.mixed.insert(name.clone());
+        }
+
+        let kept = match previous {
+            // One odd file must not turn the column of all later ones into text.
+            Some(previous) if is_sent && decision.column.kind == Kind::Text => previous,
+            _ => decision.column,
+        };
+        next.currencies.extend(kept.currency.map(|currency| (name.clone(), currency.to_string())));
+        next.absent.remove(name);
+        next.columns.insert(name.clone(), column.has_type.then(|| stored(kept)));
+    }
+}
+
+fn stored(column: ColumnType) -> StoredType {
+    (kind_name(column.kind), column.notation.map(|notation| notation == Notation::European))
 }

@@ -16,4 +16,5 @@ mod title;
 pub(crate) use cell::Cell as SheetCell;
 pub(crate) use reader::ExcelReader;
 pub use sheet::SheetSettings;
+pub(crate) use sheet::Uncalculated;
 pub(crate) use stream::SheetStream;

@@ -2,7 +2,7 @@
 
 use super::{
     columns::{Column, ColumnSurvey, letters},
-    sheet::{Sheet, SheetRow, SheetSettings},
+    sheet::{Sheet, SheetRow, SheetSettings, Uncalculated},
     stream::SheetStream,
 };
 use crate::{
@@ -83,7 +83,11 @@ impl FileReader for ExcelReader {
     }
 
     fn findings(&self) -> Vec<Diagnostic> {
-        Vec::from_iter(self.table.fields_without_column())
+        self.table
+            .fields_without_column()
+            .into_iter()
+            .chain(self.rows.uncalculated.map(Uncalculated::finding))
+            .collect()
     }
 
     fn offset(&self) -> u64 {

@@ -3,9 +3,12 @@
 use super::{
     archive::{self, invalid},
     cell::Cell,
+    columns::letters,
     headers::ConsistentHeaders,
 };
-use calamine::{Reader, SheetType, SheetVisible, Xlsx};
+use crate::kinds::FORMULA_WITHOUT_VALUE;
+use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
+use levada_connector_api::Diagnostic;
 use levada_formats::{FormatError, MAX_COLUMNS, ReadLimits, Result};
 use std::{fs::File, io::BufReader, ops::ControlFlow};
 
@@ -31,11 +34,35 @@ pub(crate) struct SheetRow {
     pub bytes: usize,
 }
 
+/// The formulas that have no saved value, because no spreadsheet program has calculated them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Uncalculated {
+    count: u64,
+    /// The row and the column of the first, from 0.
+    first: (u32, u32),
+}
+
+impl Uncalculated {
+    pub(crate) fn finding(self) -> Diagnostic {
+        let (row, column) = self.first;
+        let text = format!(
+            "formulas without a saved value were read as empty cells ({}, from {}{} on). Open the workbook in a \
+             spreadsheet program, save it, and deliver it again",
+            self.count,
+            letters(column),
+            row.saturating_add(1)
+        );
+        Diagnostic::note(text).with_kind(FORMULA_WITHOUT_VALUE)
+    }
+}
+
 /// A worksheet of an open workbook.
 pub(crate) struct Sheet {
     workbook: Xlsx<ConsistentHeaders<BufReader<File>>>,
     name: String,
     pub skip_rows: u32,
+    /// What the last scan has found.
+    pub(super) uncalculated: Option<Uncalculated>,
     limits: ReadLimits,
 }
 
@@ -58,7 +85,7 @@ impl Sheet {
                 "the workbook has no {wanted}: set `excel.sheet.name` to one of {names:?}"
             )));
         };
-        Ok(Self { workbook, name, skip_rows: settings.skip_rows.unwrap_or(0), limits })
+        Ok(Self { workbook, name, skip_rows: settings.skip_rows.unwrap_or(0), uncalculated: None, limits })
     }
 
     /// The names of the workbook's other visible worksheets that have a value.
@@ -77,9 +104,14 @@ impl Sheet {
     pub(super) fn for_each_row(&mut self, mut visit: impl FnMut(SheetRow) -> ControlFlow<()>) -> Result<()> {
         let mut cells = self.workbook.worksheet_cells_reader(&self.name).map_err(invalid)?;
         let (mut row, mut previous) = (SheetRow::default(), None);
-        while let Some(found) = cells.next_cell().map_err(invalid)? {
-            let (row_index, column) = found.get_position();
-            let Some(cell) = Cell::new(found.get_value()).filter(|_| row_index >= self.skip_rows) else { continue };
+        self.uncalculated = None;
+        while let Some(found) = cells.next_cell_with_formula_metadata().map_err(invalid)? {
+            let (row_index, column) = found.pos;
+            if found.formula.is_some() && found.value == DataRef::Empty && row_index >= self.skip_rows {
+                self.uncalculated.get_or_insert(Uncalculated { count: 0, first: found.pos }).count += 1;
+            }
+
+            let Some(cell) = Cell::new(&found.value).filter(|_| row_index >= self.skip_rows) else { continue };
             let number = row_index.saturating_add(1);
             // Row numbers serve as source offsets, so cells must be in ascending order.
             if previous.replace((number, column)) >= Some((number, column)) || column as usize >= MAX_COLUMNS {

@@ -3,7 +3,7 @@
 use super::{
     archive::invalid,
     cell::Cell,
-    sheet::{Sheet, SheetRow, SheetSettings},
+    sheet::{Sheet, SheetRow, SheetSettings, Uncalculated},
     title::TitleSample,
 };
 use levada_formats::{FormatError, ReadLimits, Result};
@@ -17,13 +17,20 @@ use std::{
 /// Rows are handed over in chunks of about this much memory.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Some rows, or `None` at the end.
-type Chunk = Result<Option<Vec<SheetRow>>>;
+/// What the thread sends.
+enum Message {
+    Rows(Vec<SheetRow>),
+    End(Option<Uncalculated>),
+}
+
+type Chunk = Result<Message>;
 
 /// The rows below a sheet's title. The thread ends when this is dropped.
 pub(crate) struct SheetStream {
     reading: Option<(Receiver<Chunk>, JoinHandle<()>)>,
     rows: std::vec::IntoIter<SheetRow>,
+    /// Known once all rows have been returned.
+    pub uncalculated: Option<Uncalculated>,
 }
 
 impl SheetStream {
@@ -43,7 +50,7 @@ impl SheetStream {
             match opened.and_then(|mut sheet| Ok((prepare(&mut sheet)?, sheet))) {
                 Ok((prepared, sheet)) => {
                     let _ = result_sender.send(Ok(prepared));
-                    let _ = sender.send(send_rows(sheet, &sender).map(|()| None));
+                    let _ = sender.send(send_rows(sheet, &sender).map(Message::End));
                 }
                 Err(error) => drop(result_sender.send(Err(error))),
             }
@@ -51,7 +58,10 @@ impl SheetStream {
         let thread =
             thread.map_err(|cause| FormatError::file(format!("no thread could be started to read it: {cause}")))?;
 
-        Ok((Self { reading: Some((chunks, thread)), rows: Vec::new().into_iter() }, receive(&result)?))
+        Ok((
+            Self { reading: Some((chunks, thread)), rows: Vec::new().into_iter(), uncalculated: None },
+            receive(&result)?,
+        ))
     }
 
     /// The next row; `None` at the end.
@@ -62,8 +72,11 @@ impl SheetStream {
             }
             let Some((chunks, _)) = &self.reading else { return Ok(None) };
             match receive(chunks)? {
-                Some(rows) => self.rows = rows.into_iter(),
-                None => self.close(),
+                Message::Rows(rows) => self.rows = rows.into_iter(),
+                Message::End(uncalculated) => {
+                    self.uncalculated = uncalculated;
+                    self.close();
+                }
             }
         }
     }
@@ -92,7 +105,7 @@ fn open_below_title(file: File, settings: &SheetSettings, expected: &[String], l
     Ok(sheet)
 }
 
-fn send_rows(mut sheet: Sheet, sender: &SyncSender<Chunk>) -> Result<()> {
+fn send_rows(mut sheet: Sheet, sender: &SyncSender<Chunk>) -> Result<Option<Uncalculated>> {
     let mut chunk = Vec::new();
     let mut bytes = 0;
     sheet.for_each_row(|row| {
@@ -103,10 +116,10 @@ fn send_rows(mut sheet: Sheet, sender: &SyncSender<Chunk>) -> Result<()> {
         }
 
         bytes = 0;
-        let sent = sender.send(Ok(Some(std::mem::take(&mut chunk))));
+        let sent = sender.send(Ok(Message::Rows(std::mem::take(&mut chunk))));
         if sent.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
 
-    let _ = sender.send(Ok(Some(chunk)));
-    Ok(())
+    let _ = sender.send(Ok(Message::Rows(chunk)));
+    Ok(sheet.uncalculated)
 }

@@ -92,7 +92,8 @@ impl Amount {
         };
 
         // `EUR12` is as likely an identifier.
-        let touches_letter = before.ends_with(char::is_alphabetic) || after.starts_with(|c: char| c.is_ascii_alphabetic());
+        let touches_letter =
+            before.ends_with(char::is_alphabetic) || after.starts_with(|c: char| c.is_ascii_alphabetic());
         if touches_letter && !digits.contains(['.', ',']) {
             return None;
         }
@@ -126,6 +127,7 @@ impl Amount {
 
     /// Whether its currency decides between the two readings of `1,234`.
     pub(super) fn has_comma_for_thousands(&self) -> bool {
-        self.digits.contains(',') && self.currency.is_some_and(|currency| COMMA_FOR_THOUSANDS.contains(&currency.name()))
+        self.digits.contains(',')
+            && self.currency.is_some_and(|currency| COMMA_FOR_THOUSANDS.contains(&currency.name()))
     }
 }

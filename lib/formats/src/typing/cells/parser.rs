@@ -174,14 +174,16 @@ impl CellParser {
         let may_be_number = cell.origin != Origin::SheetText || self.amounts == Amounts::Declared;
         if may_be_number && let Some(number) = Number::parse(text) {
             let american = Meaning::Number(number, Style::Plain);
-            if self.decimal_mark == DecimalMark::Declared('.') || cell.origin == Origin::SheetNumber || !text.contains('.') {
+            if self.decimal_mark == DecimalMark::Declared('.')
+                || cell.origin == Origin::SheetNumber
+                || !text.contains('.')
+            {
                 return Readings::One(american);
             }
 
             let thousands = number.as_thousands(text);
-            let european = thousands.map_or(Meaning::Text, |number| {
-                Meaning::Number(number, Style::of_separated(text, ',', number))
-            });
+            let european = thousands
+                .map_or(Meaning::Text, |number| Meaning::Number(number, Style::of_separated(text, ',', number)));
             return match self.decimal_mark {
                 DecimalMark::Declared(_) => Readings::One(european),
                 _ => Readings::Two { american, european },

@@ -167,7 +167,12 @@ impl ColumnProfile {
         self.american.absorb(notation.map_or_else(|| other.best(), |notation| other.tally(notation)).clone());
     }
 
-    fn notation(&self, second: &SecondReading, is_number: bool, hints: &Hints) -> Result<(Notation, Basis), TextReason> {
+    fn notation(
+        &self,
+        second: &SecondReading,
+        is_number: bool,
+        hints: &Hints,
+    ) -> Result<(Notation, Basis), TextReason> {
         let ambiguous = if is_number { TextReason::AmbiguousNumber } else { TextReason::AmbiguousDate };
         let previous = hints.previous.and_then(|column| column.notation);
         let others = if is_number { hints.file.numbers } else { hints.file.dates };
@@ -191,7 +196,8 @@ impl ColumnProfile {
 
         // `100,200,300` and `1,2` may be lists, and `192.168.100.200` is an address.
         let numbers = &self.tally(notation).numbers;
-        let is_unusual = numbers.scale == 0 || (notation == Notation::European && hints.mark == DecimalMark::LikelyPoint);
+        let is_unusual =
+            numbers.scale == 0 || (notation == Notation::European && hints.mark == DecimalMark::LikelyPoint);
         if !is_number || !numbers.has_formatted || !is_unusual || previous == Some(notation) {
             return Ok((notation, basis));
         }
@@ -231,7 +237,13 @@ impl ColumnProfile {
     }
 }
 
-fn decision(tally: &Tally, kind: Kind, doubt: Option<Doubt>, notation: Option<Notation>, earlier: ColumnType) -> Decision {
+fn decision(
+    tally: &Tally,
+    kind: Kind,
+    doubt: Option<Doubt>,
+    notation: Option<Notation>,
+    earlier: ColumnType,
+) -> Decision {
     if kind == Kind::Text {
         return Decision::text(doubt);
     }

@@ -5,17 +5,30 @@ use crate::typing::{Kind, decimal_value};
 use levada_connector_api::Value;
 use proptest::{prelude::*, test_runner::RngSeed};
 
-/// The type and the values of cells that are separated by `|`.
-fn column(cells: &str, decimal_mark: DecimalMark) -> (Kind, Vec<Value>, Option<TextReason>) {
-    let parser = CellParser { decimal_mark, ..CellParser::default() };
+/// The decision on cells that are separated by `|`, and their values. An odd cell is its text.
+fn decide(cells: &str, hints: Hints) -> (Decision, Vec<Value>) {
+    let parser = CellParser { decimal_mark: hints.mark, amounts: hints.amounts, ..CellParser::default() };
     let cells = cells.split('|').map(|text| Cell { text, origin: Origin::Plain });
 
     let mut profile = ColumnProfile::default();
     cells.clone().for_each(|cell| profile.add(&parser, cell, 1));
-    let (found, reason) = profile.decide(decimal_mark, None);
+    let decision = profile.decide(&hints);
 
-    let values = cells.map(|cell| parser.value(cell, found).unwrap()).collect();
-    (found.kind, values, reason.map(|(reason, _)| reason))
+    let values: Vec<_> = cells.clone().map(|cell| parser.value(cell, decision.column)).collect();
+    let odd = values.iter().filter(|value| value.is_none()).count() as u64;
+    assert_eq!(odd, decision.doubt.as_ref().filter(|_| decision.has_odd_cells()).map_or(0, |doubt| doubt.cells));
+
+    let values = values.into_iter().zip(cells).map(|(value, cell)| value.unwrap_or_else(|| Value::string(cell.text)));
+    (decision, values.collect())
+}
+
+fn column(cells: &str, mark: DecimalMark) -> (Kind, Vec<Value>, Option<TextReason>) {
+    let (decision, values) = decide(cells, Hints { mark, ..Hints::default() });
+    (decision.column.kind, values, decision.doubt.map(|doubt| doubt.reason))
+}
+
+fn with_amounts(mark: DecimalMark) -> Hints {
+    Hints { mark, amounts: Amounts::Detected, ..Hints::default() }
 }
 
 #[test]
@@ -57,7 +70,9 @@ fn codes_and_ambiguous_cells_stay_text() {
         ("1,2|3", LikelyPoint, Some(AmbiguousNumber)),
         ("1.234|5", Unknown, Some(AmbiguousNumber)),
         ("192.168.100.200", Unknown, Some(AmbiguousNumber)),
-        ("1|n/a|3", LikelyPoint, Some(OddCells)),
+        ("12|12a|7|7b", LikelyPoint, Some(OddCells)),
+        ("$5.00|$1,200.00", LikelyPoint, Some(UnreadAmount)),
+        ("(12.50)|(3.00)|4", LikelyPoint, Some(UnreadAmount)),
     ] {
         let texts = cells.split('|').map(Value::string).collect();
         assert_eq!(column(cells, mark), (Kind::Text, texts, reason), "{cells}");
@@ -69,6 +84,61 @@ fn other_cells_or_the_user_settle_the_decimal_mark() {
     assert_eq!(column("1.234|2,5", DecimalMark::Unknown).1, [1234.0, 2.5].map(Value::Float64));
     assert_eq!(column("1.234|2.5", DecimalMark::Unknown).1, [1.234, 2.5].map(Value::Float64));
     assert_eq!(column("1.234", DecimalMark::Declared(',')).1, [Value::Int64(1234)]);
+}
+
+#[test]
+fn an_odd_cell_leaves_the_others_their_type() {
+    let text = Value::string;
+    let (kind, values, reason) = column("1|n/a|3", DecimalMark::LikelyPoint);
+    assert_eq!((kind, reason), (Kind::Integer, Some(TextReason::OddCells)));
+    assert_eq!(values, [Value::Int64(1), text("n/a"), Value::Int64(3)]);
+    assert_eq!(column("1.5|2024-01-01|2", DecimalMark::LikelyPoint).0, Kind::Double);
+
+    // Codes show that a new column has strings. In one that the target has, they are exceptions.
+    let previous = Some(ColumnType { kind: Kind::Integer, ..ColumnType::TEXT });
+    let values = |is_sent| decide("10115|01067", Hints { previous, is_sent, ..Hints::default() }).1;
+    assert_eq!(values(false), [text("10115"), text("01067")]);
+    assert_eq!(values(true), [Value::Int64(10115), text("01067")]);
+}
+
+#[test]
+fn amounts_are_read_where_the_column_is_unambiguous() {
+    for (cells, expected) in [
+        ("$1,234.50|-$5|($7.25)|$.50|0", &[1234.5, -5.0, -7.25, 0.5, 0.0][..]),
+        ("1 234,56 €|\u{2212}3,10\u{a0}€", &[1234.56, -3.1]),
+        ("CHF 1'200.05|CHF -3.00", &[1200.05, -3.0]),
+        ("-2,56|750,00|+1.200,00", &[-2.56, 750.0, 1200.0]),
+        ("(12.50)|4.10-|3", &[-12.5, -4.1, 3.0]),
+        ("£1,234|£0.50", &[1234.0, 0.5]),
+    ] {
+        let values = decide(cells, with_amounts(DecimalMark::LikelyPoint)).1;
+        assert_eq!(values, Vec::from_iter(expected.iter().copied().map(Value::Float64)), "{cells}");
+    }
+
+    for (cells, expected) in [("$1,234", 1234), ("1,234,567|1,200", 1_234_567), ("(5)|10", -5)] {
+        assert_eq!(decide(cells, with_amounts(DecimalMark::LikelyPoint)).1[0], Value::Int64(expected), "{cells}");
+    }
+}
+
+#[test]
+fn doubtful_amounts_stay_text() {
+    use TextReason::*;
+    for (cells, reason) in [
+        ("$5.00|€5.00", Some(MixedCurrencies)),
+        ("€1.234|€2.500", Some(AmbiguousNumber)),
+        ("1,234|2,500", Some(AmbiguousNumber)),
+        ("100,200,300", Some(AmbiguousNumber)),
+        ("10.100.200.123", Some(AmbiguousNumber)),
+        ("600 123 456", None),
+        ("+1 234 567", None),
+        ("(1)|(2)", None),
+        ("EUR12|EUR13", None),
+        ("5 kg|7 kg", None),
+        ("-(5.00)", None),
+    ] {
+        let (decision, _) = decide(cells, with_amounts(DecimalMark::LikelyPoint));
+        assert_eq!((decision.column.kind, decision.doubt.map(|doubt| doubt.reason)), (Kind::Text, reason), "{cells}");
+    }
 }
 
 proptest! {
@@ -85,9 +155,15 @@ proptest! {
     }
 
     #[test]
-    fn the_detected_type_holds_any_cells(cells in "(0|1|13|123|2024|[-+.,/:e é|]){0,12}") {
+    fn the_detected_type_holds_all_cells_but_the_counted_ones(cells in "(0|1|13|123|2024|[-+.,/:e é$()|]){0,12}") {
+        let known = |kind, notation| Some(ColumnType { kind, notation: Some(notation), currency: None });
         for mark in [DecimalMark::LikelyPoint, DecimalMark::Unknown, DecimalMark::Declared(',')] {
-            prop_assert_eq!(column(&cells, mark).1.len(), cells.split('|').count());
+            for previous in [None, known(Kind::Integer, Notation::European), known(Kind::Date, Notation::American)] {
+                for amounts in [Amounts::Unread, Amounts::Detected] {
+                    let hints = Hints { mark, amounts, previous, is_sent: true, ..Hints::default() };
+                    prop_assert_eq!(decide(&cells, hints).1.len(), cells.split('|').count());
+                }
+            }
         }
     }
 }

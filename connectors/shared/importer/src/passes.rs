@@ -1,0 +1,170 @@
+//! The two passes through one file, and what is kept of it between them.
+
+use crate::{
+    detect::{Detected, Detection, FileNamer, Survey, TablePlan, TopicColumns, TypedRows},
+    input::RawFile,
+    item::FileReader,
+    reader::FileFormat,
+    versions::{Fingerprint, RowHash},
+};
+use levada_connector_api::{Diagnostic, packed::PolledRecord};
+use levada_formats::{FormatError, ReadLimits, Result, ValueSize};
+use std::sync::Arc;
+
+/// The pass that validates a file.
+pub(crate) enum FirstPass {
+    /// Its records need no detection of types.
+    Items {
+        format: Arc<FileFormat>,
+        reader: Box<dyn FileReader>,
+        finding: Option<Box<Diagnostic>>,
+    },
+    Table(Box<Survey>),
+}
+
+impl FirstPass {
+    pub(crate) fn of_format(file: &RawFile, format: Arc<FileFormat>, limits: ReadLimits) -> Result<Self> {
+        Ok(Self::Items { reader: format.open(file, limits)?, format, finding: None })
+    }
+
+    pub(crate) fn of_detected(
+        file: &RawFile,
+        detected: Detected,
+        detection: &Arc<Detection>,
+        limits: ReadLimits,
+    ) -> Result<Self> {
+        match detected {
+            Detected::Records(format) => Self::of_format(file, format, limits),
+            Detected::Json => {
+                let (path, finding) = detection.json_list.find(file, limits)?;
+                let format = Arc::new(FileFormat::JsonValues(path));
+                Ok(Self::Items { reader: format.open(file, limits)?, format, finding: finding.map(Box::new) })
+            }
+            Detected::Table(format) => Ok(Self::Table(Box::new(Survey::open(file, format, detection, limits)?))),
+            Detected::Archive => Err(FormatError::file("it is an archive within an archive: extract it")),
+            Detected::Unknown => Err(FormatError::file(
+                "it is not recognized as CSV, JSON, xlsx, Parquet or Avro: end its name with .csv if it is a table",
+            )),
+        }
+    }
+
+    /// Validates the next record, and returns its size; `None` at the end.
+    pub(crate) fn check_next(&mut self, fingerprint: Option<&mut Fingerprint>) -> Result<Option<ValueSize>> {
+        Ok(match (self, fingerprint) {
+            (Self::Items { reader, .. }, None) => reader.check_next()?,
+            (Self::Items { reader, .. }, Some(fingerprint)) => reader.next()?.map(|item| {
+                fingerprint.add(RowHash::of_value(&item.value));
+                item.size()
+            }),
+            (Self::Table(survey), None) => survey.add_next()?,
+            (Self::Table(survey), Some(fingerprint)) => {
+                survey.add_next()?.inspect(|_| fingerprint.add(survey.row_hash()))
+            }
+        })
+    }
+
+    /// What may explain an error, such as a wrapped list that is read as one record.
+    pub(crate) fn advice(&self) -> Option<&str> {
+        let Self::Items { format, finding, .. } = self else { return None };
+        let is_whole = matches!(&**format, FileFormat::JsonValues(path) if path.is_empty());
+        finding.as_ref().filter(|_| is_whole).map(|finding| finding.message.as_str())
+    }
+
+    pub(crate) fn offset(&self) -> u64 {
+        match self {
+            Self::Items { reader, .. } => reader.offset(),
+            Self::Table(survey) => survey.line(),
+        }
+    }
+
+    /// Releases the file.
+    pub(crate) fn finish(self) -> Checked {
+        match self {
+            Self::Items { format, mut reader, finding } => {
+                let findings = finding.map(|finding| *finding).into_iter().chain(reader.findings()).collect();
+                reader.close();
+                Checked::Items(format, findings)
+            }
+            Self::Table(mut survey) => {
+                survey.close();
+                Checked::Table(survey)
+            }
+        }
+    }
+}
+
+/// The result of the first pass.
+pub(crate) enum Checked {
+    Items(Arc<FileFormat>, Vec<Diagnostic>),
+    Table(Box<Survey>),
+}
+
+impl Checked {
+    /// The number of columns whose profiles it keeps in memory.
+    pub(crate) fn width(&self) -> usize {
+        if let Self::Table(survey) = self { survey.width() } else { 0 }
+    }
+
+    /// Decides how the file is read, and what is reported. A table's columns replace those in `known`.
+    pub(crate) fn plan(self, known: &mut TopicColumns) -> Result<(Plan, Vec<Diagnostic>)> {
+        match self {
+            Self::Items(format, findings) => Ok((Plan::Items(format), findings)),
+            Self::Table(survey) => {
+                let columns = survey.columns(known)?;
+                let findings = survey.findings(&columns, known);
+                known.replace(&columns);
+                Ok((Plan::Table(survey.plan(columns)), findings))
+            }
+        }
+    }
+}
+
+/// How the second pass reads a file.
+pub(crate) enum Plan {
+    Items(Arc<FileFormat>),
+    Table(TablePlan),
+}
+
+/// The pass that returns a file's records.
+pub(crate) enum SecondPass {
+    Items(Box<dyn FileReader>, Option<FileNamer>),
+    Table(Box<TypedRows>),
+}
+
+impl SecondPass {
+    /// `namer` is for records that are not rows of a table.
+    pub(crate) fn open(
+        file: &RawFile,
+        plan: Plan,
+        namer: Option<FileNamer>,
+        topic: &Arc<str>,
+        limits: ReadLimits,
+    ) -> Result<Self> {
+        Ok(match plan {
+            Plan::Items(format) => Self::Items(format.open(file, limits)?, namer),
+            Plan::Table(plan) => Self::Table(Box::new(TypedRows::open(file, &plan, topic)?)),
+        })
+    }
+
+    /// The next record with its size; `None` at the end.
+    pub(crate) fn next_record(&mut self, topic: &Arc<str>) -> Result<Option<(PolledRecord, ValueSize)>> {
+        match self {
+            Self::Table(rows) => rows.next_record(),
+            Self::Items(reader, namer) => {
+                let Some(mut item) = reader.next()? else { return Ok(None) };
+                if let Some(namer) = namer {
+                    namer.add_name(&mut item);
+                }
+                let size = item.size();
+                Ok(Some((item.into_record(topic).into(), size)))
+            }
+        }
+    }
+
+    pub(crate) fn offset(&self) -> u64 {
+        match self {
+            Self::Items(reader, _) => reader.offset(),
+            Self::Table(rows) => rows.line(),
+        }
+    }
+}
