@@ -14,13 +14,13 @@ use levada_connector_file::SpoolDir;
 use levada_formats::typing::decimal_value;
 use std::fs;
 
-fn start(world: &World, keys: &[(&str, &str)]) -> SourceRun {
+pub(crate) fn start(world: &World, keys: &[(&str, &str)]) -> SourceRun {
     let quick = [("preset", "import"), ("file.minimum.age.ms", "0"), ("empty.poll.wait.ms", "5")];
     world.try_run(&mut SpoolDir::any(), "input.path", "in", &[&quick, keys].concat()).unwrap()
 }
 
 /// The next rows without their file's name. Their offsets are committed.
-fn rows(run: &mut SourceRun, count: usize) -> Vec<Vec<Value>> {
+pub(crate) fn rows(run: &mut SourceRun, count: usize) -> Vec<Vec<Value>> {
     let records = run.take(count).unwrap();
     run.commit().unwrap();
     records.iter().map(|record| fields(&record.value).split_last().unwrap().1.to_vec()).collect()
@@ -30,7 +30,7 @@ pub(crate) fn kinds(run: &SourceRun) -> Vec<String> {
     run.context.diagnostics().iter().map(|found| found.kind.name().to_owned()).collect()
 }
 
-fn text(text: &str) -> Value {
+pub(crate) fn text(text: &str) -> Value {
     Value::string(text)
 }
 
@@ -80,8 +80,8 @@ fn each_file_has_its_own_format_and_stays_in_place() {
 #[test]
 fn csv_follows_rfc_4180() {
     let world = World::new();
-    world.write("in/a.csv", "a,b,c,d\r\n\"\\\\host\\\",\"x\r\n\"\"y\"\"\",\"\",\r\n");
-    assert_eq!(rows(&mut start(&world, &[]), 1), [[text("\\\\host\\"), text("x\r\n\"y\""), text(""), Null]]);
+    world.write("in/a.csv", "a,b,c,d\r\n\"\\\\host\\\",\"x\r\n\"\"y\"\"\",\"\",\r\ne,f,g,h\r\n");
+    assert_eq!(rows(&mut start(&world, &[]), 2)[0], [text("\\\\host\\"), text("x\r\n\"y\""), text(""), Null]);
 }
 
 #[test]
@@ -97,10 +97,10 @@ fn types_come_from_the_whole_file_also_after_a_restart() {
 fn later_files_keep_the_types_and_report_another_header() {
     let world = World::new();
     for (name, content, expected, findings) in [
-        ("a", "zip;net;day\n01067;2,5;13.01.1970\n", [text("01067"), Float64(2.5), Int32(12)], &[][..]),
-        ("b", "zip;net;day\n10115;1.000;02.01.1970\n", [text("10115"), Float64(1000.0), Int32(1)], &[]),
-        ("c", "zip;net;day\n1;unknown;\n", [text("1"), text("unknown"), Null], &[]),
-        ("d", "zip;net;count\n2;3;4\n", [text("2"), Float64(3.0), Int64(4)], &["header_changed"]),
+        ("a", "zip;net;day\n01067;2,5;13.01.1970\n", vec![text("01067"), Float64(2.5), Int32(12)], &[][..]),
+        ("b", "zip;net;day\n10115;1.000;02.01.1970\n", vec![text("10115"), Float64(1000.0), Int32(1)], &[]),
+        ("c", "zip;net;day\n1;unknown;\n", vec![text("1"), Null, text("unknown"), Null], &["odd_cells"]),
+        ("d", "zip;net;count\n2;3;4\n", vec![text("2"), Float64(3.0), Int64(4)], &["header_changed"]),
     ] {
         world.write(&format!("in/{name}.csv"), content);
         let mut run = start(&world, &[]);
@@ -114,6 +114,7 @@ fn each_finding_names_the_key_that_ends_it() {
     for (content, key, value, fixed) in [
         ("a,b\nx,02/01/1970\n", "parser.timestamp.date.formats", "dd/MM/yyyy", vec![Int32(1)]),
         ("a;b\nx;1.234\n", "parser.decimal.separator", ",", vec![Int64(1234)]),
+        ("a,b\nx,$5.00\n", "parser.amounts", "true", vec![Float64(5.0)]),
         ("a,b\nx,1\ny,NA\n", "null.values", "NA", vec![Int64(1), Null]),
         ("a,b\n,kg\nx,1\n", "skip.first.rows", "1", vec![Int64(1)]),
         ("a,b\nx,1\nTotal:,1\n", "skip.last.rows", "1", vec![Int64(1)]),
@@ -231,7 +232,7 @@ fn an_ambiguous_date_stays_text_once_files_have_had_both_orders() {
     let world = World::new();
     for (name, date, expected, findings) in [
         ("a", "31/01/1970", Int32(30), &[][..]),
-        ("b", "01/31/1970", Int32(30), &[]),
+        ("b", "01/31/1970", Int32(30), &["notation_changed"]),
         ("c", "02/03/1970", text("02/03/1970"), &["column_stays_text"]),
     ] {
         world.write(&format!("in/{name}.csv"), format!("day\n{date}\n"));

@@ -6,6 +6,7 @@ mod directory;
 mod directory_types;
 mod errors;
 mod import;
+mod import_types;
 mod known_target;
 mod logrotate;
 mod logs;

@@ -39,6 +39,7 @@ pub(crate) fn xlsx(rows: &[&str], styles: &str) -> Vec<u8> {
         _ if cell.is_empty() => "<c/>".to_owned(),
         Some(("d", serial)) => format!(r#"<c s="1"><v>{serial}</v></c>"#),
         Some(("b", bit)) => format!(r#"<c t="b"><v>{bit}</v></c>"#),
+        Some(("f", saved)) => format!("<c><f>2*A1</f><v>{saved}</v></c>"),
         _ if cell.parse::<f64>().is_ok() => format!("<c><v>{cell}</v></c>"),
         _ => format!(r#"<c t="inlineStr"><is><t>{cell}</t></is></c>"#),
     };
