@@ -167,5 +167,5 @@ def test_the_older_presets_take_their_types_from_all_waiting_objects(daemons: An
     expect(pipe, targets, "amount, amount__text, refund", [(10, None, None), (19.5, None, 4.5), (None, "n/a", None)])
 
     config = pipe.worker.get("/connectors/in/config").body
-    notes = pipe.worker.post("/v1/preview", {"config": config}).body["notes"]
+    notes = pipe.worker.call("POST", "/v1/preview", {"config": config}).body["notes"]
     assert ["2.csv: odd cells (1)" in note for note in notes] == [True]

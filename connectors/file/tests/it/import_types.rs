@@ -99,7 +99,8 @@ fn declared_numbers_are_read_as_amounts() {
 
 #[test]
 fn a_decimal_comma_in_one_column_questions_the_point_in_another() {
-    for (reads_amounts, expected) in [("false", [text("1.200"), text("12,50")]), ("true", [Int64(1200), Float64(12.5)])] {
+    for (reads_amounts, expected) in [("false", [text("1.200"), text("12,50")]), ("true", [Int64(1200), Float64(12.5)])]
+    {
         let world = World::new();
         world.write("in/a.txt", "qty\tprice\n1.200\t12,50\n");
         assert_eq!(rows(&mut start(&world, &[("parser.amounts", reads_amounts)]), 1), [expected]);

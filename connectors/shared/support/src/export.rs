@@ -4,8 +4,8 @@
 
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange, PlannedWrite,
-    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord, SourceTask,
-    TopicPartition,
+    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePreview, SourceRecord,
+    SourceTask, TopicPartition,
     inventory::{FileFilter, Inventory, RecordOrigin},
     verify::Written,
 };
@@ -69,6 +69,10 @@ impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         self.0.preview(config, limits)
+    }
+
+    fn preview_with_findings(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<SourcePreview>> {
+        self.0.preview_with_findings(config, limits)
     }
 
     /// A library is called through the C interface, which has no calls for a verification.

@@ -34,7 +34,9 @@ impl Declared {
         let name = |index: &usize| schema.fields[*index].name.as_str();
         let columns = shared.shared_columns(topic, &|columns| {
             columns.declare(schema, rules);
-            large.iter().for_each(|index| columns.note_large_integer(name(index)));
+            for index in large {
+                columns.note_large_integer(name(index));
+            }
         })?;
 
         let is_kept = columns.matches(schema);

@@ -83,7 +83,7 @@ impl Number {
         let is_two_groups = self.scale == 3
             && (4..=6).contains(&self.digits)
             && text.trim_start_matches('-').len() == self.digits as usize + 1;
-        is_two_groups.then(|| Self { scale: 0, double: self.unscaled as i64 as f64, ..self })
+        is_two_groups.then_some(Self { scale: 0, double: self.unscaled as i64 as f64, ..self })
     }
 
     /// Whether the nearest double prints as this number.
