@@ -4,7 +4,7 @@ use crate::{
     archive::Archive,
     detect::{Detected, FileNamer, TopicColumns},
     findings::shown,
-    import::Method,
+    method::Method,
     input::RawFile,
     kinds::FILES_NOT_READ,
     passes::{Checked, FirstPass, Plan, SecondPass},

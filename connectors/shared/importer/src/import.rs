@@ -2,9 +2,9 @@
 
 use crate::{
     contents::Contents,
-    detect::{Detection, TopicColumns},
+    detect::TopicColumns,
     input::RawFile,
-    reader::FileFormat,
+    method::Method,
     versions::{Delivery, Fingerprint},
 };
 use levada_connector_api::{Diagnostic, SourceTaskContext, packed::PolledRecord};
@@ -17,15 +17,6 @@ const STRIDE_BYTES: usize = 64 * 1024;
 const SMALL_RECORD_BYTES: usize = 16 * 1024;
 /// The minimum overhead of a record batch with one record.
 const BATCH_HEADER_BYTES: usize = 61;
-
-/// How files are read.
-#[derive(Clone, Debug)]
-pub enum Method {
-    /// All have this format.
-    Configured(Arc<FileFormat>),
-    /// The format and the types are detected in each file, and each record names its file.
-    Detected(Arc<Detection>),
-}
 
 /// A file that is being imported. Call [`Self::check`] until it is done, then [`Self::rewind`], and then
 /// [`Self::next_record`].

@@ -81,7 +81,9 @@ async fn alter(connection: &mut Connection, action: &str, table: &Table, wanted:
 
     if connection.is_sqlite() {
         rebuild::rebuild(connection, table, |text| {
-            exact.iter().for_each(|new| text.retype(&new.column.name, &new.column.kind.declared));
+            for new in &exact {
+ text.retype(&new.column.name, &new.column.kind.declared);
+}
         })
         .await?;
     } else {

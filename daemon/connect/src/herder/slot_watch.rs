@@ -98,6 +98,18 @@ impl View {
         workload.share(source).has_instance() || (is_unassigned && workload.is_first())
     }
 
+    /// The kind of the slot that a connector keeps: its library's, or else one of the `built_in` kinds.
+    fn kept_slot(&self, name: &str, built_in: &[&'static dyn SourceSlot]) -> Option<&'static dyn SourceSlot> {
+        let registry = self.registry();
+        let Some(database) = self.with_config(name, |stored| registry.library_database(stored))? else {
+            return self.with_config(name, |stored| built_in.iter().copied().find(|kind| kind.is_kept_by(stored)))?;
+        };
+
+        // The call to a library may block, so it must not hold the lock of the configurations.
+        let stored = self.config_of(name).ok()?;
+        database.slot().filter(|kind| kind.is_kept_by(&stored))
+    }
+
     /// Whether the source has found its password rejected.
     fn has_wrong_password(&self, source: &str, facts: &ConnectorFacts) -> bool {
         let status = self.status(source);
@@ -106,7 +118,7 @@ impl View {
 }
 
 impl HerderHandle {
-    /// Starts to watch the slots of these kinds, until the herder stops.
+    /// Starts to watch the slots of these kinds and those of libraries, until the herder stops.
     pub fn watch_slots(&self, kinds: Vec<&'static dyn SourceSlot>) {
         let herder = self.clone();
         tokio::spawn(async move {
@@ -126,8 +138,7 @@ impl HerderHandle {
         let mut checks = Vec::new();
 
         for name in view.names().into_iter().filter(|name| view.watches_slot(name)) {
-            let kind_of = |stored: &Config| kinds.iter().find(|kind| kind.is_kept_by(stored));
-            let Some(kind) = view.with_config(&name, kind_of) else { continue };
+            let kind = view.kept_slot(&name, kinds);
             let facts = kind.map(|_| view.facts(&name)).filter(|facts| !facts.is_working());
             let (Some(kind), Some(facts)) = (kind, facts) else {
                 self.write_findings(&name, Vec::from_iter(view.statuses.notes.slots.change(&name, None))).await;
@@ -141,7 +152,7 @@ impl HerderHandle {
                 if view.has_wrong_password(&name, &facts) {
                     watch.record(Check::RejectedPassword, Instant::now());
                 } else if let Ok(stored) = view.config_of(&name) {
-                    checks.push(self.check_slot(name.clone(), *kind, stored));
+                    checks.push(self.check_slot(name.clone(), kind, stored));
                 }
             }
             watches.insert(name, watch);

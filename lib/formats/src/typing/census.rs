@@ -34,6 +34,8 @@ pub(super) struct Fields {
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     counts: Vec<(Class, u64)>,
+    /// If some values are odd cells, the declared type of the regular ones.
+    pub regular: Option<Kind>,
     pub items: Option<Box<Tally>>,
     pub fields: Fields,
 }
@@ -95,7 +97,10 @@ impl Fields {
 }
 
 impl Tally {
-    fn add(&mut self, Classified { value, mut class, .. }: Classified<'_>, rules: Rules, left: &mut usize, depth: u32) {
+    fn add(&mut self, classified: Classified<'_>, rules: Rules, left: &mut usize, depth: u32) {
+        let Classified { value, mut class, regular, .. } = classified;
+        self.regular = self.regular.or(regular);
+
         match value {
             Value::Array(_) | Value::Map(_) if rules.is_flat || depth > MAX_DEPTH => class = Class::Other,
             Value::Array(items) => {

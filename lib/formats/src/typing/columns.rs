@@ -192,6 +192,15 @@ impl Columns {
     fn grow_fields(&mut self, fields: &Fields, rules: Rules) {
         let mut needs_extra = fields.is_partial;
         for (field, tally) in &fields.by_name {
+            // Odd cells do not decide a new column's type, even if they are most of its first values.
+            if let Some(kind) = tally.regular
+                && self.of_field(field).is_empty()
+                && tally.classes().next() == Some(Class::Text)
+            {
+                let has_fractions = rules.has_numeric && matches!(kind, Kind::Double | Kind::Decimal(_));
+                self.add(field, ColumnType::Scalar(if has_fractions { Kind::Numeric } else { kind }), rules);
+            }
+
             for class in tally.classes() {
                 needs_extra |= !self.make_room(field, class, tally, rules);
             }

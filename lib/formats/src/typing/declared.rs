@@ -54,7 +54,7 @@ impl Reading {
 }
 
 /// The typed field whose odd cells the field at `index` holds. An imported row has them in `NAME__text`, after `NAME`.
-pub(super) fn owner_of_odd_cells(row: &Schema, index: usize) -> Option<&str> {
+pub fn owner_of_odd_cells(row: &Schema, index: usize) -> Option<&str> {
     let [owner, field] = row.fields.get(index.checked_sub(1)?..=index)? else { return None };
     let is_pair = field.name.strip_suffix("__text") == Some(&owner.name)
         && Kind::of(&field.schema) == Some(Kind::Text)
@@ -72,7 +72,8 @@ pub(super) fn for_each_inferred<'a>(row: &'a Struct, mut visit: impl FnMut(&'a s
                 continue;
             }
             if row.values[index - 1].is_null() {
-                visit(owner, Classified::plain(value));
+                let regular = Kind::of(&row.schema.fields[index - 1].schema);
+                visit(owner, Classified::plain(value).map(|odd| odd.among(regular)));
                 continue;
             }
         }

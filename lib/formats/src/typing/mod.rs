@@ -28,7 +28,7 @@ mod time;
 pub use crate::exact_number::{LongNumber, decimal_value, exact_value_of, number_value};
 pub use census::Census;
 pub use columns::{Column, ColumnType, Columns, EXTRA};
-pub use declared::{is_dictionary, kept_fields, with_kept_fields, with_wide_nested_decimals};
+pub use declared::{is_dictionary, kept_fields, owner_of_odd_cells, with_kept_fields, with_wide_nested_decimals};
 pub use given::Given;
 pub use json_schema::{Dialect, plan};
 pub use kind::{INSTANT, Kind, WIDE_SCALE, field_of_second_column, is_flat_row};

@@ -9,6 +9,10 @@ use std::collections::{HashMap, HashSet};
 /// The field that names a record's file.
 pub(super) const FILE_FIELD: &str = "__file";
 
+/// Limits that keep a table's schema and its stored columns within one record each (invariant 9).
+pub(crate) const MAX_COLUMNS: usize = 4000;
+pub(crate) const MAX_HEADER_BYTES: usize = 128 * 1024;
+
 const TYPE_NAMES: [(&str, Kind); 8] = [
     ("text", Kind::Text),
     ("boolean", Kind::Boolean),
@@ -38,7 +42,7 @@ impl Column {
     }
 
     /// Why the whole column is text, although it looks typed.
-    pub(super) fn text_reason(&self) -> Option<&Doubt> {
+    pub(crate) fn text_reason(&self) -> Option<&Doubt> {
         self.decision.doubt.as_ref().filter(|_| self.kind() == Kind::Text)
     }
 }

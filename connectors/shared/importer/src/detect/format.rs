@@ -55,12 +55,12 @@ impl Detected {
 }
 
 /// Whether a file with this name may be a table, or an archive with tables.
-pub(super) fn may_be_table(path: &str) -> bool {
+pub(crate) fn may_be_table(path: &str) -> bool {
     !matches!(extension(path).as_str(), "json" | "jsonl" | "ndjson" | "parquet" | "avro")
 }
 
 /// Whether a file with this name is taken for an archive.
-pub(super) fn is_archive(path: &str) -> bool {
+pub(crate) fn is_archive(path: &str) -> bool {
     extension(path) == "zip"
 }
 

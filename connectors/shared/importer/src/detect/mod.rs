@@ -2,8 +2,7 @@
 //!
 //! `format` recognizes the file. CSV files and worksheets become rows of text (`text_rows`). The `survey` of all rows
 //! gives each `column` a name and a type, with the help of the topic's previous file (`topic_columns`), and `remarks`
-//! reports what looks odd. `records` then builds the records. A new topic starts with the types of a `sample` of all
-//! waiting files.
+//! reports what looks odd. `records` then builds the records.
 
 mod charset;
 mod column;
@@ -12,15 +11,14 @@ mod json_list;
 mod keys;
 mod records;
 mod remarks;
-mod sample;
 mod survey;
 mod text_rows;
 mod topic_columns;
 
-pub(crate) use format::Detected;
+pub(crate) use column::{MAX_COLUMNS, MAX_HEADER_BYTES};
+pub(crate) use format::{Detected, is_archive, may_be_table};
 pub use format::is_auxiliary;
 pub use keys::{Detection, DetectionKeys, check_charset, check_dates};
 pub(crate) use records::{FileNamer, TablePlan, TypedRows};
-pub use sample::Sample;
 pub(crate) use survey::Survey;
 pub use topic_columns::TopicColumns;

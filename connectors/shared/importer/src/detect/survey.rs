@@ -2,7 +2,7 @@
 
 use super::{
     charset::is_utf8_instead,
-    column::{Column, distinct_names, generated_name, header_name, kind_name, odd_field},
+    column::{Column, MAX_COLUMNS, MAX_HEADER_BYTES, distinct_names, generated_name, header_name, kind_name, odd_field},
     format::TableFormat,
     keys::Detection,
     records::TablePlan,
@@ -24,9 +24,6 @@ use std::{
     sync::Arc,
 };
 
-/// Limits that keep a table's schema and its stored columns within one record each (invariant 9).
-pub(super) const MAX_COLUMNS: usize = 4000;
-pub(super) const MAX_HEADER_BYTES: usize = 128 * 1024;
 /// The start of a file in which UTF-8 is recognized.
 const CHARSET_BYTES: u64 = 1 << 30;
 
@@ -53,7 +50,7 @@ impl Survey {
     }
 
     /// For a survey that ends after about `max_bytes`.
-    pub(super) fn open_start(
+    pub(crate) fn open_start(
         file: &RawFile,
         format: TableFormat,
         detection: &Arc<Detection>,
@@ -117,7 +114,7 @@ impl Survey {
         self.profiles.len()
     }
 
-    pub(super) fn profile(&self, index: usize) -> &ColumnProfile {
+    pub(crate) fn profile(&self, index: usize) -> &ColumnProfile {
         &self.profiles[index]
     }
 
@@ -152,7 +149,7 @@ impl Survey {
         Ok(columns)
     }
 
-    pub(super) fn decided_columns(&self, known: &TopicColumns) -> Vec<Column> {
+    pub(crate) fn decided_columns(&self, known: &TopicColumns) -> Vec<Column> {
         let mut header = header_of(&self.rows);
         header.resize(self.profiles.len(), String::new());
         let names = distinct_names(&header);

@@ -3,9 +3,8 @@
 //! They keep a column's type the same from file to file: postal codes stay text in a file in which none begins with 0.
 
 use super::{
-    column::{Column, kind_name, kind_named},
+    column::{Column, MAX_COLUMNS, MAX_HEADER_BYTES, kind_name, kind_named},
     keys::Detection,
-    survey::{MAX_COLUMNS, MAX_HEADER_BYTES},
 };
 use levada_connector_api::{Checkpoint, Result, SourceOffset, SourcePartition, SourceTaskContext};
 use levada_formats::typing::{
@@ -77,7 +76,7 @@ impl TopicColumns {
         partition.contains_key("columnsOf")
     }
 
-    /// Whether the topic has had neither a table nor a [sample](super::Sample).
+    /// Whether the topic has had neither a table nor a [sample](crate::Sample).
     pub fn needs_sample(&self) -> bool {
         !self.is_sampled && self.state.columns.is_empty()
     }
@@ -129,7 +128,7 @@ impl TopicColumns {
     }
 
     /// Takes the columns of a sample, each with the notations that its files have shown.
-    pub(super) fn start_with(&mut self, sampled: impl Iterator<Item = (String, Decision, Shown)>) {
+    pub(crate) fn start_with(&mut self, sampled: impl Iterator<Item = (String, Decision, Shown)>) {
         self.is_sampled = true;
         for (name, Decision { column, doubt, .. }, notations) in sampled {
             if column.kind == Kind::Text && doubt.is_some() {

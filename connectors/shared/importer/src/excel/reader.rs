@@ -1,8 +1,8 @@
 //! The records of a worksheet. A thread reads the sheet twice: for its columns, then for its rows.
 
 use super::{
-    columns::{Column, ColumnSurvey, letters},
-    sheet::{Sheet, SheetRow, SheetSettings, Uncalculated},
+    columns::{Column, ColumnSurvey},
+    sheet::{Sheet, SheetRow, SheetSettings, Uncalculated, letters},
     stream::SheetStream,
 };
 use crate::{

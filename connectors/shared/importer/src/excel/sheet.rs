@@ -3,7 +3,6 @@
 use super::{
     archive::{self, invalid},
     cell::Cell,
-    columns::letters,
     headers::ConsistentHeaders,
 };
 use crate::kinds::FORMULA_WITHOUT_VALUE;
@@ -136,4 +135,10 @@ impl Sheet {
         }
         Ok(())
     }
+}
+
+/// `A` for 0, `AA` for 26.
+pub(super) fn letters(index: u32) -> String {
+    let last = char::from(b'A' + (index % 26) as u8);
+    if index < 26 { last.to_string() } else { format!("{}{last}", letters(index / 26 - 1)) }
 }

@@ -1,28 +1,9 @@
 //! What the decision on a column's type starts from, and what it yields.
 
-use super::{
-    amount::Currency,
-    parser::{Amounts, Cell, DecimalMark, Notation},
-};
+use super::parser::{Amounts, Cell, ColumnType, DecimalMark, Notation};
 use crate::typing::Kind;
 
 const EXAMPLE_CHARS: usize = 40;
-
-/// The type of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ColumnType {
-    /// The type of its values.
-    pub kind: Kind,
-    /// Its notation, if cells have shown it.
-    pub notation: Option<Notation>,
-    /// The currency that its numbers have had.
-    pub currency: Option<Currency>,
-}
-
-impl ColumnType {
-    /// A column of strings.
-    pub const TEXT: Self = Self { kind: Kind::Text, notation: None, currency: None };
-}
 
 /// A cell that a report quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]

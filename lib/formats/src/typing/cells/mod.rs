@@ -15,6 +15,6 @@ mod tests;
 mod time;
 
 pub use amount::Currency;
-pub use decision::{ColumnType, Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason};
-pub use parser::{Amounts, Cell, CellParser, DateParser, DecimalMark, Notation, Origin};
+pub use decision::{Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason};
+pub use parser::{Amounts, Cell, CellParser, ColumnType, DateParser, DecimalMark, Notation, Origin};
 pub use profile::ColumnProfile;

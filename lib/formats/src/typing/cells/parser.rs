@@ -1,8 +1,7 @@
 //! What one cell can mean, and its value in a column of a known type.
 
 use super::{
-    amount::{Amount, Style},
-    decision::ColumnType,
+    amount::{Amount, Currency, Style},
     number::{Number, has_leading_zero},
     time::{date_readings, time_of_day},
 };
@@ -68,6 +67,22 @@ pub enum Amounts {
     Detected,
     /// The user has declared that the column has numbers.
     Declared,
+}
+
+/// The type of a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ColumnType {
+    /// The type of its values.
+    pub kind: Kind,
+    /// Its notation, if cells have shown it.
+    pub notation: Option<Notation>,
+    /// The currency that its numbers have had.
+    pub currency: Option<Currency>,
+}
+
+impl ColumnType {
+    /// A column of strings.
+    pub const TEXT: Self = Self { kind: Kind::Text, notation: None, currency: None };
 }
 
 /// Parses dates in the formats that the user has declared.

@@ -1,8 +1,8 @@
 //! A summary of a column's cells in constant memory, and the choice of their notation.
 
 use super::{
-    decision::{ColumnType, Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason},
-    parser::{Amounts, Cell, CellParser, DecimalMark, Notation, Readings},
+    decision::{Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason},
+    parser::{Amounts, Cell, CellParser, ColumnType, DecimalMark, Meaning, Notation, Readings},
     tally::{Group, RARE, Tally},
 };
 use crate::typing::Kind;
@@ -11,11 +11,24 @@ use crate::typing::Kind;
 const CLEARLY_TEXT: u64 = 1000;
 
 /// What is kept from the first cell with two readings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct SecondReading {
     european: Tally,
-    /// That cell.
-    first: Example,
+    /// These are apart, because a stray number says nothing about the order of days and months.
+    numbers: Evidence,
+    dates: Evidence,
+}
+
+impl SecondReading {
+    fn evidence(&self, is_number: bool) -> &Evidence {
+        if is_number { &self.numbers } else { &self.dates }
+    }
+}
+
+/// What the cells with two readings show.
+#[derive(Clone, Debug, Default)]
+struct Evidence {
+    first: Option<Example>,
     /// The cells that have a type in only one notation.
     only_american: u64,
     only_european: u64,
@@ -23,7 +36,18 @@ struct SecondReading {
     ambiguous: Option<Example>,
 }
 
-impl SecondReading {
+impl Evidence {
+    #[inline]
+    fn add(&mut self, american: Meaning, european: Meaning, cell: Cell, line: u64) {
+        self.first.get_or_insert_with(|| Example::new(cell, line));
+        match (american.is_typed(), european.is_typed()) {
+            (true, true) => _ = self.ambiguous.get_or_insert_with(|| Example::new(cell, line)),
+            (true, false) => self.only_american += 1,
+            (false, true) => self.only_european += 1,
+            (false, false) => {}
+        }
+    }
+
     /// The notation that the cells themselves show.
     fn shown(&self) -> Shown {
         let (american, european) = (self.only_american, self.only_european);
@@ -70,20 +94,12 @@ impl ColumnProfile {
             }
             Readings::Two { american, european } => {
                 let second = self.second.get_or_insert_with(|| {
-                    Box::new(SecondReading {
-                        european: self.american.clone(),
-                        first: Example::new(cell, line),
-                        only_american: 0,
-                        only_european: 0,
-                        ambiguous: None,
-                    })
+                    Box::new(SecondReading { european: self.american.clone(), ..SecondReading::default() })
                 });
-                match (american.is_typed(), european.is_typed()) {
-                    (true, true) => _ = second.ambiguous.get_or_insert_with(|| Example::new(cell, line)),
-                    (true, false) => second.only_american += 1,
-                    (false, true) => second.only_european += 1,
-                    (false, false) => {}
-                }
+                let is_number = [american, european].iter().any(|meaning| matches!(meaning, Meaning::Number(..)));
+                let evidence = if is_number { &mut second.numbers } else { &mut second.dates };
+                evidence.add(american, european, cell, line);
+
                 second.european.add(european, cell, line);
                 self.american.add(american, cell, line);
             }
@@ -107,19 +123,19 @@ impl ColumnProfile {
 
     /// Adds the notation that the cells show to those of their file.
     pub fn show_notation(&self, file: &mut FileNotations) {
-        let Some(Shown::Only(notation)) = self.second.as_ref().map(|second| second.shown()) else { return };
+        let Some(second) = &self.second else { return };
+        let is_number = self.best().main_group() == Some(Group::Number);
+        let Shown::Only(notation) = second.evidence(is_number).shown() else { return };
+
+        // `1,2` may be a list.
         let tally = self.tally(notation);
-        if tally.untyped > tally.typed {
+        let may_be_list = is_number && notation == Notation::European && !tally.numbers.has_clear;
+        if tally.untyped > tally.typed || may_be_list {
             return;
         }
 
-        match tally.main_group() {
-            // `1,2` may be a list.
-            Some(Group::Number) if notation == Notation::European && !tally.numbers.has_clear => {}
-            Some(Group::Number) => file.numbers.add(notation),
-            Some(_) => file.dates.add(notation),
-            None => {}
-        }
+        let shown = if is_number { &mut file.numbers } else { &mut file.dates };
+        shown.add(notation);
     }
 
     /// The column's type.
@@ -136,13 +152,21 @@ impl ColumnProfile {
             return Decision::text(doubt);
         }
 
-        let is_number = self.best().main_group() == Some(Group::Number);
-        let (notation, basis) = match self.notation(second, is_number, hints) {
+        let is_number = match kind {
+            Kind::Text => self.best().main_group() == Some(Group::Number),
+            _ => Group::of_kind(kind) == Some(Group::Number),
+        };
+        let evidence = second.evidence(is_number);
+        let Some(example) = evidence.ambiguous.as_ref().or(evidence.first.as_ref()) else {
+            // Only odd cells have two readings.
+            let tally = self.tally(earlier.notation.unwrap_or(Notation::American));
+            let (own, doubt) = tally.decide(hints);
+            return decision(tally, if own == kind { kind } else { Kind::Text }, doubt, earlier.notation, earlier);
+        };
+
+        let (notation, basis) = match self.notation(evidence, is_number, hints) {
             Ok(chosen) => chosen,
-            Err(reason) => {
-                let example = second.ambiguous.as_ref().unwrap_or(&second.first);
-                return Decision::text(Some(Doubt::new(reason, example.clone())));
-            }
+            Err(reason) => return Decision::text(Some(Doubt::new(reason, example.clone()))),
         };
 
         // A decimal point in such a file says nothing about files with another separator.
@@ -157,7 +181,7 @@ impl ColumnProfile {
                 Notation::European => !example.text.trim_start().chars().take(3).any(|letter| letter == '.'),
                 Notation::American => true,
             };
-            decision.assumption = second.ambiguous.as_ref().filter(is_unusual).cloned();
+            decision.assumption = evidence.ambiguous.as_ref().filter(is_unusual).cloned();
         }
         decision
     }
@@ -169,7 +193,7 @@ impl ColumnProfile {
 
     fn notation(
         &self,
-        second: &SecondReading,
+        evidence: &Evidence,
         is_number: bool,
         hints: &Hints,
     ) -> Result<(Notation, Basis), TextReason> {
@@ -178,9 +202,9 @@ impl ColumnProfile {
         let others = if is_number { hints.file.numbers } else { hints.file.dates };
         let has_only_points = is_number && self.has_only_points(hints);
 
-        let (notation, basis) = match (second.shown(), others, previous) {
+        let (notation, basis) = match (evidence.shown(), others, previous) {
             (Shown::Only(own), ..) => (own, Basis::File),
-            (Shown::Both, _, Some(previous)) if second.ambiguous.is_none() => (previous, Basis::File),
+            (Shown::Both, _, Some(previous)) if evidence.ambiguous.is_none() => (previous, Basis::File),
             (Shown::Both, ..) => return Err(ambiguous),
             (_, Shown::Only(Notation::American), _) | (_, Shown::Neither, None) if has_only_points => {
                 (Notation::American, Basis::File)

@@ -32,7 +32,7 @@ const GROUPS: usize = Group::Text as usize + 1;
 impl Group {
     const TYPED: [Self; 5] = [Self::Boolean, Self::Time, Self::Instant, Self::Local, Self::Number];
 
-    fn of_kind(kind: Kind) -> Option<Self> {
+    pub(super) fn of_kind(kind: Kind) -> Option<Self> {
         match kind {
             Kind::Integer | Kind::Double | Kind::Decimal(_) => Some(Self::Number),
             Kind::Date | Kind::LocalTimestamp => Some(Self::Local),

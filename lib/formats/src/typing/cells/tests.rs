@@ -65,6 +65,7 @@ fn codes_and_ambiguous_cells_stay_text() {
         ("2024-01-01T00:00:00|2024-01-01T00:00:00Z", LikelyPoint, None),
         ("01/02/2024|03/03/2024", LikelyPoint, Some(AmbiguousDate)),
         ("13/02/2024|02/13/2024", LikelyPoint, Some(AmbiguousDate)),
+        ("01/02/2024|03/04/2024|05/06/2024|1.5", LikelyPoint, Some(AmbiguousDate)),
         ("31/12/24", LikelyPoint, Some(AmbiguousDate)),
         ("1,234", LikelyPoint, Some(AmbiguousNumber)),
         ("1,2|3", LikelyPoint, Some(AmbiguousNumber)),

@@ -1,12 +1,11 @@
 //! Finds the types of a new topic in a bounded sample of all waiting files, so that its first file alone does not fix them.
 
-use super::{
-    format::{Detected, is_archive, may_be_table},
-    keys::Detection,
-    survey::{MAX_COLUMNS, MAX_HEADER_BYTES, Survey},
-    topic_columns::TopicColumns,
+use crate::{
+    archive::Archive,
+    detect::{Detected, Detection, MAX_COLUMNS, MAX_HEADER_BYTES, Survey, TopicColumns, is_archive, may_be_table},
+    input::RawFile,
+    method::Method,
 };
-use crate::{Method, archive::Archive, input::RawFile};
 use levada_formats::{
     ReadLimits, Result,
     typing::cells::{ColumnProfile, ColumnType, Hints, Shown, TextReason},
