@@ -4,9 +4,9 @@ use crate::{
     archive::Archive,
     detect::{Detected, FileNamer, TopicColumns},
     findings::shown,
-    method::Method,
     input::RawFile,
     kinds::FILES_NOT_READ,
+    method::Method,
     passes::{Checked, FirstPass, Plan, SecondPass},
     versions::Fingerprint,
 };

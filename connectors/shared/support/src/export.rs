@@ -4,8 +4,8 @@
 
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, KindTable, OffsetChange,
-    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePreview, SourceRecord,
-    SourceTask, TopicPartition,
+    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePreview,
+    SourceRecord, SourceTask, TopicPartition,
     extension::{
         Extension, Response,
         calls::{KindRules, Kinds},

@@ -82,8 +82,8 @@ async fn alter(connection: &mut Connection, action: &str, table: &Table, wanted:
     if connection.is_sqlite() {
         rebuild::rebuild(connection, table, |text| {
             for new in &exact {
- text.retype(&new.column.name, &new.column.kind.declared);
-}
+                text.retype(&new.column.name, &new.column.kind.declared);
+            }
         })
         .await?;
     } else {

@@ -151,7 +151,12 @@ impl<'a> Classified<'a> {
             let digits = number.unsigned_abs().checked_ilog10().map_or(0, |log| log as u8 + 1);
             Class::FreeDecimal { whole: digits.saturating_sub(places), places }
         });
-        Some(Self { value, class: class.filter(|class| class.is_number()).unwrap_or(Class::LongNumber), scale, regular: None })
+        Some(Self {
+            value,
+            class: class.filter(|class| class.is_number()).unwrap_or(Class::LongNumber),
+            scale,
+            regular: None,
+        })
     }
 
     /// Marks it as an odd cell among values of the type `regular`.

@@ -16,8 +16,8 @@ mod text_rows;
 mod topic_columns;
 
 pub(crate) use column::{MAX_COLUMNS, MAX_HEADER_BYTES};
-pub(crate) use format::{Detected, is_archive, may_be_table};
 pub use format::is_auxiliary;
+pub(crate) use format::{Detected, is_archive, may_be_table};
 pub use keys::{Detection, DetectionKeys, check_charset, check_dates};
 pub(crate) use records::{FileNamer, TablePlan, TypedRows};
 pub(crate) use survey::Survey;

@@ -2,7 +2,9 @@
 
 use super::{
     charset::is_utf8_instead,
-    column::{Column, MAX_COLUMNS, MAX_HEADER_BYTES, distinct_names, generated_name, header_name, kind_name, odd_field},
+    column::{
+        Column, MAX_COLUMNS, MAX_HEADER_BYTES, distinct_names, generated_name, header_name, kind_name, odd_field,
+    },
     format::TableFormat,
     keys::Detection,
     records::TablePlan,

@@ -1,6 +1,9 @@
 //! The names and types of a sheet's columns, from one scan of all its rows. Pure.
 
-use super::{cell::Cell, sheet::{SheetRow, letters}};
+use super::{
+    cell::Cell,
+    sheet::{SheetRow, letters},
+};
 use levada_connector_api::{Schema, SchemaType, logical};
 use levada_formats::{FormatError, Result};
 use levada_java_compat::calendar::DAY_MS;

@@ -191,12 +191,7 @@ impl ColumnProfile {
         self.american.absorb(notation.map_or_else(|| other.best(), |notation| other.tally(notation)).clone());
     }
 
-    fn notation(
-        &self,
-        evidence: &Evidence,
-        is_number: bool,
-        hints: &Hints,
-    ) -> Result<(Notation, Basis), TextReason> {
+    fn notation(&self, evidence: &Evidence, is_number: bool, hints: &Hints) -> Result<(Notation, Basis), TextReason> {
         let ambiguous = if is_number { TextReason::AmbiguousNumber } else { TextReason::AmbiguousDate };
         let previous = hints.previous.and_then(|column| column.notation);
         let others = if is_number { hints.file.numbers } else { hints.file.dates };

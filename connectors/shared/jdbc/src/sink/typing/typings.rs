@@ -329,7 +329,8 @@ fn selected<'r>(settings: &Settings, topic: &str, document: &'r Value) -> Cow<'r
         Value::Struct(row) => {
             // Odd cells are values of the field before them, so they share its rule.
             let fields = row.schema.fields.iter().zip(&row.values).enumerate();
-            let kept = fields.filter(|(index, (field, _))| takes(owner_of_odd_cells(&row.schema, *index).unwrap_or(&field.name)));
+            let kept = fields
+                .filter(|(index, (field, _))| takes(owner_of_odd_cells(&row.schema, *index).unwrap_or(&field.name)));
             let (fields, values) = kept.map(|(_, (field, value))| (field.clone(), value.clone())).unzip();
             let schema = Schema { fields, optional: is_dictionary(&row.schema), ..Schema::new(row.schema.kind) };
             Cow::Owned(Value::structure(Arc::new(schema), values))
