@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The progress of a version.
 pub(crate) struct Delivery {
-    pub(super) state: FileState,
+    pub(crate) state: FileState,
     /// The rows that the second pass has read.
     read: u64,
     headers: Headers,
@@ -22,7 +22,7 @@ pub(crate) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) fn new(state: FileState, headers: Headers) -> Self {
+    pub(crate) fn new(state: FileState, headers: Headers) -> Self {
         Self { state, read: 0, headers, key_schema: Arc::new(Schema::new(SchemaType::String)), templates: None }
     }
 

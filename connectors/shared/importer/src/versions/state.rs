@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Rows whose keys have one prefix, and the numbers from 1 to `count`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Rows {
+pub(crate) struct Rows {
     pub prefix: u64,
     pub count: u64,
 }
@@ -16,7 +16,7 @@ pub(super) struct Rows {
 /// The last version of a file that was accepted. It is a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct FileState {
+pub(crate) struct FileState {
     /// Its rows that were sent.
     pub sent: Rows,
     /// The number of all its rows.
@@ -35,7 +35,7 @@ pub(super) struct FileState {
 
 /// Versions that were not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Waiting {
+pub(crate) struct Waiting {
     /// The digest of the last one.
     pub digest: u64,
     pub versions: u64,
@@ -43,7 +43,7 @@ pub(super) struct Waiting {
 
 /// What is known about a valid version besides its rows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Circumstances<'a> {
+pub(crate) struct Circumstances<'a> {
     pub on_change: OnChange,
     /// A hash of the file's source and name.
     pub name_hash: u64,
@@ -58,7 +58,7 @@ pub(super) struct Circumstances<'a> {
 
 /// What a version does.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(crate) enum Decision {
     /// It continues from this state.
     Send {
         state: FileState,
@@ -72,17 +72,17 @@ pub(super) enum Decision {
 }
 
 impl FileState {
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.stale.is_empty() && self.sent.count >= self.rows
     }
 
     /// The state of a name after another has taken over its rows. The next file with that name needs other keys.
-    pub(super) fn released(&self) -> Self {
+    pub(crate) fn released(&self) -> Self {
         Self { sent: Rows { prefix: combine(self.sent.prefix, self.digest), count: 0 }, ..Self::default() }
     }
 
     /// The same state after its last waiting version was imported under another name.
-    pub(super) fn without_last_wait(self) -> Self {
+    pub(crate) fn without_last_wait(self) -> Self {
         let earlier = self.waiting.filter(|waiting| waiting.versions > 1);
         Self { waiting: earlier.map(|waiting| Waiting { digest: 0, versions: waiting.versions - 1 }), ..self }
     }
@@ -96,7 +96,7 @@ impl FileState {
 }
 
 /// Invariant 15: a version deletes only the rows that were sent under its own name.
-pub(super) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: Circumstances<'_>) -> Decision {
+pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: Circumstances<'_>) -> Decision {
     // The first keys depend only on the name, so a file that is read again after an offset reset overwrites its rows.
     let unknown = FileState { sent: Rows { prefix: given.name_hash, count: 0 }, ..FileState::default() };
     let previous = previous.unwrap_or(&unknown);

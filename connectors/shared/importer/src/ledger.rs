@@ -1,13 +1,9 @@
 //! Stores the state of each file as a source offset, and reports what a user must decide or has lost.
 
-use super::{
-    Delivery, Fingerprint, OnChange,
-    fingerprint::{SAMPLE_ROWS, hash},
-    state::{Circumstances, Decision, FileState, decide},
-};
 use crate::{
-    Import,
+    import::Import,
     kinds::{FILE_PARTLY_SENT, FILE_WAITS},
+    versions::{Circumstances, Decision, Delivery, FileState, Fingerprint, OnChange, SAMPLE_ROWS, decide, hash},
 };
 use levada_connector_api::{
     Checkpoint, ConnectorError, Diagnostic, Headers, Remedy, Result, SourceOffset, SourcePartition, SourceTaskContext,
