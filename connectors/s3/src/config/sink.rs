@@ -181,6 +181,7 @@ fn aiven<K: SinkKeys>(config: &Config) -> Result<SinkSettings, ConfigErrors> {
             age_ms: Some(files.age_ms),
         },
         typing: TypingRule::None,
+        widens_integers: false,
         native_types: None,
         closes_by_schema: kind.format.has_one_schema(),
         latest_only: !template.has_offset(),

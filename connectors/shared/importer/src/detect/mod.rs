@@ -4,8 +4,10 @@
 //! gives each `column` a name and a type, with the help of the topic's previous file (`topic_columns`), and `remarks`
 //! reports what looks odd. `records` then builds the records.
 
+mod charset;
 mod column;
 mod format;
+mod json_list;
 mod keys;
 mod records;
 mod remarks;
@@ -13,9 +15,10 @@ mod survey;
 mod text_rows;
 mod topic_columns;
 
-pub(crate) use format::Detected;
+pub(crate) use column::{MAX_COLUMNS, MAX_HEADER_BYTES};
 pub use format::is_auxiliary;
+pub(crate) use format::{Detected, is_archive, may_be_table};
 pub use keys::{Detection, DetectionKeys, check_charset, check_dates};
-pub(crate) use records::{FileNamer, TypedRows};
+pub(crate) use records::{FileNamer, TablePlan, TypedRows};
 pub(crate) use survey::Survey;
 pub use topic_columns::TopicColumns;

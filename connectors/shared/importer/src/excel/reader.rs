@@ -1,8 +1,8 @@
 //! The records of a worksheet. A thread reads the sheet twice: for its columns, then for its rows.
 
 use super::{
-    columns::{Column, ColumnSurvey, letters},
-    sheet::{Sheet, SheetRow, SheetSettings},
+    columns::{Column, ColumnSurvey},
+    sheet::{Sheet, SheetRow, SheetSettings, Uncalculated, letters},
     stream::SheetStream,
 };
 use crate::{
@@ -83,7 +83,11 @@ impl FileReader for ExcelReader {
     }
 
     fn findings(&self) -> Vec<Diagnostic> {
-        Vec::from_iter(self.table.fields_without_column())
+        self.table
+            .fields_without_column()
+            .into_iter()
+            .chain(self.rows.uncalculated.map(Uncalculated::finding))
+            .collect()
     }
 
     fn offset(&self) -> u64 {
