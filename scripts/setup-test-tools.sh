@@ -469,7 +469,8 @@ setup_cloud_emulators() {
   if have fake-gcs-server; then mkdir -p "$dir/bin"; ln -sf "$(command -v fake-gcs-server)" "$dir/bin"; return; fi
   say "building fake-gcs-server into target/test-tools/fake-gcs-server"
   have go || go=/usr/local/go/bin/go
-  CGO_ENABLED=0 GOBIN=$dir/bin $go install -ldflags='-s -w' github.com/fsouza/fake-gcs-server@v1.56.1
+  # It links Google's whole SDK, so optimizing would cost more than it saves.
+  CGO_ENABLED=0 GOBIN=$dir/bin $go install -gcflags='all=-N -l' -ldflags='-s -w' github.com/fsouza/fake-gcs-server@v1.56.1
 }
 
 # For the long tests of the MySQL source and the SQL connectors.
@@ -564,6 +565,6 @@ case "${1:-test}" in
   api) want_build; apt_install; check_cargo; cargo_tool cargo-semver-checks 0.51.0 ;;
   mysql) setup_test; setup_mysql ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
-    setup_seaweedfs; setup_cloud_emulators; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
+    setup_seaweedfs; setup_cloud_emulators; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver and dlt"; setup_java_plugins debezium-mariadb ;;
   *) say "unknown: $1 (the head of this script lists the choices)"; exit 2 ;;
 esac

@@ -4,6 +4,7 @@ use crate::{
     Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, DiagnosticKind,
     OffsetChange, OutputRecord, OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result,
     SinkRecord, TaskState, TopicPartition,
+    block::SinkBlock,
     extension::{Extension, Response, calls},
     inventory::{Inventory, RecordOrigin},
     verify::Written,
@@ -261,6 +262,17 @@ pub trait SinkTask: Send {
     /// Receives records in order. They may be buffered, and count as durable only once `pre_commit` returns their
     /// offsets. After a retriable error the same records are passed again.
     fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
+
+    /// [`SinkTask::put`] as the runtime calls it. Override it together with [`SinkTask::reads_blocks`].
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        self.put(&block.unpack())
+    }
+
+    /// Whether [`SinkTask::put_block`] is faster with packed records. Otherwise the runtime builds none. Called once, after
+    /// `start`. The runtime asks only the tasks of connectors that are linked into it.
+    fn reads_blocks(&self) -> bool {
+        false
+    }
 
     /// [`SinkTask::put`] in the [batch layout](crate::abi::batch), for a host that only forwards it.
     #[doc(hidden)]

@@ -5,22 +5,26 @@
 //! watermark over whole passes ([`sync`]). The position is the source offset, and is stored after each page's records.
 //! After a crash records may be repeated, but none is skipped.
 
+mod allowance;
 mod changes;
 mod check;
 mod config;
 mod connector;
 mod dedup;
+mod detection;
 mod empty_pages;
 mod error;
 mod fetched;
 mod identity;
 mod instant;
+mod layout;
 mod marks;
 mod misses;
 mod page_audit;
 mod page_content;
 mod page_zero;
 mod paging;
+mod pending;
 mod position;
 mod reports;
 mod request;
@@ -35,7 +39,7 @@ mod watermark;
 mod window_pages;
 
 // The webhook receiver builds its records with these.
-pub(crate) use config::{ValueFormat, value_form};
+pub(crate) use config::{ValueFormat, converter_defaults, value_form};
 pub(crate) use connector::HttpSource;
 pub(crate) use error::BodyError;
 #[cfg(test)]

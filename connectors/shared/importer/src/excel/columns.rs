@@ -1,6 +1,9 @@
 //! The names and types of a sheet's columns, from one scan of all its rows. Pure.
 
-use super::{cell::Cell, sheet::SheetRow};
+use super::{
+    cell::Cell,
+    sheet::{SheetRow, letters},
+};
 use levada_connector_api::{Schema, SchemaType, logical};
 use levada_formats::{FormatError, Result};
 use levada_java_compat::calendar::DAY_MS;
@@ -126,10 +129,4 @@ impl ColumnSurvey {
         }
         Ok(columns)
     }
-}
-
-/// `A` for 0, `AA` for 26.
-pub(super) fn letters(index: u32) -> String {
-    let last = char::from(b'A' + (index % 26) as u8);
-    if index < 26 { last.to_string() } else { format!("{}{last}", letters(index / 26 - 1)) }
 }

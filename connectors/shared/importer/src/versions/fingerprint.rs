@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, hash::Hasher as _};
 
 /// How many rows of a version are remembered. A new version that keeps a quarter of all rows has one of these with a
 /// probability of 99.99 %.
-pub(super) const SAMPLE_ROWS: usize = 32;
+pub(crate) const SAMPLE_ROWS: usize = 32;
 
 /// The hashes of one row.
 #[derive(Clone, Copy, Debug, Default)]
@@ -75,14 +75,14 @@ fn hash_members<'a>(members: impl Iterator<Item = (u64, &'a Value)>) -> u64 {
 }
 
 /// A hash of `bytes` that also depends on `seed`.
-pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
+pub(crate) fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let mut hasher = FnvHasher::default();
     hasher.write(bytes);
     combine(seed, hasher.finish())
 }
 
 /// A hash of two numbers in their order.
-pub(super) fn combine(first: u64, second: u64) -> u64 {
+pub(crate) fn combine(first: u64, second: u64) -> u64 {
     mix(mix(first).wrapping_add(second))
 }
 
@@ -97,21 +97,21 @@ fn mix(number: u64) -> u64 {
 /// What the rows so far show about a version, and about its relation to the previous one.
 #[derive(Debug, Default)]
 pub(crate) struct Fingerprint {
-    pub(super) rows: u64,
+    pub(crate) rows: u64,
     /// A hash of all rows in their order.
-    pub(super) digest: u64,
+    pub(crate) digest: u64,
     /// The lowest hashes of its rows, which are a random choice of them.
-    pub(super) sample: BTreeSet<u64>,
+    pub(crate) sample: BTreeSet<u64>,
     /// The digest of as many rows as the previous version had.
-    pub(super) prefix_digest: Option<u64>,
+    pub(crate) prefix_digest: Option<u64>,
     /// Whether it has a row of the previous version's sample.
-    pub(super) shares_row: bool,
+    pub(crate) shares_row: bool,
     previous_rows: u64,
     previous_sample: Vec<u64>,
 }
 
 impl Fingerprint {
-    pub(super) fn after(previous_rows: u64, previous_sample: &[u64]) -> Self {
+    pub(crate) fn after(previous_rows: u64, previous_sample: &[u64]) -> Self {
         Self { previous_rows, previous_sample: previous_sample.to_vec(), ..Self::default() }
     }
 

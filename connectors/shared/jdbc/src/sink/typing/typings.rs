@@ -24,7 +24,7 @@ use levada_connector_support::{
     change_events::{is_about_capture, is_envelope},
     plain_json::{omitted_finding, with_value},
 };
-use levada_formats::typing::{Given, Kind, Rules, is_dictionary, is_flat_row};
+use levada_formats::typing::{Given, Kind, Rules, is_dictionary, is_flat_row, owner_of_odd_cells};
 use std::{
     borrow::Cow,
     collections::{HashMap, HashSet},
@@ -152,9 +152,11 @@ impl Typings {
     }
 
     fn layout(&mut self, settings: &Settings, group: &Group<'_>, table: Option<&dyn TableDescription>) -> Layout {
-        let may_widen = settings.url.backend == Backend::Postgres
-            && (settings.evolve || settings.widen)
-            && !self.unalterable.contains(&group.table);
+        let is_widening = match settings.url.backend {
+            Backend::Postgres => settings.evolve || settings.widen,
+            _ => settings.evolve && settings.widens_integers && settings.typing == TypingRule::Preset,
+        };
+        let may_widen = is_widening && !self.unalterable.contains(&group.table);
         let documents: Vec<_> = group.documents.iter().map(|(_, document)| &**document).collect();
         let input = Input { settings, topic: group.topic, table, documents: &documents, may_widen };
 
@@ -325,8 +327,11 @@ fn selected<'r>(settings: &Settings, topic: &str, document: &'r Value) -> Cow<'r
             Cow::Owned(Value::Map(kept.map(|(name, value)| (Value::string(name), value.clone())).collect()))
         }
         Value::Struct(row) => {
-            let kept = row.schema.fields.iter().zip(&row.values).filter(|(field, _)| takes(&field.name));
-            let (fields, values) = kept.map(|(field, value)| (field.clone(), value.clone())).unzip();
+            // Odd cells are values of the field before them, so they share its rule.
+            let fields = row.schema.fields.iter().zip(&row.values).enumerate();
+            let kept = fields
+                .filter(|(index, (field, _))| takes(owner_of_odd_cells(&row.schema, *index).unwrap_or(&field.name)));
+            let (fields, values) = kept.map(|(_, (field, value))| (field.clone(), value.clone())).unzip();
             let schema = Schema { fields, optional: is_dictionary(&row.schema), ..Schema::new(row.schema.kind) };
             Cow::Owned(Value::structure(Arc::new(schema), values))
         }
