@@ -2,8 +2,11 @@
 //!
 //! An [`Import`] reads a file twice. The first pass validates it, so that an invalid file sends no record. With
 //! `preset=import`, that pass also finds the types of its columns (`detect`). Otherwise the configuration gives the
-//! format (`reader`) and the schema (`table`).
+//! format (`reader`) and the schema (`table`). `contents` takes a file, or each file of an `archive`, through both `passes`.
+//! A new topic starts with the types of a `sample` of all waiting files.
 
+mod archive;
+mod contents;
 mod convert;
 mod dates;
 mod detect;
@@ -14,8 +17,12 @@ mod input;
 mod item;
 mod json;
 pub mod kinds;
+mod ledger;
+mod method;
+mod passes;
 pub mod preset;
 mod reader;
+mod sample;
 mod schema;
 mod table;
 mod versions;
@@ -24,9 +31,12 @@ pub use convert::Parsing;
 pub use dates::{DateFormats, InvalidFormat};
 pub use detect::{Detection, DetectionKeys, TopicColumns, check_charset, check_dates, is_auxiliary};
 pub use excel::SheetSettings;
-pub use import::{Import, Method};
+pub use import::Import;
 pub use input::RawFile;
+pub use ledger::{Admission, Arrival, Versions};
+pub use method::Method;
 pub use reader::FileFormat;
+pub use sample::Sample;
 pub use schema::read_schema;
 pub use table::{NullFields, TableSettings};
-pub use versions::{Admission, Arrival, OnChange, VersionKeys, Versions};
+pub use versions::{OnChange, VersionKeys};

@@ -13,7 +13,7 @@ use levada_connector_api::{Value, java_text};
 use std::borrow::Cow;
 
 /// A double holds every integer up to this one.
-const MAX_SAFE_INTEGER: u64 = 1 << 53;
+pub const MAX_SAFE_INTEGER: u64 = 1 << 53;
 /// The digits of the largest `int64`.
 const INTEGER_DIGITS: u8 = 19;
 /// The scales of new columns for [`Class::FreeDecimal`], in order of preference. Python's quotients have 28 digits.
@@ -101,6 +101,8 @@ pub struct Classified<'a> {
     pub(super) class: Class,
     /// The scale of the bytes of [a free decimal](Self::free_decimal).
     scale: i32,
+    /// For an odd cell, the declared type of its field's other values.
+    pub(super) regular: Option<Kind>,
 }
 
 impl<'a> Classified<'a> {
@@ -139,7 +141,7 @@ impl<'a> Classified<'a> {
             },
             (Value::Bytes(_), _) => Class::Other,
         };
-        Some(Self { value, class, scale: 0 })
+        Some(Self { value, class, scale: 0, regular: None })
     }
 
     /// Classifies a decimal by its own digits, because its `scale` says nothing about other records.
@@ -149,7 +151,17 @@ impl<'a> Classified<'a> {
             let digits = number.unsigned_abs().checked_ilog10().map_or(0, |log| log as u8 + 1);
             Class::FreeDecimal { whole: digits.saturating_sub(places), places }
         });
-        Some(Self { value, class: class.filter(|class| class.is_number()).unwrap_or(Class::LongNumber), scale })
+        Some(Self {
+            value,
+            class: class.filter(|class| class.is_number()).unwrap_or(Class::LongNumber),
+            scale,
+            regular: None,
+        })
+    }
+
+    /// Marks it as an odd cell among values of the type `regular`.
+    pub(super) fn among(self, regular: Option<Kind>) -> Self {
+        Self { regular, ..self }
     }
 
     /// The kind of a database's column for this value alone.

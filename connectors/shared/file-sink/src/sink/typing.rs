@@ -1,13 +1,16 @@
 //! Decides for each record whether it has a schema, gets one now, or gets one when its file closes.
 
 use super::{Settings, writers::WriterContext};
-use levada_connector_api::{Result, Schema, SinkRecord, Value};
+use levada_connector_api::{
+    Result, Schema, SinkRecord, Value,
+    block::{RecordRef, ValueRef},
+};
 use levada_connector_support::plain_json::{omitted_finding, with_value};
 use levada_formats::{
     FormatError,
-    typing::{Given, Kind, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
+    typing::{Given, Kind, MAX_SAFE_INTEGER, Rules, is_dictionary, is_flat_row, with_wide_nested_decimals},
 };
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 /// Deeper values could not wait on disk for the end of their file.
 const MAX_DEPTH: u32 = 100;
@@ -18,6 +21,43 @@ struct Declared {
     schema: Arc<Schema>,
     /// Whether its rows are written as they are. Otherwise the topic's columns have other types.
     is_kept: bool,
+    /// The fields whose columns may still become doubles, until one has an integer that a double would round.
+    safe_integers: Vec<usize>,
+}
+
+impl Declared {
+    /// Compares a flat row with the topic's columns. The fields `large` have integers that a double would round.
+    fn of_flat_row(
+        topic: &Arc<str>,
+        schema: &Arc<Schema>,
+        large: &[usize],
+        rules: Rules,
+        shared: &WriterContext,
+    ) -> Result<Self> {
+        let name = |index: &usize| schema.fields[*index].name.as_str();
+        let columns = shared.shared_columns(topic, &|columns| {
+            columns.declare(schema, rules);
+            for index in large {
+                columns.note_large_integer(name(index));
+            }
+        })?;
+
+        let is_kept = columns.matches(schema);
+        let safe_integers = (0..schema.fields.len()).filter(|index| is_kept && columns.has_safe_integers(name(index)));
+        Ok(Self {
+            topic: Arc::clone(topic),
+            schema: Arc::clone(schema),
+            is_kept,
+            safe_integers: safe_integers.collect(),
+        })
+    }
+
+    /// The fields among `safe_integers` in which a row has an integer that a double would round.
+    fn large_integers(&self, row: ValueRef<'_>) -> Vec<usize> {
+        let ValueRef::Struct(row) = row else { return Vec::new() };
+        let is_large = |index: &usize| matches!(row.get(*index), Some(ValueRef::Int64(number)) if number.unsigned_abs() > MAX_SAFE_INTEGER);
+        self.safe_integers.iter().copied().filter(is_large).collect()
+    }
 }
 
 pub(super) struct Typing {
@@ -32,25 +72,39 @@ impl Typing {
     }
 
     /// Under `preset=json`, compares the declared schemas of rows with their topics' columns. It may be retried.
-    pub(super) fn prepare(&mut self, records: &[SinkRecord], shared: &WriterContext) -> Result<()> {
+    pub(super) fn prepare(&mut self, records: &[RecordRef<'_>], shared: &WriterContext) -> Result<()> {
         let Some(rules) = self.rules.filter(|rules| rules.is_flat) else { return Ok(()) };
         self.declared.drain(..self.declared.len().saturating_sub(1));
 
         for record in records {
-            let Some(schema) = &record.value_schema else { continue };
-            if is_dictionary(schema) || self.find(&record.topic, schema).is_some() {
+            let Some(schema) = record.value_schema() else { continue };
+            if is_dictionary(schema) {
                 continue;
             }
 
-            let is_kept = match record.value {
-                Value::Struct(_) if is_flat_row(schema) => {
-                    shared.shared_columns(&record.topic, &|columns| columns.declare(schema, rules))?.matches(schema)
-                }
-                Value::Null => continue,
-                Value::Struct(_) => has_known_scales(&record.topic, schema, rules, shared)?,
-                _ => false,
-            };
-            self.declared.push(Declared { topic: Arc::clone(&record.topic), schema: Arc::clone(schema), is_kept });
+            if self.find(record.topic(), schema).is_none() {
+                let other = |is_kept| Declared {
+                    topic: Arc::clone(record.topic()),
+                    schema: Arc::clone(schema),
+                    is_kept,
+                    safe_integers: Vec::new(),
+                };
+                self.declared.push(match record.value() {
+                    ValueRef::Struct(_) if is_flat_row(schema) => {
+                        Declared::of_flat_row(record.topic(), schema, &[], rules, shared)?
+                    }
+                    ValueRef::Null => continue,
+                    ValueRef::Struct(_) => other(has_known_scales(record.topic(), schema, rules, shared)?),
+                    _ => other(false),
+                });
+            }
+
+            // A kept row passes no census, so its large integers are recorded here, before any file has them.
+            let Some(known) = self.find(record.topic(), schema) else { continue };
+            let large = known.large_integers(record.value());
+            if !large.is_empty() {
+                self.declared.push(Declared::of_flat_row(record.topic(), schema, &large, rules, shared)?);
+            }
         }
         Ok(())
     }
@@ -59,28 +113,33 @@ impl Typing {
         self.declared.iter().rfind(|known| known.topic == *topic && known.schema == *schema)
     }
 
-    /// The record for a file. If it has no schema, the file's columns are inferred.
-    pub(super) fn apply<'r>(&mut self, record: &'r SinkRecord) -> levada_formats::Result<Cow<'r, SinkRecord>> {
-        match (&record.value_schema, &mut self.given, self.rules) {
-            _ if record.value.is_null() => {}
+    /// The record for a file, if that has another value. If it has no schema, the file's columns are inferred.
+    pub(super) fn apply(&mut self, record: RecordRef<'_>) -> levada_formats::Result<Option<SinkRecord>> {
+        match (record.value_schema(), &mut self.given, self.rules) {
+            _ if record.value().is_null() => {}
             (Some(schema), _, Some(rules)) if rules.is_flat && is_dictionary(schema) => {
-                return Ok(Cow::Owned(with_value(record, (None, with_wide_nested_decimals(&record.value)))));
+                let record = record.unpack();
+                return Ok(Some(with_value(&record, (None, with_wide_nested_decimals(&record.value)))));
             }
             (Some(schema), ..) => {
-                if self.find(&record.topic, schema).is_some_and(|known| !known.is_kept) {
-                    return Ok(Cow::Owned(with_value(record, (None, record.value.clone()))));
+                if self.find(record.topic(), schema).is_some_and(|known| !known.is_kept) {
+                    return Ok(Some(SinkRecord { value_schema: None, ..record.unpack().into_owned() }));
                 }
             }
-            (None, Some(given), _) => return Ok(Cow::Owned(with_value(record, given.apply(&record.value)?))),
+            (None, Some(given), _) => {
+                let record = record.unpack();
+                return Ok(Some(with_value(&record, given.apply(&record.value)?)));
+            }
             (None, None, Some(rules)) => {
-                rules.check(&record.value)?;
-                if is_deeper(&record.value, MAX_DEPTH) {
+                let value = &record.unpack().value;
+                rules.check(value)?;
+                if is_deeper(value, MAX_DEPTH) {
                     return Err(FormatError::record(format!("the value is nested deeper than {MAX_DEPTH} levels")));
                 }
             }
             (None, None, None) => {}
         }
-        Ok(Cow::Borrowed(record))
+        Ok(None)
     }
 
     /// Reports what the schema file has left out.
