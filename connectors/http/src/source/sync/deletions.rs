@@ -5,7 +5,7 @@
 
 use super::{
     digests::Digests,
-    guard::Guard,
+    guard::{Guard, is_within_limit},
     keys::{KeyList, SentKeys},
     ledger::Ledger,
 };
@@ -23,6 +23,8 @@ pub(in crate::source) struct Deletions {
     last_whole_pass: Option<i64>,
     /// Whether the next pass must be whole too, to decide about missing records.
     needs_second_pass: bool,
+    /// Whether the last whole pass has left the decision to the next one.
+    has_deferred: bool,
     /// Whether the guard has allowed deletions that were not taken yet.
     is_due: bool,
 }
@@ -47,6 +49,7 @@ impl Deletions {
             stored_guard,
             last_whole_pass: None,
             needs_second_pass: false,
+            has_deferred: false,
             is_due: false,
         })
     }
@@ -75,10 +78,15 @@ impl Deletions {
     pub(super) fn end_whole_pass(&mut self, digests: &mut Digests, now: i64) -> bool {
         let tally = digests.count_absences();
         let is_first = self.last_whole_pass.replace(now).is_none();
-        self.needs_second_pass = !self.needs_second_pass && tally.missing > tally.gone;
+
+        // A mass deletion during a pass shows only in part at first. That part must not pass the guard alone.
+        let is_partly_gone = tally.gone > 0 && tally.gone < tally.missing;
+        let may_be_many = is_partly_gone && !is_within_limit(tally.known, tally.missing, self.settings.allowance);
+        self.has_deferred = may_be_many && !self.has_deferred;
+        self.needs_second_pass = self.has_deferred || (!self.needs_second_pass && tally.missing > tally.gone);
 
         // Absences are not stored, so the first pass of a task can only show that nothing is missing.
-        if is_first && tally.missing > 0 {
+        if self.has_deferred || (is_first && tally.missing > 0) {
             return false;
         }
 

@@ -49,7 +49,7 @@ impl Hold {
     }
 }
 
-fn is_within_limit(known: u64, deletes: u64, allowance: Allowance) -> bool {
+pub(super) fn is_within_limit(known: u64, deletes: u64, allowance: Allowance) -> bool {
     let is_ordinary = allowance.max.is_none() && deletes <= ORDINARY_DELETES;
     is_ordinary || DeleteLimit::new(allowance.max, false).check(known, deletes).is_ok()
 }

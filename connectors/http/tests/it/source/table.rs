@@ -259,6 +259,15 @@ fn many_deletions_and_an_empty_list_are_each_held_until_confirmed() {
 }
 
 #[test]
+fn a_mass_deletion_that_shows_in_two_steps_is_held_as_a_whole() {
+    let server = Server::start(|_, before| ok(&records([0, 5].get(before).copied().unwrap_or(25)..40)));
+    let mut task = table(&server.url, &[], &Offsets::default());
+
+    assert_eq!(poll_requests(&mut task, &server, 8).len(), 40);
+    confirmation(&task, "25 of 40 records");
+}
+
+#[test]
 fn a_hold_ends_when_the_records_return() {
     let mut world = World::new(0..3);
     let mut task = world.start(&[]);
