@@ -43,7 +43,7 @@ def csv(rows: list[Row]) -> str:
 
 def parsed(text: str) -> list[Row]:
     pairs = (line.replace("\t", "|").split("|") for line in text.splitlines())
-    return sorted((int(number), float(amount or "nan")) for number, amount in pairs)
+    return sorted((int(number), float("nan" if amount in ("", "NULL") else amount)) for number, amount in pairs)
 
 
 class Pipeline:
@@ -233,6 +233,7 @@ def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     put("b.csv", csv([(2, 2)]))
     eventually(lambda: "lacks the primary key __key" in pipe.worker.get("/v1/connectors/embedded/health").text, True, pipe.worker)
 
+    (pipe.daemon.directory / "schema.json").write_text('{"type": "object", "properties": {"id": {"type": "integer"}}}')
     rejected = pipe.worker.create("lake", LAKE | {"schemaless.schema.file": "schema.json"})
     assert "preset=json" in rejected.text
 
