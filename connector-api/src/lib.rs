@@ -15,6 +15,7 @@ extern crate self as levada_connector_api;
 pub mod abi;
 mod backup;
 mod batch_codec;
+pub mod block;
 #[doc(hidden)]
 pub mod cluster;
 pub mod config;
@@ -68,7 +69,7 @@ pub use node::NodeSettings;
 pub use offset::{OffsetMap, SourceOffset, SourcePartition};
 pub use output::{OutputRecord, OutputTopic};
 pub use preset::Preset;
-pub use preview::{PlannedWrite, PreviewLimits};
+pub use preview::{PlannedWrite, PreviewLimits, SourcePreview};
 pub use problem::{Problem, Severity};
 pub use progress::{Done, Gauge, ItemProgress, Progress};
 pub use projection::Projection;

@@ -4,8 +4,8 @@
 
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, KindTable, OffsetChange,
-    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord,
-    SourceTask, TopicPartition,
+    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePreview,
+    SourceRecord, SourceTask, TopicPartition,
     extension::{
         Extension, Response,
         calls::{KindRules, Kinds},
@@ -80,6 +80,10 @@ impl<C: Catalog, const INDEX: usize> SourceConnector for Source<C, INDEX> {
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         self.0.preview(config, limits)
+    }
+
+    fn preview_with_findings(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<SourcePreview>> {
+        self.0.preview_with_findings(config, limits)
     }
 
     fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {

@@ -14,6 +14,7 @@ mod spill_directory;
 mod storage;
 pub mod table;
 mod typing_rule;
+pub mod wrapped_list;
 mod zone;
 
 pub use spill_directory::{nameless_file, spill_directory, use_data_directory};

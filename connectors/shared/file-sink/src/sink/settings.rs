@@ -8,7 +8,11 @@ use crate::{
 };
 use levada_connector_api::{ConfigEnum, Declaration};
 use levada_connector_support::TypingRule;
-use levada_formats::{Compression, Format, avro::is_avro_name, typing::Rules};
+use levada_formats::{
+    Compression, Format, ParquetOptions,
+    avro::is_avro_name,
+    typing::{Rules, Widening},
+};
 use std::{path::PathBuf, time::Duration};
 
 /// How null values are handled.
@@ -114,6 +118,8 @@ pub struct Settings {
     pub rotation: Rotation,
     /// How values without a schema get one.
     pub typing: TypingRule,
+    /// Whether a preset's column of integers may gain fractions.
+    pub widens_integers: bool,
     /// Set if logical types become those of the file format.
     pub native_types: Option<NativeTypes>,
     /// How null values are handled.
@@ -171,6 +177,7 @@ impl Settings {
         let kind = self.kinds.first().filter(|kind| kind.format.has_one_schema() && kind.content.has(Field::Value))?;
         let mut rules = match self.typing {
             TypingRule::Infer => Rules::NESTED,
+            TypingRule::Preset if self.widens_integers => Rules { widens: Widening::IfExact, ..Rules::FLAT },
             TypingRule::Preset => Rules::FLAT,
             _ => return None,
         };
@@ -179,6 +186,19 @@ impl Settings {
             rules.allows_name = is_avro_name;
         }
         Some(rules)
+    }
+
+    /// The only kind of file, if it is Parquet and keeps all records. Its records are then buffered as columns.
+    pub(super) fn columnar_kind(&self) -> Option<(&FileKind, &ParquetOptions)> {
+        let [kind @ FileKind { format: Format::Parquet(options), content, .. }] = &self.kinds[..] else {
+            return None;
+        };
+        (!self.latest_only && !matches!(content, Content::Key)).then_some((kind, options))
+    }
+
+    /// Whether packed records reach their files without being unpacked.
+    pub(super) fn reads_blocks(&self) -> bool {
+        self.columnar_kind().is_some_and(|(kind, _)| matches!(kind.content, Content::Value))
     }
 
     /// The buffered bytes from which a file may be streamed to its encoder.
