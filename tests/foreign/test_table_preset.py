@@ -221,6 +221,26 @@ def test_records_of_other_producers_are_appended_and_filters_leave_no_stale_row(
     pipe.expect([(1, 1), (7, 7), (8, 8)])
 
 
+def test_a_file_keeps_its_rows_through_renames_and_frees_its_former_names(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in")
+    pipe.sqlite()
+    folder = pipe.daemon.directory / "in"
+    put("a.csv", csv([(1, 1), (2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
+
+    for number, (old, new) in enumerate(["ab", "bc"], 3):
+        # A file from the same second would pass for the renamed one.
+        time.sleep(1.1)
+        (folder / f"{old}.csv").rename(folder / f"{new}.csv")
+        put(f"{old}.csv", csv([(number, number)]))
+        pipe.expect([(row, row) for row in range(1, number + 1)])
+
+    put("c.csv", csv([(1, 1), (2, 9)]))
+    pipe.expect([(1, 1), (2, 9), (3, 3), (4, 4)])
+    pipe.expect_kinds("in", "HEALTHY")
+
+
 def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     pipe = Pipeline(daemons())
     put = pipe.folder("in")

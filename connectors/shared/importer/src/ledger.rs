@@ -121,7 +121,7 @@ impl Versions {
 
         let given = Circumstances {
             on_change: self.on_change,
-            name_hash: hash(hash(0, self.context.connector().as_bytes()), name.as_bytes()),
+            name_hash: self.name_hash(&name),
             modified_ms: arrival.modified_ms,
             is_in_place: arrival.is_in_place,
             has_grown: arrival.has_grown,
@@ -146,7 +146,10 @@ impl Versions {
                 }
 
                 let released = arrival.renamed_from.zip(origin.as_ref()).filter(|_| is_renamed);
-                self.pending.extend(released.map(|(former, state)| (former.to_owned(), state.released())));
+                if let Some((former, state)) = released {
+                    let state = state.released(self.name_hash(former));
+                    self.pending.push((former.to_owned(), state));
+                }
 
                 let report = (missed > 0).then(|| missed_report(&name, missed, state.digest));
                 import.deliver(Delivery::new(state, self.headers.clone()));
@@ -185,6 +188,10 @@ impl Versions {
             self.emitted.insert(name, state);
         }
         checkpoints
+    }
+
+    fn name_hash(&self, name: &str) -> u64 {
+        hash(hash(0, self.context.connector().as_bytes()), name.as_bytes())
     }
 
     /// A malformed state counts as absent, which deletes nothing.

@@ -31,6 +31,8 @@ pub(crate) struct FileState {
     /// The later versions that have waited for the user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<Waiting>,
+    /// How often another name has taken over the rows of this one.
+    pub releases: u64,
 }
 
 /// Versions that were not accepted.
@@ -77,8 +79,9 @@ impl FileState {
     }
 
     /// The state of a name after another has taken over its rows. The next file with that name needs other keys.
-    pub(crate) fn released(&self) -> Self {
-        Self { sent: Rows { prefix: combine(self.sent.prefix, self.digest), count: 0 }, ..Self::default() }
+    pub(crate) fn released(&self, name_hash: u64) -> Self {
+        let releases = self.releases + 1;
+        Self { sent: Rows { prefix: combine(name_hash, releases), count: 0 }, releases, ..Self::default() }
     }
 
     /// The same state after its last waiting version was imported under another name.
@@ -132,7 +135,8 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
 
     // A source that moves its files may see any number of names, and compares none of them.
     let sample = if adds && !given.is_in_place { Vec::new() } else { found.sample.iter().copied().collect() };
-    let state = FileState { sent, rows: found.rows, digest: found.digest, sample, stale, waiting: None };
+    let releases = previous.releases;
+    let state = FileState { sent, rows: found.rows, digest: found.digest, sample, stale, waiting: None, releases };
     Decision::Send { state, is_renamed: moved_rows.is_some(), missed }
 }
 
@@ -220,6 +224,16 @@ mod tests {
 
         assert!(accepted(next(&first, 0..10, ADD)).is_complete());
         assert_eq!(accepted(next(&first, 0..10, Circumstances { is_in_place: false, ..ADD })).sent.count, 0);
+    }
+
+    #[test]
+    fn each_name_that_a_file_leaves_gets_keys_of_its_own() {
+        let file = imported(0..10);
+        let returned = accepted(next(&file.released(1), 0..10, Circumstances { origin: Some(&file), ..AUTO }));
+
+        let states = [file.released(1), file.released(2), returned.released(1), file];
+
+        assert_eq!(std::collections::BTreeSet::from(states.map(|state| state.sent.prefix)).len(), 4);
     }
 
     #[test]
