@@ -111,6 +111,7 @@ def test_a_tiered_topic_is_restored_from_a_checkpoint(site, object_store):
     wait_until_offloaded(restored, "lines")
 
 
+@pytest.mark.long
 def test_an_import_reads_new_and_changed_objects_once(daemons, cloud_store):
     def rows(count):
         values = [json.loads(record.value()) for record in first_records(node, "orders", count)]
@@ -128,8 +129,8 @@ def test_an_import_reads_new_and_changed_objects_once(daemons, cloud_store):
     cloud_store.put("in/deeper/b.csv.gz", gzip.compress(b"id,zip\n3,04109\n"))
     assert [row["id"] for row in rows(3)] == [1, 2, 3]
 
-    cloud_store.put("in/deeper/b.csv.gz", gzip.compress(b"id,zip\n3,04110\n"))
-    assert rows(4)[3]["zip"] == "04110"
+    cloud_store.put("in/deeper/b.csv.gz", gzip.compress(b"id,zip\n3,04109\n4,04110\n"))
+    assert [row["id"] for row in rows(4)] == [1, 2, 3, 4]
 
 
 def test_a_wrong_bucket_key_or_endpoint_is_named(cloud_store, scratch):
@@ -215,14 +216,17 @@ def test_a_rewind_keeps_a_large_object_that_has_later_records(daemons, cloud_sto
     def committed(name):
         return [one["offset"]["kafka_offset"] for one in rest.get(f"/connectors/{name}/offsets").body["offsets"]]
 
-    rest = create(node, first=cloud_keys.sink(cloud_store) | keys)
+    rest = connect.Connect(node.rest_url)
+    assert rest.create("first", cloud_keys.sink(cloud_store) | keys).status == 201
     eventually(lambda: committed("first"), [130], rest)
     [name] = cloud_store.keys("topics/big/")
     assert cloud_store.get(name).split() == values
 
     rest.delete("first")
     assert rest.create("shorter", cloud_keys.sink(cloud_store) | keys | {"flush.size": "120"}).status == 201
-    eventually(lambda: committed("shorter") not in ([], [0]), True, rest)
+
+    # An object in parts does not state its end, so the sink stops instead of replacing it.
+    assert f"{name} exists, and may have records" in rest.wait_for_failure("shorter")
     assert cloud_store.get(name).split() == values
 
 
@@ -356,6 +360,6 @@ def test_a_catalogs_tokens_are_used_and_renewed(daemons, cloud_store, scratch):
         assert first and used - first
 
         files = download(store, scratch / "objects")
-        location = local.load(sink.table).metadata_location.removeprefix("file:")
-        table = StaticTable.from_metadata(location, DownloadedFiles.properties_for(store, files))
+        table = local.load(sink.table)
+        table.io = DownloadedFiles(DownloadedFiles.properties_for(store, files))
         assert sorted(table.scan().to_arrow().to_pylist(), key=lambda row: row["id"]) == rows
