@@ -7,7 +7,9 @@ import time
 
 from measure import connect, cpu_seconds, daemon, figure, fresh, levada, median, memory_mb
 
-import clouds  # on the path that measure sets
+# These are on the path that measure sets.
+import cloud_keys
+import clouds
 
 PARTITIONS = 2
 FORMATS = {"parquet+zstd": {"format.class": "ParquetFormat", "parquet.codec": "zstd", "schemaless.schema.infer": "true"},
@@ -26,17 +28,6 @@ def records(count, files=1):
         row = {"id": number, "file": number * 7919 % files, "price": number / 4, "paid": number % 3 == 0, "name": f"name {number}", "text": ""}
         row["text"] = texts[number % len(texts)][:1024 - len(json.dumps(row))]
         yield json.dumps(row).encode()
-
-
-def sink_keys(store):
-    """The class of the sink for a bucket of clouds.py, and its keys for that bucket."""
-    if store.cloud == "gcs":
-        return {"connector.class": "GcsSink", "gcs.bucket.name": store.bucket, "gcs.endpoint": store.endpoint, "gcs.credentials.default": "false"}
-    if store.cloud == "azure":
-        return {"connector.class": "AzureBlobSink", "azblob.container.name": store.bucket, "store.url": store.endpoint,
-                "azblob.account.name": store.account, "azblob.account.key": store.account_key}
-    return {"connector.class": "S3Sink", "s3.bucket.name": store.bucket, "store.url": store.endpoint, "s3.region": store.region,
-            "aws.access.key.id": store.access_key, "aws.secret.access.key": store.secret_key}
 
 
 def produce(bootstrap, topic, values):
@@ -70,7 +61,7 @@ def run(store, binary, kind, count, files):
     home = daemon(f"s3-{kind}-{files}", "offset.flush.interval.ms=500", "group.initial.rebalance.delay.ms=0", binary=binary)
     try:
         produce(home.bootstrap, "rows", records(count, files))
-        config = {**sink_keys(store), "tasks.max": "1", "topics": "rows", "flush.size": str(count // PARTITIONS),
+        config = {**cloud_keys.sink(store), "tasks.max": "1", "topics": "rows", "flush.size": str(count // PARTITIONS),
                   "key.converter": connect.STRING, "value.converter": connect.JSON, "value.converter.schemas.enable": "false", **FORMATS[kind]}
         if kind == "json+gzip":
             config[COMPRESSION_KEYS[store.cloud]] = "gzip"
