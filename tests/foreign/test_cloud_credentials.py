@@ -30,10 +30,8 @@ class Cloud:
         return Response(503)
 
     def connect(self, node, kind):
-        rest = connect.Connect(node.rest_url)
-        response = rest.create("import", {"preset": "import", "topic": "orders", "topics.dir": "orders", **SOURCES[kind](self.url)})
-        assert response.status == 201, response
-        return rest
+        config = {"preset": "import", "topic": "orders", "topics.dir": "orders", **SOURCES[kind](self.url)}
+        return connect.Connect(node.rest_url).create("import", config)
 
     def expect_token(self, node):
         levada.wait_for(lambda: self.authorizations, 60, node.log_tail)
@@ -58,9 +56,9 @@ def cloud(monkeypatch, tmp_path):
 
 @pytest.mark.parametrize(("kind", "header", "value"), [("gcs", "metadata-flavor", "Google"), ("azure", "metadata", "true")])
 def test_the_metadata_service_is_asked_only_after_opting_in(daemons, cloud, kind, header, value):
-    node = daemons()
-    rest = cloud.connect(node, kind)
-    levada.wait_for(lambda: "cloud.instance.metadata" in rest.get("/connectors/import/status").text, 60, node.log_tail)
+    rejection = cloud.connect(daemons(), kind)
+    assert rejection.status == 400, rejection
+    assert "cloud.instance.metadata" in rejection.text
     assert cloud.token_requests == []
     assert cloud.authorizations == []
 

@@ -4,7 +4,7 @@ use crate::{emulator::Emulator, faults};
 use bytes::Bytes;
 use levada_clouds::Cloud;
 use levada_server_test::needs_server;
-use levada_store::{Download, ErrorKind, Listed, Listing, NextPage, Result, Store, Upload, WriteOptions};
+use levada_store::{Download, ErrorKind, Listed, Listing, NextPage, Permission, Result, Store, Upload, WriteOptions};
 use std::{
     collections::HashMap,
     sync::Arc,
@@ -225,28 +225,40 @@ fn a_download_reads_one_version(emulator: &Emulator) {
     assert_eq!(downloaded(&*store, &listed(&*store, "versions/a")[0], 0).unwrap(), b"other");
 }
 
+/// A store whose pages have three entries, because writing a real page's thousand objects takes too long.
+fn with_small_pages(emulator: &Emulator) -> Arc<dyn Store> {
+    // A SAS does not sign the query.
+    let mut target = emulator.target();
+    if emulator.cloud == Cloud::Azure {
+        target.credentials = emulator.credentials_without(Permission::Delete).unwrap();
+    }
+    emulator.through_as(target, |mut request, forward| {
+        request.first_line = request.first_line.replace("s=1000", "s=3");
+        Some(forward(request))
+    })
+}
+
 fn a_listing_continues_after_a_key_and_across_pages(emulator: &Emulator) {
-    let store = emulator.store();
-    let mut keys: Vec<_> = (0..1003).map(|number| format!("pages/many/{number:04}")).collect();
-    keys.extend(["pages/top", "pages/z/deep/a", "pages2"].map(str::to_owned));
-    thread::scope(|scope| {
-        for share in keys.chunks(256) {
-            scope.spawn(|| share.iter().for_each(|key| put(&*store, key, b"").unwrap()));
-        }
-    });
-    keys.pop();
+    // MinIO would reject the changed query, so its listings have one page.
+    let (store, pages) = if emulator.kind == "minio" { (emulator.store(), 1) } else { (with_small_pages(emulator), 4) };
+    let mut keys: Vec<_> = (0..8).map(|number| format!("pages/many/{number}")).collect();
+    keys.extend(["pages/top", "pages/z/deep/a"].map(str::to_owned));
+    for key in &keys {
+        put(&*store, key, b"").unwrap();
+    }
+    put(&*store, "pages2", b"").unwrap();
 
     let after = |key: &str| all_pages(key, |page| store.list(&(), "pages/", page));
-    assert_eq!(after(""), (keys.clone(), Vec::new(), 2));
-    assert_eq!(after("pages/many/0000").0, keys[1..]);
-    assert_eq!(after("pages/many/1001").0, keys[1002..]);
-    assert_eq!(after("pages/many/1001x").0, keys[1002..]);
+    assert_eq!(after(""), (keys.clone(), Vec::new(), pages));
+    assert_eq!(after("pages/many/0").0, keys[1..]);
+    assert_eq!(after("pages/many/6").0, keys[7..]);
+    assert_eq!(after("pages/many/6x").0, keys[7..]);
     assert_eq!(after("pages/zz").0, keys[..0]);
 
     let (files, directories, _) = all_pages("", |page| store.list_directory(&(), "pages/", page));
     assert_eq!(files, ["pages/top"]);
     assert_eq!(directories, ["pages/many/", "pages/z/"]);
-    assert_eq!(all_pages("", |page| store.list_directory(&(), "pages/many/", page)).0, keys[..1003]);
+    assert_eq!(all_pages("", |page| store.list_directory(&(), "pages/many/", page)).0, keys[..8]);
 }
 
 fn an_odd_key_is_kept_or_rejected(emulator: &Emulator) {

@@ -80,7 +80,15 @@ impl Emulator {
         &self,
         handle: impl FnMut(Message, &mut dyn FnMut(Message) -> Message) -> Option<Message> + Send + 'static,
     ) -> Arc<dyn Store> {
-        let target = self.target();
+        self.through_as(self.target(), handle)
+    }
+
+    /// Like [`Self::through`], with other settings.
+    pub(crate) fn through_as(
+        &self,
+        target: Target,
+        handle: impl FnMut(Message, &mut dyn FnMut(Message) -> Message) -> Option<Message> + Send + 'static,
+    ) -> Arc<dyn Store> {
         let upstream = Url::parse(&target.endpoint).unwrap();
         let address = upstream.authority().to_owned();
         let is_gcs = self.cloud == Cloud::Gcs;
