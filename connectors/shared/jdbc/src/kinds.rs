@@ -9,7 +9,7 @@ levada_connector_api::declare_kinds! {
     pub(crate) COLUMNS_KEPT = "columns_kept", None, AsEvent;
 
     /// With `mirror.consistency=transaction`, some tables or columns are [not in
-    /// step](../guides/consistency.md#exceptions) with the others, so a query can see them at another moment of the
+    /// step](mirrors.md#exceptions) with the others, so a query can see them at another moment of the
     /// source. The table `levada_consistency` lists them all.
     pub(crate) CONSISTENCY_EXCEPTION = "consistency_exception", None, WithCondition;
 
