@@ -3,7 +3,7 @@ import pathlib
 
 import duckdb
 
-GUIDE = pathlib.Path(__file__).resolve().parents[1] / "docs/guides/database-to-files.md"
+GUIDE = pathlib.Path(__file__).resolve().parents[1] / "docs/reference/change-files.md"
 QUERY = GUIDE.read_text(encoding="utf-8").split("```sql\n")[1].split(";")[0]
 
 

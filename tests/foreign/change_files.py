@@ -5,7 +5,7 @@ import duckdb
 
 import levada
 
-GUIDE = (levada.ROOT / "docs/guides/database-to-files.md").read_text()
+GUIDE = (levada.ROOT / "docs/reference/change-files.md").read_text()
 QUERY, KEYLESS_QUERY, LATEST_FILES = (block.split(";")[0] for block in GUIDE.split("```sql\n")[1:])
 
 
