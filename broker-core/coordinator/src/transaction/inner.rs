@@ -293,7 +293,8 @@ impl Inner {
             // Do not use the newest metadata's epoch: a deposed coordinator's markers would then be accepted as its
             // successor's.
             let epoch = self.shard_of(&entry.id).leader_epoch();
-            tokio::spawn(completion::finish(self.clone(), entry.id.clone(), entry.transaction.clone(), epoch));
+            let changes = entry.changes.subscribe();
+            tokio::spawn(completion::finish(self.clone(), entry.id.clone(), changes, entry.transaction.clone(), epoch));
         }
     }
 

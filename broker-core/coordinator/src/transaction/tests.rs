@@ -124,3 +124,27 @@ async fn a_transaction_that_was_requested_while_its_new_coordinator_loaded_can_b
     assert_eq!(coordinator.add("a", producer, &partitions(), 1).await, Err(TransactionError::Concurrent));
     assert_eq!(coordinator.end("a", producer, false, 1).await, Ok(producer));
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_markers_of_the_latest_load_complete_a_transaction() {
+    let Fixture { coordinator, log, producer, mut markers, permits } = open_transaction().await;
+    let state = async || coordinator.describe("a").await.unwrap().state;
+    coordinator.end("a", producer, true, 2).await.unwrap();
+    markers.recv().await.unwrap();
+
+    for epoch in [4, 5] {
+        log.leader_epoch.store(epoch, Ordering::Relaxed);
+        coordinator.leadership_renewed(0);
+        assert_eq!(state().await, TransactionState::PrepareCommit);
+        assert_eq!(markers.recv().await.unwrap().coordinator_epoch, epoch);
+    }
+
+    // The permits go to the writes in their order.
+    permits.add_permits(2);
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(state().await, TransactionState::PrepareCommit);
+
+    permits.add_permits(1);
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(state().await, TransactionState::CompleteCommit);
+}

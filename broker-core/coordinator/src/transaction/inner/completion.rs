@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_env::time::{Duration, sleep};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::{Entry, Inner};
 use crate::transaction::markers::{BACKOFF, write_markers};
@@ -15,16 +15,24 @@ use crate::transaction::{Transaction, TransactionError};
 const COMPLETION_DELAY: Duration = Duration::from_secs(2);
 
 /// Writes the markers of a decided transaction, then lets the transactional id start its next transaction. Stops when
-/// another broker becomes the coordinator, since that broker writes the markers again.
-pub(super) async fn finish(inner: Arc<Inner>, id: String, decided: Transaction, coordinator_epoch: i32) {
-    let is_current =
-        || inner.runtime.is_active() && inner.with_entry(&id, |entry| entry.transaction == decided) == Some(true);
+/// the entry with these `changes` is unloaded, since the next load writes the markers again.
+pub(super) async fn finish(
+    inner: Arc<Inner>,
+    id: String,
+    changes: watch::Receiver<()>,
+    decided: Transaction,
+    coordinator_epoch: i32,
+) {
+    // A reloaded entry can have an equal state, and a next transaction whose partitions this task has not seen (invariant 6).
+    let is_own = |entry: &Entry| entry.changes.subscribe().same_channel(&changes) && entry.transaction == decided;
+    let is_current = || inner.runtime.is_active() && inner.with_entry(&id, |entry| is_own(entry)) == Some(true);
+
     let Some(continued) = write_markers(&*inner.markers, &id, &decided, coordinator_epoch, &is_current).await else {
         return;
     };
 
     inner.with_entry(&id, |entry| {
-        if entry.transaction == decided {
+        if is_own(entry) {
             entry.unwritten = decided.after_markers(continued, inner.wall_ms());
             inner.rearm(entry);
             entry.changes.send_replace(());
