@@ -5,12 +5,13 @@
 
 use crate::{
     control::Control,
+    failure::unverifiable_unless_transient,
     feed::Sink,
     host::Host,
     log::{Log, Offsets},
 };
 use levada_bus::GroupPosition;
-use levada_connector_api::{ConnectorError, ErrorKind, Result};
+use levada_connector_api::{ConnectorError, Result};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -99,10 +100,7 @@ impl Coverage {
         sink: &mut Sink<'_>,
         control: &Control,
     ) -> Result<()> {
-        match scanned {
-            Err(error) if error.kind != ErrorKind::Retriable => return Err(ConnectorError::config(error.message)),
-            other => other?,
-        }
+        scanned.map_err(unverifiable_unless_transient)?;
 
         let GroupPosition { partition, committed, start, end, .. } = match &self.partitions[..] {
             [] => return Ok(()),

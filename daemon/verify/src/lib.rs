@@ -12,6 +12,7 @@ mod control;
 mod coverage;
 mod drain;
 mod entry;
+mod failure;
 mod feed;
 mod host;
 mod json;

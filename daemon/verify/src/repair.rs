@@ -3,6 +3,7 @@
 
 use crate::{
     entry::{Detail, Origin},
+    failure::is_transient,
     feed::{Feed, Sink},
     host::Source,
     log::Log,
@@ -12,7 +13,7 @@ use crate::{
     written::WrittenKeys,
 };
 use levada_connector_api::{
-    ErrorKind, Result, TaskSignal,
+    Result, TaskSignal,
     verify::{Effect, Symptom},
 };
 use levada_env::{Instant, Rng, SystemRng, time::Duration};
@@ -184,7 +185,7 @@ fn send(
                     all.extend((!effects.is_empty() && effects.iter().all(is_that_row)).then(|| key.clone()));
                 }
             }
-            Err(error) if error.kind == ErrorKind::Retriable => return Err(error),
+            Err(error) if is_transient(&error) => return Err(error),
             // A key is not a value of the source's type.
             Err(_) => untested.extend(group.chunks(group.len().div_ceil(2)).filter(|_| group.len() > 1)),
         }
