@@ -8,7 +8,10 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorKind, Declaration, Diagnostic, Preset, Remedy, Result, RowHandling, Setting,
-    extension::{Extension, calls::InputFiles},
+    extension::{
+        Extension,
+        calls::{ExampleFile, InputFiles},
+    },
     inventory::FileFilter,
 };
 use levada_connector_mirror::reconciler::{ChangeLog, FileFormat};
@@ -111,9 +114,13 @@ impl Statement {
             return Ok(Self::default());
         }
 
+        // `declare` cannot return an error, so a process that ends meanwhile seems to declare nothing. The extension call
+        // must follow it, because that call then fails.
         match &plugin.factory {
             Factory::Source(create) => {
                 let source = create()?;
+                let declaration = source.declare(config);
+
                 let input_files = if plugin.placement == Placement::Static {
                     source.input_files(config)
                 } else {
@@ -122,12 +129,19 @@ impl Statement {
                     let reads_files = request.call(|name, request| source.extension(name, request))?.flatten();
                     reads_files.map(|_| Queries::new(plugin.factory.clone()).into_file_filter(request.config))
                 };
-                Ok(Self { declaration: source.declare(config), input_files, example_file: None })
+                Ok(Self { declaration, input_files, example_file: None })
             }
             Factory::Sink(create) => {
                 let sink = create()?;
-                let example_file = sink.example_file(config, ANY_TOPIC);
-                Ok(Self { declaration: sink.declare(config), input_files: None, example_file })
+                let declaration = sink.declare(config);
+
+                let example_file = if plugin.placement == Placement::Static {
+                    sink.example_file(config, ANY_TOPIC)
+                } else {
+                    let request = ExampleFile { config: config.clone(), topic: ANY_TOPIC.to_owned() };
+                    request.call(|name, request| sink.extension(name, request))?.flatten()
+                };
+                Ok(Self { declaration, input_files: None, example_file })
             }
         }
     }
@@ -239,5 +253,54 @@ impl Profile {
     pub(super) fn remedy(&self, instruction: &str, settings: &[Setting]) -> Remedy {
         let settings: Vec<_> = settings.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         Remedy::set(instruction, &self.name, &settings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::{
+        ConnectorContext, ConnectorError, ConnectorInfo, SinkConnector, SinkTask, config::ConfigDef,
+        extension::Response,
+    };
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    /// Behaves like the proxy of a process that is killed during `declare`.
+    #[derive(Default)]
+    struct Killed(AtomicBool);
+
+    impl SinkConnector for Killed {
+        fn info(&self) -> ConnectorInfo {
+            ConnectorInfo::new("Killed", ConnectorKind::Sink, "1", ConfigDef::default())
+        }
+
+        fn start(&mut self, _: ConnectorContext, _: Config) -> Result<()> {
+            unreachable!("a profile starts nothing")
+        }
+
+        fn task_configs(&self, _: usize) -> Result<Vec<Config>> {
+            unreachable!("a profile starts nothing")
+        }
+
+        fn task(&self) -> Box<dyn SinkTask> {
+            unreachable!("a profile starts nothing")
+        }
+
+        fn declare(&self, _: &Config) -> Declaration {
+            self.0.store(true, Ordering::Relaxed);
+            Declaration::default()
+        }
+
+        fn extension(&self, _: &str, _: &[u8]) -> Response {
+            if self.0.load(Ordering::Relaxed) { Err(ConnectorError::fatal("it was killed")) } else { Ok(None) }
+        }
+    }
+
+    #[test]
+    fn a_process_that_ends_while_it_declares_makes_no_statement() {
+        let mut plugin = Plugin::built_in(Killed::default().info(), Factory::sink(Killed::default));
+        plugin.placement = Placement::Process;
+
+        assert!(Statement::of(&plugin, &Config::new()).is_err());
     }
 }
