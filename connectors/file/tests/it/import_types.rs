@@ -231,5 +231,5 @@ fn a_preview_has_the_types_and_findings_of_the_import() {
     let preview = SpoolDir::any().preview_with_findings(&config, &limits).unwrap().unwrap();
 
     assert_eq!(preview.records[0].value.to_text(None), "Struct{n=1.0,net=$5.00,__file=a.csv}");
-    assert_eq!(Vec::from_iter(preview.findings.iter().map(|found| found.key.as_deref())), [Some("parser.amounts")]);
+    assert_eq!(preview.findings.iter().map(|found| found.key.as_deref()).collect::<Vec<_>>(), [Some("parser.amounts")]);
 }

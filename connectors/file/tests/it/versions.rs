@@ -35,9 +35,10 @@ impl Pipeline {
     }
 
     fn deliver(&mut self, name: &str, rows: impl IntoIterator<Item = i64>) {
-        let mut text = if name.ends_with(".json") { String::new() } else { "n\n".to_owned() };
+        let is_json = name.rsplit('.').next() == Some("json");
+        let mut text = if is_json { String::new() } else { "n\n".to_owned() };
         for row in rows {
-            if name.ends_with(".json") { writeln!(text, r#"{{"n":{row}}}"#) } else { writeln!(text, "{row}") }.unwrap();
+            if is_json { writeln!(text, r#"{{"n":{row}}}"#) } else { writeln!(text, "{row}") }.unwrap();
         }
         self.deliver_text(name, &text);
     }

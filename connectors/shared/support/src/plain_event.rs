@@ -60,7 +60,9 @@ impl PlainEvent {
 
         let source = |name| field(value, "source").and_then(|source| field(source, name)).cloned().unwrap_or_default();
         let image = |name| {
-            let omitted = if operation == "update" && name == "after" { unavailable(sent) } else { Vec::new() };
+            // An update of the key arrives as a delete and an insert, so an insert can lack values too.
+            let may_lack_values = name == "after" && matches!(operation, "update" | "insert");
+            let omitted = if may_lack_values { unavailable(sent) } else { Vec::new() };
             field(value, name).map(|row| with_column_names(row, &table.schema, &omitted)).unwrap_or_default()
         };
         let (row, before) = match image("after") {

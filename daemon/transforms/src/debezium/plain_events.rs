@@ -100,6 +100,7 @@ mod tests {
         let expected = json!({"database": null, "schema": null, "table": "t", "op": "update", "commit_time": 5,
             "key": null, "row": {"unit price": "2"}, "before": null});
         assert_eq!(event(json!({"op": "u", "after": after})), Some(expected));
+        assert_eq!(event(json!({"op": "c", "after": after})).unwrap()["row"], json!({"unit price": "2"}));
 
         let deleted = event(json!({"op": "d", "before": {"unit_price": "2"}})).unwrap();
         assert_eq!((&deleted["op"], &deleted["row"]), (&json!("delete"), &json!({"unit price": "2", "body": null})));

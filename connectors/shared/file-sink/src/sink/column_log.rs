@@ -230,7 +230,7 @@ mod tests {
                 let columns = tasks[number % 2].resolve(Some(&store), &"t".into(), &|columns| columns.grow(&census));
 
                 let found: Vec<_> = Vec::from(columns.unwrap()).into_iter().map(|column| column.holds).collect();
-                assert_eq!(found, Vec::from_iter(kinds.iter().copied().map(ColumnType::Scalar)), "{values:?}");
+                assert_eq!(found, kinds.iter().copied().map(ColumnType::Scalar).collect::<Vec<_>>(), "{values:?}");
             }
         }
     }

@@ -113,7 +113,7 @@ fn amounts_are_read_where_the_column_is_unambiguous() {
         ("£1,234|£0.50", &[1234.0, 0.5]),
     ] {
         let values = decide(cells, with_amounts(DecimalMark::LikelyPoint)).1;
-        assert_eq!(values, Vec::from_iter(expected.iter().copied().map(Value::Float64)), "{cells}");
+        assert_eq!(values, expected.iter().copied().map(Value::Float64).collect::<Vec<_>>(), "{cells}");
     }
 
     for (cells, expected) in [("$1,234", 1234), ("1,234,567|1,200", 1_234_567), ("(5)|10", -5)] {
