@@ -2,6 +2,7 @@
 
 use super::{
     attempts::UntilStop,
+    names::object_key,
     object::{BucketClient, existing},
 };
 use crate::{config::StoreSettings, doctor};
@@ -49,7 +50,8 @@ impl Catalog for BucketClient {
     }
 
     fn inspect(&self, name: &str) -> Result<Option<Existing>, CatalogError> {
-        let info = self.client.head(&UntilStop(&self.stop), name);
+        let key = object_key(self.store.options.cloud(), name);
+        let info = self.client.head(&UntilStop(&self.stop), &key);
         Ok(info.map_err(|error| failed(&self.store, error))?.as_ref().map(existing))
     }
 }

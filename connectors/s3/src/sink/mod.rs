@@ -5,6 +5,7 @@ mod attempts;
 mod catalog;
 mod columns;
 mod connector;
+mod names;
 mod object;
 mod verify;
 

@@ -1,6 +1,6 @@
 //! Uploads objects in parts, completes them, and compares them with existing objects.
 
-use super::attempts::Attempts;
+use super::{attempts::Attempts, names::object_key};
 use crate::{
     config::{ObjectSettings, StoreSettings},
     doctor,
@@ -60,7 +60,7 @@ impl Target for Bucket {
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output> {
         Box::new(Object {
             bucket: Arc::clone(&self.0),
-            name,
+            name: object_key(self.0.store.options.cloud(), &name),
             origin,
             upload: None,
             parts: 0,
