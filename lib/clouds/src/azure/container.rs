@@ -36,7 +36,7 @@ impl Container {
         let encryption_scope = encryption_scope.map(|scope| header_value("encryption scope", &scope)).transpose()?;
 
         let endpoint = endpoint.unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
-        let endpoint = base_url(&endpoint, &name)?;
+        let endpoint = blob_service(base_url(&endpoint, &name)?, &account);
         let service = build_service(Azblob::default().endpoint(&endpoint).container(&name).skip_signature())?;
         let client = Client::new(runtime, service, &endpoint, AzureDialect { account, credentials }, network)?;
         Ok(Self { client, name, endpoint, encryption_scope })
@@ -83,6 +83,11 @@ impl ContentSource for Container {
     }
 }
 
+/// Configurations for Java's Data Lake client name the account's `dfs` host, which does not serve the Blob API.
+fn blob_service(endpoint: String, account: &str) -> String {
+    if endpoint.contains(&format!("://{account}.")) { endpoint.replacen(".dfs.", ".blob.", 1) } else { endpoint }
+}
+
 pub(super) fn check_name(key: &str) -> Result<()> {
     if key.contains('\\') {
         return Err(invalid_key(key, "Azure would replace its backslash with a slash"));
@@ -109,4 +114,20 @@ pub(super) fn write_options(
 fn header_value(what: &str, value: &str) -> Result<HeaderValue> {
     let valid = HeaderValue::from_str(value).ok().filter(|_| value.is_ascii());
     valid.ok_or_else(|| Error::config(format!("Azure accepts only printable ASCII in the {what} {value:?}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_accounts_data_lake_endpoint_stands_for_its_blob_service() {
+        let service = |endpoint: &str| blob_service(endpoint.to_owned(), "sales");
+
+        assert_eq!(service("https://sales.dfs.core.windows.net"), "https://sales.blob.core.windows.net");
+        for other in ["https://sales.blob.core.windows.net", "https://gateway.dfs.invalid", "http://127.0.0.1:1/sales"]
+        {
+            assert_eq!(service(other), other);
+        }
+    }
 }
