@@ -1,5 +1,6 @@
 //! Adapts a blocking [`Store`] to the broker's [`ObjectStore`]. No request leaves the configured prefix.
 
+use super::listing::{Depth, Lister};
 use bytes::Bytes;
 use levada_broker::object_store::{BlockingPool, Listing, ObjectStore, StoreError, StoreFuture};
 use levada_clouds::Cloud;
@@ -91,11 +92,16 @@ impl ObjectStore for StoreAdapter {
     fn list(&self, prefix: &str, after: &str) -> StoreFuture<Listing> {
         let own = self.prefix.clone();
         let sorts_by_directory = self.sorts_by_directory;
-        let first = NextPage::After(if after.is_empty() { String::new() } else { format!("{own}{after}") });
+        let after = if after.is_empty() { String::new() } else { format!("{own}{after}") };
 
         self.run(prefix, move |store, caller, prefix| {
-            let list = |page: &NextPage| store.list(caller, prefix, page);
-            let (objects, is_truncated) = first_objects(list, caller, prefix, first, sorts_by_directory)?;
+            let list = |depth: Depth, prefix: &str, page: &NextPage| match depth {
+                Depth::All => store.list(caller, prefix, page),
+                Depth::Directory => store.list_directory(caller, prefix, page),
+            };
+            let lister = Lister { list, caller, after: &after };
+            let (objects, is_truncated) =
+                if sorts_by_directory { lister.first_sorted(prefix)? } else { lister.first_page(prefix)? };
 
             let relative = |object: &Listed| Some((object.key.strip_prefix(&own)?.to_owned(), object.size));
             let (keys, sizes) = objects.iter().filter_map(relative).unzip();
@@ -105,74 +111,5 @@ impl ObjectStore for StoreAdapter {
 
     fn delete(&self, key: &str) -> StoreFuture<()> {
         self.run(key, |store, caller, key| store.delete(caller, key))
-    }
-}
-
-/// The first objects from `page` on, in the order of their keys, and whether more follow.
-fn first_objects(
-    list: impl Fn(&NextPage) -> Result<levada_store::Listing, Error>,
-    caller: &dyn Observer,
-    prefix: &str,
-    mut page: NextPage,
-    sorts_by_directory: bool,
-) -> Result<(Vec<Listed>, bool), Error> {
-    let is_nested = |object: &Listed| object.key.strip_prefix(prefix).is_some_and(|name| name.contains('/'));
-    let mut objects = Vec::new();
-    let mut needs_sorting = false;
-
-    loop {
-        let listing = list(&page)?;
-        // A later page may then have earlier keys. Such listings are short, because data objects share one directory.
-        needs_sorting |= sorts_by_directory && listing.objects.iter().any(is_nested);
-        objects.extend(listing.objects);
-
-        match listing.next {
-            // A page may be empty although more keys follow.
-            Some(next) if (objects.is_empty() || needs_sorting) && !caller.cancelled() => page = next,
-            next => {
-                if needs_sorting {
-                    objects.sort_by(|one, other| one.key.cmp(&other.key));
-                }
-                return Ok((objects, next.is_some()));
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The broker's first page of a store that lists these keys in pages of two.
-    fn first_page(keys: &[&str]) -> (Vec<String>, bool) {
-        let list = |page: &NextPage| {
-            let start = if let NextPage::Token(token) = page { token.parse().unwrap() } else { 0 };
-            let listed =
-                |key: &&str| Listed { key: (*key).to_owned(), size: None, version: String::new(), modified: 0 };
-            Ok(levada_store::Listing {
-                objects: keys.iter().skip(start).take(2).map(listed).collect(),
-                directories: Vec::new(),
-                next: (start + 2 < keys.len()).then(|| NextPage::Token((start + 2).to_string())),
-            })
-        };
-
-        let (objects, is_truncated) = first_objects(list, &(), "p/", NextPage::After(String::new()), true).unwrap();
-        (objects.into_iter().map(|object| object.key).collect(), is_truncated)
-    }
-
-    #[test]
-    fn a_hierarchical_listing_is_sorted_across_its_pages() {
-        let (keys, is_truncated) = first_page(&["p/a/1", "p/a/2", "p/a-b/1"]);
-
-        assert_eq!(keys, ["p/a-b/1", "p/a/1", "p/a/2"]);
-        assert!(!is_truncated);
-    }
-
-    #[test]
-    fn one_directory_is_listed_page_by_page() {
-        let (keys, is_truncated) = first_page(&["p/1", "p/2", "p/3"]);
-
-        assert_eq!(keys, ["p/1", "p/2"]);
-        assert!(is_truncated);
     }
 }

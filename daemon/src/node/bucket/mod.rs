@@ -3,6 +3,7 @@
 mod adapter;
 mod azure;
 mod gcs;
+mod listing;
 mod open;
 mod s3;
 mod values;
