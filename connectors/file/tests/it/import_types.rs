@@ -128,7 +128,7 @@ fn utf_8_is_recognized_beside_a_declared_encoding() {
 
     let mut run = start(&world, &[("csv.file.charset", "windows-1252")]);
     assert_eq!(rows(&mut run, 2), [[text("Köln")], [text("Köln")]]);
-    assert_eq!(kinds(&run), ["read_as_utf8"]);
+    assert_eq!(kinds(&run), ["charset_not_applied"]);
 }
 
 #[test]

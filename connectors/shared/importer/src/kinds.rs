@@ -82,7 +82,7 @@ levada_connector_api::declare_kinds! {
     pub(crate) ODD_CELLS = "odd_cells", None, WithCondition;
 
     /// A file is in UTF-8, although `csv.file.charset` names another encoding. It was read as UTF-8.
-    pub(crate) READ_AS_UTF8 = "read_as_utf8", None, AsEvent;
+    pub(crate) CHARSET_NOT_APPLIED = "charset_not_applied", None, AsEvent;
 
     /// A backslash in a CSV file was removed as an escape character. Set `csv.rfc.4180.parser.enabled=true` to keep it,
     /// or `csv.escape.char=92` if that is intended.

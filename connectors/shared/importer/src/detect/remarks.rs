@@ -10,8 +10,8 @@ use crate::{
     excel::Uncalculated,
     findings::{empty_rows, shown},
     kinds::{
-        COLUMN_STAYS_TEXT, COLUMNS_NAMED, CURRENCY_REMOVED, HEADER_CHANGED, HEADER_LIKE_DATA, MISSING_COLUMN,
-        NOTATION_ASSUMED, NOTATION_CHANGED, ODD_CELLS, READ_AS_UTF8, SHEETS_NOT_READ, TOTALS_ROW, UNITS_ROW,
+        CHARSET_NOT_APPLIED, COLUMN_STAYS_TEXT, COLUMNS_NAMED, CURRENCY_REMOVED, HEADER_CHANGED, HEADER_LIKE_DATA,
+        MISSING_COLUMN, NOTATION_ASSUMED, NOTATION_CHANGED, ODD_CELLS, SHEETS_NOT_READ, TOTALS_ROW, UNITS_ROW,
     },
 };
 use levada_connector_api::Diagnostic;
@@ -76,7 +76,7 @@ impl Evidence<'_> {
         findings.extend(self.rows.uncalculated.map(Uncalculated::finding));
         if self.source.is_utf8_instead {
             let text = "it is in UTF-8, so it was not read in the encoding of `csv.file.charset`";
-            findings.push(Diagnostic::note(text).with_kind(READ_AS_UTF8));
+            findings.push(Diagnostic::note(text).with_kind(CHARSET_NOT_APPLIED));
         }
         if self.columns.is_empty() {
             return findings;
