@@ -147,7 +147,7 @@ fn an_archive_sends_each_row_once_across_restarts() {
     let world = World::new();
     let workbook = xlsx(&["n", "4"], "");
     let files: [(&str, &[u8]); 6] = [
-        ("b.csv", b"n\n2.5\n"),
+        ("../b.csv", b"n\n2.5\n"),
         ("a.csv", b"n\n1\n2\n"),
         ("c/d.json", b"{\"n\":3}"),
         ("e.xlsx", &workbook),

@@ -125,8 +125,8 @@ fn only_a_valid_change_of_rows_sends_deletions() {
 
         pipe.deliver_text(name, if name == "a.csv" { "n\n1\n\"2\n" } else { "{\"n\":1}\n{\n" });
         assert_eq!(pipe.expect(0..7, &["file_rejected"]), 0);
-        pipe.deliver(name, [1, 1, 9]);
-        pipe.expect([1, 1, 9], &[]);
+        pipe.deliver(name, [1, 1, 2, 3, 9]);
+        pipe.expect([1, 1, 2, 3, 9], &[]);
     }
 }
 
@@ -201,9 +201,9 @@ fn a_file_that_is_overwritten_while_it_is_sent_leaves_no_row_of_a_mixture() {
     pipe.deliver("a.csv", 0..20);
     while pipe.poll() == 0 {}
 
-    pipe.world.write("in/a.csv", "n\n1\n77\n");
+    pipe.world.write("in/a.csv", "n\n1\n2\n3\n77\n");
 
-    pipe.expect([1, 77], &[]);
+    pipe.expect([1, 2, 3, 77], &[]);
 }
 
 #[test]

@@ -73,6 +73,18 @@ pub(crate) fn next_page(root: &RawValue) -> Option<&'static str> {
         "/pagination/next_page",
         "/pagination/next_cursor",
         "/response_metadata/next_cursor",
+        "/nextPage",
+        "/nextLink",
+        "/next_link",
+        "/nextUrl",
+        "/next_url",
+        "/next_page_url",
+        "/next_page_uri",
+        "/info/next",
+        "/meta/next",
+        "/meta/next_page_url",
+        "/pagination/next_url",
+        "/links/pages/next",
     ];
     find(root, &pointers, is_set)
         .or_else(|| more_flag(root))

@@ -1,10 +1,11 @@
-//! Decides whether a DELETE names its record. Pure.
+//! Decides whether a deletion names its record. Pure.
 //!
 //! A DELETE has no body, its headers are the same for all records, and a tombstone has no fields. So only the key in
 //! the URL can name the record. Many servers empty a whole collection for a DELETE of its URL.
 
 use super::template::{Template, UnusableKey};
-use levada_connector_api::{ConnectorError, SinkRecord};
+use levada_connector_api::{ConnectorError, SinkRecord, Value};
+use levada_connector_support::plain_event;
 use reqwest::Url;
 
 /// Why a DELETE would name no record.
@@ -28,13 +29,40 @@ pub(super) enum Unnamed {
     Key,
     #[error("a DELETE would miss its record, because {0}")]
     Unusable(UnusableKey),
+    #[error("the table was truncated, and the server still has its records")]
+    Truncation,
 }
 
 impl Unnamed {
     /// The error that stops a task. Its kind rules out automatic restarts, which would resend the preceding records.
     pub(super) fn at(&self, record: &SinkRecord) -> ConnectorError {
         let place = format!("record {} of {}-{}", record.offset, record.original_topic(), record.partition);
-        ConnectorError::config(format!("the sink stops at the tombstone in {place}: {self}"))
+        if *self != Self::Truncation {
+            return ConnectorError::config(format!("the sink stops at the tombstone in {place}: {self}"));
+        }
+
+        // A plain restart would resend the records before the truncation.
+        let next = format!("{}/{}={}", record.original_topic(), record.partition, record.offset + 1);
+        ConnectorError::config(format!(
+            "the sink stops at {place}: {self}; delete them there, and then run `levada offsets set NAME {next} --stop` \
+             with this connector's name"
+        ))
+    }
+}
+
+/// Whether a value is a CDC source's event of a truncation, as opposed to a row that has a column `op`.
+pub(super) fn is_truncation(value: &Value) -> bool {
+    match value {
+        Value::Struct(event) => {
+            event.schema.name.as_deref().is_some_and(|name| name.ends_with(".Envelope"))
+                && plain_event::is_truncation(value)
+        }
+        Value::Map(members) => {
+            let member = |name: &str| members.iter().find(|(key, _)| matches!(key, Value::String(key) if *key == *name));
+            matches!(member("op"), Some((_, Value::String(code))) if code.as_str() == "t")
+                && matches!(member("source"), Some((_, Value::Map(_))))
+        }
+        _ => false,
     }
 }
 

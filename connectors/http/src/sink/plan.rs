@@ -66,7 +66,7 @@ pub(super) struct Plan {
     pub lanes: Vec<VecDeque<Request>>,
     /// Records that can't be sent at all.
     pub bad: Vec<(usize, ConnectorError)>,
-    /// The first tombstone whose DELETE would name no record. The plan ends before it.
+    /// The first deletion that names no record. The plan ends before it.
     pub stop: Option<(usize, Unnamed)>,
     /// What the reporter has yet to write.
     pub reports: Reports,
@@ -109,6 +109,11 @@ impl Plan {
         for (index, record) in records.iter().enumerate() {
             if settings.sends_changes && plain_event::is_metadata(&record.value) {
                 continue;
+            }
+
+            if settings.is_table && delete::is_truncation(&record.value) {
+                stop = Some((index, Unnamed::Truncation));
+                break;
             }
 
             let delete = match (record.value.is_null(), settings.on_null) {

@@ -260,7 +260,7 @@ fn layout(mode: &str, more: &[(&str, &str)]) -> Layout {
 /// The query parameter in which most APIs take back the cursor of this member.
 fn cursor_parameter(member: &str) -> &str {
     match member {
-        "next_page" => "page",
+        "next_page" | "nextPage" => "page",
         "nextPageToken" => "pageToken",
         "next_page_token" => "page_token",
         "endCursor" => "after",

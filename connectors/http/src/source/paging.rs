@@ -310,7 +310,8 @@ fn resolve(page: &Page<'_>, text: &str) -> Result<String, BodyError> {
 
 /// The URL of `Link: <URL>; rel="next"`.
 pub(super) fn link(headers: &HeaderMap) -> Option<String> {
-    let values = headers.get_all(LINK).iter().filter_map(|value| value.to_str().ok());
+    // A quoted title may have characters outside ASCII, which `to_str` rejects.
+    let values = headers.get_all(LINK).iter().filter_map(|value| std::str::from_utf8(value.as_bytes()).ok());
     values.flat_map(|value| value.split('<').skip(1)).find_map(|entry| {
         let (url, attributes) = entry.split_once('>')?;
         let mut attributes = attributes.split([';', ',']).filter_map(|attribute| attribute.split_once('='));
@@ -398,6 +399,7 @@ mod tests {
         let found = |text: &'static str| link(&[(LINK, text.parse().unwrap())].into_iter().collect());
         assert_eq!(found(r#"<a?x=1,2>; rel="prev", <b>; title="t"; rel="last next""#).as_deref(), Some("b"));
         assert_eq!(found("<c>;rel=next").as_deref(), Some("c"));
+        assert_eq!(found(r#"<d>; rel=next; title="nächste""#).as_deref(), Some("d"));
         assert_eq!((found(r#"<a>; rel="last""#), found("next")), (None, None));
     }
 

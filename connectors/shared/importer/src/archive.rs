@@ -51,7 +51,8 @@ impl Archive {
         for index in 0..zip.len() {
             let entry = zip.by_index_raw(index).map_err(invalid)?;
             let path = entry.name().map_err(invalid)?.replace('\\', "/");
-            let path = path.trim_start_matches("./");
+            // `zip` keeps the `..` of a path that it is given. That is no hidden directory.
+            let path = path.trim_start_matches("./").trim_start_matches("../");
             if entry.is_dir() || entry.is_symlink() || entry.size() == 0 || is_auxiliary(path) {
                 continue;
             }

@@ -38,7 +38,7 @@ levada_connector_api::declare_kinds! {
     /// unless they are a new delivery.
     pub FILE_REPEATED = "file_repeated", WrongData, AtDismissal;
 
-    /// A file has changed and shares no row with its previous version, so it may be a correction or a new delivery. It
+    /// A file has changed and shares too few rows with its previous version, so it may be a correction or a new delivery. It
     /// is not imported until you set `file.on.change` to `replace` or `add`, or give it another name. This is a cause.
     pub FILE_WAITS = "file_waits", MissingData, WithCondition;
 

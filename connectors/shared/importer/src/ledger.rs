@@ -205,7 +205,10 @@ impl Versions {
     }
 
     fn wait_report(&self, name: &str, previous: &FileState, found: &Fingerprint) -> Diagnostic {
-        let compared = if previous.rows <= SAMPLE_ROWS as u64 || found.rows == 0 || previous.sample.is_empty() {
+        let compared = if !found.shared.is_empty() {
+            let (shared, sampled) = (found.shared.len(), previous.sample.len());
+            format!("has only {shared} of {sampled} compared rows of the version that was imported")
+        } else if previous.rows <= SAMPLE_ROWS as u64 || found.rows == 0 || previous.sample.is_empty() {
             "shares no row with the version that was imported".to_owned()
         } else {
             format!("has none of {} sampled rows of the version that was imported", previous.sample.len())

@@ -133,7 +133,7 @@ pub(super) struct ConfluentConfig {
 /// The defaults that a configuration's preset selects.
 pub(crate) fn preset_defaults(config: &Config) -> Config {
     let mut defaults = if table::is_selected(config) {
-        plain_json::defaults(&[("behavior.on.null.values", "delete")])
+        table_defaults(config)
     } else if Preset::Changes.is_selected(config) {
         Config::new()
     } else {
@@ -149,6 +149,19 @@ pub(crate) fn preset_defaults(config: &Config) -> Config {
         ("oauth2.client.scope", ""),
     ];
     defaults.extend(shared.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    defaults
+}
+
+fn table_defaults(config: &Config) -> Config {
+    let mut defaults = plain_json::defaults(&[("behavior.on.null.values", "delete")]);
+
+    // The transform that flattens change events would drop a truncation before the sink can notice it.
+    for alias in config.get("transforms").into_iter().flat_map(|aliases| aliases.split(',')).map(str::trim) {
+        let class = config.get(&format!("transforms.{alias}.type"));
+        if class.is_some_and(|class| class.trim().ends_with("ExtractNewRecordState")) {
+            defaults.insert(format!("transforms.{alias}.keep.truncate.events"), "true".to_owned());
+        }
+    }
     defaults
 }
 

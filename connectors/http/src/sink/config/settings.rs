@@ -119,6 +119,8 @@ pub(crate) struct Settings {
     pub native_types: bool,
     /// Whether records become the events of `preset=changes`.
     pub sends_changes: bool,
+    /// Whether the server's records must stay equal to the source's, as with `preset=table`.
+    pub is_table: bool,
     /// The key of Standard Webhooks signatures.
     pub signing_key: Option<Key>,
     pub responses: ResponseRules,
@@ -210,6 +212,7 @@ impl Settings {
             json,
             strict: false,
             sends_changes: Preset::Changes.is_selected(config),
+            is_table: table::is_selected(config),
             numeric_decimals: false,
             replacements: Replacement::read(
                 &untrimmed(config, "regex.patterns", ""),
@@ -316,6 +319,7 @@ impl Settings {
             json: false,
             strict: true,
             sends_changes: false,
+            is_table: false,
             numeric_decimals: keys.decimals == "NUMERIC",
             replacements: Vec::new(),
             on_null: NullBehavior::Fail,

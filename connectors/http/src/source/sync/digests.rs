@@ -26,6 +26,10 @@ impl Digest {
         Self { key: key_hash(key), version: hash(content) }
     }
 
+    pub(super) fn key(self) -> i64 {
+        self.key
+    }
+
     /// The record's share of a checksum that does not depend on the order.
     pub(super) fn summand(self) -> i64 {
         self.version.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
@@ -122,6 +126,11 @@ impl Digests {
             tally.gone += u64::from(entry.absences >= MAX_ABSENCES);
         }
         tally
+    }
+
+    /// Whether the last whole pass has lacked the record with this [`Digest::key`].
+    pub(super) fn is_missing(&self, key: i64) -> bool {
+        self.entries.get(&key).is_some_and(|entry| entry.absences > 0)
     }
 
     pub(super) fn is_gone(&self, key: &str) -> bool {

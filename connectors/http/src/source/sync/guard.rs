@@ -1,5 +1,6 @@
 //! Decides whether the records that an API no longer lists are deleted, or held for the user (invariant 15). Pure.
 
+use super::capping::Capping;
 use crate::{
     kinds::DELETIONS_HELD,
     source::allowance::{Allowance, Confirmation},
@@ -29,6 +30,7 @@ enum Reason {
     RequestChanged,
     EmptyList,
     TooMany,
+    PushedOut,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +67,7 @@ pub(in crate::source) struct Guard {
     /// Whether records of an earlier request may be missing only because this one does not select them.
     is_request_new: bool,
     hold: Option<Hold>,
+    pub(super) capping: Capping,
 }
 
 impl Guard {
@@ -77,7 +80,8 @@ impl Guard {
     pub(super) fn start(&mut self, request: u32, now: i64) {
         if self.request != Some(request) {
             let request_since = now.max(self.request_since.saturating_add(1));
-            *self = Self { request: Some(request), request_since, is_request_new: self.request.is_some(), hold: None };
+            let is_request_new = self.request.is_some();
+            *self = Self { request: Some(request), request_since, is_request_new, ..Self::default() };
         }
     }
 
@@ -92,6 +96,8 @@ impl Guard {
             Reason::RequestChanged
         } else if tally.missing == tally.known && allowance.max.is_none() {
             Reason::EmptyList
+        } else if self.capping.is_suspected() && allowance.max.is_none() {
+            Reason::PushedOut
         } else if is_within_limit(tally.known, tally.gone, allowance) {
             return true;
         } else {
@@ -116,12 +122,18 @@ impl Guard {
             (Reason::EmptyList, _) => "the list is empty",
             (Reason::TooMany, None) => "they are more than ten records and 1 %",
             (Reason::TooMany, Some(_)) => "they are more than sync.deletes.max",
+            (Reason::PushedOut, _) => "new records have taken their places, as in a feed or on the first of several pages",
+        };
+        let advice = if hold.reason == Reason::PushedOut {
+            "set pagination.mode to read further pages, sync.deletes=false to keep the rows of a feed, or \
+             sync.deletes.max if the list is complete"
+        } else {
+            "if they should be listed, correct the request or its permissions"
         };
 
         let Tally { known, gone, .. } = hold.tally;
         let message = format!(
-            "the API no longer lists {gone} of {known} records, and they are not deleted, because {reason}; if they \
-             should be listed, correct the request or its permissions"
+            "the API no longer lists {gone} of {known} records, and they are not deleted, because {reason}; {advice}"
         );
         let confirmation = Confirmation { hold: hold.since, deletes: gone }.to_string();
         let remedy = Remedy::set("To delete them, run", connector, &[(CONFIRMED, &confirmation)]);

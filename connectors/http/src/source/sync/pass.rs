@@ -5,6 +5,7 @@
 //! accepted once a further pass finds the same records up to that value.
 
 use super::{
+    capping::Extent,
     deletions::Deletions,
     digests::{Digest, Digests, MAX_STORED, Novelty},
     keys::KeyList,
@@ -86,6 +87,12 @@ struct Observed {
     is_announced: bool,
     /// The first page, if it has announced a second one and the pagination is a guess.
     first_page: Option<Content>,
+    /// The number of records on the first page.
+    page_size: u64,
+    /// The key hashes of the first and the last record.
+    ends: Option<[i64; 2]>,
+    /// Whether a page has shown that the list ends because there are no more records.
+    is_exhaustive: bool,
 }
 
 /// What is noteworthy about the records of a page.
@@ -354,6 +361,8 @@ impl Passes {
             flaws.lacks_key |= key.is_none() && settings.reading.key.is_some() && needs_key;
 
             let digest = Digest::new(key.as_deref().unwrap_or(content), content);
+            self.observed.ends.get_or_insert([digest.key(); 2])[1] = digest.key();
+
             let novelty = observe(&mut self.digests, self.deletions.as_mut(), key.as_deref(), digest);
             flaws.is_over_limit |= novelty == Novelty::OverLimit;
             if matches!(novelty, Novelty::New | Novelty::Changed | Novelty::OverLimit) {
@@ -447,7 +456,14 @@ impl Passes {
         let is_first = self.pass.pages == 0;
         if is_first {
             self.pass.total = page.root.into_iter().chain(page.nested).find_map(hints::total);
+            self.observed.page_size = page.count;
         }
+
+        self.observed.is_exhaustive |= page.is_last
+            || page.root.is_some_and(hints::has_null_link)
+            || page.total() == Some(self.pass.records + page.count)
+            || (1..self.observed.page_size).contains(&page.count)
+            || fetched.found.is_one_record(&settings.reading);
 
         let has_more =
             page.total() > Some(self.pass.records + page.count) || page.page_count() > Some(self.pass.pages + 1);
@@ -478,8 +494,16 @@ impl Passes {
         let may_repeat = fetched.found.rows.len() <= 1 || matches!(paging, Paging::Page { size: None, .. });
         let is_ignored = is_repeated && self.pass.pages == 1 && (!may_repeat || page.sign_of_more().is_some());
         let is_withheld = !is_first && paging.has_urls() && fetched.found.missing;
+        // Some servers also count records that the user may not see, so a header's total alone proves nothing.
+        let is_cut_off = self.deletions.is_some()
+            && !paging.has_urls()
+            && page.count == 0
+            && self.pass.records >= self.observed.page_size * self.pass.pages
+            && hints::total_in(page.headers) > Some(self.pass.records);
         let dead_end = if page.is_last {
             None
+        } else if is_cut_off && !is_ignored {
+            Some("its header with the total")
         } else if is_ignored {
             Some("a position for which the server repeats the first page")
         } else {
@@ -504,7 +528,9 @@ impl Passes {
             match &mut self.deletions {
                 None => self.digests.forget_unseen(MAX_PASSES),
                 Some(deletions) if is_whole && !self.observed.is_partial => {
-                    self.has_changed |= deletions.end_whole_pass(&mut self.digests, now);
+                    let ends = self.observed.ends.filter(|_| !self.observed.is_exhaustive);
+                    let extent = Extent { records: self.pass.records, ends };
+                    self.has_changed |= deletions.end_whole_pass(&mut self.digests, extent, now);
                 }
                 Some(_) => {}
             }

@@ -240,3 +240,21 @@ fn deletes_have_their_own_url_with_the_field_of_a_key() {
     let error = put(&mut printing, &records).unwrap_err().to_string();
     assert!(error.contains("${key.id}"), "{error}");
 }
+
+#[test]
+fn an_index_stops_at_a_truncation_and_not_at_a_row_that_resembles_one() {
+    let server = fine();
+    let keys = [("preset", "table"), ("transforms", "row"), ("transforms.row.type", "ExtractNewRecordState")];
+    let defaults = connector(CONFLUENT).preset_defaults(&config(CONFLUENT, &server.url, &keys));
+    assert_eq!(defaults["transforms.row.keep.truncate.events"], "true");
+
+    let mut records = texts(["", "", "later"]);
+    for (record, name) in records.iter_mut().zip(["shop.Value", "shop.Envelope"]) {
+        let schema = Schema::structure([("op", Arc::new(Schema::new(SchemaType::String)))]).named(name);
+        record.value = Value::structure(Arc::new(schema), vec![Value::string("t")]);
+    }
+
+    let error = put(&mut run_to(CONFLUENT, &server, &keys[..1]), &records).unwrap_err().to_string();
+    assert!(error.contains("offsets set NAME t/0=2"), "{error}");
+    assert_eq!(server.bodies(), ["Struct{op=t}"]);
+}

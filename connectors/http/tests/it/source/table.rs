@@ -49,7 +49,12 @@ fn ok(body: &Json) -> Reply {
 #[test]
 fn a_url_is_enough_for_common_apis() {
     type Wrap = fn(Json, u64, Option<u64>) -> Reply;
-    let apis: [(&str, Wrap, &str); 10] = [
+    let apis: [(&str, Wrap, &str); 11] = [
+        (
+            "from",
+            |list, _, next| ok(&json!({"value": list, "nextLink": next.map(|at| format!("/?from={at}"))})),
+            "mode=next-url, pagination.pointer=/nextLink",
+        ),
         (
             "from",
             |list, _, next| {
@@ -268,6 +273,45 @@ fn a_mass_deletion_that_shows_in_two_steps_is_held_as_a_whole() {
 }
 
 #[test]
+fn records_that_leave_a_feed_are_held_unless_the_user_allows_deletions() {
+    let mut world = World::new(0..20);
+    let mut task = world.start(&[]);
+    world.settle(&mut task);
+
+    world.list(1..21);
+    assert_eq!(world.settle(&mut task), 21);
+    confirmation(&task, "as in a feed");
+
+    world.list(3..23);
+    assert_eq!(world.settle(&mut world.start(&[])), 23);
+    assert_eq!(world.settle(&mut world.start(&[("sync.deletes.max", "5")])), 20);
+}
+
+#[test]
+fn a_list_that_states_its_total_is_no_feed() {
+    let mut world = World::new(0..0);
+    let mut task = world.start(&[]);
+
+    for first in 0..2 {
+        world.respond(move |_| ok(&records(first..first + 20)).header("x-total-count", 20));
+        assert_eq!(world.settle(&mut task), 20);
+    }
+    assert_eq!(problems(&task), []);
+}
+
+#[test]
+fn pages_that_end_before_the_total_of_a_header_are_reported() {
+    let server = Server::start(|request, _| {
+        let ids = if request.parameter("page").is_none() { 0..2 } else { 0..0 };
+        ok(&records(ids)).header("x-total-count", 9)
+    });
+    let mut task = table(&server.url, &[], &Offsets::default());
+
+    poll_requests(&mut task, &server, 10);
+    assert_eq!(problems(&task)[0].kind.name(), "unread_pages");
+}
+
+#[test]
 fn a_hold_ends_when_the_records_return() {
     let mut world = World::new(0..3);
     let mut task = world.start(&[]);
@@ -340,10 +384,10 @@ fn only_passes_without_the_watermark_delete() {
     let mut task = world.start(&keys);
     world.settle(&mut task);
 
-    world.respond(since(1..6));
+    world.respond(since(2..6));
     assert_eq!(world.settle(&mut task), 6);
 
-    assert_eq!(world.settle(&mut world.start(&keys)), 5);
+    assert_eq!(world.settle(&mut world.start(&keys)), 4);
     assert!(world.server.received().pop().unwrap().parameter("since").is_some());
 }
 

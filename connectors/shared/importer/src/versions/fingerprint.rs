@@ -7,9 +7,11 @@ use levada_connector_api::Value;
 use levada_formats::typing::cells::{Cell, Origin};
 use std::{collections::BTreeSet, hash::Hasher as _};
 
-/// How many rows of a version are remembered. A new version that keeps a quarter of all rows has one of these with a
-/// probability of 99.99 %.
+/// How many rows of a version are remembered. A new version that keeps a quarter of all rows has [`TELLING_ROWS`] of
+/// these with a probability of 99 %.
 pub(crate) const SAMPLE_ROWS: usize = 32;
+/// Fewer rows may be in every export, such as a footer or an opening balance.
+const TELLING_ROWS: usize = 3;
 
 /// The hashes of one row.
 #[derive(Clone, Copy, Debug, Default)]
@@ -104,8 +106,8 @@ pub(crate) struct Fingerprint {
     pub(crate) sample: BTreeSet<u64>,
     /// The digest of as many rows as the previous version had.
     pub(crate) prefix_digest: Option<u64>,
-    /// Whether it has a row of the previous version's sample.
-    pub(crate) shares_row: bool,
+    /// The rows of the previous version's sample that it has too.
+    pub(crate) shared: BTreeSet<u64>,
     previous_rows: u64,
     previous_sample: Vec<u64>,
 }
@@ -113,6 +115,11 @@ pub(crate) struct Fingerprint {
 impl Fingerprint {
     pub(crate) fn after(previous_rows: u64, previous_sample: &[u64]) -> Self {
         Self { previous_rows, previous_sample: previous_sample.to_vec(), ..Self::default() }
+    }
+
+    /// Whether it has enough rows of the previous version to be a correction of it.
+    pub(crate) fn is_related(&self) -> bool {
+        self.shared.len() >= self.previous_sample.len().div_ceil(2).clamp(1, TELLING_ROWS)
     }
 
     pub(crate) fn add(&mut self, row: RowHash) {
@@ -124,7 +131,9 @@ impl Fingerprint {
 
         // 48 bits keep the stored sample short.
         let sampled = row.values >> 16;
-        self.shares_row = self.shares_row || self.previous_sample.binary_search(&sampled).is_ok();
+        if self.previous_sample.binary_search(&sampled).is_ok() {
+            self.shared.insert(sampled);
+        }
 
         let is_low = self.sample.len() < SAMPLE_ROWS || self.sample.last().is_some_and(|highest| sampled < *highest);
         if is_low && self.sample.insert(sampled) && self.sample.len() > SAMPLE_ROWS {

@@ -6,7 +6,7 @@ use levada_connector_support::table;
 /// What happens to a file's earlier rows when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub enum OnChange {
-    /// They are replaced, unless the new version shares no row with them. It then waits for the user.
+    /// They are replaced, unless the new version shares too few rows with them. It then waits for the user.
     Auto,
     /// They are replaced.
     Replace,
@@ -31,7 +31,7 @@ impl OnChange {
 pub struct VersionKeys {
     /// With `preset=table`, what a new version of a file does. `replace` deletes the rows of the previous version, as for
     /// a correction. `add` keeps them, as for a daily export with a fixed name. `auto` replaces them, but waits for your
-    /// choice if the versions share no row. A source that moves or deletes its files has the default `add`.
+    /// choice if the versions share too few rows. A source that moves or deletes its files has the default `add`.
     #[config(key = "file.on.change", default = "auto", importance = "high", group = "Versions")]
     #[config(display = "When a file changes")]
     on_change: OnChange,

@@ -109,7 +109,7 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
     let continues = found.prefix_digest == Some(previous.digest) && !is_new_delivery;
     let replaces = !continues && (!adds || given.has_grown);
 
-    let is_unrelated = previous.rows > 0 && !found.shares_row && !given.has_grown;
+    let is_unrelated = previous.rows > 0 && !found.is_related() && !given.has_grown;
     if replaces && is_unrelated && given.on_change == OnChange::Auto {
         return Decision::Wait(FileState { waiting: Some(previous.waiting_for(found.digest)), ..previous.clone() });
     }
@@ -205,6 +205,15 @@ mod tests {
         assert_eq!(replaced.stale, [first.sent]);
         assert_eq!(added.stale, []);
         assert_ne!(added.sent.prefix, first.sent.prefix);
+    }
+
+    #[test]
+    fn a_footer_that_every_export_has_does_not_make_a_correction() {
+        let monday = imported([1, 2, 3, -1]);
+
+        assert!(matches!(next(&monday, [4, 5, 6, -1], AUTO), Decision::Wait(_)));
+        assert!(matches!(next(&monday, [-1], AUTO), Decision::Wait(_)));
+        assert_eq!(accepted(next(&monday, [1, 5, 6, -1], AUTO)).stale, [monday.sent]);
     }
 
     #[test]
