@@ -58,7 +58,8 @@ pub(super) fn is_truncation(value: &Value) -> bool {
                 && plain_event::is_truncation(value)
         }
         Value::Map(members) => {
-            let member = |name: &str| members.iter().find(|(key, _)| matches!(key, Value::String(key) if *key == *name));
+            let member =
+                |name: &str| members.iter().find(|(key, _)| matches!(key, Value::String(key) if *key == *name));
             matches!(member("op"), Some((_, Value::String(code))) if code.as_str() == "t")
                 && matches!(member("source"), Some((_, Value::Map(_))))
         }

@@ -122,7 +122,9 @@ impl Guard {
             (Reason::EmptyList, _) => "the list is empty",
             (Reason::TooMany, None) => "they are more than ten records and 1 %",
             (Reason::TooMany, Some(_)) => "they are more than sync.deletes.max",
-            (Reason::PushedOut, _) => "new records have taken their places, as in a feed or on the first of several pages",
+            (Reason::PushedOut, _) => {
+                "new records have taken their places, as in a feed or on the first of several pages"
+            }
         };
         let advice = if hold.reason == Reason::PushedOut {
             "set pagination.mode to read further pages, sync.deletes=false to keep the rows of a feed, or \
