@@ -221,6 +221,25 @@ def test_records_of_other_producers_are_appended_and_filters_leave_no_stale_row(
     pipe.expect([(1, 1), (7, 7), (8, 8)])
 
 
+@pytest.mark.parametrize("end", ["source", "sink"])
+def test_a_hidden_column_hides_its_odd_cells(daemons: Any, end: str) -> None:
+    hiding = {
+        "transforms": "drop,mask",
+        "transforms.drop.type": "ReplaceField$Value", "transforms.drop.exclude": "pin", "transforms.drop.renames": "pay:amount",
+        "transforms.mask.type": "MaskField$Value", "transforms.mask.fields": "amount",
+    }
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in", **(hiding if end == "source" else {}))
+    path = pipe.sqlite(**(hiding if end == "sink" else {}))
+
+    put("a.csv", "id,pay,pin\n1,5,5\n2,6,6\n3,7,7\n4,secret,secret\n")
+    eventually(lambda: pipe.readers["sqlite"]()[:3], [(1, 0), (2, 0), (3, 0)], pipe.worker)
+    eventually(lambda: len(pipe.readers["sqlite"]()), 4, pipe.worker)
+
+    with closing(sqlite3.connect(path)) as database:
+        assert "secret" not in str(database.execute("SELECT * FROM sales").fetchall())
+
+
 def test_a_file_keeps_its_rows_through_renames_and_frees_its_former_names(daemons: Any) -> None:
     pipe = Pipeline(daemons())
     put = pipe.folder("in")

@@ -283,7 +283,7 @@ mod tests {
 
         let outline = documents(text).outline().unwrap().unwrap();
         assert_eq!(outline.names, ["n", "tags", "data", "e"]);
-        assert_eq!(Vec::from_iter(outline.lists.iter().map(List::pointer)), ["/data/rows", "/e"]);
+        assert_eq!(outline.lists.iter().map(List::pointer).collect::<Vec<_>>(), ["/data/rows", "/e"]);
         assert!(documents("{}\n{}").outline().unwrap().is_none());
 
         let items = |text| {

@@ -7,7 +7,7 @@ use crate::{
 use levada_connector_api::{
     ConnectorConfig, ConnectorError, Result, Schema, Value, config::KeyError, java_text, logical,
 };
-use levada_formats::typing::LongNumber;
+use levada_formats::typing::{LongNumber, owner_of_odd_cells};
 use levada_java_compat::decimal;
 
 #[derive(Debug, ConnectorConfig)]
@@ -67,9 +67,13 @@ impl Plugin for MaskField {
             }
             Taken::Struct(mut value) => {
                 let schema = value.schema.clone();
-                for (field, value) in schema.fields.iter().zip(&mut value.values) {
+                for (index, (field, value)) in schema.fields.iter().zip(&mut value.values).enumerate() {
+                    // An imported column has its odd cells in a second field (invariant 16).
+                    let is_masked = self.is_masked(&field.name)
+                        || owner_of_odd_cells(&schema, index).is_some_and(|owner| self.is_masked(owner));
+
                     let read = field_value(field, value, self.config.replace_null);
-                    *value = if self.is_masked(&field.name) { self.masked(Some(&field.schema), &read)? } else { read };
+                    *value = if is_masked { self.masked(Some(&field.schema), &read)? } else { read };
                 }
                 put_struct(&mut record, self.part, schema, value.values);
             }

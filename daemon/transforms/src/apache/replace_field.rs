@@ -7,6 +7,7 @@ use crate::{
     values::{Taken, into_field_value, put, put_struct, take},
 };
 use levada_connector_api::{ConnectorConfig, Result, Schema, Str, Value, config::KeyError};
+use levada_formats::typing::owner_of_odd_cells;
 use std::sync::Arc;
 
 #[derive(Debug, ConnectorConfig)]
@@ -65,10 +66,28 @@ impl ReplaceField {
         self.renames.iter().find(|(from, _)| from == name).map_or(name, |(_, to)| to)
     }
 
+    /// An imported column has its odd cells in a second field, which stays or goes with it (invariant 16).
+    fn keeps_field(&self, schema: &Schema, index: usize) -> bool {
+        let name = &schema.fields[index].name;
+        match owner_of_odd_cells(schema, index) {
+            Some(owner) if !self.exclude.contains(name) && !self.include.contains(name) => self.keeps(owner),
+            _ => self.keeps(name),
+        }
+    }
+
+    /// A field of odd cells is renamed with its column, so that later transforms still find it.
+    fn field_name(&self, schema: &Schema, index: usize) -> String {
+        let name = schema.fields[index].name.as_str();
+        match owner_of_odd_cells(schema, index) {
+            Some(owner) if self.renamed(name) == name => name.replacen(owner, self.renamed(owner), 1),
+            _ => self.renamed(name).to_owned(),
+        }
+    }
+
     fn updated(&self, schema: &Schema) -> Result<Schema> {
         let mut updated = basics(schema);
-        for field in schema.fields.iter().filter(|field| self.keeps(&field.name)) {
-            add_field(&mut updated, self.renamed(&field.name), Arc::clone(&field.schema))?;
+        for (index, field) in schema.fields.iter().enumerate().filter(|(index, _)| self.keeps_field(schema, *index)) {
+            add_field(&mut updated, &self.field_name(schema, index), Arc::clone(&field.schema))?;
         }
         Ok(updated)
     }
@@ -117,9 +136,11 @@ impl Plugin for ReplaceField {
                 let mut schemas = std::mem::take(&mut self.schemas);
                 let updated = schemas.get(&value.schema, (), |schema| self.updated(schema));
                 self.schemas = schemas;
-                let (fields, values) = (&value.schema.fields, value.values);
-                let kept = fields.iter().zip(values).filter(|(field, _)| self.keeps(&field.name));
-                let values = kept.map(|(field, value)| into_field_value(field, value, self.replace_null)).collect();
+                let (schema, values) = (&value.schema, value.values);
+                let kept =
+                    schema.fields.iter().zip(values).enumerate().filter(|(index, _)| self.keeps_field(schema, *index));
+                let values =
+                    kept.map(|(_, (field, value))| into_field_value(field, value, self.replace_null)).collect();
                 put_struct(&mut record, self.part, updated?, values);
             }
         }
