@@ -10,6 +10,7 @@ import urllib.request
 import uuid
 from typing import Any
 
+import confluent_kafka
 import duckdb
 import pytest
 
@@ -164,3 +165,30 @@ def test_a_million_keys_survive_a_kill_in_bounded_memory(daemons: Any) -> None:
 
     print("peak memory in MB:", peaks)
     assert max(peaks) < 300
+
+
+def test_an_index_stops_at_a_truncation_and_resumes_after_it(daemons: Any) -> None:
+    posted = []
+
+    def respond(request: Request) -> Response:
+        posted.append(request)
+        return 202, {}, {}
+
+    node = daemons()
+    producer = confluent_kafka.Producer({"bootstrap.servers": node.bootstrap})
+    for operation, row in [("c", {"id": 1}), ("t", None), ("c", {"id": 2})]:
+        event = {"op": operation, "source": {"table": "issues"}, "before": None, "after": row}
+        producer.produce("issues", json.dumps(event), partition=0)
+    assert producer.flush(60) == 0
+
+    def posts() -> int:
+        return sum(request.method == "POST" for request in posted)
+
+    with serve(respond) as url:
+        flatten = {"transforms": "row", "transforms.row.type": "ExtractNewRecordState"}
+        create(node, "index", guide("issues-index") | flatten | {"http.api.url": url, "delete.url": url + "/${key}"})
+        levada.wait_for(lambda: "offsets set NAME issues/0=2" in str(health(node, "index")), 60, lambda: health(node, "index"))
+        assert posts() == 1
+
+        subprocess.run([levada.BINARY, "offsets", "set", "index", "issues/0=2", "--stop", "--url", node.rest_url], check=True, timeout=60)
+        levada.wait_for(lambda: posts() == 2 and health(node, "index")["health"] == "HEALTHY", 60, lambda: health(node, "index"))
