@@ -182,7 +182,7 @@ def test_an_index_stops_at_a_truncation_and_resumes_after_it(daemons: Any) -> No
     assert producer.flush(60) == 0
 
     def posts() -> int:
-        return sum(request.method == "POST" for request in posted)
+        return sum(bool(request.body) for request in posted)
 
     with serve(respond) as url:
         flatten = {"transforms": "row", "transforms.row.type": "ExtractNewRecordState"}
