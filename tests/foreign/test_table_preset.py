@@ -2,6 +2,7 @@
 import json
 import os
 import random
+import shutil
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
@@ -300,3 +301,18 @@ def test_a_million_rows_are_replaced_through_a_kill_within_300_mb(daemons: Any, 
     assert pipe.daemon.peak_memory_mb() < 300
     pipe.kill()
     wait_for_totals("999000|1498500")
+
+
+def test_a_restore_names_the_sources_that_have_forgotten_rows(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    pipe.folder("uploads")
+    pipe.sqlite()
+
+    pipe.daemon.stop()
+    shutil.copytree(pipe.daemon.data_dir.rename(pipe.daemon.directory / "lost"), pipe.daemon.data_dir)
+    pipe.daemon.start()
+
+    def why() -> str:
+        return cli(pipe.daemon, "why").stdout
+
+    levada.wait_for(lambda: "duplicated rows: uploads." in why(), 60, why)
