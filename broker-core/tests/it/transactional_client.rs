@@ -170,7 +170,8 @@ async fn writes_to_the_transaction_log_do_not_grow_with_the_partitions() {
     let mut producer = producer(&t, TIMEOUT).await;
     producer.load_topic("wide", false).await.unwrap();
     // Each transaction logs its begin and its prepare. Its completion is logged later, unless the next one has begun.
-    for (submits_early, most) in [(false, 3), (true, 4)] {
+    // The second one stays within the partitions of the first, so it may begin without a write (ADR 30).
+    for (submits_early, expected) in [(false, 2..=3), (true, 1..=4)] {
         let before = transaction_log_length(&t).await;
         for partition in 0..16 {
             producer.append(ProducerRecord { topic: "wide", partition: Some(partition), ..record("v") }, []).unwrap();
@@ -180,7 +181,7 @@ async fn writes_to_the_transaction_log_do_not_grow_with_the_partitions() {
         }
         producer.commit_transaction().await.unwrap();
         let writes = transaction_log_length(&t).await - before;
-        assert!((2..=most).contains(&writes), "{writes} writes");
+        assert!(expected.contains(&writes), "{writes} writes");
     }
     t.broker.shutdown().await;
 }
