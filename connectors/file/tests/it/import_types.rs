@@ -178,7 +178,14 @@ fn an_invalid_archive_sends_nothing() {
         archive
     };
 
+    // The writer rejects a repeated name, so the second file is renamed afterwards.
+    let mut repeated = zip(&[valid, ("b.csv", valid.1)]);
+    while let Some(name) = repeated.windows(5).position(|bytes| bytes == b"b.csv") {
+        repeated[name] = b'a';
+    }
+
     for (content, reason) in [
+        (repeated, "several files with the same name"),
         (zip(&[valid, ("b.csv", b"a,b\n1,2\n3,4,5\n")]), "in x.zip/b.csv, line 3"),
         (zip(&[valid, ("inner.zip", &zip(&[valid]))]), "within an archive"),
         (zip(&[("a.pdf", b"%PDF-1.7\n")]), "none of its files"),

@@ -164,6 +164,11 @@ pub(crate) fn total(root: &RawValue) -> Option<u64> {
     Pointer::parse(larger_total(root, 0)?).ok()?.find(root)?.get().parse().ok()
 }
 
+/// As [`total`], or else the member `count`. That may also be the size of a page, so it does not steer the pagination.
+pub(crate) fn total_or_count(root: &RawValue) -> Option<u64> {
+    total(root).or_else(|| Pointer::parse("/count").ok()?.find(root)?.get().parse().ok())
+}
+
 /// Whether the link to the next page is null, as on the last page of Django REST framework.
 pub(crate) fn has_null_link(root: &RawValue) -> bool {
     find(root, &["/next"], |json| json == "null").is_some()

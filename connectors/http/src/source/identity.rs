@@ -60,7 +60,7 @@ pub(super) fn selection(written: impl Fn(&str) -> String) -> u32 {
 
 /// A fingerprint of the request and its credentials, on which it depends which records the API lists.
 ///
-/// It is stored in offsets, so it is short, salted and slow to compute (invariant 12).
+/// It is stored in offsets, so it is short, salted and slow to compute, and it omits passwords (invariant 12).
 pub(super) fn fingerprint(config: &Config, salt: &str) -> u32 {
     const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
     const PREFIXES: [&str; 16] = [
@@ -83,12 +83,30 @@ pub(super) fn fingerprint(config: &Config, salt: &str) -> u32 {
     ];
 
     let relevant = config.iter().filter(|(key, _)| PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
-    let mut lines: Vec<_> = relevant.map(|(key, value)| format!("{key}={}", value.trim())).collect();
+    let mut lines: Vec<_> =
+        relevant.map(|(key, value)| format!("{key}={}", without_password(key, value.trim()))).collect();
     lines.sort();
 
     let mut hash = [0; 4];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt.as_bytes(), lines.join("\n").as_bytes(), &mut hash);
     u32::from_be_bytes(hash)
+}
+
+/// A key's value without a password that a reader of the fingerprint could guess. The user name already identifies the
+/// account. A token that is sent as the password stays, because it may have its own permissions.
+fn without_password(key: &str, value: &str) -> String {
+    if key.ends_with("password") && !looks_like_token(value) {
+        return String::new();
+    }
+
+    if key == URL
+        && let Ok(mut url) = Url::parse(value)
+        && url.password().is_some_and(|password| !looks_like_token(password))
+        && url.set_password(None).is_ok()
+    {
+        return url.into();
+    }
+    value.to_owned()
 }
 
 /// The decoded name and value of each parameter of a URL, with its raw text.
@@ -260,6 +278,20 @@ mod tests {
         }
         let [one, other] = ["https://h/T0a1B2c3D4e5F6g7H8", "https://h/T0a1B2c3D4e5F6g7H9"].map(public_url);
         assert!(one != other && !one.contains("T0a1") && public_url(&one) == one, "{one}");
+    }
+
+    #[test]
+    fn the_fingerprint_depends_on_users_and_tokens_but_not_on_passwords() {
+        for (key, one, other, is_same) in [
+            ("connection.password", "secret", "hunter2", true),
+            ("url", "https://ann:secret@h/list", "https://ann:hunter2@h/list", true),
+            ("url", "https://ann:secret@h/list", "https://bob:secret@h/list", false),
+            ("connection.user", "ann", "bob", false),
+            ("connection.password", "T0a1B2c3D4e5F6g7H8", "T0a1B2c3D4e5F6g7H9", false),
+        ] {
+            let of = |value: &str| fingerprint(&[(key.to_owned(), value.to_owned())].into_iter().collect(), "name");
+            assert_eq!(of(one) == of(other), is_same, "{key}={other}");
+        }
     }
 
     #[test]

@@ -46,6 +46,11 @@ impl Archive {
     pub(crate) fn open(file: &RawFile, detection: &Detection, limits: ReadLimits) -> Result<Self> {
         let mut zip = ZipArchive::new(BufReader::new(input::open(file)?)).map_err(invalid)?;
 
+        // The `zip` crate lists only the last file of each name.
+        if zip.has_duplicate_names() {
+            return Err(FormatError::file("the archive has several files with the same name: give each its own name"));
+        }
+
         let mut members = Vec::new();
         let mut unselected = None;
         for index in 0..zip.len() {

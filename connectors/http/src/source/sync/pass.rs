@@ -93,6 +93,8 @@ struct Observed {
     ends: Option<[i64; 2]>,
     /// Whether a page has shown that the list ends because there are no more records.
     is_exhaustive: bool,
+    /// The lowest and the highest total that the bodies have stated.
+    totals: Option<(u64, u64)>,
 }
 
 /// What is noteworthy about the records of a page.
@@ -142,6 +144,8 @@ pub(in crate::source) struct Passes {
     has_changed: bool,
     /// Whether a page has contradicted `sync.newest.first`.
     is_unsorted: bool,
+    /// The number of the last pass that had fewer records than its total.
+    last_short_pass: Option<u64>,
     restarts: u32,
     /// Each finding with the last pass that has had it.
     findings: BTreeMap<Finding, (u64, Diagnostic)>,
@@ -193,6 +197,7 @@ impl Passes {
             deletions,
             knows_list: false,
             is_unsorted: false,
+            last_short_pass: None,
             restarts: 0,
             findings: BTreeMap::new(),
         };
@@ -459,6 +464,11 @@ impl Passes {
             self.observed.page_size = page.count;
         }
 
+        if let Some(total) = page.root.into_iter().chain(page.nested).find_map(hints::total_or_count) {
+            let (lowest, highest) = self.observed.totals.unwrap_or((total, total));
+            self.observed.totals = Some((lowest.min(total), highest.max(total)));
+        }
+
         self.observed.is_exhaustive |= page.is_last
             || page.root.is_some_and(hints::has_null_link)
             || page.total() == Some(self.pass.records + page.count)
@@ -512,8 +522,32 @@ impl Passes {
 
         if let Some(sign) = sign.or(dead_end) {
             self.report_incomplete(Finding::UnreadPages, reports::unread_pages(sign));
+        } else if self.deletions.is_some() && self.ends_below_total(settings, &page) {
+            self.pass.is_incomplete = true;
+
+            // An insertion and a deletion during one pass leave the total as it was, so only a repetition is reported.
+            let previous = self.last_short_pass.replace(self.pass.number);
+            if previous.is_some_and(|previous| previous + 1 == self.pass.number) {
+                self.report(Finding::UnreadPages, reports::unread_pages("its total or count"));
+            }
         }
         Ok(None)
+    }
+
+    /// Whether the pass, which ends with `page`, has fewer records than its bodies have stated.
+    fn ends_below_total(&self, settings: &Settings, page: &Page<'_>) -> bool {
+        let Some((lowest, highest)) = self.observed.totals else { return false };
+
+        let is_ended_by_user = settings.last_page.is_some() && page.is_last;
+        // On the only page, `count` may be the requested page size, except in the format of Django REST framework.
+        let may_be_page_size = self.pass.pages == 0 && !page.root.is_some_and(hints::has_null_link);
+        if is_ended_by_user || may_be_page_size {
+            return false;
+        }
+
+        // The totals of a list that changes during the pass count only if an empty page follows full ones.
+        let is_cut_off = page.count == 0 && self.pass.records >= self.observed.page_size * self.pass.pages;
+        self.pass.records + page.count < lowest && (lowest == highest || is_cut_off)
     }
 
     fn end_pass(&mut self, settings: &Settings, now: i64) -> Position {

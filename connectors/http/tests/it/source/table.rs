@@ -312,6 +312,29 @@ fn pages_that_end_before_the_total_of_a_header_are_reported() {
 }
 
 #[test]
+fn a_pass_below_a_steady_count_deletes_nothing() {
+    let pages = |second: Range<u64>, count: u64| {
+        move |request: &ReceivedRequest| match request.parameter("from") {
+            None => ok(&json!({"count": 5, "next": "/?from=3", "results": records(0..3)})),
+            Some(_) => ok(&json!({"count": count, "next": null, "results": records(second.clone())})),
+        }
+    };
+    let mut world = World::new(0..0);
+    world.respond(pages(3..5, 5));
+    let mut task = world.start(&[]);
+    assert_eq!(world.settle(&mut task), 5);
+
+    world.respond(pages(0..0, 5));
+    assert_eq!(world.settle(&mut task), 5);
+    assert_eq!(problems(&task)[0].kind.name(), "unread_pages");
+
+    // The count changes during each pass, as in a busy list.
+    world.respond(pages(3..4, 6));
+    assert_eq!(world.settle(&mut task), 4);
+    assert_eq!(problems(&task), []);
+}
+
+#[test]
 fn a_hold_ends_when_the_records_return() {
     let mut world = World::new(0..3);
     let mut task = world.start(&[]);
