@@ -300,7 +300,7 @@ def test_a_folder_of_csv_reaches_parquet_files(empty, node):
 
 
 def test_a_file_that_needs_further_keys_is_no_dead_end(empty, scratch):
-    (scratch / "towns.csv").write_text("Town,Size\nKöln,NA\n", encoding="cp1252")
+    (scratch / "towns.csv").write_text("Town,Size\nKöln,NA\nBonn,3\n", encoding="cp1252")
     page = empty.open("new-pipeline/folder")
     fill(page, {"Pipeline name": "towns", "Folder": scratch})
     continue_to(page, "Records")

@@ -51,7 +51,7 @@ fn a_library_of_the_first_released_interface_works() {
 fn a_library_lists_its_connectors() {
     let directory = tempfile::tempdir().unwrap();
     let library = compiled(directory.path());
-    assert_eq!((library.name.as_str(), library.version.as_str(), library.abi), ("c-connector", "1.0", (0, 9)));
+    assert_eq!((library.name.as_str(), library.version.as_str(), library.abi), ("c-connector", "1.0", (0, 10)));
     let classes: Vec<_> = library.connectors.iter().map(|each| (each.info.class.as_str(), each.info.kind)).collect();
     assert_eq!(classes, [("c.Count", ConnectorKind::Source), ("c.Lines", ConnectorKind::Sink)]);
     assert!(library.connectors[0].sink().is_err() && library.connectors[1].source().is_err());

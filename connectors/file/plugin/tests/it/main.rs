@@ -45,6 +45,8 @@ fn no_module_of_the_suite_is_left_out() {
             "directory",
             "directory_types",
             "import",
+            "import_types",
+            "versions",
             "known_target",
         ];
         names.filter(|name| !others.contains(name)).map(str::to_owned).collect()
