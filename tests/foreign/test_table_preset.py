@@ -2,6 +2,7 @@
 import json
 import os
 import random
+import shutil
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
@@ -43,7 +44,7 @@ def csv(rows: list[Row]) -> str:
 
 def parsed(text: str) -> list[Row]:
     pairs = (line.replace("\t", "|").split("|") for line in text.splitlines())
-    return sorted((int(number), float(amount or "nan")) for number, amount in pairs)
+    return sorted((int(number), float("nan" if amount in ("", "NULL") else amount)) for number, amount in pairs)
 
 
 class Pipeline:
@@ -221,6 +222,45 @@ def test_records_of_other_producers_are_appended_and_filters_leave_no_stale_row(
     pipe.expect([(1, 1), (7, 7), (8, 8)])
 
 
+@pytest.mark.parametrize("end", ["source", "sink"])
+def test_a_hidden_column_hides_its_odd_cells(daemons: Any, end: str) -> None:
+    hiding = {
+        "transforms": "drop,mask",
+        "transforms.drop.type": "ReplaceField$Value", "transforms.drop.exclude": "pin", "transforms.drop.renames": "pay:amount",
+        "transforms.mask.type": "MaskField$Value", "transforms.mask.fields": "amount",
+    }
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in", **(hiding if end == "source" else {}))
+    path = pipe.sqlite(**(hiding if end == "sink" else {}))
+
+    put("a.csv", "id,pay,pin\n1,5,5\n2,6,6\n3,7,7\n4,secret,secret\n")
+    eventually(lambda: pipe.readers["sqlite"]()[:3], [(1, 0), (2, 0), (3, 0)], pipe.worker)
+    eventually(lambda: len(pipe.readers["sqlite"]()), 4, pipe.worker)
+
+    with closing(sqlite3.connect(path)) as database:
+        assert "secret" not in str(database.execute("SELECT * FROM sales").fetchall())
+
+
+def test_a_file_keeps_its_rows_through_renames_and_frees_its_former_names(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in")
+    pipe.sqlite()
+    folder = pipe.daemon.directory / "in"
+    put("a.csv", csv([(1, 1), (2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
+
+    for number, (old, new) in enumerate(["ab", "bc"], 3):
+        # A file from the same second would pass for the renamed one.
+        time.sleep(1.1)
+        (folder / f"{old}.csv").rename(folder / f"{new}.csv")
+        put(f"{old}.csv", csv([(number, number)]))
+        pipe.expect([(row, row) for row in range(1, number + 1)])
+
+    put("c.csv", csv([(1, 1), (2, 9)]))
+    pipe.expect([(1, 1), (2, 9), (3, 3), (4, 4)])
+    pipe.expect_kinds("in", "HEALTHY")
+
+
 def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     pipe = Pipeline(daemons())
     put = pipe.folder("in")
@@ -233,6 +273,7 @@ def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     put("b.csv", csv([(2, 2)]))
     eventually(lambda: "lacks the primary key __key" in pipe.worker.get("/v1/connectors/embedded/health").text, True, pipe.worker)
 
+    (pipe.daemon.directory / "schema.json").write_text('{"type": "object", "properties": {"id": {"type": "integer"}}}')
     rejected = pipe.worker.create("lake", LAKE | {"schemaless.schema.file": "schema.json"})
     assert "preset=json" in rejected.text
 
@@ -300,3 +341,18 @@ def test_a_million_rows_are_replaced_through_a_kill_within_300_mb(daemons: Any, 
     assert pipe.daemon.peak_memory_mb() < 300
     pipe.kill()
     wait_for_totals("999000|1498500")
+
+
+def test_a_restore_names_the_sources_that_have_forgotten_rows(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    pipe.folder("uploads")
+    pipe.sqlite()
+
+    pipe.daemon.stop()
+    shutil.copytree(pipe.daemon.data_dir.rename(pipe.daemon.directory / "lost"), pipe.daemon.data_dir)
+    pipe.daemon.start()
+
+    def why() -> str:
+        return cli(pipe.daemon, "why").stdout
+
+    levada.wait_for(lambda: "duplicated rows: uploads." in why(), 60, why)

@@ -128,7 +128,7 @@ fn utf_8_is_recognized_beside_a_declared_encoding() {
 
     let mut run = start(&world, &[("csv.file.charset", "windows-1252")]);
     assert_eq!(rows(&mut run, 2), [[text("Köln")], [text("Köln")]]);
-    assert_eq!(kinds(&run), ["read_as_utf8"]);
+    assert_eq!(kinds(&run), ["charset_not_applied"]);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn an_archive_sends_each_row_once_across_restarts() {
     let world = World::new();
     let workbook = xlsx(&["n", "4"], "");
     let files: [(&str, &[u8]); 6] = [
-        ("b.csv", b"n\n2.5\n"),
+        ("../b.csv", b"n\n2.5\n"),
         ("a.csv", b"n\n1\n2\n"),
         ("c/d.json", b"{\"n\":3}"),
         ("e.xlsx", &workbook),
@@ -178,7 +178,14 @@ fn an_invalid_archive_sends_nothing() {
         archive
     };
 
+    // The writer rejects a repeated name, so the second file is renamed afterwards.
+    let mut repeated = zip(&[valid, ("b.csv", valid.1)]);
+    while let Some(name) = repeated.windows(5).position(|bytes| bytes == b"b.csv") {
+        repeated[name] = b'a';
+    }
+
     for (content, reason) in [
+        (repeated, "several files with the same name"),
         (zip(&[valid, ("b.csv", b"a,b\n1,2\n3,4,5\n")]), "in x.zip/b.csv, line 3"),
         (zip(&[valid, ("inner.zip", &zip(&[valid]))]), "within an archive"),
         (zip(&[("a.pdf", b"%PDF-1.7\n")]), "none of its files"),
@@ -231,5 +238,5 @@ fn a_preview_has_the_types_and_findings_of_the_import() {
     let preview = SpoolDir::any().preview_with_findings(&config, &limits).unwrap().unwrap();
 
     assert_eq!(preview.records[0].value.to_text(None), "Struct{n=1.0,net=$5.00,__file=a.csv}");
-    assert_eq!(Vec::from_iter(preview.findings.iter().map(|found| found.key.as_deref())), [Some("parser.amounts")]);
+    assert_eq!(preview.findings.iter().map(|found| found.key.as_deref()).collect::<Vec<_>>(), [Some("parser.amounts")]);
 }

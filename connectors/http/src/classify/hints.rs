@@ -73,6 +73,18 @@ pub(crate) fn next_page(root: &RawValue) -> Option<&'static str> {
         "/pagination/next_page",
         "/pagination/next_cursor",
         "/response_metadata/next_cursor",
+        "/nextPage",
+        "/nextLink",
+        "/next_link",
+        "/nextUrl",
+        "/next_url",
+        "/next_page_url",
+        "/next_page_uri",
+        "/info/next",
+        "/meta/next",
+        "/meta/next_page_url",
+        "/pagination/next_url",
+        "/links/pages/next",
     ];
     find(root, &pointers, is_set)
         .or_else(|| more_flag(root))
@@ -150,6 +162,11 @@ pub(crate) fn larger_total(root: &RawValue, count: u64) -> Option<&'static str> 
 /// The number of records in the whole list, if the body states one above zero.
 pub(crate) fn total(root: &RawValue) -> Option<u64> {
     Pointer::parse(larger_total(root, 0)?).ok()?.find(root)?.get().parse().ok()
+}
+
+/// As [`total`], or else the member `count`. That may also be the size of a page, so it does not steer the pagination.
+pub(crate) fn total_or_count(root: &RawValue) -> Option<u64> {
+    total(root).or_else(|| Pointer::parse("/count").ok()?.find(root)?.get().parse().ok())
 }
 
 /// Whether the link to the next page is null, as on the last page of Django REST framework.

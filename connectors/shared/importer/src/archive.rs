@@ -46,12 +46,18 @@ impl Archive {
     pub(crate) fn open(file: &RawFile, detection: &Detection, limits: ReadLimits) -> Result<Self> {
         let mut zip = ZipArchive::new(BufReader::new(input::open(file)?)).map_err(invalid)?;
 
+        // The `zip` crate lists only the last file of each name.
+        if zip.has_duplicate_names() {
+            return Err(FormatError::file("the archive has several files with the same name: give each its own name"));
+        }
+
         let mut members = Vec::new();
         let mut unselected = None;
         for index in 0..zip.len() {
             let entry = zip.by_index_raw(index).map_err(invalid)?;
             let path = entry.name().map_err(invalid)?.replace('\\', "/");
-            let path = path.trim_start_matches("./");
+            // `zip` keeps the `..` of a path that it is given. That is no hidden directory.
+            let path = path.trim_start_matches("./").trim_start_matches("../");
             if entry.is_dir() || entry.is_symlink() || entry.size() == 0 || is_auxiliary(path) {
                 continue;
             }

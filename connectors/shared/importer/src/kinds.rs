@@ -38,7 +38,7 @@ levada_connector_api::declare_kinds! {
     /// unless they are a new delivery.
     pub FILE_REPEATED = "file_repeated", WrongData, AtDismissal;
 
-    /// A file has changed and shares no row with its previous version, so it may be a correction or a new delivery. It
+    /// A file has changed and shares too few rows with its previous version, so it may be a correction or a new delivery. It
     /// is not imported until you set `file.on.change` to `replace` or `add`, or give it another name. This is a cause.
     pub FILE_WAITS = "file_waits", MissingData, WithCondition;
 
@@ -82,7 +82,7 @@ levada_connector_api::declare_kinds! {
     pub(crate) ODD_CELLS = "odd_cells", None, WithCondition;
 
     /// A file is in UTF-8, although `csv.file.charset` names another encoding. It was read as UTF-8.
-    pub(crate) READ_AS_UTF8 = "read_as_utf8", None, AsEvent;
+    pub(crate) CHARSET_NOT_APPLIED = "charset_not_applied", None, AsEvent;
 
     /// A backslash in a CSV file was removed as an escape character. Set `csv.rfc.4180.parser.enabled=true` to keep it,
     /// or `csv.escape.char=92` if that is intended.

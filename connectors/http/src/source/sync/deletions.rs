@@ -4,8 +4,9 @@
 //! a record is gone only once two whole passes in a row have lacked it.
 
 use super::{
+    capping::Extent,
     digests::Digests,
-    guard::Guard,
+    guard::{Guard, is_within_limit},
     keys::{KeyList, SentKeys},
     ledger::Ledger,
 };
@@ -23,6 +24,8 @@ pub(in crate::source) struct Deletions {
     last_whole_pass: Option<i64>,
     /// Whether the next pass must be whole too, to decide about missing records.
     needs_second_pass: bool,
+    /// Whether the last whole pass has left the decision to the next one.
+    has_deferred: bool,
     /// Whether the guard has allowed deletions that were not taken yet.
     is_due: bool,
 }
@@ -47,6 +50,7 @@ impl Deletions {
             stored_guard,
             last_whole_pass: None,
             needs_second_pass: false,
+            has_deferred: false,
             is_due: false,
         })
     }
@@ -72,13 +76,19 @@ impl Deletions {
     }
 
     /// Counts a whole pass that this task has read from its first page to its last. Returns whether deletions are due.
-    pub(super) fn end_whole_pass(&mut self, digests: &mut Digests, now: i64) -> bool {
+    pub(super) fn end_whole_pass(&mut self, digests: &mut Digests, extent: Extent, now: i64) -> bool {
         let tally = digests.count_absences();
+        self.guard.capping.note(extent, tally.missing, |key| digests.is_missing(key));
         let is_first = self.last_whole_pass.replace(now).is_none();
-        self.needs_second_pass = !self.needs_second_pass && tally.missing > tally.gone;
+
+        // A mass deletion during a pass shows only in part at first. That part must not pass the guard alone.
+        let is_partly_gone = tally.gone > 0 && tally.gone < tally.missing;
+        let may_be_many = is_partly_gone && !is_within_limit(tally.known, tally.missing, self.settings.allowance);
+        self.has_deferred = may_be_many && !self.has_deferred;
+        self.needs_second_pass = self.has_deferred || (!self.needs_second_pass && tally.missing > tally.gone);
 
         // Absences are not stored, so the first pass of a task can only show that nothing is missing.
-        if is_first && tally.missing > 0 {
+        if self.has_deferred || (is_first && tally.missing > 0) {
             return false;
         }
 

@@ -5,6 +5,7 @@
 //! accepted once a further pass finds the same records up to that value.
 
 use super::{
+    capping::Extent,
     deletions::Deletions,
     digests::{Digest, Digests, MAX_STORED, Novelty},
     keys::KeyList,
@@ -86,6 +87,14 @@ struct Observed {
     is_announced: bool,
     /// The first page, if it has announced a second one and the pagination is a guess.
     first_page: Option<Content>,
+    /// The number of records on the first page.
+    page_size: u64,
+    /// The key hashes of the first and the last record.
+    ends: Option<[i64; 2]>,
+    /// Whether a page has shown that the list ends because there are no more records.
+    is_exhaustive: bool,
+    /// The lowest and the highest total that the bodies have stated.
+    totals: Option<(u64, u64)>,
 }
 
 /// What is noteworthy about the records of a page.
@@ -135,6 +144,8 @@ pub(in crate::source) struct Passes {
     has_changed: bool,
     /// Whether a page has contradicted `sync.newest.first`.
     is_unsorted: bool,
+    /// The number of the last pass that had fewer records than its total.
+    last_short_pass: Option<u64>,
     restarts: u32,
     /// Each finding with the last pass that has had it.
     findings: BTreeMap<Finding, (u64, Diagnostic)>,
@@ -186,6 +197,7 @@ impl Passes {
             deletions,
             knows_list: false,
             is_unsorted: false,
+            last_short_pass: None,
             restarts: 0,
             findings: BTreeMap::new(),
         };
@@ -354,6 +366,8 @@ impl Passes {
             flaws.lacks_key |= key.is_none() && settings.reading.key.is_some() && needs_key;
 
             let digest = Digest::new(key.as_deref().unwrap_or(content), content);
+            self.observed.ends.get_or_insert([digest.key(); 2])[1] = digest.key();
+
             let novelty = observe(&mut self.digests, self.deletions.as_mut(), key.as_deref(), digest);
             flaws.is_over_limit |= novelty == Novelty::OverLimit;
             if matches!(novelty, Novelty::New | Novelty::Changed | Novelty::OverLimit) {
@@ -447,7 +461,19 @@ impl Passes {
         let is_first = self.pass.pages == 0;
         if is_first {
             self.pass.total = page.root.into_iter().chain(page.nested).find_map(hints::total);
+            self.observed.page_size = page.count;
         }
+
+        if let Some(total) = page.root.into_iter().chain(page.nested).find_map(hints::total_or_count) {
+            let (lowest, highest) = self.observed.totals.unwrap_or((total, total));
+            self.observed.totals = Some((lowest.min(total), highest.max(total)));
+        }
+
+        self.observed.is_exhaustive |= page.is_last
+            || page.root.is_some_and(hints::has_null_link)
+            || page.total() == Some(self.pass.records + page.count)
+            || (1..self.observed.page_size).contains(&page.count)
+            || fetched.found.is_one_record(&settings.reading);
 
         let has_more =
             page.total() > Some(self.pass.records + page.count) || page.page_count() > Some(self.pass.pages + 1);
@@ -478,8 +504,16 @@ impl Passes {
         let may_repeat = fetched.found.rows.len() <= 1 || matches!(paging, Paging::Page { size: None, .. });
         let is_ignored = is_repeated && self.pass.pages == 1 && (!may_repeat || page.sign_of_more().is_some());
         let is_withheld = !is_first && paging.has_urls() && fetched.found.missing;
+        // Some servers also count records that the user may not see, so a header's total alone proves nothing.
+        let is_cut_off = self.deletions.is_some()
+            && !paging.has_urls()
+            && page.count == 0
+            && self.pass.records >= self.observed.page_size * self.pass.pages
+            && hints::total_in(page.headers) > Some(self.pass.records);
         let dead_end = if page.is_last {
             None
+        } else if is_cut_off && !is_ignored {
+            Some("its header with the total")
         } else if is_ignored {
             Some("a position for which the server repeats the first page")
         } else {
@@ -488,8 +522,32 @@ impl Passes {
 
         if let Some(sign) = sign.or(dead_end) {
             self.report_incomplete(Finding::UnreadPages, reports::unread_pages(sign));
+        } else if self.deletions.is_some() && self.ends_below_total(settings, &page) {
+            self.pass.is_incomplete = true;
+
+            // An insertion and a deletion during one pass leave the total as it was, so only a repetition is reported.
+            let previous = self.last_short_pass.replace(self.pass.number);
+            if previous.is_some_and(|previous| previous + 1 == self.pass.number) {
+                self.report(Finding::UnreadPages, reports::unread_pages("its total or count"));
+            }
         }
         Ok(None)
+    }
+
+    /// Whether the pass, which ends with `page`, has fewer records than its bodies have stated.
+    fn ends_below_total(&self, settings: &Settings, page: &Page<'_>) -> bool {
+        let Some((lowest, highest)) = self.observed.totals else { return false };
+
+        let is_ended_by_user = settings.last_page.is_some() && page.is_last;
+        // On the only page, `count` may be the requested page size, except in the format of Django REST framework.
+        let may_be_page_size = self.pass.pages == 0 && !page.root.is_some_and(hints::has_null_link);
+        if is_ended_by_user || may_be_page_size {
+            return false;
+        }
+
+        // The totals of a list that changes during the pass count only if an empty page follows full ones.
+        let is_cut_off = page.count == 0 && self.pass.records >= self.observed.page_size * self.pass.pages;
+        self.pass.records + page.count < lowest && (lowest == highest || is_cut_off)
     }
 
     fn end_pass(&mut self, settings: &Settings, now: i64) -> Position {
@@ -504,7 +562,9 @@ impl Passes {
             match &mut self.deletions {
                 None => self.digests.forget_unseen(MAX_PASSES),
                 Some(deletions) if is_whole && !self.observed.is_partial => {
-                    self.has_changed |= deletions.end_whole_pass(&mut self.digests, now);
+                    let ends = self.observed.ends.filter(|_| !self.observed.is_exhaustive);
+                    let extent = Extent { records: self.pass.records, ends };
+                    self.has_changed |= deletions.end_whole_pass(&mut self.digests, extent, now);
                 }
                 Some(_) => {}
             }

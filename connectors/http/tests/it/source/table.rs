@@ -49,7 +49,12 @@ fn ok(body: &Json) -> Reply {
 #[test]
 fn a_url_is_enough_for_common_apis() {
     type Wrap = fn(Json, u64, Option<u64>) -> Reply;
-    let apis: [(&str, Wrap, &str); 10] = [
+    let apis: [(&str, Wrap, &str); 11] = [
+        (
+            "from",
+            |list, _, next| ok(&json!({"value": list, "nextLink": next.map(|at| format!("/?from={at}"))})),
+            "mode=next-url, pagination.pointer=/nextLink",
+        ),
         (
             "from",
             |list, _, next| {
@@ -259,6 +264,77 @@ fn many_deletions_and_an_empty_list_are_each_held_until_confirmed() {
 }
 
 #[test]
+fn a_mass_deletion_that_shows_in_two_steps_is_held_as_a_whole() {
+    let server = Server::start(|_, before| ok(&records([0, 5].get(before).copied().unwrap_or(25)..40)));
+    let mut task = table(&server.url, &[], &Offsets::default());
+
+    assert_eq!(poll_requests(&mut task, &server, 8).len(), 40);
+    confirmation(&task, "25 of 40 records");
+}
+
+#[test]
+fn records_that_leave_a_feed_are_held_unless_the_user_allows_deletions() {
+    let mut world = World::new(0..20);
+    let mut task = world.start(&[]);
+    world.settle(&mut task);
+
+    world.list(1..21);
+    assert_eq!(world.settle(&mut task), 21);
+    confirmation(&task, "as in a feed");
+
+    world.list(3..23);
+    assert_eq!(world.settle(&mut world.start(&[])), 23);
+    assert_eq!(world.settle(&mut world.start(&[("sync.deletes.max", "5")])), 20);
+}
+
+#[test]
+fn a_list_that_states_its_total_is_no_feed() {
+    let mut world = World::new(0..0);
+    let mut task = world.start(&[]);
+
+    for first in 0..2 {
+        world.respond(move |_| ok(&records(first..first + 20)).header("x-total-count", 20));
+        assert_eq!(world.settle(&mut task), 20);
+    }
+    assert_eq!(problems(&task), []);
+}
+
+#[test]
+fn pages_that_end_before_the_total_of_a_header_are_reported() {
+    let server = Server::start(|request, _| {
+        let ids = if request.parameter("page").is_none() { 0..2 } else { 0..0 };
+        ok(&records(ids)).header("x-total-count", 9)
+    });
+    let mut task = table(&server.url, &[], &Offsets::default());
+
+    poll_requests(&mut task, &server, 10);
+    assert_eq!(problems(&task)[0].kind.name(), "unread_pages");
+}
+
+#[test]
+fn a_pass_below_a_steady_count_deletes_nothing() {
+    let pages = |second: Range<u64>, count: u64| {
+        move |request: &ReceivedRequest| match request.parameter("from") {
+            None => ok(&json!({"count": 5, "next": "/?from=3", "results": records(0..3)})),
+            Some(_) => ok(&json!({"count": count, "next": null, "results": records(second.clone())})),
+        }
+    };
+    let mut world = World::new(0..0);
+    world.respond(pages(3..5, 5));
+    let mut task = world.start(&[]);
+    assert_eq!(world.settle(&mut task), 5);
+
+    world.respond(pages(0..0, 5));
+    assert_eq!(world.settle(&mut task), 5);
+    assert_eq!(problems(&task)[0].kind.name(), "unread_pages");
+
+    // The count changes during each pass, as in a busy list.
+    world.respond(pages(3..4, 6));
+    assert_eq!(world.settle(&mut task), 4);
+    assert_eq!(problems(&task), []);
+}
+
+#[test]
 fn a_hold_ends_when_the_records_return() {
     let mut world = World::new(0..3);
     let mut task = world.start(&[]);
@@ -331,10 +407,10 @@ fn only_passes_without_the_watermark_delete() {
     let mut task = world.start(&keys);
     world.settle(&mut task);
 
-    world.respond(since(1..6));
+    world.respond(since(2..6));
     assert_eq!(world.settle(&mut task), 6);
 
-    assert_eq!(world.settle(&mut world.start(&keys)), 5);
+    assert_eq!(world.settle(&mut world.start(&keys)), 4);
     assert!(world.server.received().pop().unwrap().parameter("since").is_some());
 }
 
