@@ -331,7 +331,7 @@ def test_a_pipeline_from_a_folder(user, node, database, scratch):
     wait_for_rows(user, "SELECT id, item FROM shop", [(1, "tea")])
 
     # Any sink of its topics belongs to the pipeline.
-    table = {"connector.class": "PostgresSink", "preset": "json", "topics": "shop", "connection.username": "app",
+    table = {"connector.class": "PostgresSink", "preset": "table", "topics": "shop", "connection.username": "app",
              "connection.url": f"jdbc:postgresql://127.0.0.1:{database.port}/postgres", "connection.password": PASSWORD}
     assert worker.create("table", table).status == 201
     wait_for_health(worker, "table", "HEALTHY")

@@ -164,7 +164,7 @@ pub(crate) fn total(root: &RawValue) -> Option<u64> {
     Pointer::parse(larger_total(root, 0)?).ok()?.find(root)?.get().parse().ok()
 }
 
-/// As [`total`], or else the member `count`. That may also be the size of a page, so it does not steer the pagination.
+/// As [`total`], or else the member `count`. That may also be the size of a page, so the pagination ignores it.
 pub(crate) fn total_or_count(root: &RawValue) -> Option<u64> {
     total(root).or_else(|| Pointer::parse("/count").ok()?.find(root)?.get().parse().ok())
 }

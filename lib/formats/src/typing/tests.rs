@@ -181,5 +181,5 @@ fn declared_and_imported_rows_are_not_dictionaries() {
 fn an_odd_cell_goes_to_the_second_column_even_if_it_comes_first() {
     let fields = [("n", Kind::Double), ("n__text", Kind::Text)].map(|(name, kind)| (name, Arc::new(kind.schema())));
     let row = Value::structure(Arc::new(Schema::structure(fields)), vec![Value::Null, Value::string("n/a")]);
-    assert_eq!(typed(&mut Columns::default(), Rules::FLAT, &[row]), [r#"{"n__text":"n/a"}"#]);
+    assert_eq!(typed(&mut Columns::default(), Rules::FLAT, &[row]), [r#"{"n":null,"n__text":"n/a"}"#]);
 }
