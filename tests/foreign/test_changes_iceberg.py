@@ -108,6 +108,10 @@ def test_a_history_is_verified_and_repaired_like_files(daemons: Any, pg: postgre
     table = verify(history.daemon, DIFFERENT, "--table", "t")["t"]
     assert [(row["kind"], row["key"]["id"]) for row in table["rows"]] == [("extra", "3"), ("different", "2")]
 
+    # The worker would otherwise write the tables of the corrected source again, and truncate them during the repair.
+    assert history.worker.call("PATCH", "/connectors/lake/config", {"resync.automatic": "false"}).status == 200
+    waiting.wait_for_health(history.worker, "lake", "HEALTHY", "DEGRADED")
+
     assert history.worker.call("PATCH", "/connectors/shop/config", {"skipped.operations": "none"}).status == 200
     waiting.wait_for_health(history.worker, "shop", "HEALTHY", "DEGRADED")
     verify(history.daemon, EQUAL, "--table", "t", "--repair", "--max-deletes", "1")
