@@ -106,7 +106,8 @@ pub(super) fn of_tables(
             }
             None if following == Following::Plain => {
                 let text = format!(
-                    "its changes are sent from now on. To read what it already has (about {rows}), run `levada snapshot`"
+                    "its changes are sent from now on. To read what it already has (about {rows}), request an \
+                     incremental snapshot with POST /v1/connectors/SOURCE/snapshot"
                 );
                 add(Read, &name, &text);
             }

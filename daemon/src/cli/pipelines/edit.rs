@@ -33,7 +33,7 @@ pub(super) struct EditArgs {
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = true)]
 struct Changes {
-    /// Read this table, beginning with the rows that it has; repeatable
+    /// Capture this table, and with a preset also copy its rows; repeatable
     #[arg(long, value_name = "TABLE")]
     add_table: Vec<String>,
     /// Stop reading this table; repeatable
