@@ -82,6 +82,16 @@ struct Reader {
     has_worked: bool,
     /// Why the endpoint yields no records.
     problem: Option<Diagnostic>,
+    setback: Option<Setback>,
+}
+
+/// The failure after which a pass has started over. It lasts until a pass gets further, because the earlier pages have
+/// worked before too (invariant 11).
+#[derive(Clone, Copy)]
+struct Setback {
+    /// The number of pages before the one that has failed.
+    pages: u64,
+    failures: u32,
 }
 
 /// How a reader knows which records are new.
@@ -165,6 +175,7 @@ impl SourceTask for HttpSourceTask {
                 empty_pages: EmptyPages::default(),
                 has_worked,
                 problem: None,
+                setback: None,
             })
         };
         let mut readers: Vec<Reader> = settings.endpoints.iter().map(reader).collect::<Result<_>>()?;
@@ -529,15 +540,15 @@ impl Reader {
             has_error,
         };
         if self.is_only_error(settings, &fetched) {
-            if self.failures >= MAX_CURSOR_RETRIES {
+            let outcome = self.failed(settings, quoted(), verdict.wait);
+            if self.failures.is_multiple_of(MAX_CURSOR_RETRIES + 1) {
                 self.restart_pass(settings);
             }
-            return self.failed(settings, quoted(), verdict.wait);
+            return outcome;
         }
 
-        self.failures = 0;
         self.has_worked = true;
-        self.problem = fetched.found.missing.then(|| {
+        let missing_list = fetched.found.missing.then(|| {
             Diagnostic::note(format!(
                 "the response of {url} has no records at the expected location; check the JSON pointer"
             ))
@@ -546,6 +557,7 @@ impl Reader {
         let is_repeated = self.audit.note(settings, &self.position, &fetched);
         let is_empty = is_repeated || fetched.found.rows.is_empty();
         let (rows, step) = self.read(settings, fetched).map_err(unreadable)?;
+        self.succeeded(missing_list);
 
         // Empty time windows end at the present, so they need no delay.
         let has_next_page = step.more && settings.paging.page(&step.position).is_some();
@@ -645,8 +657,10 @@ impl Reader {
     /// Goes back to the first page of a pass. Returns false if that cannot help.
     fn restart_pass(&mut self, settings: &Settings) -> bool {
         let Progress::Sync(passes) = &mut self.progress else { return false };
+        let pages = passes.pages().max(self.setback.map_or(0, |setback| setback.pages));
         let Some(start) = passes.restart(settings) else { return false };
 
+        self.setback = Some(Setback { pages, failures: self.failures });
         self.position = start;
         self.walk.clear();
         true
@@ -711,6 +725,19 @@ impl Reader {
             now_ms().saturating_sub(time) > i64::try_from(settings.interval.as_millis()).unwrap_or(i64::MAX)
         });
         if old { settings.catchup } else { settings.interval }
+    }
+
+    /// Ends the failures after a page was read, unless the pass has yet to reach the page that has failed.
+    fn succeeded(&mut self, finding: Option<Diagnostic>) {
+        if let Progress::Sync(passes) = &self.progress {
+            let has_ended = passes.is_at_first_page();
+            self.setback.take_if(|setback| has_ended || passes.pages() > setback.pages);
+        }
+
+        self.failures = self.setback.map_or(0, |setback| setback.failures);
+        if self.setback.is_none() {
+            self.problem = finding;
+        }
     }
 
     /// Schedules a retry, or fails when the retries are exhausted.

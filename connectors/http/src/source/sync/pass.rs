@@ -218,6 +218,11 @@ impl Passes {
         self.pass.pages == 0
     }
 
+    /// The number of pages that the current pass has read.
+    pub(in crate::source) fn pages(&self) -> u64 {
+        self.pass.pages
+    }
+
     pub(in crate::source) fn layout(&self) -> &Layout {
         &self.pass.detected
     }

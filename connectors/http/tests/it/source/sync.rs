@@ -3,7 +3,13 @@
 use super::world::*;
 use crate::server::{Reply, Server};
 use levada_connector_api::testkit::{Offsets, SourceRun};
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 fn sync(server: &Server, more: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
     run(OWN, &server.url, &[&SYNC, more].concat(), offsets).unwrap()
@@ -82,9 +88,58 @@ fn an_expired_cursor_starts_the_pass_again() {
         Some(cursor) if cursor == "2" => Reply::new(200, r#"{"ok":false,"error":"invalid_cursor"}"#),
         Some(_) => Reply::new(200, r#"{"items":[2]}"#),
     });
-    let keys = [("pagination.mode", "cursor"), ("pagination.pointer", "/next"), ("record.pointer", "/items")];
 
-    assert_eq!(poll_requests(&mut sync(&server, &keys, &Offsets::default()), &server, 12), ["1", "2"]);
+    assert_eq!(poll_requests(&mut sync(&server, &CURSOR, &Offsets::default()), &server, 12), ["1", "2"]);
+}
+
+const CURSOR: [(&str, &str); 4] = [
+    ("pagination.mode", "cursor"),
+    ("pagination.pointer", "/next"),
+    ("record.pointer", "/items"),
+    ("retry.backoff.ms", "0"),
+];
+
+/// A list of three pages. `last` responds for the third one.
+fn three_pages(last: impl Fn() -> Reply + Send + Sync + 'static) -> Server {
+    Server::start(move |request, _| match request.parameter("cursor").as_deref() {
+        None => Reply::new(200, r#"{"items":[1],"next":"b"}"#),
+        Some("b") => Reply::new(200, r#"{"items":[2],"next":"c"}"#),
+        Some(_) => last(),
+    })
+}
+
+#[test]
+fn a_failure_is_reported_until_a_pass_gets_past_its_page() {
+    // Both responses start the pass over. With this number of failures, the source then reaches the page again.
+    for (status, failures) in [(200, 6), (410, 2)] {
+        let attempts = AtomicUsize::new(0);
+        let server = three_pages(move || {
+            let has_recovered = attempts.fetch_add(1, Ordering::Relaxed) >= failures;
+            if has_recovered { Reply::new(200, r#"{"items":[3]}"#) } else { Reply::new(status, r#"{"error":"no"}"#) }
+        });
+        let mut task = sync(&server, &CURSOR, &Offsets::default());
+
+        // A poll without a wait takes at most one response, so each state of the health is seen.
+        let mut states = Vec::new();
+        let mut records = 0;
+        while records < 3 {
+            records += task.task.poll(Duration::ZERO).unwrap().records.len();
+            states.push(reports(&task).iter().any(|report| report.ends_with("Stalled")));
+        }
+
+        states.dedup();
+        assert_eq!(states, [false, true, false], "{status}");
+    }
+}
+
+#[test]
+fn starting_a_pass_over_does_not_renew_the_retries() {
+    let server = three_pages(|| Reply::new(200, r#"{"error":"no"}"#));
+    let mut task = sync(&server, &[&CURSOR[..], &[("max.retries", "7")]].concat(), &Offsets::default());
+
+    let error = task.take_error().to_string();
+    assert!(error.contains("max.retries=7"), "{error}");
+    assert_eq!(server.received().iter().filter(|request| request.path == "/?cursor=c").count(), 8);
 }
 
 #[test]
