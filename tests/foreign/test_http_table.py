@@ -48,6 +48,16 @@ def health(node: Any, name: str) -> Any:
     return connect.Connect(node.rest_url).get(f"/v1/connectors/{name}/health").body
 
 
+def wait_for_health(node: Any, name: str, state: str, cause: str = "") -> Any:
+    """Returns the first health that has both the state and the cause."""
+
+    def matching() -> Any:
+        found = health(node, name)
+        return found if found.get("health") == state and cause in str(found.get("causes")) else None
+
+    return levada.wait_for(matching, 60, lambda: health(node, name))
+
+
 def test_a_table_equals_its_api_through_kills_and_a_hold(daemons: Any, pg: Any) -> None:
     chance = random.Random(1)
     states = dict.fromkeys(range(70), 0)
@@ -84,14 +94,13 @@ def test_a_table_equals_its_api_through_kills_and_a_hold(daemons: Any, pg: Any) 
         before = rows()
         for number in range(25):
             del states[number]
-        levada.wait_for(lambda: "no longer lists 25 of" in str(health(node, "issues")), 60, lambda: health(node, "issues"))
-        assert health(node, "issues")["health"] == "DEGRADED"
+        held = wait_for_health(node, "issues", "DEGRADED", "no longer lists 25 of")
         assert rows() == before
 
-        command = shlex.split(str(health(node, "issues")["causes"]).split("`")[1])
+        command = shlex.split(str(held["causes"]).split("`")[1])
         subprocess.run([levada.BINARY, *command[1:], "--url", node.rest_url], check=True, timeout=60)
         levada.wait_for(is_equal, 60, rows)
-        levada.wait_for(lambda: health(node, "issues")["health"] == "HEALTHY", 60, lambda: health(node, "issues"))
+        wait_for_health(node, "issues", "HEALTHY")
 
 
 def test_no_accepted_webhook_stops_a_table(daemons: Any, pg: Any, tmp_path: pathlib.Path) -> None:
@@ -106,7 +115,7 @@ def test_no_accepted_webhook_stops_a_table(daemons: Any, pg: Any, tmp_path: path
     create(node, "pushes", guide("pushes") | {"webhook.listen": str(port), "webhook.secret": "hush"})
     create(node, "pushes-db", table_sink(pg, "pushes"))
     create(node, "pushes-lake", guide("pushes-lake") | {"path": str(lake), "rotate.schedule.interval.ms": "300"})
-    levada.wait_for(lambda: health(node, "pushes").get("health") == "HEALTHY", 60, lambda: health(node, "pushes"))
+    wait_for_health(node, "pushes", "HEALTHY")
 
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     for body in bodies:
@@ -191,4 +200,5 @@ def test_an_index_stops_at_a_truncation_and_resumes_after_it(daemons: Any) -> No
         assert posts() == 1
 
         subprocess.run([levada.BINARY, "offsets", "set", "index", "issues/0=2", "--stop", "--url", node.rest_url], check=True, timeout=60)
-        levada.wait_for(lambda: posts() == 2 and health(node, "index")["health"] == "HEALTHY", 60, lambda: health(node, "index"))
+        levada.wait_for(lambda: posts() == 2, 60, posts)
+        wait_for_health(node, "index", "HEALTHY")

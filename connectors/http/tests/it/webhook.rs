@@ -33,8 +33,13 @@ fn try_start(port: u16, more: &[(&str, &str)]) -> Result<Hook, ConnectorError> {
 }
 
 fn start(more: &[(&str, &str)]) -> Hook {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    try_start(port, more).unwrap_or_else(|error| panic!("{error}"))
+    let attempt = || {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        try_start(port, more)
+    };
+
+    // Another test can take the port before the receiver listens on it.
+    attempt().or_else(|_| attempt()).or_else(|_| attempt()).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Sends a request on a thread, which returns the status and the whole response.

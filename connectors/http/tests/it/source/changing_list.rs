@@ -1,4 +1,7 @@
 //! A list changes between the pages of a pass, while requests are limited and the task is killed.
+//!
+//! A seed decides the whole history. Random numbers are drawn for each request and for each batch, but never for a poll,
+//! and the API leaves a request unanswered to stop the task at an exact place.
 
 use super::world::*;
 use crate::server::{ReceivedRequest, Reply, Server};
@@ -7,11 +10,16 @@ use serde_json::{Value as Json, json};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 const PAGE: usize = 6;
 /// The number of requests during which the list changes.
 const BUSY_REQUESTS: usize = 40;
+/// The quiet passes after which the topic must be complete. A restart can interrupt the first, and a deletion takes two.
+const SETTLING_PASSES: usize = 4;
+/// The further passes, which must write nothing.
+const IDLE_PASSES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Order {
@@ -30,6 +38,10 @@ struct Api {
     clock: i64,
     /// The passes that have begun since the list became quiet.
     quiet_passes: usize,
+    /// Whether the task is killed once more when the list has become quiet.
+    needs_restart: bool,
+    /// Whether the task waits for a response that never comes.
+    is_hanging: bool,
 }
 
 impl Api {
@@ -42,6 +54,10 @@ impl Api {
             Order::NewestUpdated => -updated,
         };
         json!({"id": id, "updated": updated, "place": place})
+    }
+
+    fn is_finished(&self) -> bool {
+        self.quiet_passes > SETTLING_PASSES + IDLE_PASSES
     }
 
     fn change(&mut self) {
@@ -69,6 +85,12 @@ impl Api {
         let skipped = number("page").map(|page| (page - 1) * PAGE as i64).or(number("offset")).unwrap_or(0) as usize;
         self.quiet_passes += usize::from(!is_busy && after.is_none() && skipped == 0);
 
+        let is_killed = if is_busy { self.random.u8(..20) == 0 } else { std::mem::take(&mut self.needs_restart) };
+        if is_killed || self.is_finished() {
+            self.is_hanging = true;
+            return Reply::new(503, "").after(Duration::from_secs(3600));
+        }
+
         let mut list: Vec<_> = self.updated.keys().map(|id| self.record(*id)).collect();
         list.retain(|record| record["updated"].as_i64() > Some(since) && record["place"].as_i64() > after);
         list.sort_by_key(|record| record["place"].as_i64());
@@ -88,7 +110,17 @@ impl Api {
 fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progress: &[(&str, &str)]) {
     let mut random = fastrand::Rng::with_seed(seed);
     let updated = (1..=25).map(|id| (id, id)).collect();
-    let api = Arc::new(Mutex::new(Api { random: random.fork(), mode, order, updated, clock: 25, quiet_passes: 0 }));
+    let api = Arc::new(Mutex::new(Api {
+        random: random.fork(),
+        mode,
+        order,
+        updated,
+        clock: 25,
+        quiet_passes: 0,
+        // With a watermark, the next passes that can delete are those after a start.
+        needs_restart: is_table && !progress.is_empty(),
+        is_hanging: false,
+    }));
     let served = Arc::clone(&api);
     let server = Server::start(move |request, before| served.lock().unwrap().respond(request, before < BUSY_REQUESTS));
 
@@ -99,31 +131,33 @@ fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progre
         ("pagination.start", if mode == "page" { "1" } else { "" }),
         ("record.pointer", "/items"),
         ("request.interval.ms", "0"),
+        ("retry.backoff.ms", "0"),
         ("sync.lookback.ms", "0"),
+        ("sync.deletes.max", "25"),
     ];
     let keys = [&paging[..], progress].concat();
     let offsets = Offsets::default();
-    let start = || {
-        if is_table {
-            table(&server.url, &[&keys[..], &[("sync.deletes.max", "25")]].concat(), &offsets)
-        } else {
-            run(OWN, &server.url, &[&SYNC[..], &keys].concat(), &offsets).unwrap()
-        }
-    };
-
-    // With a watermark, the next passes that can delete are those after a start.
-    let mut needs_restart = is_table && !progress.is_empty();
-    // A deletion can take three passes after that start, and the server also counts the requests that a task sends ahead.
-    let settled_passes = if is_table { 8 } else { 3 };
+    let start = || with_preset(if is_table { "table" } else { "sync" }, &server.url, &keys, &offsets);
 
     let mut task = start();
     let mut topic = BTreeMap::new();
     let mut repeated = 0;
-    while api.lock().unwrap().quiet_passes < settled_passes + 3 {
-        let records = texts(&task.poll().unwrap());
-        let quiet_passes = api.lock().unwrap().quiet_passes;
-        let is_killed = if quiet_passes == 0 { random.u8(..12) == 0 } else { std::mem::take(&mut needs_restart) };
-        if is_killed {
+    loop {
+        let batch = task.task.poll(Duration::from_millis(2)).unwrap();
+        let mut api = api.lock().unwrap();
+        if api.is_finished() {
+            break;
+        }
+        if std::mem::take(&mut api.is_hanging) {
+            task = start();
+            continue;
+        }
+        if batch.records.is_empty() && batch.checkpoints.is_empty() {
+            continue;
+        }
+
+        let records = texts(&batch.records);
+        if api.quiet_passes == 0 && random.u8(..12) == 0 {
             // Only some of the last records have reached the log.
             let written = random.usize(..=records.len());
             topic.extend(records.into_iter().take(written));
@@ -131,10 +165,13 @@ fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progre
             continue;
         }
 
-        repeated += if quiet_passes > settled_passes { records.len() } else { 0 };
-        if records.is_empty() || random.bool() {
+        // The task waits for the commit of tombstones, and of an offset without records.
+        task.pending.extend(batch.checkpoints);
+        if records.is_empty() || records.iter().any(|(_, value)| value.is_empty()) || random.bool() {
             task.commit().unwrap();
         }
+
+        repeated += if api.quiet_passes > SETTLING_PASSES { records.len() } else { 0 };
         topic.extend(records);
     }
 
@@ -176,7 +213,6 @@ fn the_last_record_of_each_key_equals_the_apis() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_table_equals_the_api_after_deletions_and_kills() {
     each_mode_and_order(0, true);
 }

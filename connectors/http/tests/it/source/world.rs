@@ -42,10 +42,15 @@ pub(crate) fn run(class: &str, url: &str, more: &[(&str, &str)], offsets: &Offse
     SourceRun::start(&mut *connector(class), config(class, url, more), offsets)
 }
 
-/// A started task with `preset=table` and its defaults, which the worker would add.
+/// A started task with `preset=table`.
 pub(crate) fn table(url: &str, more: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
+    with_preset("table", url, more, offsets)
+}
+
+/// A started task with a preset and its defaults, which the worker would add.
+pub(crate) fn with_preset(preset: &str, url: &str, more: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
     let connector = connector(OWN);
-    let given = config(OWN, url, &[&[("preset", "table")], more].concat());
+    let given = config(OWN, url, &[&[("preset", preset)], more].concat());
 
     let mut config = connector.preset_defaults(&given);
     config.extend(given);
@@ -64,6 +69,9 @@ pub(crate) fn texts(records: &[SourceRecord]) -> Vec<(String, String)> {
 pub(crate) const SYNC: [(&str, &str); 2] = [("preset", "sync"), ("record.key.pointer", "/id")];
 
 /// Polls and commits until the server has had `count` further requests, and returns the values.
+///
+/// The task sends one request at a time, so it has taken all responses but the last. It may have got much further, so
+/// assert only what further requests do not change.
 pub(crate) fn poll_requests(run: &mut SourceRun, server: &Server, count: usize) -> Vec<String> {
     let until = server.received().len() + count;
     let mut values = Vec::new();
