@@ -29,11 +29,6 @@ impl Digest {
     pub(super) fn key(self) -> i64 {
         self.key
     }
-
-    /// The record's share of a checksum that does not depend on the order.
-    pub(super) fn summand(self) -> i64 {
-        self.version.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
-    }
 }
 
 fn key_hash(key: &str) -> i64 {

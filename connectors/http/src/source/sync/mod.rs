@@ -5,6 +5,7 @@
 //! asks the [`guard`]. Everything but the [`ledger`] is pure.
 
 mod capping;
+mod checksums;
 mod deletions;
 mod digests;
 mod guard;

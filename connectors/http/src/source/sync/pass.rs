@@ -2,10 +2,11 @@
 //!
 //! Several pages are no snapshot. A record can change after its page was read, and a record that leaves an early page
 //! moves another one onto a page that was read already. So the highest value of such a pass is only a candidate. It is
-//! accepted once a further pass finds the same records up to that value.
+//! accepted once a further pass shows that no record has shifted, however long that takes.
 
 use super::{
     capping::Extent,
+    checksums::Checksums,
     deletions::Deletions,
     digests::{Digest, Digests, MAX_STORED, Novelty},
     keys::KeyList,
@@ -33,11 +34,10 @@ use levada_connector_file_sink::kinds::REPEATED_RECORDS;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
-/// A busy list is never the same twice. Its candidate is accepted after this many passes, all of which would have to
-/// skip the same record to lose it. A pass that has found a skipped record does not accept it.
-const MAX_PASSES: u16 = 4;
-/// If passes still find skipped records after this many, the candidate is accepted anyway, and the risk is reported.
-const MAX_UNSETTLED_PASSES: u16 = 12;
+/// Without deletions, a record's digest is forgotten once this many passes have lacked it.
+const REMEMBERED_PASSES: u16 = 4;
+/// A watermark that has waited for this many passes is reported, because they read more than the user expects.
+const SLOW_CONFIRMATION_PASSES: u16 = 12;
 /// How often in a row a pass starts over because the server rejects one of its later pages.
 const MAX_RESTARTS: u32 = 3;
 /// Where a response has named a page that the server withholds.
@@ -65,12 +65,14 @@ struct Pass {
     total: Option<u64>,
     /// The rank and the value of the highest watermark field.
     highest: Option<(i64, String)>,
-    /// The checksum of the records up to the candidate, or up to `highest` without one.
-    checksum: i64,
+    /// The checksums of all records, for the next pass.
+    all: Checksums,
+    /// The checksums of the records that the previous pass should have had.
+    expected: Checksums,
     /// Whether records are known to be missing from it.
     is_incomplete: bool,
     candidate: Option<Candidate>,
-    /// The last watermark that was accepted without confirmation. No later pass reads the records below it.
+    /// A watermark that an earlier release has accepted without confirmation. No later pass reads the records below it.
     #[serde(skip_serializing_if = "Option::is_none")]
     unconfirmed: Option<String>,
 }
@@ -80,8 +82,6 @@ struct Pass {
 struct Observed {
     /// Whether records may be missing although the API lists them, as in a pass that an earlier task has begun.
     is_partial: bool,
-    /// Whether the pass has found a record below the candidate that the passes before it had skipped.
-    has_straggler: bool,
     previous_page_digest: Option<u64>,
     /// Whether the previous page has announced this one.
     is_announced: bool,
@@ -111,8 +111,9 @@ struct Candidate {
     watermark: String,
     /// The rank of the value that it was derived from.
     rank: i64,
-    /// The checksum of the previous pass.
-    checksum: i64,
+    /// The checksums of the previous pass. Earlier releases have stored none.
+    #[serde(default)]
+    checksums: Checksums,
     passes: u16,
 }
 
@@ -127,6 +128,7 @@ enum Finding {
     Limit,
     Unsorted,
     NoWatermark,
+    Unconfirmed,
 }
 
 /// The progress of an endpoint with a preset.
@@ -138,8 +140,6 @@ pub(in crate::source) struct Passes {
     digests: Digests,
     deletions: Option<Deletions>,
     observed: Observed,
-    /// Whether this task has read a pass from its start to its end, so that the digests know the list.
-    knows_list: bool,
     /// Whether the end of this pass must be stored. An idle source writes no offsets.
     has_changed: bool,
     /// Whether a page has contradicted `sync.newest.first`.
@@ -195,7 +195,6 @@ impl Passes {
             pass,
             digests,
             deletions,
-            knows_list: false,
             is_unsorted: false,
             last_short_pass: None,
             restarts: 0,
@@ -347,6 +346,7 @@ impl Passes {
         let next_min_rank = field.and_then(|field| field.rank(&self.pass.candidate.as_ref()?.watermark));
         let candidate_rank = self.pass.candidate.as_ref().map(|candidate| candidate.rank);
         let max_rank = candidate_rank.or(field.map(|field| field.max_rank(fetched.now)));
+        let is_newest_first = field.is_some_and(|field| field.is_newest_first);
 
         let mut selected = Vec::new();
         let mut ranks = Vec::new();
@@ -359,18 +359,24 @@ impl Passes {
                 Some((field.rank(&value)?, value))
             });
 
+            let content = span.text(fetched.body);
+            let key = record.and_then(|record| settings.reading.key.as_ref()?.text(record));
+            let digest = Digest::new(key.as_deref().unwrap_or(content), content);
+
             let rank = mark.as_ref().map(|(rank, _)| *rank);
             ranks.extend(rank);
             if rank.is_some() && rank < min_rank {
+                // The deletion of an ignored record shifts the later ones too.
+                if !is_newest_first {
+                    self.pass.all.add(digest.key(), true);
+                    self.pass.expected.add(digest.key(), true);
+                }
                 continue;
             }
 
-            let content = span.text(fetched.body);
-            let key = record.and_then(|record| settings.reading.key.as_ref()?.text(record));
             let needs_key = self.deletions.is_some() || content.starts_with('{');
             flaws.lacks_key |= key.is_none() && settings.reading.key.is_some() && needs_key;
 
-            let digest = Digest::new(key.as_deref().unwrap_or(content), content);
             self.observed.ends.get_or_insert([digest.key(); 2])[1] = digest.key();
 
             let novelty = observe(&mut self.digests, self.deletions.as_mut(), key.as_deref(), digest);
@@ -379,19 +385,24 @@ impl Passes {
                 selected.push(*span);
             }
 
-            let is_late = rank.is_some() && rank < next_min_rank;
-            self.observed.has_straggler |= is_late && key.is_some() && novelty == Novelty::New;
             if let Some(key) = key.filter(|_| self.sync.is_table) {
                 flaws.shares_key |= versions.insert(key, content).is_some_and(|other| other != content);
             }
 
-            if rank.is_some() && rank <= max_rank && novelty != Novelty::Duplicate {
-                self.pass.checksum = self.pass.checksum.wrapping_add(digest.summand());
+            if field.is_none() || novelty == Novelty::Duplicate {
+                continue;
+            }
+
+            let is_older = rank.is_some() && rank <= max_rank;
+            self.pass.all.add(digest.key(), is_older);
+            if novelty != Novelty::New || (rank.is_some() && rank < next_min_rank) {
+                self.pass.expected.add(digest.key(), is_older);
+            }
+            if is_older {
                 self.pass.highest = self.pass.highest.take().max(mark);
             }
         }
 
-        let is_newest_first = field.is_some_and(|field| field.is_newest_first);
         self.is_unsorted |= is_newest_first && !ranks.iter().rev().is_sorted();
         let is_below = ranks.last().is_some_and(|rank| Some(*rank) < min_rank);
 
@@ -562,10 +573,9 @@ impl Passes {
         if !self.pass.is_incomplete {
             let is_whole = self.pass.is_whole || self.watermark.is_none();
             self.advance_watermark();
-            self.knows_list |= !self.observed.is_partial;
 
             match &mut self.deletions {
-                None => self.digests.forget_unseen(MAX_PASSES),
+                None => self.digests.forget_unseen(REMEMBERED_PASSES),
                 Some(deletions) if is_whole && !self.observed.is_partial => {
                     let ends = self.observed.ends.filter(|_| !self.observed.is_exhaustive);
                     let extent = Extent { records: self.pass.records, ends };
@@ -603,23 +613,22 @@ impl Passes {
             return;
         }
 
-        let checksum = self.pass.checksum;
-        let is_confirmed = self.pass.candidate.as_ref().is_some_and(|candidate| candidate.checksum == checksum);
+        let previous = self.pass.candidate.as_ref().map(|candidate| candidate.checksums);
+        let is_confirmed = previous.is_some_and(|previous| self.pass.expected.confirm(previous));
         let Some(candidate) = self.pass.candidate.take().or_else(|| self.new_candidate()) else { return };
 
-        let passes = candidate.passes.saturating_add(1);
         let is_snapshot = self.pass.pages == 1;
-        let is_settled = passes >= MAX_PASSES && self.knows_list && !self.observed.has_straggler;
-        if is_confirmed || is_snapshot || is_settled {
-            self.watermark = Some(candidate.watermark);
-        } else if passes >= MAX_UNSETTLED_PASSES && self.knows_list {
-            // With deletions, the next whole pass finds any record that was skipped.
-            if self.deletions.is_none() {
-                self.pass.unconfirmed = Some(candidate.watermark.clone());
-            }
+        if is_confirmed || is_snapshot {
             self.watermark = Some(candidate.watermark);
         } else {
-            self.pass.candidate = Some(Candidate { checksum, passes, ..candidate });
+            let passes = candidate.passes.saturating_add(1);
+            self.pass.candidate = Some(Candidate { checksums: self.pass.all, passes, ..candidate });
+
+            if passes >= SLOW_CONFIRMATION_PASSES {
+                let message = "records leave or move during each pass, so the watermark waits and passes stay long; \
+                               request larger pages, or an order that changes do not affect";
+                self.report(Finding::Unconfirmed, Diagnostic::note(message));
+            }
         }
         self.has_changed = true;
     }
@@ -631,7 +640,7 @@ impl Passes {
         let watermark = field.watermark_after(highest)?;
 
         let is_ahead = field.rank(&watermark) > self.watermark.as_ref().and_then(|current| field.rank(current));
-        is_ahead.then_some(Candidate { watermark, rank: *rank, checksum: self.pass.checksum, passes: 0 })
+        is_ahead.then_some(Candidate { watermark, rank: *rank, checksums: self.pass.all, passes: 0 })
     }
 
     /// Reports what makes passes more expensive than the user expects.

@@ -3,10 +3,11 @@
 use super::world::*;
 use crate::server::{Reply, Server};
 use levada_connector_api::testkit::{Offsets, SourceRun};
+use serde_json::json;
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -312,20 +313,67 @@ fn capped_pages_behind_the_watermark_are_reported_across_a_restart() {
 }
 
 #[test]
-fn an_unconfirmed_watermark_is_reported_across_restarts() {
-    for (is_busy, expected) in [(false, None), (true, Some("missed_records Note"))] {
-        let server = Server::start(move |request, before| {
-            let id = if is_busy { before } else { 0 };
-            let items = format!(r#"{{"id":"newest","at":1000}},{{"id":{id},"at":100}}"#);
-            Reply::new(200, format!(r#"{{"items":[{}]}}"#, if request.path == "/" { &items } else { "" }))
-        });
-        let keys = [&WATERMARK[..], &[("pagination.mode", "page")]].concat();
-        let offsets = Offsets::default();
+fn the_watermark_waits_for_as_long_as_pages_shift() {
+    const SKIPPED: &str = r#"{"id":"skipped","at":100}"#;
+    const NEWEST: &str = r#"{"id":"newest","at":1000}"#;
 
-        for requests in [45, 3] {
-            let mut task = sync(&server, &keys, &offsets);
-            poll_requests(&mut task, &server, requests);
-            assert_eq!(reports(&task), expected.as_slice());
-        }
+    // While the list shifts, each first page has a record that is deleted before the second page is read.
+    for passing_time in [100, 2000] {
+        let is_shifting = Arc::new(AtomicBool::new(true));
+        let served = Arc::clone(&is_shifting);
+        let server = Server::start(move |request, before| {
+            let body = match request.parameter("cursor") {
+                Some(_) => format!(r#"{{"items":[{NEWEST}]}}"#),
+                None if served.load(Ordering::Relaxed) => {
+                    let at = if before == 0 { 100 } else { passing_time };
+                    format!(r#"{{"items":[{{"id":{before},"at":{at}}}],"next":1}}"#)
+                }
+                None => format!(r#"{{"items":[{SKIPPED}],"next":1}}"#),
+            };
+            Reply::new(200, body)
+        });
+        let has_watermark = || server.received().iter().any(|request| request.parameter("since").is_some());
+        let keys = [&WATERMARK[..], &CURSOR, &[("request.interval.ms", "0")]].concat();
+        let mut task = with_preset("sync", &server.url, &keys, &Offsets::default());
+
+        poll_requests(&mut task, &server, 30);
+        assert!(!has_watermark());
+        assert!(task.context.diagnostics()[0].message.contains("the watermark waits"));
+
+        is_shifting.store(false, Ordering::Relaxed);
+        assert!(poll_requests(&mut task, &server, 14).contains(&SKIPPED.to_owned()));
+        assert!(has_watermark());
+        assert_eq!(reports(&task), [""; 0]);
+    }
+}
+
+#[test]
+fn new_records_and_changes_in_place_do_not_hold_up_the_watermark() {
+    let server = Server::start(|request, before| {
+        let body = if request.parameter("cursor").is_none() {
+            json!({"items": [{"id": "busy", "at": 1000 + before}], "next": 1})
+        } else {
+            json!({"items": (0..=before).map(|id| json!({"id": id, "at": 1000 + id})).collect::<Vec<_>>()})
+        };
+        Reply::new(200, body.to_string())
+    });
+    let keys = [&WATERMARK[..], &CURSOR].concat();
+    poll_requests(&mut with_preset("sync", &server.url, &keys, &Offsets::default()), &server, 5);
+
+    assert_eq!(server.received()[4].parameter("since").unwrap(), "701");
+}
+
+#[test]
+fn the_unconfirmed_watermark_of_an_earlier_release_stays_reported() {
+    let server = Server::start(|_, _| Reply::new(200, r#"{"items":[{"id":1,"at":1000}]}"#));
+    let candidate = json!({"watermark": "700", "rank": 1_000_000, "checksum": 5, "passes": 1});
+    let offset = json!({"watermark": "600", "sync.pass": {"unconfirmed": "600", "candidate": candidate}});
+    let offsets = Offsets::default();
+    offsets.set(json!({"url": server.url}).as_object().unwrap(), offset.as_object().unwrap().clone());
+
+    for _ in 0..2 {
+        let mut task = sync(&server, &WATERMARK, &offsets);
+        poll_requests(&mut task, &server, 4);
+        assert_eq!(reports(&task), ["missed_records Note"]);
     }
 }
