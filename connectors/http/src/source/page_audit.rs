@@ -18,6 +18,8 @@ use serde_json::Value as Json;
 
 /// A list can grow behind an unchanged page, so that page is probed again after this many responses.
 const PROBE_PERIOD: u32 = 10;
+/// A list may never end, so each page whose number is a multiple of this is an occasion to look for a page 0 too.
+const PAGE_ZERO_PERIOD: i64 = 20;
 
 #[derive(Clone, Copy, Debug)]
 enum Probe {
@@ -159,6 +161,13 @@ impl PageAudit {
         }
     }
 
+    /// Drops a probe that has met a transient error. A later occasion repeats it.
+    pub(super) fn cancel_probe(&mut self) {
+        if self.probe.take().is_none() {
+            self.page_zero.cancel_check();
+        }
+    }
+
     fn describe(&self, settings: &Settings, position: &Position, fetched: &Fetched<'_>) -> Option<Latest> {
         let paging = &settings.paging;
         let Paging::Page { first, size } = *paging.pages() else { return None };
@@ -210,21 +219,23 @@ impl PageAudit {
             return;
         }
 
+        let is_at_end = latest.place == Place::End || is_repeated;
         let page = |number| numbered(&settings.paging, &latest.position, number);
         let pages = || Pages {
             unnumbered: settings.request.position.is_some().then(|| page(None)),
             zero: page(Some(0)),
             one: page(Some(1)),
+            is_at_end,
             now: latest.requested_at,
         };
 
         if latest.place == Place::Zero && self.unchanged_responses == 0 {
             self.page_zero.check_stated(pages(), &latest.content);
         } else if settings.first_page.is_none()
-            && (latest.place == Place::End || is_repeated)
+            && (is_at_end || latest.number % PAGE_ZERO_PERIOD == 0)
             && let Some(last) = &self.later_page
         {
-            self.page_zero.check_at_end(pages(), last);
+            self.page_zero.check(pages(), last);
         }
     }
 

@@ -14,7 +14,9 @@ pub(super) struct Content(Vec<u64>);
 
 impl Content {
     pub(super) fn new(settings: &Settings, body: &str, rows: &[Span]) -> Self {
-        let configured = settings.id.as_ref().map(|(pointer, _)| pointer.clone());
+        // Without a preset, keys need not be unique.
+        let key = settings.reading.key.as_ref().filter(|_| settings.sync.is_some());
+        let configured = settings.id.as_ref().map(|(pointer, _)| pointer).or(key).cloned();
         let pointer = configured.or_else(|| Pointer::parse("/id").ok()).unwrap_or_default();
 
         let hasher = BuildHasherDefault::<DefaultHasher>::default();

@@ -454,10 +454,15 @@ impl Reader {
     }
 
     fn take_probe(&mut self, settings: &Settings, response: Option<&HttpResponse>) {
-        let Some(response) = response else { return self.audit.note_probe(None) };
+        let Some(response) = response else { return self.audit.cancel_probe() };
         let verdict = settings.classifier.classify(response, true, SystemTime::now());
         self.probe_due = Instant::now() + verdict.wait.unwrap_or_default();
         self.due = self.due.max(self.probe_due);
+
+        // Some servers respond to a page that does not exist with an internal error.
+        if verdict.meaning == Meaning::Transient && response.status != StatusCode::INTERNAL_SERVER_ERROR {
+            return self.audit.cancel_probe();
+        }
 
         let body = response::text(&response.headers, &response.body).unwrap_or_default();
         let found = settings.reading.rows(&body).ok();

@@ -2,9 +2,16 @@
 
 use super::world::*;
 use crate::server::{Reply, Server};
-use levada_connector_api::{Diagnostic, testkit::Offsets};
+use levada_connector_api::{
+    Diagnostic,
+    testkit::{Offsets, SourceRun},
+};
 use serde_json::json;
-use std::ops::Range;
+use std::{
+    ops::Range,
+    sync::atomic::{AtomicUsize, Ordering},
+    time::{Duration, Instant},
+};
 
 type Keys = &'static [(&'static str, &'static str)];
 
@@ -104,4 +111,63 @@ fn a_server_whose_default_is_page_one_gets_no_request_for_page_zero() {
         assert_eq!(finding(&server, "/", keys, &Offsets::default()), None);
         assert!(server.received().iter().all(|request| request.parameter("page").as_deref() != Some("0")));
     }
+}
+
+/// Polls until the source reports its pages.
+fn awaited_finding(server: &Server, path: &str, keys: &[(&str, &str)]) -> Diagnostic {
+    let keys = [keys, &[("request.interval.ms", "0")]].concat();
+    let mut task = run(OWN, &format!("{}{path}", server.url), &keys, &Offsets::default()).unwrap();
+    let find =
+        |task: &SourceRun| task.context.diagnostics().into_iter().find(|report| report.kind.name() == "unread_pages");
+
+    let since = Instant::now();
+    loop {
+        if let Some(report) = find(&task) {
+            return report;
+        }
+        assert!(since.elapsed() < Duration::from_secs(180), "no report for {path} with {keys:?}");
+
+        task.poll().unwrap();
+        task.commit().unwrap();
+    }
+}
+
+/// A page of a list with nine records, which have no `id` and differ in each response.
+fn changing_page(index: usize, before: usize) -> Reply {
+    let list: Vec<_> = (index * 3..9.min(index * 3 + 3)).map(|code| json!({"code": code, "served": before})).collect();
+    Reply::new(200, json!(list).to_string())
+}
+
+#[test]
+fn changing_records_are_compared_by_their_key_or_left_to_the_user() {
+    for path in ["/", PLACEHOLDER] {
+        let server = serve(changing_page);
+        assert!(awaited_finding(&server, path, &[NUMBERED, SYNC[0], ("record.key.pointer", "/code")]).is_observed);
+
+        let risk = awaited_finding(&server, path, &[NUMBERED]);
+        assert!(risk.message.contains("otherwise set pagination.start=1"), "{risk:?}");
+        assert!(!risk.is_observed, "{risk:?}");
+    }
+
+    let from_one = serve(|number, before| changing_page(number.checked_sub(1).unwrap_or(9), before));
+    assert_eq!(finding(&from_one, PLACEHOLDER, &[NUMBERED], &Offsets::default()), None);
+}
+
+#[test]
+fn a_list_without_an_end_is_checked() {
+    let server = serve(|number, _| page(number, usize::MAX));
+
+    assert!(awaited_finding(&server, "/", &[NUMBERED]).is_observed);
+    assert!(!awaited_finding(&server, PLACEHOLDER, &[NUMBERED]).is_observed);
+}
+
+#[test]
+fn transient_errors_do_not_end_the_checks() {
+    let probes = AtomicUsize::new(0);
+    let server = serve(move |number, _| {
+        let is_limited = number == 0 && probes.fetch_add(1, Ordering::Relaxed) < 3;
+        if is_limited { Reply::new(429, "").header("retry-after", 0) } else { page(number, 5) }
+    });
+
+    assert!(awaited_finding(&server, PLACEHOLDER, SIZED).is_observed);
 }
