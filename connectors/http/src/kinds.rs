@@ -5,7 +5,7 @@ levada_connector_api::declare_kinds! {
     includes = [levada_connector_file_sink::kinds::TABLE];
 
     /// Records have disappeared from an API's list, but the source has not deleted them, because they are too many, the
-    /// list is empty, new records have pushed them out, or the request or its credentials have changed. New and changed
+    /// list is empty, they have left it as in a feed, or the request or its credentials have changed. New and changed
     /// records still arrive. Correct the request, or confirm the deletions with the report's command.
     pub(crate) DELETIONS_HELD = "deletions_held", WrongData, WithCondition;
 

@@ -4,8 +4,8 @@
 //! a record is gone only once two whole passes in a row have lacked it.
 
 use super::{
-    capping::Extent,
     digests::Digests,
+    feed::Extent,
     guard::{Guard, is_within_limit},
     keys::{KeyList, SentKeys},
     ledger::Ledger,
@@ -78,7 +78,7 @@ impl Deletions {
     /// Counts a whole pass that this task has read from its first page to its last. Returns whether deletions are due.
     pub(super) fn end_whole_pass(&mut self, digests: &mut Digests, extent: Extent, now: i64) -> bool {
         let tally = digests.count_absences();
-        self.guard.capping.note(extent, tally.missing, |key| digests.is_missing(key));
+        self.guard.feed.note(extent, tally.missing, |key| digests.is_missing(key));
         let is_first = self.last_whole_pass.replace(now).is_none();
 
         // A mass deletion during a pass shows only in part at first. That part must not pass the guard alone.

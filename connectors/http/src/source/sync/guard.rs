@@ -1,6 +1,6 @@
 //! Decides whether the records that an API no longer lists are deleted, or held for the user (invariant 15). Pure.
 
-use super::capping::Capping;
+use super::feed::Feed;
 use crate::{
     kinds::DELETIONS_HELD,
     source::allowance::{Allowance, Confirmation},
@@ -67,7 +67,7 @@ pub(in crate::source) struct Guard {
     /// Whether records of an earlier request may be missing only because this one does not select them.
     is_request_new: bool,
     hold: Option<Hold>,
-    pub(super) capping: Capping,
+    pub(super) feed: Feed,
 }
 
 impl Guard {
@@ -96,7 +96,7 @@ impl Guard {
             Reason::RequestChanged
         } else if tally.missing == tally.known && allowance.max.is_none() {
             Reason::EmptyList
-        } else if self.capping.is_suspected() && allowance.max.is_none() {
+        } else if self.feed.is_suspected() && allowance.max.is_none() {
             Reason::PushedOut
         } else if is_within_limit(tally.known, tally.gone, allowance) {
             return true;
@@ -122,9 +122,7 @@ impl Guard {
             (Reason::EmptyList, _) => "the list is empty",
             (Reason::TooMany, None) => "they are more than ten records and 1 %",
             (Reason::TooMany, Some(_)) => "they are more than sync.deletes.max",
-            (Reason::PushedOut, _) => {
-                "new records have taken their places, as in a feed or on the first of several pages"
-            }
+            (Reason::PushedOut, _) => "they have left at the list's end, as in a feed or on the first of several pages",
         };
         let advice = if hold.reason == Reason::PushedOut {
             "set pagination.mode to read further pages, sync.deletes=false to keep the rows of a feed, or \
@@ -138,8 +136,14 @@ impl Guard {
             "the API no longer lists {gone} of {known} records, and they are not deleted, because {reason}; {advice}"
         );
         let confirmation = Confirmation { hold: hold.since, deletes: gone }.to_string();
-        let remedy = Remedy::set("To delete them, run", connector, &[(CONFIRMED, &confirmation)]);
-        Some(Diagnostic::degraded(message).with_kind(DELETIONS_HELD).with_key(CONFIRMED).with_remedy(remedy))
+        let delete = Remedy::set("To delete them, run", connector, &[(CONFIRMED, &confirmation)]);
+
+        let mut report = Diagnostic::degraded(message).with_kind(DELETIONS_HELD).with_key(CONFIRMED);
+        if hold.reason == Reason::PushedOut {
+            let keep = Remedy::set("To keep the rows of a feed, run", connector, &[("sync.deletes", "false")]);
+            report = report.with_remedy(keep);
+        }
+        Some(report.with_remedy(delete))
     }
 }
 

@@ -4,10 +4,10 @@
 //! [`digests`] suppress the records that it reads again. [`deletions`] compares the passes with the sent [`keys`], and
 //! asks the [`guard`]. Everything but the [`ledger`] is pure.
 
-mod capping;
 mod checksums;
 mod deletions;
 mod digests;
+mod feed;
 mod guard;
 mod keys;
 mod ledger;

@@ -5,10 +5,10 @@
 //! accepted once a further pass shows that no record has shifted, however long that takes.
 
 use super::{
-    capping::Extent,
     checksums::Checksums,
     deletions::Deletions,
     digests::{Digest, Digests, MAX_STORED, Novelty},
+    feed::{self, Extent},
     keys::KeyList,
     ledger::Ledger,
 };
@@ -89,10 +89,7 @@ struct Observed {
     first_page: Option<Content>,
     /// The number of records on the first page.
     page_size: u64,
-    /// The key hashes of the first and the last record.
-    ends: Option<[i64; 2]>,
-    /// Whether a page has shown that the list ends because there are no more records.
-    is_exhaustive: bool,
+    extent: Extent,
     /// The lowest and the highest total that the bodies have stated.
     totals: Option<(u64, u64)>,
 }
@@ -377,7 +374,7 @@ impl Passes {
             let needs_key = self.deletions.is_some() || content.starts_with('{');
             flaws.lacks_key |= key.is_none() && settings.reading.key.is_some() && needs_key;
 
-            self.observed.ends.get_or_insert([digest.key(); 2])[1] = digest.key();
+            self.observed.extent.ends.get_or_insert([digest.key(); 2])[1] = digest.key();
 
             let novelty = observe(&mut self.digests, self.deletions.as_mut(), key.as_deref(), digest);
             flaws.is_over_limit |= novelty == Novelty::OverLimit;
@@ -478,6 +475,10 @@ impl Passes {
         if is_first {
             self.pass.total = page.root.into_iter().chain(page.nested).find_map(hints::total);
             self.observed.page_size = page.count;
+
+            let ends = fetched.found.rows.first().and_then(|first| first.json(fetched.body)).zip(page.last);
+            self.observed.extent.is_newest_first =
+                ends.is_some_and(|(first, last)| feed::is_newer(first, last, settings.reading.key.as_ref()));
         }
 
         if let Some(total) = page.root.into_iter().chain(page.nested).find_map(hints::total_or_count) {
@@ -485,7 +486,7 @@ impl Passes {
             self.observed.totals = Some((lowest.min(total), highest.max(total)));
         }
 
-        self.observed.is_exhaustive |= page.is_last
+        self.observed.extent.is_exhaustive |= page.is_last
             || page.root.is_some_and(hints::has_null_link)
             || page.total() == Some(self.pass.records + page.count)
             || (1..self.observed.page_size).contains(&page.count)
@@ -577,8 +578,7 @@ impl Passes {
             match &mut self.deletions {
                 None => self.digests.forget_unseen(REMEMBERED_PASSES),
                 Some(deletions) if is_whole && !self.observed.is_partial => {
-                    let ends = self.observed.ends.filter(|_| !self.observed.is_exhaustive);
-                    let extent = Extent { records: self.pass.records, ends };
+                    let extent = Extent { records: self.pass.records, ..self.observed.extent };
                     self.has_changed |= deletions.end_whole_pass(&mut self.digests, extent, now);
                 }
                 Some(_) => {}

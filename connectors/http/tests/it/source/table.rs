@@ -231,7 +231,7 @@ fn confirmation(task: &SourceRun, reason: &str) -> String {
     let held = problems(task).remove(0);
     assert!(held.message.contains(reason), "{held}");
 
-    let Some(Fix::Configure { set, .. }) = &held.remedies[0].fix else { panic!("{held}") };
+    let Some(Fix::Configure { set, .. }) = &held.remedies.last().unwrap().fix else { panic!("{held}") };
     assert_eq!(set[0].0, "sync.deletes.confirmed");
     set[0].1.clone()
 }
@@ -245,12 +245,12 @@ fn many_deletions_and_an_empty_list_are_each_held_until_confirmed() {
     world.list(10..40);
     assert_eq!(world.settle(&mut task), 30);
 
-    world.list(35..41);
-    assert_eq!(world.settle(&mut task), 31);
-    let many = confirmation(&task, "25 of 31 records");
+    world.list(10..16);
+    assert_eq!(world.settle(&mut task), 30);
+    let many = confirmation(&task, "24 of 30 records");
 
     let mut task = world.start(&[]);
-    assert_eq!(world.settle(&mut task), 31);
+    assert_eq!(world.settle(&mut task), 30);
     assert_eq!(confirmation(&task, "more than ten"), many);
 
     let mut task = world.start(&[("sync.deletes.confirmed", &many)]);
@@ -285,6 +285,28 @@ fn records_that_leave_a_feed_are_held_unless_the_user_allows_deletions() {
     world.list(3..23);
     assert_eq!(world.settle(&mut world.start(&[])), 23);
     assert_eq!(world.settle(&mut world.start(&[("sync.deletes.max", "5")])), 20);
+}
+
+#[test]
+fn the_rows_of_a_feed_that_shrinks_are_held_and_then_kept_by_the_remedy() {
+    let newest_first = |ids: Range<u64>| move |_: &_| ok(&ids.clone().rev().map(|id| json!({"id": id})).collect());
+    let mut world = World::new(0..0);
+    world.respond(newest_first(0..20));
+    let mut task = world.start(&[]);
+    world.settle(&mut task);
+
+    for (ids, rows) in [(3..20, 20), (3..30, 30)] {
+        world.respond(newest_first(ids));
+        assert_eq!(world.settle(&mut task), rows);
+    }
+
+    let held = problems(&task).remove(0);
+    let Some(Fix::Configure { set, .. }) = &held.remedies[0].fix else { panic!("{held}") };
+    let mut task = world.start(&[(&set[0].0, &set[0].1)]);
+
+    world.respond(newest_first(25..31));
+    assert_eq!(world.settle(&mut task), 31);
+    assert_eq!(problems(&task), []);
 }
 
 #[test]
@@ -401,7 +423,12 @@ fn only_passes_without_the_watermark_delete() {
             ok(&records(first.max(ids.start)..ids.end))
         }
     };
-    let keys = [("sync.watermark.pointer", "/at"), ("sync.watermark.param", "since"), ("sync.lookback.ms", "0")];
+    let keys = [
+        ("sync.watermark.pointer", "/at"),
+        ("sync.watermark.param", "since"),
+        ("sync.lookback.ms", "0"),
+        ("sync.deletes.max", "2"),
+    ];
 
     world.respond(since(0..5));
     let mut task = world.start(&keys);
