@@ -101,6 +101,10 @@ impl Template {
         }
     }
 
+    pub(crate) fn has_topic(&self) -> bool {
+        self.0.contains(&Part::Topic)
+    }
+
     /// The URL for a record without a value, if each placeholder of its key stands for `key`. `None` if it needs a field
     /// of the value.
     pub(super) fn for_tombstone(&self, topic: &str, key: &str) -> Option<String> {

@@ -170,7 +170,7 @@ fn check_optional_url(text: &str) -> Result<(), String> {
 }
 
 fn rules(config: &Config) -> Vec<KeyError> {
-    patterns_rule(config).into_iter().chain(delete_rule(config)).collect()
+    patterns_rule(config).into_iter().chain(delete_rule(config)).chain(topics_rule(config)).collect()
 }
 
 fn delete_rule(config: &Config) -> Option<KeyError> {
@@ -178,6 +178,26 @@ fn delete_rule(config: &Config) -> Option<KeyError> {
     config.get("delete.url").filter(|url| !url.trim().is_empty())?;
     let behavior = config.get(key).filter(|behavior| !behavior.trim().eq_ignore_ascii_case("delete"))?;
     Some(KeyError::invalid(key, behavior, "delete.url would have no effect; remove one of the two keys"))
+}
+
+/// The server identifies a record by its key alone, so the records of two topics would replace and delete each other.
+fn topics_rule(config: &Config) -> Vec<KeyError> {
+    let given = |key: &str| config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
+    let listed = given("topics").unwrap_or_default().split(',').filter(|topic| !topic.trim().is_empty()).count();
+    if !table::is_selected(config) || (listed < 2 && given("topics.regex").is_none()) {
+        return Vec::new();
+    }
+
+    let is_shared = |key: &&str| given(key).is_some_and(|url| Template::parse(url).is_ok_and(|url| !url.has_topic()));
+    let error = |key: &str| KeyError {
+        key: key.to_owned(),
+        message: format!(
+            "{key} is the same for several topics, so records with equal keys would replace and delete each other; \
+             give each topic its own index with ${{topic}} in the URL, or, if their keys never overlap, \
+             create one sink for each topic"
+        ),
+    };
+    ["http.api.url", "delete.url"].into_iter().filter(is_shared).map(error).collect()
 }
 
 /// Checks a set of status codes.

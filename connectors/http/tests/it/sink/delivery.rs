@@ -258,3 +258,25 @@ fn an_index_stops_at_a_truncation_and_not_at_a_row_that_resembles_one() {
     assert!(error.contains("offsets set NAME t/0=2"), "{error}");
     assert_eq!(server.bodies(), ["Struct{op=t}"]);
 }
+
+#[test]
+fn several_topics_need_an_index_each() {
+    let server = fine();
+    let shared = format!("{}/all", server.url);
+    let separate = format!("{}/${{topic}}", server.url);
+
+    for (topics, url, deleted_from, expected) in [
+        (("topics", "a"), &shared, &shared, None),
+        (("topics", "a, b"), &separate, &separate, None),
+        (("topics", "a, b"), &shared, &separate, Some("http.api.url")),
+        (("topics.regex", "a.*"), &separate, &shared, Some("delete.url")),
+    ] {
+        let delete_url = format!("{deleted_from}/${{key}}");
+        let error = run(CONFLUENT, url, &[("preset", "table"), topics, ("delete.url", &delete_url)]).err();
+
+        assert_eq!(error.is_some(), expected.is_some(), "{topics:?}: {error:?}");
+        if let Some((error, key)) = error.zip(expected) {
+            assert!(error.to_string().contains(&format!("{key} is the same for several topics")), "{error}");
+        }
+    }
+}
