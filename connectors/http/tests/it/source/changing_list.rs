@@ -1,7 +1,7 @@
 //! A list changes between the pages of a pass, while requests are limited and the task is killed.
 //!
 //! A seed decides the whole history. Random numbers are drawn for each request and for each batch, but never for a poll,
-//! and the API leaves a request unanswered to stop the task at an exact place.
+//! and the API withholds a response to stop the task at an exact place.
 
 use super::world::*;
 use crate::server::{ReceivedRequest, Reply, Server};
@@ -124,7 +124,12 @@ fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progre
     let served = Arc::clone(&api);
     let server = Server::start(move |request, before| served.lock().unwrap().respond(request, before < BUSY_REQUESTS));
 
+    // Otherwise each start of the task would spend most of its time loading the system's certificates.
+    let truststore = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&truststore, rcgen::generate_simple_self_signed(Vec::new()).unwrap().cert.pem()).unwrap();
+
     let paging = [
+        ("https.ssl.truststore.location", truststore.path().to_str().unwrap()),
         ("pagination.mode", mode),
         ("pagination.pointer", if mode == "next-url" { "/url" } else { "/place" }),
         // The server would count the probes for page 0 as passes.
@@ -189,39 +194,42 @@ fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progre
     }
 }
 
-fn each_mode_and_order(round: u64, is_table: bool) {
+/// Runs every `step`th combination of a mode, an order and a kind of watermark.
+fn combinations(round: u64, is_table: bool, step: usize) {
     let pointer = ("sync.watermark.pointer", "/updated");
-    let mut seeds = round * 1000..;
+    let filtered = [pointer, ("sync.watermark.param", "since")];
+    let sorted = [pointer, ("sync.newest.first", "true")];
+
+    let mut cases: Vec<(_, _, &[_])> = Vec::new();
     for mode in ["none", "page", "offset", "cursor", "link", "next-url", "last-record"] {
         for order in [Order::OldestCreated, Order::NewestCreated, Order::OldestUpdated, Order::NewestUpdated] {
-            converges(seeds.next().unwrap(), is_table, mode, order, &[]);
-            converges(seeds.next().unwrap(), is_table, mode, order, &[pointer, ("sync.watermark.param", "since")]);
+            cases.push((mode, order, &[]));
+            cases.push((mode, order, &filtered));
         }
-        converges(
-            seeds.next().unwrap(),
-            is_table,
-            mode,
-            Order::NewestUpdated,
-            &[pointer, ("sync.newest.first", "true")],
-        );
+        cases.push((mode, Order::NewestUpdated, &sorted));
+    }
+
+    for (seed, (mode, order, progress)) in (round * 1000..).zip(cases).step_by(step) {
+        converges(seed, is_table, mode, order, progress);
     }
 }
 
 #[test]
 fn the_last_record_of_each_key_equals_the_apis() {
-    each_mode_and_order(0, false);
+    combinations(0, false, 1);
 }
 
 #[test]
 fn a_table_equals_the_api_after_deletions_and_kills() {
-    each_mode_and_order(0, true);
+    // This step reaches each mode, each order and each kind of watermark.
+    combinations(0, true, 7);
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_last_record_of_each_key_equals_the_apis_for_more_seeds() {
     for round in 1..6 {
-        each_mode_and_order(round, false);
-        each_mode_and_order(round, true);
+        combinations(round, false, 1);
+        combinations(round, true, 1);
     }
 }

@@ -111,7 +111,7 @@ fn three_pages(last: impl Fn() -> Reply + Send + Sync + 'static) -> Server {
 
 #[test]
 fn a_failure_is_reported_until_a_pass_gets_past_its_page() {
-    // Both responses start the pass over. With this number of failures, the source then reaches the page again.
+    // Both responses restart the pass. With this number of failures, the source then reaches the page again.
     for (status, failures) in [(200, 6), (410, 2)] {
         let attempts = AtomicUsize::new(0);
         let server = three_pages(move || {
@@ -134,7 +134,7 @@ fn a_failure_is_reported_until_a_pass_gets_past_its_page() {
 }
 
 #[test]
-fn starting_a_pass_over_does_not_renew_the_retries() {
+fn restarting_a_pass_does_not_renew_the_retries() {
     let server = three_pages(|| Reply::new(200, r#"{"error":"no"}"#));
     let mut task = sync(&server, &[&CURSOR[..], &[("max.retries", "7")]].concat(), &Offsets::default());
 
