@@ -18,6 +18,7 @@ pub mod plugin;
 pub mod preset;
 pub mod preview;
 pub mod repair;
+pub mod row_claims;
 pub mod schemas;
 pub mod secret_keys;
 pub mod sink_task;

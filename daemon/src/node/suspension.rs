@@ -12,7 +12,6 @@ use levada_connect::{
     store::TargetState,
 };
 use levada_connector_api::{Action, Fix, Preset, Remedy, ResyncTables, verify::LostPosition};
-use levada_connector_support::table;
 use levada_env::{
     Instant,
     time::{Duration, timeout},
@@ -50,27 +49,6 @@ pub(super) fn lost_changes(suspension: &Suspension, stopped: &BTreeMap<String, b
             format!("Repeat that change if it still applies. Then run `{resume}`, or delete the connector."),
         )
     })
-}
-
-/// A source with `preset=table` knows its rows only from its offsets, so it cannot correct those that it sent after the backup.
-fn forgotten_rows(view: &View) -> Option<Problem> {
-    let keeps_table = |name: &String| {
-        view.describe(name).is_some_and(|connector| connector.kind == "source" && table::is_selected(&connector.config))
-    };
-    let sources: Vec<String> = view.names().into_iter().filter(keeps_table).collect();
-    if sources.is_empty() {
-        return None;
-    }
-
-    Some(ProblemKind::Restored.with(
-        format!(
-            "If data was lost, these sources have forgotten the rows that they sent last, so their tables can keep deleted, \
-             outdated or duplicated rows: {}.",
-            sources.join(", ")
-        ),
-        "For each source of files or of an API, run `levada pipelines remove NAME`, and create the pipeline again with an \
-         empty target. Keep the old target: it may be the only copy of files that were removed or overwritten.",
-    ))
 }
 
 /// Points to the checkpoints that this cluster has found before its first own one.
@@ -116,7 +94,6 @@ impl Reports {
         let stopped = still_stopped(&suspension, view);
         let mut problems = vec![summary(&suspension, stopped.len())];
         problems.extend(lost_changes(&suspension, &stopped));
-        problems.extend(forgotten_rows(view));
         let mut by_risk: BTreeMap<Risk, Vec<String>> = BTreeMap::new();
         for (name, outcome) in self.check(&suspension, stopped.into_keys().collect()).await {
             let (is_sink, is_mirror) =

@@ -97,7 +97,7 @@ pub use workload::Workload;
 
 use super::{
     plugin::Registry,
-    store::{ConfigState, ConfigStore, InternalTopic, OffsetStore, StatusStore},
+    store::{ConfigStore, InternalTopic, OffsetStore, StatusStore},
     validate::Converters,
     worker::{Worker, WorkerOptions},
 };
@@ -173,7 +173,7 @@ impl Herder {
 
     /// Starts the herder on the current runtime. It ends with [`HerderHandle::shutdown`].
     pub fn start(self, worker: Arc<dyn Worker>) -> HerderHandle {
-        let config = Arc::new(RwLock::new(ConfigState::default()));
+        let config = Arc::clone(&self.reports.configs);
         let topic = || InternalTopic::new(Arc::clone(&self.bus), self.options.config_topic.clone());
         let written = Arc::new(Notify::new());
         let follower = tokio::spawn(topic().follow(Arc::clone(&written)));

@@ -60,6 +60,9 @@ impl HerderHandle {
         match plugin.info.kind {
             ConnectorKind::Source => {
                 let is_confirmed = self.notify_plugin(plugin, &held, &offsets).await?;
+                if self.removes_all(name, &offsets).await? {
+                    remains::note_reset(&self.view, name, true).await?;
+                }
                 self.offset_store.put(name, &offsets, None).await?;
                 Ok(message("altered", is_confirmed))
             }
@@ -75,6 +78,15 @@ impl HerderHandle {
                 Ok(message("altered", is_confirmed))
             }
         }
+    }
+
+    /// Whether these changes amount to a reset of a source.
+    async fn removes_all(&self, name: &str, changes: &Offsets) -> Result<bool, HerderError> {
+        let stored = self.offset_store.all(name).await?;
+        let is_removed =
+            |partition: &OffsetMap| changes.iter().any(|(changed, offset)| changed == partition && offset.is_none());
+
+        Ok(!stored.is_empty() && stored.iter().all(|(partition, _)| is_removed(partition)))
     }
 
     /// The key that shows a CDC source's preview and checks which former names its masks follow (invariant 16). It is empty for any
@@ -124,9 +136,10 @@ impl HerderHandle {
                 }
                 self.bus_of(&held.config).await.delete_group(&group).await?;
             }
-            None if changes.is_empty() => {}
+            None if changes.is_empty() => remains::note_reset(&self.view, name, false).await?,
             None => {
                 before_source_reset.await?;
+                remains::note_reset(&self.view, name, true).await?;
                 if Preset::Changes.is_selected(&held.config) {
                     remains::note_former_tables(self, name).await?;
                 }

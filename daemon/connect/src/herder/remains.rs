@@ -1,12 +1,12 @@
 //! What deleted connectors leave behind: their offsets, and the [`Remains`] that were noted at their deletion.
 
 use super::{error::HerderError, handle::HerderHandle, view::View};
-use crate::{preset, store::Remains};
+use crate::{preset, row_claims::RowClaims, store::Remains};
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, SourceOffset};
 use levada_connector_mirror::reconciler::{LogQuery, TableRecord};
 use levada_env::time::{self, Duration};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// How long the creation of an import waits for its offsets, and for the note on them.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,6 +60,8 @@ impl DeletedConnectors<'_> {
         if self.0.view.contains(name) {
             return Err(HerderError::AlreadyExists(name.to_owned()));
         }
+
+        note_reset(&self.0.view, name, !removals.is_empty()).await?;
         if removals.is_empty() {
             return Ok(());
         }
@@ -68,6 +70,12 @@ impl DeletedConnectors<'_> {
         note_former_tables(self.0, name).await?;
         Ok(self.0.offset_store.put(name, &removals, None).await?)
     }
+}
+
+/// Notes that a source with `preset=table` is about to forget its rows.
+pub(super) async fn note_reset(view: &View, name: &str, has_offsets: bool) -> Result<(), HerderError> {
+    let claims = RowClaims::new(Arc::clone(&view.statuses), Arc::clone(&view.config));
+    Ok(claims.note_reset(name, has_offsets, view.events.clock.wall_ms()).await?)
 }
 
 /// Notes the tables in a source's offsets before those are removed. Their files stay, so its successor must truncate

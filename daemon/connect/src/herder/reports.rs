@@ -5,7 +5,8 @@
 
 use super::{events::EventLog, gaps::Gaps};
 use crate::{
-    store::{State, StatusKey, StatusStore},
+    row_claims::RowClaims,
+    store::{ConfigState, State, StatusKey, StatusStore},
     task::{TaskId, TaskStatus, TaskStatusListener},
 };
 use levada_bus::{BoxFuture, LostRecords};
@@ -13,7 +14,7 @@ use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_mirror::reconciler::Review;
 use levada_env::Clock;
 use levada_telemetry::secrets;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -26,6 +27,9 @@ use tokio::sync::Notify;
 /// The status listener of all task runners.
 pub struct TaskReports {
     statuses: Arc<StatusStore>,
+    /// The herder fills it.
+    pub(super) configs: Arc<RwLock<ConfigState>>,
+    row_claims: RowClaims,
     pub(super) events: Arc<EventLog>,
     topic_tracking: bool,
     versions: Mutex<BTreeMap<TaskId, String>>,
@@ -38,8 +42,11 @@ impl TaskReports {
     /// Writes reports to `statuses`. Topics are recorded only with `topic_tracking`.
     pub fn new(statuses: Arc<StatusStore>, clock: Arc<dyn Clock>, topic_tracking: bool) -> Arc<Self> {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
+        let configs = Arc::default();
         Arc::new(Self {
+            row_claims: RowClaims::new(Arc::clone(&statuses), Arc::clone(&configs)),
             statuses,
+            configs,
             events: Arc::new(EventLog::new(clock)),
             topic_tracking,
             versions,
@@ -138,6 +145,10 @@ impl TaskStatusListener for TaskReports {
     fn had_tables(&self, task: &TaskId, prefix: &str) -> bool {
         let tables = self.statuses.notes.former_tables.get(&task.connector).unwrap_or_default();
         tables.keys().any(|topic| topic.starts_with(prefix))
+    }
+
+    fn row_claims(&self) -> Option<&RowClaims> {
+        Some(&self.row_claims)
     }
 
     fn signal_topic_seen<'a>(

@@ -6,6 +6,7 @@
 
 mod backups;
 mod boundary;
+mod claims;
 mod commit;
 mod context;
 mod cuts;

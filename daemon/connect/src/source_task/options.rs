@@ -3,6 +3,7 @@
 use super::TransactionBoundary;
 use crate::{
     preset,
+    row_claims::Claimant,
     task::{ErrorPolicy, OptionsError, TaskTimes},
 };
 use levada_bus::{NewTopic, ProducerOptions};
@@ -33,6 +34,8 @@ pub struct SourceTaskOptions {
     pub topic_creation: Option<TopicCreation>,
     /// The preset of its connector. With one, each topic must have one partition and no compaction.
     pub preset: Option<Preset>,
+    /// Set for a source with `preset=table` that must know its earlier rows.
+    pub claimant: Option<Claimant>,
     /// The worker's internal topics, which no source may write to.
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.

@@ -70,6 +70,9 @@ fn run(
         return Ok(Next::Ended);
     }
     let Some(mut producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
+    if !super::claims::start(shared, &spec.options)? {
+        return Ok(Next::Ended);
+    }
     super::topics::note_earlier_rows(shared, &spec.options, &mut spec.config);
     let cuts = match spec.options.cut_prefix.as_ref().map(|prefix| Cuts::open(shared, &spec, prefix)).transpose()? {
         Some(None) => return Ok(Next::Ended),

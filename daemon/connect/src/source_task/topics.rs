@@ -1,6 +1,6 @@
 //! Creates a source task's missing topics when their first record arrives, and checks the existing ones for its preset.
 
-use super::SourceTaskOptions;
+use super::{SourceTaskOptions, claims};
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
 use levada_connector_api::{Config, Preset};
@@ -48,7 +48,7 @@ pub(super) fn ensure(
                 if let Some(preset) = options.preset {
                     check_order(shared, preset, topic, partitions)?;
                 }
-                return Ok(true);
+                return claims::claim(shared, options, topic);
             }
             Some(Ok(None)) => {
                 if let Some(creation) = &options.topic_creation {

@@ -85,6 +85,19 @@ pub struct Remains {
     pub slots: Vec<Config>,
 }
 
+/// States that a source with `preset=table` has sent rows of an input to a topic. It ends with that topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Claim {
+    pub source: String,
+    pub topic: String,
+    pub topic_id: String,
+    /// A hash of the folder, the part of a bucket or the URL.
+    pub input: u64,
+    /// When the source's offsets were removed, in milliseconds since the epoch.
+    pub reset_ms: Option<i64>,
+}
+
 /// The problems and the state of a task, for the other workers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskNote {
@@ -212,6 +225,10 @@ pub(crate) struct Notes {
     pub former_tables: PerConnector<BTreeMap<String, Option<u64>>>,
     /// For an import that was created with the offsets of a deleted one, how many there were.
     pub inherited_offsets: PerConnector<usize>,
+    /// What the sources with `preset=table` have written, under `TOPIC/SOURCE`. Like their rows, this outlives them.
+    pub row_claims: PerConnector<Claim>,
+    /// The cluster's number of recoveries when such a source last started.
+    pub row_recoveries: PerConnector<u16>,
     /// The requests that have arrived. A slow receiver loses some.
     pub requests: broadcast::Sender<TaskRequest>,
 }
@@ -236,6 +253,8 @@ impl Default for Notes {
             remains: PerConnector::new("levada-remains-"),
             former_tables: PerConnector::new("levada-former-tables-"),
             inherited_offsets: PerConnector::new("levada-inherited-"),
+            row_claims: PerConnector::new("levada-row-claim-"),
+            row_recoveries: PerConnector::new("levada-row-recoveries-"),
             requests: broadcast::Sender::new(64),
         }
     }
@@ -266,6 +285,8 @@ impl Notes {
         self.remains.apply(key, value);
         self.former_tables.apply(key, value);
         self.inherited_offsets.apply(key, value);
+        self.row_claims.apply(key, value);
+        self.row_recoveries.apply(key, value);
         if key.starts_with(REQUEST)
             && let Some(request) = value.and_then(|value| serde_json::from_slice(value).ok())
         {

@@ -174,16 +174,32 @@ impl StatusStore {
     }
 
     /// Stores a note if it has changed. After a failure the old one stays, so that the next call tries again.
-    pub(crate) async fn share<T>(&self, notes: &PerConnector<T>, name: &str, value: Option<T>)
+    pub(crate) async fn store_note<T>(
+        &self,
+        notes: &PerConnector<T>,
+        name: &str,
+        value: Option<T>,
+    ) -> levada_bus::Result<()>
     where
         T: Clone + PartialEq + Send + Sync + serde::Serialize + serde::de::DeserializeOwned,
     {
         let before = notes.get(name);
-        if let Some(record) = notes.change(name, value)
-            && let Err(error) = self.write_notes(vec![record]).await
-        {
-            tracing::debug!(name, %error, "a note for the other workers could not be stored, will retry");
+        let Some(record) = notes.change(name, value) else { return Ok(()) };
+
+        let written = self.write_notes(vec![record]).await;
+        if written.is_err() {
             notes.set(name, before);
+        }
+        written
+    }
+
+    /// [`Self::store_note`] for a caller that continues after a failure.
+    pub(crate) async fn share<T>(&self, notes: &PerConnector<T>, name: &str, value: Option<T>)
+    where
+        T: Clone + PartialEq + Send + Sync + serde::Serialize + serde::de::DeserializeOwned,
+    {
+        if let Err(error) = self.store_note(notes, name, value).await {
+            tracing::debug!(name, %error, "a note for the other workers could not be stored, will retry");
         }
     }
 

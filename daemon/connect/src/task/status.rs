@@ -1,5 +1,6 @@
 //! Identity and states of a task.
 
+use crate::row_claims::RowClaims;
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_mirror::reconciler::Review;
@@ -79,6 +80,11 @@ pub trait TaskStatusListener: Send + Sync {
     /// Whether the task's connector had tables in topics with this prefix before its offsets were removed.
     fn had_tables(&self, _task: &TaskId, _prefix: &str) -> bool {
         false
+    }
+
+    /// Which sources with `preset=table` have written which topics.
+    fn row_claims(&self) -> Option<&RowClaims> {
+        None
     }
 
     /// The task reads signals from the topic with this id. `if_replaced` is reported if it has read another one before.

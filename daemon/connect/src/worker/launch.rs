@@ -10,6 +10,7 @@ use crate::{
     config_provider::{Resolved, ValuesInUse},
     plugin::{Placement, Plugin},
     preset::Effective,
+    row_claims::Claimant,
     schemas::SchemaRegistry,
     sink_task::{SinkTaskOptions, SinkTaskSpec},
     source_task::{self, Backups, SourceTaskOptions, SourceTaskSpec},
@@ -22,7 +23,7 @@ use levada_bus::{BoxFuture, OwnerToken};
 use levada_client::{Transport, cluster::Dial};
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorKind, Diagnostic, OffsetChange, Preset, Progress, SinkTask,
-    SourceOffset, SourcePartition, SourceTask, TaskSignal,
+    SourceOffset, SourcePartition, SourceTask, TaskSignal, cluster::Cluster,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
@@ -46,6 +47,13 @@ pub struct ConnectWorker {
 enum NewTask {
     Source { task: Box<dyn SourceTask>, transactions: Transactions },
     Sink(Box<dyn SinkTask>),
+}
+
+/// Whether a plugin is one of Levada's own classes, or a library that replaces one.
+fn is_own(plugin: &Plugin) -> bool {
+    let has_own_name =
+        plugin.own_form().is_some() || plugin.info.aliases.iter().any(|name| name.starts_with("levada."));
+    has_own_name && plugin.placement != Placement::Java
 }
 
 impl ConnectWorker {
@@ -132,6 +140,7 @@ impl ConnectWorker {
         // A task may start from an older configuration than its connector's.
         secrets::add_config(&launch.plugin.info.config_def, &launch.config);
         self.add_cluster(&mut launch).await?;
+        let claimant = self.claimant(&launch).await?;
 
         let (setup, rest) = self.setup(&launch);
         let (plugin, name) = (Arc::clone(&launch.plugin), Arc::clone(&launch.id.connector));
@@ -165,7 +174,9 @@ impl ConnectWorker {
         }
         let stages = PluginStages::for_task(&launch.registry);
         let handle = match task {
-            NewTask::Source { task, transactions } => self.source(task, &transactions, &launch, &stages, unresolved)?,
+            NewTask::Source { task, transactions } => {
+                self.source(task, &transactions, &launch, &stages, unresolved, claimant)?
+            }
             NewTask::Sink(task) => self.sink(task, &launch, &stages)?,
         };
         stages.attach(&handle);
@@ -175,19 +186,31 @@ impl ConnectWorker {
     /// Names the cluster to Levada's own sinks and CDC presets. Other plugins may reject or forward unknown keys.
     async fn add_cluster(&self, launch: &mut TaskLaunch) -> Result<(), Failure> {
         let plugin = &launch.plugin;
-        let is_own = plugin.own_form().is_some() || plugin.info.aliases.iter().any(|name| name.starts_with("levada."));
         let has_preset = Preset::Mirror.is_selected(&launch.config) || Preset::Changes.is_selected(&launch.config);
         let has_target = plugin.info.kind == ConnectorKind::Sink || has_preset;
-        if !is_own || !has_target || plugin.placement == Placement::Java {
-            return Ok(());
+        if is_own(plugin) && has_target {
+            self.cluster().await?.add_to(&mut launch.config);
         }
+        Ok(())
+    }
 
+    /// Describes a source with `preset=table` for the check of its earlier rows.
+    async fn claimant(&self, launch: &TaskLaunch) -> Result<Option<Claimant>, Failure> {
+        let is_own_source = launch.plugin.info.kind == ConnectorKind::Source && is_own(&launch.plugin);
+        let mut claimant = Claimant::of(&launch.id.connector, &launch.connector).filter(|_| is_own_source);
+
+        if let Some(claimant) = &mut claimant {
+            claimant.recoveries = self.cluster().await?.recoveries;
+        }
+        Ok(claimant)
+    }
+
+    async fn cluster(&self) -> Result<Cluster, Failure> {
         let mut cluster = self.options.cluster.clone();
         if let Some(broker) = &self.broker {
             cluster.recoveries = recoveries::count(Arc::clone(broker)).await?;
         }
-        cluster.add_to(&mut launch.config);
-        Ok(())
+        Ok(cluster)
     }
 
     /// How the task runs in a plugin process. For a Java task, also the connector's configuration without the stages
@@ -214,6 +237,7 @@ impl ConnectWorker {
         launch: &TaskLaunch,
         stages: &PluginStages<'_>,
         unresolved: Config,
+        claimant: Option<Claimant>,
     ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-producer-{}", launch.id);
         let creation = self.options.policy.topic_creation;
@@ -224,6 +248,7 @@ impl ConnectWorker {
         // Compression would delay the compaction of the offset topic, which each start replays.
         options.producer.uncompressed_topics.clone_from(&options.reserved_topics);
         options.unresolved = unresolved;
+        options.claimant = claimant;
         options.writes_last_poll = launch.plugin.placement == Placement::Java;
         match transactions {
             Transactions::Preferred | Transactions::Required => {

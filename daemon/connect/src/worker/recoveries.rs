@@ -1,6 +1,6 @@
 //! Asks a broker for a number that grows with each restore of its cluster.
 //!
-//! Each start of a sink task asks again, because a worker may outlive a restore, or join before it has the metadata.
+//! Each start of a task that needs it asks again, because a worker may outlive a restore, or join before it has the metadata.
 
 use super::Failure;
 use crate::task::exception_class;

@@ -1,0 +1,91 @@
+//! Keeps the claims in the status topic, where they outlive a source and its offsets.
+
+use super::{Claimant, Conflict, claimant::is_copy, rules::Holder};
+use crate::store::{Claim, ConfigState, StatusStore};
+use parking_lot::RwLock;
+use std::sync::Arc;
+
+/// A source's verdict, once what follows from it is durable.
+type Stored = levada_bus::Result<Result<(), Conflict>>;
+
+/// The claims of all sources with `preset=table`.
+pub struct RowClaims {
+    statuses: Arc<StatusStore>,
+    configs: Arc<RwLock<ConfigState>>,
+}
+
+impl RowClaims {
+    pub(crate) fn new(statuses: Arc<StatusStore>, configs: Arc<RwLock<ConfigState>>) -> Self {
+        Self { statuses, configs }
+    }
+
+    /// Admits a source to the cluster's present history.
+    pub(crate) async fn start(&self, source: &Claimant) -> Stored {
+        let notes = &self.statuses.notes.row_recoveries;
+        let known = notes.get(&source.name);
+        if let Err(conflict) = source.check_restore(known) {
+            return Ok(Err(conflict));
+        }
+
+        // A broker that has just joined may report too few.
+        self.statuses.store_note(notes, &source.name, known.max(Some(source.recoveries))).await.map(Ok)
+    }
+
+    /// The topics for which a source has forgotten its rows.
+    pub(crate) fn reset_topics(&self, source: &Claimant) -> Vec<String> {
+        let claims = self.claims().filter(|claim| claim.source == source.name && claim.reset_ms.is_some());
+        claims.map(|claim| claim.topic).collect()
+    }
+
+    /// Admits a source to a topic.
+    pub(crate) async fn claim(&self, source: &Claimant, topic: &str, topic_id: &str) -> Stored {
+        let with_holder = |claim: Claim| {
+            let holder = self.holder(&claim, source);
+            (claim, holder)
+        };
+        let existing: Vec<_> = self.claims().filter(|claim| claim.topic == topic).map(with_holder).collect();
+
+        let wants = source.claim(topic, topic_id);
+        let ended = match source.check_topic(&wants, &existing) {
+            Ok(ended) => ended,
+            Err(conflict) => return Ok(Err(conflict)),
+        };
+
+        let notes = &self.statuses.notes.row_claims;
+        self.statuses.store_note(notes, &key(&wants), Some(wants.clone())).await?;
+        for claim in ended {
+            self.statuses.store_note(notes, &key(claim), None).await?;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Call this before a source's offsets are removed. From then on, its topics decide whether it may start.
+    pub(crate) async fn note_reset(&self, name: &str, has_offsets: bool, now_ms: i64) -> levada_bus::Result<()> {
+        let notes = &self.statuses.notes;
+        let forgotten: Vec<_> = self.claims().filter(|claim| has_offsets && claim.source == name).collect();
+
+        for claim in forgotten {
+            let key = key(&claim);
+            self.statuses.store_note(&notes.row_claims, &key, Some(Claim { reset_ms: Some(now_ms), ..claim })).await?;
+        }
+        self.statuses.store_note(&notes.row_recoveries, name, None).await
+    }
+
+    fn claims(&self) -> impl Iterator<Item = Claim> + use<> {
+        self.statuses.notes.row_claims.all().into_values()
+    }
+
+    fn holder(&self, claim: &Claim, source: &Claimant) -> Holder {
+        let configs = self.configs.read();
+        match configs.config(&claim.source) {
+            None => Holder::Deleted,
+            Some(other) if configs.config(&source.name).is_some_and(|own| is_copy(own, other)) => Holder::Copy,
+            Some(_) => Holder::Distinct,
+        }
+    }
+}
+
+/// Each claim has its own record, because the tasks of one source may write different topics on different workers.
+fn key(claim: &Claim) -> String {
+    format!("{}/{}", claim.topic, claim.source)
+}
