@@ -1,6 +1,6 @@
 //! The first records of the waiting files, and their findings. No file is marked or moved.
 
-use super::{config::TaskSettings, directory::InputFile, headers::FileHeaders, sample, task::describe};
+use super::{config::TaskSettings, directory::InputFile, headers::FileHeaders, reading::describe, sample};
 use levada_connector_api::{ConnectorError, Diagnostic, PreviewLimits, Result, SourcePreview};
 use levada_connector_importer::TopicColumns;
 use levada_connector_support::preview::{Collector, MAX_FINDINGS};

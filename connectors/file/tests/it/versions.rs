@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     fmt::Write,
     fs::{self, File},
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 /// A source whose records and offsets are committed together, and the table that they give.
@@ -98,10 +98,12 @@ impl Pipeline {
 
         let mut records = 0;
         let mut idle_polls = 0;
-        for _ in 0..1000 {
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(120) {
             let polled = self.poll();
             records += polled;
 
+            // Each poll makes at least one step, however late it runs, and a small file needs two for its first record.
             let is_right = self.rows() == expected && kinds(&self.run) == reports;
             idle_polls = if polled == 0 && is_right { idle_polls + 1 } else { 0 };
             if idle_polls == 4 {
@@ -144,6 +146,25 @@ fn a_waiting_export_that_is_overwritten_is_reported_as_missing() {
     pipe.set("file.on.change", "add");
 
     pipe.expect([0, 1, 4, 5], &["file_partly_sent"]);
+}
+
+#[test]
+fn a_regular_export_that_is_overwritten_during_a_stop_is_reported_as_missing() {
+    let mut pipe = Pipeline::new("add");
+    let deliver = |pipe: &mut Pipeline, row| pipe.deliver("export.csv", [row]);
+    for row in 0..4 {
+        deliver(&mut pipe, row);
+        pipe.expect(0..=row, &[]);
+    }
+
+    deliver(&mut pipe, 4);
+    pipe.crash();
+    pipe.expect(0..5, &[]);
+
+    deliver(&mut pipe, 5);
+    deliver(&mut pipe, 6);
+    pipe.crash();
+    pipe.expect([0, 1, 2, 3, 4, 6], &["file_partly_sent"]);
 }
 
 #[test]

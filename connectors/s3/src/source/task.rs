@@ -188,6 +188,7 @@ impl Running {
                         return Ok(PackedBatch::default());
                     }
                 } else if self.discovery.list(&self.settings, &self.bucket, &*self.context)? {
+                    self.versions.iter_mut().for_each(Versions::note_scan);
                     let soon = self.settings.interval.min(Duration::from_millis(SETTLE_MS.unsigned_abs()));
                     let wait = if self.discovery.has_more() { soon } else { self.settings.interval };
                     self.next_listing = Instant::now() + wait;

@@ -10,7 +10,7 @@ use levada_connector_api::{
 };
 use levada_connector_support::table::owner_headers;
 use serde_json::{Value as Json, json};
-use std::{collections::HashMap, mem, sync::Arc};
+use std::{collections::HashMap, mem, sync::Arc, time::SystemTime};
 
 /// The field of a file's partition.
 const ROWS_OF: &str = "rowsOf";
@@ -56,6 +56,9 @@ pub struct Versions {
     /// The names of the versions that this task has left waiting, by digest.
     waiting: HashMap<u64, String>,
     unfinished: Option<String>,
+    /// The times of the task's last scan and of the one before it, in milliseconds since the epoch.
+    last_scan_ms: Option<i64>,
+    previous_scan_ms: Option<i64>,
 }
 
 impl Versions {
@@ -72,7 +75,15 @@ impl Versions {
             pending: Vec::new(),
             waiting: HashMap::new(),
             unfinished,
+            last_scan_ms: None,
+            previous_scan_ms: None,
         })
+    }
+
+    /// Notes that the task has just listed its files.
+    pub fn note_scan(&mut self) {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.previous_scan_ms = self.last_scan_ms.replace(i64::try_from(now.as_millis()).unwrap_or(i64::MAX));
     }
 
     /// Whether a source partition is one of the ledger's.
@@ -123,6 +134,7 @@ impl Versions {
             on_change: self.on_change,
             name_hash: self.name_hash(&name),
             modified_ms: arrival.modified_ms,
+            previous_scan_ms: self.previous_scan_ms,
             is_in_place: arrival.is_in_place,
             has_grown: arrival.has_grown,
             origin: origin.as_ref(),
@@ -136,7 +148,7 @@ impl Versions {
                 self.pending.push((name, state));
                 Ok(Admission::Waits(report))
             }
-            Decision::Send { state, is_renamed, missed } => {
+            Decision::Send { state, is_renamed, missed, overdue } => {
                 if previous.as_ref().is_some_and(|previous| !previous.is_complete()) {
                     self.context.withdraw_diagnostic(&FILE_PARTLY_SENT, &name);
                 }
@@ -152,6 +164,7 @@ impl Versions {
                 }
 
                 let report = (missed > 0).then(|| missed_report(&name, missed, state.digest));
+                let report = report.or_else(|| (overdue > 0).then(|| overdue_report(&name, overdue, state.digest)));
                 import.deliver(Delivery::new(state, self.headers.clone()));
                 Ok(Admission::Accepted { is_tracked: previous.is_some() || origin.is_some(), report })
             }
@@ -230,6 +243,15 @@ fn missed_report(name: &str, versions: u64, digest: u64) -> Diagnostic {
     let text = format!(
         "{name} was overwritten before all rows of its earlier versions were sent, so the target lacks rows of {versions} \
          of them. Deliver those versions again under other names"
+    );
+    Diagnostic::degraded(text).with_kind(FILE_PARTLY_SENT).observed(format!("{name}@{digest}"))
+}
+
+fn overdue_report(name: &str, versions: u64, digest: u64) -> Diagnostic {
+    let text = format!(
+        "{name} arrives at regular intervals, and the source has not seen {versions} of the versions that were due while \
+         it was not running. If they were delivered, they have been overwritten, and the target lacks their rows. Deliver \
+         them again under other names, and put the date into each export's name"
     );
     Diagnostic::degraded(text).with_kind(FILE_PARTLY_SENT).observed(format!("{name}@{digest}"))
 }

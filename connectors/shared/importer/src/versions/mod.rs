@@ -8,6 +8,7 @@
 mod delivery;
 mod fingerprint;
 mod keys;
+mod rhythm;
 mod state;
 
 pub(crate) use delivery::Delivery;

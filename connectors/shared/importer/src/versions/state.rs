@@ -3,6 +3,7 @@
 use super::{
     OnChange,
     fingerprint::{Fingerprint, combine},
+    rhythm::Rhythm,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,9 @@ pub(crate) struct FileState {
     pub waiting: Option<Waiting>,
     /// How often another name has taken over the rows of this one.
     pub releases: u64,
+    /// Known only while versions add their rows.
+    #[serde(skip_serializing_if = "Rhythm::is_unknown")]
+    pub rhythm: Rhythm,
 }
 
 /// Versions that were not accepted.
@@ -50,6 +54,8 @@ pub(crate) struct Circumstances<'a> {
     /// A hash of the file's source and name.
     pub name_hash: u64,
     pub modified_ms: i64,
+    /// The time of the scan before the one that found it, if the task has made one.
+    pub previous_scan_ms: Option<i64>,
     /// Whether the previous version was still under this name. Otherwise the source has moved it away.
     pub is_in_place: bool,
     /// Whether its bytes begin with those of the previous version.
@@ -68,6 +74,8 @@ pub(crate) enum Decision {
         is_renamed: bool,
         /// The number of earlier versions that should have added rows, and are gone before all of those were sent.
         missed: u64,
+        /// The number of versions that were due while the source was not looking.
+        overdue: u64,
     },
     /// It waits for the user, and this state records that.
     Wait(FileState),
@@ -133,11 +141,20 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
     let is_cut_short = !continues && !replaces && previous.sent.count < previous.rows;
     let missed = if adds { overwritten + u64::from(is_cut_short) } else { 0 };
 
+    let (rhythm, overdue) = if !adds {
+        (Rhythm::default(), 0)
+    } else if continues || replaces || origin.is_some() {
+        (previous.rhythm.touched(given.modified_ms), 0)
+    } else {
+        previous.rhythm.delivered(given.modified_ms, given.previous_scan_ms)
+    };
+
     // A source that moves its files may see any number of names, and compares none of them.
     let sample = if adds && !given.is_in_place { Vec::new() } else { found.sample.iter().copied().collect() };
     let releases = previous.releases;
-    let state = FileState { sent, rows: found.rows, digest: found.digest, sample, stale, waiting: None, releases };
-    Decision::Send { state, is_renamed: moved_rows.is_some(), missed }
+    let state =
+        FileState { sent, rows: found.rows, digest: found.digest, sample, stale, waiting: None, releases, rhythm };
+    Decision::Send { state, is_renamed: moved_rows.is_some(), missed, overdue }
 }
 
 #[cfg(test)]
@@ -150,6 +167,7 @@ mod tests {
         on_change: OnChange::Auto,
         name_hash: 1,
         modified_ms: 0,
+        previous_scan_ms: None,
         is_in_place: true,
         has_grown: false,
         origin: None,
