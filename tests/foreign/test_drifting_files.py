@@ -3,6 +3,7 @@ import io
 import json
 import random
 import sqlite3
+import time
 import zipfile
 from collections.abc import Callable
 from contextlib import closing
@@ -13,6 +14,7 @@ from typing import Any
 import duckdb
 import pytest
 
+import levada
 import mariadb
 import postgres
 from change_files import eventually
@@ -161,6 +163,10 @@ def test_the_older_presets_take_their_types_from_all_waiting_objects(daemons: An
         store.put_object(Bucket=bucket, Key=key, Body=text.encode())
 
     pipe = Pipeline(daemons())
+
+    # A listing defers the objects of the last second, and a store may round their times down.
+    uploaded = store.head_object(Bucket=bucket, Key="2.csv")["LastModified"].timestamp()
+    levada.wait_for(lambda: time.time() > uploaded + 2, 60, "both objects are old enough for one listing")
     pipe.bucket("in", store, bucket, preset="import")
     pipe.create("lake", LAKE | {"preset": "json"})
     targets = queries(pipe, pipe.sqlite(preset="json"))

@@ -1,7 +1,9 @@
 """With `preset=table`, each target equals its folder or bucket, through corrections and kills."""
+import itertools
 import json
 import os
 import random
+import re
 import shutil
 import sqlite3
 import time
@@ -54,6 +56,7 @@ class Pipeline:
         self.daemon = daemon
         self.worker = connect.Connect(daemon.rest_url)
         self.readers: dict[str, Callable[[], Any]] = {}
+        self.seconds = itertools.count(1_700_000_000)
 
     def create(self, name: str, config: dict[str, str]) -> None:
         response = self.worker.create(name, config)
@@ -68,6 +71,10 @@ class Pipeline:
 
         def deliver(file: str, text: str) -> None:
             (directory / ".upload").write_text(text)
+
+            # The source distinguishes versions and renames by their times, so these must not depend on the test's pace.
+            second = next(self.seconds)
+            os.utime(directory / ".upload", (second, second))
             (directory / ".upload").rename(directory / file)
 
         return deliver
@@ -78,8 +85,8 @@ class Pipeline:
             "store.url": client.meta.endpoint_url, "aws.access.key.id": "key", "aws.secret.access.key": "secret"} | more)
         return lambda key, text: client.put_object(Bucket=bucket_name, Key=key, Body=text.encode())
 
-    def sqlite(self, **more: str) -> Path:
-        path = self.daemon.directory / "sales.db"
+    def sqlite(self, file: str = "sales.db", **more: str) -> Path:
+        path = self.daemon.directory / file
 
         def read() -> Any:
             try:
@@ -117,6 +124,18 @@ class Pipeline:
     def expect_kinds(self, name: str, state: str, *expected: str) -> dict[str, Any]:
         return wait_for_health(self.worker, name, state, where=lambda health: kinds(health) == list(expected))
 
+    def run(self, *arguments: str) -> None:
+        result = cli(self.daemon, *arguments)
+        assert result.returncode == 0, result
+
+    def expect_failure(self, name: str, words: str) -> list[str]:
+        """Waits until a source stops with these words. Returns the arguments of the command that lets it continue."""
+        def traces() -> str:
+            return "".join(task.get("trace", "") for task in self.worker.get(f"/connectors/{name}/status").body.get("tasks", []))
+
+        trace = levada.wait_for(lambda: words in (found := traces()) and found, 120, traces)
+        return list(re.findall(r"`levada (connectors config [^`]+)`", trace)[0].split())
+
     def kill(self) -> None:
         self.daemon.kill9()
         self.daemon.start()
@@ -143,9 +162,11 @@ def test_a_month_of_corrected_files_gives_the_table_of_the_folder(
         # The amounts of the first days happen to be whole.
         return [(next(numbers), rng.randrange(400) / (1 if day < 3 else 4)) for _ in range(count)]
 
+    kept: dict[Row, int] = {}
+
     def corrected(rows: list[Row], day: int) -> list[Row]:
-        # The first half never changes, so any two versions share rows.
-        middle = (len(rows) + 1) // 2
+        # The first half of a version is in all later ones, so it does not matter which versions the source sees.
+        middle = kept[rows[0]] = max(kept.get(rows[0], 0), (len(rows) + 1) // 2)
         rest = [(number, amount + rng.choice([0, 1.5])) for number, amount in rows[middle:] if rng.random() < 0.8]
         return rows[:middle] + rng.sample(rest, len(rest)) + new_rows(rng.randrange(3), day)
 
@@ -250,8 +271,6 @@ def test_a_file_keeps_its_rows_through_renames_and_frees_its_former_names(daemon
     pipe.expect([(1, 1), (2, 2)])
 
     for number, (old, new) in enumerate(["ab", "bc"], 3):
-        # A file from the same second would pass for the renamed one.
-        time.sleep(1.1)
         (folder / f"{old}.csv").rename(folder / f"{new}.csv")
         put(f"{old}.csv", csv([(number, number)]))
         pipe.expect([(row, row) for row in range(1, number + 1)])
@@ -270,6 +289,7 @@ def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     pipe.expect_kinds("embedded", "DEGRADED", "deletions_ignored")
 
     cli(pipe.daemon, "connectors", "config", "embedded", "--set", "preset=table")
+    wait_for_health(pipe.worker, "embedded", "HEALTHY", "DEGRADED", "STALLED", "FAILED")
     put("b.csv", csv([(2, 2)]))
     eventually(lambda: "lacks the primary key __key" in pipe.worker.get("/v1/connectors/embedded/health").text, True, pipe.worker)
 
@@ -343,16 +363,60 @@ def test_a_million_rows_are_replaced_through_a_kill_within_300_mb(daemons: Any, 
     wait_for_totals("999000|1498500")
 
 
-def test_a_restore_names_the_sources_that_have_forgotten_rows(daemons: Any) -> None:
+def test_a_source_stops_after_a_restore_until_its_table_is_rebuilt(daemons: Any) -> None:
     pipe = Pipeline(daemons())
-    pipe.folder("uploads")
+    put = pipe.folder("in")
     pipe.sqlite()
+    put("a.csv", csv([(1, 1)]))
+    pipe.expect([(1, 1)])
 
     pipe.daemon.stop()
-    shutil.copytree(pipe.daemon.data_dir.rename(pipe.daemon.directory / "lost"), pipe.daemon.data_dir)
+    backup = shutil.copytree(pipe.daemon.data_dir, pipe.daemon.directory / "backup")
     pipe.daemon.start()
+    put("b.csv", csv([(2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
 
-    def why() -> str:
-        return cli(pipe.daemon, "why").stdout
+    # The restored source would take the renamed file for a new one.
+    pipe.daemon.stop()
+    (pipe.daemon.directory / "in/b.csv").rename(pipe.daemon.directory / "in/c.csv")
+    pipe.daemon.data_dir.rename(pipe.daemon.directory / "lost")
+    shutil.copytree(backup, pipe.daemon.data_dir)
+    pipe.daemon.start()
+    pipe.expect_failure("in", "levada pipelines remove in")
+    assert pipe.readers["sqlite"]() == [(1, 1), (2, 2)]
 
-    levada.wait_for(lambda: "duplicated rows: uploads." in why(), 60, why)
+    config = pipe.worker.get("/connectors/in/config").body
+    pipe.run("pipelines", "remove", "in", "--yes", "--discard-unread")
+    pipe.create("in", config)
+    pipe.sqlite("rebuilt.db")
+    pipe.expect([(1, 1), (2, 2)])
+    wait_for_health(pipe.worker, "in")
+
+
+def test_a_source_stops_under_another_name_and_after_a_reset(daemons: Any) -> None:
+    pipe = Pipeline(daemons())
+    put = pipe.folder("in")
+    pipe.sqlite()
+    put("a.csv", csv([(1, 1), (2, 2)]))
+    pipe.expect([(1, 1), (2, 2)])
+    config = pipe.worker.get("/connectors/in/config").body
+
+    pipe.create("copy", config | {"name": "copy"})
+    pipe.expect_failure("copy", "source in has the same configuration")
+    pipe.worker.delete("copy")
+    pipe.worker.delete("in")
+    pipe.create("renamed", config | {"name": "renamed"})
+    pipe.expect_failure("renamed", "create it with the name in")
+
+    pipe.worker.delete("renamed")
+    pipe.create("in", config)
+    put("a.csv", csv([(1, 1)]))
+    pipe.expect([(1, 1)])
+
+    pipe.run("connectors", "stop", "in")
+    levada.wait_for(lambda: pipe.worker.call("DELETE", "/connectors/in/offsets").status == 200, 60, "the offsets are reset")
+    pipe.run("connectors", "resume", "in")
+    pipe.run(*pipe.expect_failure("in", "offsets were removed"))
+    put("b.csv", csv([(3, 3)]))
+    pipe.expect([(1, 1), (3, 3)])
+    wait_for_health(pipe.worker, "in")

@@ -168,7 +168,8 @@ class Pipeline:
                     columns = self.table.columns.items()
                     rows[after["id"].as_py()] = {name: parquet_text(after[name], kind.sql) for name, kind in columns if name in after}
                 else:
-                    del rows[before["id"].as_py()]
+                    # The listing may have missed the file with this row.
+                    rows.pop(before["id"].as_py(), None)
         return rows
 
     def outcome(self, role):
@@ -201,13 +202,15 @@ class Pipeline:
 
 
 def assert_exact(pipelines):
-    faults = []
+    """Waits for each target to be exact. Its last row can be visible before an earlier file, or before its task's failure."""
     for pipeline in pipelines:
-        found = pipeline.faults("postgres") + pipeline.faults("parquet")
-        if found:
-            print(*pipeline.history, sep=";\n")
-        faults += found
-    assert not faults, "\n".join(faults)
+        faults = []
+
+        def is_exact(pipeline=pipeline, faults=faults):
+            faults[:] = pipeline.faults("postgres") + pipeline.faults("parquet")
+            return not faults
+
+        levada.wait_for(is_exact, 60, lambda pipeline=pipeline, faults=faults: "\n".join([*faults, ";\n".join(pipeline.history)]))
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 13))])
