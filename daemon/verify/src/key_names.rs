@@ -4,9 +4,8 @@
 //! key's columns there.
 
 use levada_connector_api::{Schema, Value};
+use levada_connector_support::change_events::COLUMN_NAME;
 use std::sync::Arc;
-
-const COLUMN_NAME: &str = "__debezium.source.column.name";
 
 /// The schemas of the last key and event, and that key's schema with the names.
 #[derive(Default)]

@@ -8,6 +8,13 @@ pub use levada_formats::unavailable::{HEADER as UNSENT, Placeholder};
 /// has the name of that type.
 pub const TEXT_OF: &str = "__levada.text.of";
 
+/// The schema parameter of an array whose elements a source sends as text, because it could not hold a value. It has the
+/// name of their logical type, or else `boolean`, `integer` or `float`.
+pub const ELEMENTS_TEXT_OF: &str = "__levada.elements.text.of";
+
+/// The schema parameter with a column's name in the database. It survives adjustments for Avro, and renames by transforms.
+pub const COLUMN_NAME: &str = "__debezium.source.column.name";
+
 /// Whether values of a schema are Debezium's change events.
 pub fn is_envelope(schema: &Schema) -> bool {
     let named = schema.name.as_deref().is_some_and(|name| name.ends_with(".Envelope") || name == "Envelope");

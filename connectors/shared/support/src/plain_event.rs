@@ -1,13 +1,10 @@
 //! Turns Debezium's envelope into the event of `preset=changes` that webhooks and plugins receive. Pure.
 
-use crate::change_events::Placeholder;
-use levada_connector_api::{ConnectorError, Header, Result, Schema, Struct, Value};
+use crate::change_events::{COLUMN_NAME, Placeholder, is_about_capture, is_envelope};
+use levada_connector_api::{ConnectorError, Header, Result, Schema, SchemaType, Value};
 use levada_connector_mirror::format::Description;
 use levada_formats::unavailable::listed_fields;
 use std::{collections::HashSet, sync::Arc};
-
-/// The parameter with a column's name in the database, before the source adjusted it for Avro.
-const COLUMN_NAME: &str = "__debezium.source.column.name";
 
 /// One change of a table, for a receiver that does not know Debezium's envelope.
 #[derive(Debug)]
@@ -44,14 +41,13 @@ pub struct Sent<'a> {
 impl PlainEvent {
     /// The event of a record. `key` and `value` are those of `sent`, whose types the caller may have rewritten.
     pub fn of(sent: Sent<'_>, key: &Value, value: &Value) -> Result<Self> {
-        let table = envelope(sent.value).and_then(|event| event.schema.field("after"));
-        let (Some((_, table)), Some(operation)) = (table, operation(value)) else {
+        let (Some(table), Some(operation)) = (row_schema(sent.value), operation(value)) else {
             return Err(ConnectorError::data(
                 "the value is not a change event with a schema; subscribe only to the topics of a CDC source with \
                  preset=changes, and do not flatten the events",
             ));
         };
-        if Description::of(&table.schema).is_some() {
+        if Description::of(table).is_some() {
             return Err(ConnectorError::data(
                 "the topic belongs to a source with preset=mirror, whose reloads a receiver cannot follow; create a \
                  source with preset=changes and another topic.prefix",
@@ -63,7 +59,7 @@ impl PlainEvent {
             // An update of the key arrives as a delete and an insert, so an insert can lack values too.
             let may_lack_values = name == "after" && matches!(operation, "update" | "insert");
             let omitted = if may_lack_values { unavailable(sent) } else { Vec::new() };
-            field(value, name).map(|row| with_column_names(row, &table.schema, &omitted)).unwrap_or_default()
+            field(value, name).map(|row| with_column_names(row, table, &omitted)).unwrap_or_default()
         };
         let (row, before) = match image("after") {
             Value::Null => (image("before"), Value::Null),
@@ -76,7 +72,7 @@ impl PlainEvent {
             table: source("table"),
             operation,
             commit_time_ms: if let Value::Int64(millis) = source("ts_ms") { Some(millis) } else { None },
-            key: with_column_names(key, &table.schema, &[]),
+            key: with_column_names(key, table, &[]),
             row,
             before,
         })
@@ -97,10 +93,13 @@ impl PlainEvent {
     }
 }
 
-/// Whether a value is a heartbeat, a transaction, a message or a schema change, which belong to no table.
+/// Whether a value is a heartbeat, a transaction, a message, a schema change or a notification, which belong to no table.
+///
+/// That is more than [`is_about_capture`], because a sink of tables can store Debezium's notifications as rows.
 pub fn is_metadata(value: &Value) -> bool {
     let Value::Struct(other) = value else { return false };
-    envelope(value).is_none() && other.schema.name.as_deref().is_some_and(|name| name.starts_with("io.debezium."))
+    let is_debeziums = other.schema.name.as_deref().is_some_and(|name| name.starts_with("io.debezium."));
+    is_about_capture(&other.schema) || (is_debeziums && !is_envelope(&other.schema))
 }
 
 /// Whether a value is the event of a truncation.
@@ -108,9 +107,11 @@ pub fn is_truncation(value: &Value) -> bool {
     operation(value) == Some("truncate")
 }
 
-fn envelope(value: &Value) -> Option<&Struct> {
+/// The schema of a change event's rows. A flat row can have columns that are named like an event's fields.
+fn row_schema(value: &Value) -> Option<&Schema> {
     let Value::Struct(event) = value else { return None };
-    event.schema.name.as_deref()?.ends_with(".Envelope").then_some(&**event)
+    let row = &*event.schema.field("after")?.1.schema;
+    (is_envelope(&event.schema) && row.kind == SchemaType::Struct).then_some(row)
 }
 
 fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {

@@ -13,14 +13,13 @@ use levada_connector_api::{
     logical::TIMESTAMP,
 };
 use levada_connector_mirror::format::Description;
+use levada_connector_support::change_events::COLUMN_NAME;
 use std::{collections::HashSet, iter, mem, sync::Arc};
 
 /// The added columns, without their prefix.
 const ADDED: [&str; 3] = ["op", "commit_time", "offset"];
 /// The further column of a table without a key.
 const OLD_ROW: &str = "before";
-/// The parameter with a column's name in the database, before the source adjusted it for Avro.
-const COLUMN_NAME: &str = "__debezium.source.column.name";
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {

@@ -107,6 +107,23 @@ mod tests {
     }
 
     #[test]
+    fn an_event_is_recognized_by_its_fields_and_metadata_by_its_name() {
+        let apply = |name: &str, after: (Json, Json)| {
+            let text = |field: &str| json!({"field": field, "type": "string", "optional": true});
+            let schema = json!({"type": "struct", "name": name, "fields": [after.0, text("source"), text("op")]});
+            let sent = json!({"schema": schema, "payload": {"after": after.1, "op": "c"}});
+            transform("PlainEvents", &[]).unwrap().apply(record(&sent)).map(|event| event.is_some())
+        };
+        let row = json!({"field": "after", "type": "struct", "fields": [{"field": "id", "type": "int32"}]});
+        let column = |name: &str| (json!({"field": name, "type": "string", "optional": true}), Json::Null);
+
+        assert!(apply("renamed", (row, json!({"id": 1}))).unwrap());
+        assert!(apply("shop.t.Value", column("after")).is_err());
+        assert!(!apply("io.debezium.connector.common.Notification", column("id")).unwrap());
+        assert!(!apply("shop.io.debezium.connector.common.Heartbeat", column("id")).unwrap());
+    }
+
+    #[test]
     fn a_tombstone_is_dropped_and_a_flat_row_is_rejected() {
         let mut events = transform("PlainEvents", &[]).unwrap();
 

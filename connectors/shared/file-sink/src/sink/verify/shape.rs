@@ -5,9 +5,7 @@ use levada_connector_api::{
     Config, Field, Schema,
     verify::{Column, Layout},
 };
-
-/// The parameter with a column's name in the database. It survives adjustments for Avro, and renames by transforms.
-const COLUMN_NAME: &str = "__debezium.source.column.name";
+use levada_connector_support::change_events::COLUMN_NAME;
 
 /// The names of the columns that `ChangeRows` adds.
 pub struct AddedColumns {
