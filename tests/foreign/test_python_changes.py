@@ -48,15 +48,22 @@ def test_a_change_has_ordinary_values_and_the_names_of_the_columns(node, server,
         return [pickle.loads(bytes.fromhex(line))[1] for line in lines]
 
     server.sql(f"""
-        CREATE TABLE t ("order id" uuid PRIMARY KEY, price numeric(8, 2), rate numeric, rates numeric[], day date, at timestamptz,
-                        local timestamp, clock time, took interval, doc jsonb, raw bytea, note text DEFAULT 'x');
-        INSERT INTO t VALUES ('{ID}', 19.99, 0.123456789012345678901234567890, '{{1.5,NULL}}', '2026-01-05', '2026-01-05 10:30:00.123456+01',
+        CREATE TABLE t ("order id" uuid PRIMARY KEY, price numeric(8, 2), rate numeric, rates numeric[], prices numeric(8, 2)[],
+                        days date[], counts int[], day date, at timestamptz, local timestamp, clock time, took interval,
+                        doc jsonb, raw bytea, note text DEFAULT 'x');
+        INSERT INTO t VALUES ('{ID}', 19.99, 0.123456789012345678901234567890, '{{1.5,NULL}}', '{{2.5,NULL}}', '{{2026-01-06}}', '{{3}}',
+                              '2026-01-05', '2026-01-05 10:30:00.123456+01',
                               '2026-01-05 09:30:00.123456', '09:30:00.5', '90 minutes', '{{"a": [1.10]}}', '\\x00ff', NULL)""")
     node.create("shop", "PostgresSource", source(server))
+    misspelled = node.worker.create("out", {"connector.class": "Pickle", "file": str(scratch / "out")} | CHANGES | {"preset": "chnages"})
+    assert misspelled.status == 400, misspelled
+    assert "must be one of: changes" in misspelled.text
+
     node.create("out", "Pickle", CHANGES | {"file": scratch / "out"})
     eventually(lambda: len(changes()), 1, node.worker)
 
     row = {"order id": ID, "price": Decimal("19.99"), "rate": Decimal("0.123456789012345678901234567890"), "rates": [Decimal("1.5"), None],
+           "prices": [Decimal("2.50"), None], "days": [date(2026, 1, 6)], "counts": [3],
            "day": date(2026, 1, 5), "at": datetime(2026, 1, 5, 9, 30, 0, 123456, UTC), "local": datetime(2026, 1, 5, 9, 30, 0, 123456),
            "clock": time(9, 30, 0, 500000), "took": "P0Y0M0DT1H30M0S", "doc": {"a": [Decimal("1.10")]}, "raw": b"\0\xff", "note": None}
     first = changes()[0]
@@ -65,11 +72,16 @@ def test_a_change_has_ordinary_values_and_the_names_of_the_columns(node, server,
                      "before": None}
 
     # The source sends a column as text from the first value that its type cannot hold.
-    server.sql("UPDATE t SET price = 'NaN'; UPDATE t SET price = 19.99; DELETE FROM t; TRUNCATE t")
+    server.sql("""UPDATE t SET price = 'NaN', rates = '{NaN}', prices = '{NaN}', days = '{{2026-01-06}}', counts = '{{3}}';
+                  UPDATE t SET price = 19.99, rates = '{1.5,NULL}', prices = '{2.5,NULL}', days = '{2026-01-06}', counts = '{3}';
+                  DELETE FROM t; TRUNCATE t""")
     eventually(lambda: [change["op"] for change in changes()], ["snapshot", "update", "update", "delete", "truncate"], node.worker)
 
     _, odd, usual, deleted, truncated = changes()
     assert odd["row"]["price"].is_nan()
+    assert odd["row"]["rates"][0].is_nan()
+    assert odd["row"]["prices"][0].is_nan()
+    assert odd["row"]["counts"] == ["{3}"]
     assert usual["row"] == row
     assert deleted["key"] == {"order id": ID}
     assert (truncated["key"], truncated["row"]) == (None, None)
@@ -80,14 +92,19 @@ def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch)
         with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(scratch / "cache.db")) as db:
             return sorted((json.loads(row) for row, in db.execute("SELECT row FROM cache")), key=lambda row: row["id"])
 
+    def check():
+        eventually(cached, json.loads(server.sql("SELECT coalesce(jsonb_agg(t ORDER BY id), '[]') FROM t")), node.worker)
+
     def check_after(statements):
         server.sql(statements)
-        eventually(cached, json.loads(server.sql("SELECT coalesce(jsonb_agg(t ORDER BY id), '[]') FROM t")), node.worker)
+        check()
 
     server.sql("CREATE TABLE t (id int PRIMARY KEY, n int, body text); ALTER TABLE t ALTER body SET STORAGE EXTERNAL")
     server.sql("INSERT INTO t SELECT id, 0, repeat(id::text, 5000) FROM generate_series(1, 5) id")
     node.create("shop", "PostgresSource", source(server))
     node.create("cache", "example.Cache", CHANGES | {"file": scratch / "cache.db"})
+    # Otherwise the snapshot might include the next changes.
+    check()
     check_after("UPDATE t SET n = 1 WHERE id < 3; DELETE FROM t WHERE id = 4; UPDATE t SET id = 9 WHERE id = 5")
 
     node.daemon.kill9()

@@ -14,13 +14,17 @@ from .schema import DECIMAL_NAME, Schema, Type
 
 Conversion = Callable[[Any], Any]
 
-PRESET = Key(str, "With `changes`, each record's value is one change of a database table.", default="", name="preset")
+_NO_PRESET: Any = None
+PRESET = Key(str, "With `changes`, each record's value is one change of a database table.", default=_NO_PRESET, name="preset",
+             choices=["changes"])
 
 _DEFAULTS = {"transforms": "changes", "transforms.changes.type": "PlainEvents"}
 _EVENT = "levada.PlainEvent"
 _VARIABLE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
 # The parameter of a column that is sent as text, because its type could not hold one of its values.
 _TEXT_OF = "__levada.text.of"
+# The same for the elements of an array.
+_ELEMENTS_TEXT_OF = "__levada.elements.text.of"
 
 # The logical types that other records leave as their base types.
 _LOGICAL: dict[str | None, Conversion] = {
@@ -31,7 +35,10 @@ _LOGICAL: dict[str | None, Conversion] = {
 }
 
 # The parsers of those texts, so that one `NaN` or `infinity` does not change the type of a column's other values.
-_PARSERS: dict[str | None, Conversion] = {
+_PARSERS: dict[str | None, Conversion] = _LOGICAL | {
+    "boolean": lambda text: {"true": True, "false": False}.get(text, text),
+    "integer": int,
+    "float": float,
     DECIMAL_NAME: Decimal,
     _VARIABLE_DECIMAL: Decimal,
     "io.debezium.time.Date": date.fromisoformat,
@@ -68,6 +75,9 @@ def _conversion(schema: Schema | None) -> Conversion | None:
 
     if own := _LOGICAL.get(schema.name) or _PARSERS.get(dict(schema.parameters).get(_TEXT_OF)):
         return lambda value: _unless_impossible(own, value)
+
+    if parse := _PARSERS.get(dict(schema.parameters).get(_ELEMENTS_TEXT_OF)):
+        return lambda items: items and [_unless_impossible(parse, item) for item in items]
 
     if schema.type == Type.ARRAY and (of_item := _conversion(schema.values)):
         return lambda items: items and [of_item(item) for item in items]

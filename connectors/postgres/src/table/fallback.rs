@@ -2,9 +2,9 @@
 
 use super::{KeyPart, RowError, Table, parameters};
 use crate::datatype::Codec;
-use levada_connector_api::{Bytes, Schema};
+use levada_connector_api::{Bytes, Schema, SchemaType};
 use levada_connector_debezium::logical::missing;
-use levada_connector_support::change_events::TEXT_OF;
+use levada_connector_support::change_events::{ELEMENTS_TEXT_OF, TEXT_OF};
 use std::sync::Arc;
 
 /// The plan that avoids `error`, if there is one. A mirror reloads its table instead.
@@ -49,6 +49,9 @@ fn replacement(old: &Schema, text: &Schema) -> Schema {
         schema.parameters.retain(|key, _| key.starts_with(parameters::PREFIX));
     }
     schema.parameters.extend(old.name.clone().map(|name| (TEXT_OF.to_owned(), name)));
+    if let Some(name) = old.value_schema.as_deref().and_then(type_name) {
+        schema.parameters.insert(ELEMENTS_TEXT_OF.to_owned(), name.to_owned());
+    }
 
     // A sink has to spell the texts of these decimals like the values in its earlier files.
     if let Some((item, text)) = old.value_schema.as_deref().zip(text.value_schema.as_deref())
@@ -57,6 +60,16 @@ fn replacement(old: &Schema, text: &Schema) -> Schema {
         schema.value_schema = Some(Arc::new(replacement(item, text).optional()));
     }
     schema
+}
+
+/// The value of [`ELEMENTS_TEXT_OF`] for an array with these elements.
+fn type_name(element: &Schema) -> Option<&str> {
+    element.name.as_deref().or(match element.kind {
+        SchemaType::Boolean => Some("boolean"),
+        SchemaType::Int16 | SchemaType::Int32 | SchemaType::Int64 => Some("integer"),
+        SchemaType::Float32 | SchemaType::Float64 => Some("float"),
+        _ => None,
+    })
 }
 
 /// Whether it is a decimal without a digit before the point. Its text keeps the precision, which tells a sink so.
