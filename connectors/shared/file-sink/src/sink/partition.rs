@@ -290,7 +290,8 @@ impl Partition {
 
         let mut projected = None;
         let mut index = self.open.find(&placed.path);
-        if let Some(file) = index.and_then(|index| self.open.files.get(index)) {
+        if let Some(file) = index.and_then(|index| self.open.files.get_mut(index)) {
+            adopt_equal(&mut file.schema, record.value_schema());
             match fit(settings, file, record) {
                 Fit::Same => {}
                 Fit::Projected(value) => projected = Some(with_value(&record.unpack(), (file.schema.clone(), value))),
@@ -602,6 +603,17 @@ fn fit(settings: &Settings, file: &OpenFile, record: RecordRef<'_>) -> Fit {
     settings.compatibility.fit(file.schema.as_ref(), record)
 }
 
+/// Replaces `known` with an equal instance, so that the next records are compared by address. A plugin library gets new
+/// instances with each batch.
+fn adopt_equal(known: &mut Option<Arc<Schema>>, given: Option<&Arc<Schema>>) {
+    if let Some((known, given)) = known.as_mut().zip(given)
+        && !Arc::ptr_eq(known, given)
+        && known == given
+    {
+        *known = Arc::clone(given);
+    }
+}
+
 /// Consecutive records share their topic and their path, so the addresses usually decide.
 fn is_same(one: &Arc<str>, other: &Arc<str>) -> bool {
     Arc::ptr_eq(one, other) || one == other
@@ -614,4 +626,22 @@ fn key_fits(settings: &Settings, file: &OpenFile, record: RecordRef<'_>) -> bool
         Content::Key if !file.has_key => true,
         content => !content.has(Field::Key) || file.key_schema.as_ref() == record.key_schema(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::SchemaType;
+
+    #[test]
+    fn a_file_adopts_only_an_equal_schema() {
+        let [first, equal, other] =
+            [SchemaType::Int32, SchemaType::Int32, SchemaType::Int64].map(Schema::new).map(Arc::new);
+        let mut known = Some(first);
+
+        for given in [Some(&equal), Some(&other), None] {
+            adopt_equal(&mut known, given);
+            assert!(Arc::ptr_eq(known.as_ref().unwrap(), &equal));
+        }
+    }
 }
