@@ -1,6 +1,6 @@
 //! The errors of requests to the herder.
 
-use crate::validate::ValidateError;
+use crate::{pipeline::UnknownInput, validate::ValidateError};
 use levada_bus::BusError;
 
 /// A rejected request. Messages equal Kafka Connect's where it has one, because tools match on them.
@@ -40,6 +40,12 @@ pub enum HerderError {
 impl From<ValidateError> for HerderError {
     fn from(error: ValidateError) -> Self {
         Self::BadRequest(error.to_string())
+    }
+}
+
+impl From<UnknownInput> for HerderError {
+    fn from(error: UnknownInput) -> Self {
+        Self::Plugin(error.to_string())
     }
 }
 

@@ -166,12 +166,12 @@ impl HerderHandle {
         for other in self.view.names().iter().filter_map(|name| self.view.profile(name)) {
             let topics = self.view.topics(&other.name);
             let collision = |own: &Profile| {
-                shared_output(own, &other, &topics)
-                    .or_else(|| imported_output(&other, &topics, own))
-                    .or_else(|| imported_output(own, &own_topics, &other))
+                // A connector is a source or a sink, so at most one direction calls a library.
+                let imported = imported_output(&other, &topics, own)?.or(imported_output(own, &own_topics, &other)?);
+                Ok::<_, HerderError>(shared_output(own, &other, &topics).or(imported))
             };
-            if let Some(report) = collision(connector)
-                && before.as_deref().and_then(collision).is_none()
+            if let Some(report) = collision(connector)?
+                && before.as_deref().map(collision).transpose()?.flatten().is_none()
             {
                 return Err(HerderError::BadRequest(report.to_string()));
             }

@@ -30,7 +30,7 @@ impl NewPipeline {
             if let (Some(source), Some(sink)) = (&self.source, &self.sink)
                 && let Some((source, sink)) = profile(herder, source).await?.zip(profile(herder, sink).await?)
             {
-                errors.extend(imported_output(&source, &[], &sink));
+                errors.extend(imported_output(&source, &[], &sink)?);
             }
 
             let error = |found: Diagnostic| Finding {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     facts::RunState,
-    plugin::{Factory, Plugin, Registry},
+    plugin::{Plugin, Registry},
     preset,
     sink_task::SinkTaskOptions,
     stages::{PluginStages, with_password_keys},
@@ -16,7 +16,7 @@ use crate::{
 };
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
 use levada_connector_api::{
-    Action, Config, ConnectorError, NodeSettings, Preset, Remedy, Result, SourceOffset, SourcePartition,
+    Action, Config, ConnectorError, ConnectorKind, NodeSettings, Preset, Remedy, Result, SourceOffset, SourcePartition,
     TableCondition, TableFault, TaskSignal, TopicPartition, verify::TargetCheck,
 };
 use levada_connector_mirror::{reconciler::TableRecord, resync_remedy};
@@ -92,10 +92,10 @@ impl Services {
         let mut baselines = Vec::new();
         for name in names {
             let connector = self.connector(&name, &registry)?;
-            let Factory::Source(create) = &connector.plugin.factory else {
+            if connector.plugin.info.kind != ConnectorKind::Source {
                 return Err(unusable(format!("{name} is not a source")));
-            };
-            let Some(check) = create()?.verifier(&connector.config)? else {
+            }
+            let Some(check) = connector.plugin.source_check(&connector.config)? else {
                 rejection = Some(connector.not_verifiable());
                 continue;
             };
@@ -150,8 +150,7 @@ impl Services {
     pub(super) fn drain(&self, source: &str, sink: &str, control: &Control) -> Result<Drained> {
         let registry = self.view.registry();
         let (mut host, connector) = (self.host(self.connector(sink, &registry)?)?, self.connector(source, &registry)?);
-        let Factory::Source(create) = &connector.plugin.factory else { return Err(connector.not_verifiable()) };
-        let check = create()?.verifier(&connector.config)?.ok_or_else(|| connector.not_verifiable())?;
+        let check = connector.plugin.source_check(&connector.config)?.ok_or_else(|| connector.not_verifiable())?;
         let stages = self.stages(&connector.config, &PluginStages::for_request(&registry), &Unregistered::default())?;
         host.sources.push(connector);
         let source = Source { name: source.to_owned(), topics: Vec::new(), retired_topics: Vec::new(), check, stages };
@@ -287,8 +286,7 @@ impl Host for Worker<'_> {
     }
 
     fn open_target(&self) -> Result<Box<dyn TargetCheck>> {
-        let Factory::Sink(create) = &self.sink.plugin.factory else { return Err(self.sink.not_verifiable()) };
-        create()?.verifier(&self.sink.config)?.ok_or_else(|| self.sink.not_verifiable())
+        self.sink.plugin.target_check(&self.sink.config)?.ok_or_else(|| self.sink.not_verifiable())
     }
 
     fn is_mirror(&self) -> bool {

@@ -1,16 +1,30 @@
-//! Finds a source that would read the files to which a sink writes that source's records. Pure.
+//! Finds a source that would read the files to which a sink writes that source's records. A source in a library is asked.
 
 use super::{
     chain::Chain,
     profile::{ANY_TOPIC, Profile},
 };
 use crate::kinds::IMPORTED_OUTPUT;
-use levada_connector_api::Diagnostic;
+use levada_connector_api::{ConnectorError, Diagnostic};
+
+/// A source's library has failed to say which files it reads.
+#[derive(Debug, thiserror::Error)]
+#[error("source {source_name} could not check whether it reads the files of sink {sink_name}: {cause}")]
+pub(crate) struct UnknownInput {
+    source_name: String,
+    sink_name: String,
+    #[source]
+    cause: ConnectorError,
+}
 
 /// The report on `sink` if `source` reads its files. The source is known to have written the topics `observed`.
-pub(crate) fn imported_output(source: &Profile, observed: &[String], sink: &Profile) -> Option<Diagnostic> {
-    let input = source.input_files.as_ref()?;
-    let example = sink.example_file.as_ref().filter(|_| source.cluster == sink.cluster)?;
+pub(crate) fn imported_output(
+    source: &Profile,
+    observed: &[String],
+    sink: &Profile,
+) -> Result<Option<Diagnostic>, UnknownInput> {
+    let example = sink.example_file.as_ref().filter(|_| source.cluster == sink.cluster);
+    let Some((input, example)) = source.input_files.as_ref().zip(example) else { return Ok(None) };
 
     // The observed topics include those of earlier configurations.
     let source_chain = Chain::of(source);
@@ -20,12 +34,15 @@ pub(crate) fn imported_output(source: &Profile, observed: &[String], sink: &Prof
     }
 
     let sink_chain = Chain::of(sink);
-    let is_imported = |topic: &String| {
+    let file = |topic: &String| {
         let folder = sink_chain.route(topic).unwrap_or_else(|| topic.clone());
-        sink.subscribes(topic) && input.selects(&example.replace(ANY_TOPIC, &folder))
+        example.replace(ANY_TOPIC, &folder)
     };
-    if !topics.iter().any(is_imported) {
-        return None;
+    let files = topics.iter().filter(|topic| sink.subscribes(topic)).map(file).collect();
+
+    let unknown = |cause| UnknownInput { source_name: source.name.clone(), sink_name: sink.name.clone(), cause };
+    if !input.selects_any(files).map_err(unknown)? {
+        return Ok(None);
     }
 
     let message = format!(
@@ -33,5 +50,5 @@ pub(crate) fn imported_output(source: &Profile, observed: &[String], sink: &Prof
          end; set the sink's path, topics.dir, prefix or warehouse to a place outside the source's folder",
         sink.name, source.name
     );
-    Some(Diagnostic::degraded(message).with_kind(IMPORTED_OUTPUT).with_occurrence(source.name.clone()))
+    Ok(Some(Diagnostic::degraded(message).with_kind(IMPORTED_OUTPUT).with_occurrence(source.name.clone())))
 }

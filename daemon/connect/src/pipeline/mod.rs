@@ -20,7 +20,7 @@ mod wiring;
 
 pub(crate) use chain::Chain;
 pub(crate) use change_log::{earlier_files, incomplete_changes, mixed_formats};
-pub(crate) use imported_output::imported_output;
+pub(crate) use imported_output::{UnknownInput, imported_output};
 pub use profile::Profile;
 pub(crate) use shared_output::shared_output;
 pub(crate) use topology::known_sources;

@@ -2,7 +2,7 @@
 
 use super::{converter_keys, guesses, hiding};
 use crate::{
-    plugin::{Factory, Placement, Plugin, Queries},
+    plugin::{Factory, InputFilter, Placement, Plugin},
     validate::{self, Converters},
     worker::{ConverterDefaults, WorkerOptions, converter_of},
 };
@@ -12,7 +12,6 @@ use levada_connector_api::{
         Extension,
         calls::{ExampleFile, InputFiles},
     },
-    inventory::FileFilter,
 };
 use levada_connector_mirror::reconciler::{ChangeLog, FileFormat};
 use levada_converters::Encoding;
@@ -93,7 +92,7 @@ pub struct Profile {
     /// The format of a sink's files, if a query can be given for it.
     pub(crate) file_format: Option<FileFormat>,
     /// The files that a source reads.
-    pub(super) input_files: Option<FileFilter>,
+    pub(super) input_files: Option<InputFilter>,
     /// A typical name of a sink's files.
     pub(super) example_file: Option<String>,
     pub(super) findings: Vec<Diagnostic>,
@@ -103,7 +102,7 @@ pub struct Profile {
 #[derive(Default)]
 struct Statement {
     declaration: Declaration,
-    input_files: Option<FileFilter>,
+    input_files: Option<InputFilter>,
     example_file: Option<String>,
 }
 
@@ -122,12 +121,12 @@ impl Statement {
                 let declaration = source.declare(config);
 
                 let input_files = if plugin.placement == Placement::Static {
-                    source.input_files(config)
+                    source.input_files(config).map(InputFilter::of_built_in)
                 } else {
-                    // A filter cannot leave its library, so the library is asked about each name.
+                    // A filter cannot leave its library, so the library is asked about the names.
                     let request = InputFiles { config: config.clone(), names: Vec::new() };
                     let reads_files = request.call(|name, request| source.extension(name, request))?.flatten();
-                    reads_files.map(|_| Queries::new(plugin.factory.clone()).into_file_filter(request.config))
+                    reads_files.map(|_| InputFilter::of_library(plugin, request.config))
                 };
                 Ok(Self { declaration, input_files, example_file: None })
             }

@@ -1,7 +1,7 @@
 //! The findings of typical pipelines, and that each remedy clears its finding.
 
-use super::{End, Profile, check, hiding};
-use crate::worker::WorkerOptions;
+use super::{End, Profile, Wiring, check, connect, hiding, imported_output};
+use crate::{plugin::InputFilter, worker::WorkerOptions};
 use levada_connector_api::{
     Action, Config, ConfigDef, ConnectorKind, Declaration, Diagnostic, DiagnosticKind, Severity,
     config::{Importance, Key, Type},
@@ -229,4 +229,40 @@ fn a_change_log_is_degraded_unless_the_user_has_configured_what_its_source_omits
 
         assert_eq!(found.first().map(|report| report.severity), expected, "{writes} -> {reads}");
     }
+}
+
+#[test]
+fn a_source_that_cannot_name_its_files_is_reported_only_to_its_own_sinks() {
+    let profile = |kind, keys: &str| {
+        let keys = config(keys);
+        Profile::new(kind, Declaration::default(), &WorkerOptions::default(), &keys, &keys)
+    };
+    let files = |keys: &str| Profile {
+        example_file: Some("/lake/${topic}/1".to_owned()),
+        ..profile(ConnectorKind::Sink, keys)
+    };
+    let input_files = Some(InputFilter::failing("it has crashed"));
+    let inbox = Profile { input_files, ..profile(ConnectorKind::Source, "name=inbox topic=rows") };
+
+    assert_eq!(imported_output(&inbox, &[], &files("name=other topics=clicks")).unwrap(), None);
+
+    let ends = [inbox, files("name=lake topics=rows")].map(|profile| End::new(Arc::new(profile), Vec::new()));
+    let messages: Vec<_> = check(&ends).concat().into_iter().map(|found| found.message).collect();
+    assert_eq!(messages, ["source inbox could not check whether it reads the files of sink lake: it has crashed"]);
+}
+
+#[test]
+fn the_wiring_has_the_declared_prefix_of_a_cdc_source_and_guesses_only_without_a_profile() {
+    let prefix = |keys: &str, declared: Option<&str>| {
+        let mut declaration = Declaration::default();
+        declaration.cdc_prefix = declared.map(str::to_owned);
+        let ends = Vec::from_iter(declared.map(|_| end(ConnectorKind::Source, declaration, keys)));
+
+        let wiring = Wiring::new("shop".to_owned(), config(keys), true, Vec::new());
+        connect(vec![wiring], &ends).remove(0).cdc_prefix
+    };
+
+    assert_eq!(prefix("name=shop server=own", Some("own")).as_deref(), Some("own"));
+    assert_eq!(prefix("name=shop topic.prefix=shop database.hostname=db", None).as_deref(), Some("shop"));
+    assert_eq!(prefix("name=shop topic.prefix=shop connection.url=jdbc:x", None), None);
 }

@@ -156,6 +156,9 @@ pub fn check(ends: &[End]) -> Vec<Vec<Diagnostic>> {
             }));
             found.extend(sources.iter().filter_map(|source| {
                 imported_output(&source.profile, source.topics.as_deref().unwrap_or_default(), &end.profile)
+                    .unwrap_or_else(|error| {
+                        Some(Diagnostic::note(error.to_string()).with_occurrence(&source.profile.name))
+                    })
             }));
             found.extend(compare::timer(&end.profile));
             found.extend(writers.missing(end, !sources.is_empty()));

@@ -1,8 +1,11 @@
 //! Which topics each connector writes or reads, from which the REST API derives pipelines. Pure.
 
-use super::topology::{End, known_sources};
+use super::{
+    guesses,
+    topology::{End, known_sources},
+};
 use crate::{kinds::OLD_OFFSETS, sink_task::SinkTaskOptions};
-use levada_connector_api::{Config, Diagnostic, Remedy};
+use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Remedy};
 use levada_java_compat::regex::JavaRegex;
 use levada_transforms::aliases;
 use std::collections::BTreeSet;
@@ -20,6 +23,8 @@ pub struct Wiring {
     pub written: BTreeSet<String>,
     /// The prefixes of further topics that a source may write.
     pub prefixes: Vec<String>,
+    /// The name that begins the topics of a source, if it captures the changes of a database.
+    pub cdc_prefix: Option<String>,
     /// Whether a source's transforms may rename its topics.
     pub may_route: bool,
     /// The topics that a sink names.
@@ -41,11 +46,13 @@ impl Wiring {
 
         if is_source {
             let may_route = value("transforms").is_some();
+            let cdc_prefix = guesses::complete(Declaration::default(), ConnectorKind::Source, &config).cdc_prefix;
             return Self {
                 name,
                 config,
                 is_source,
                 written: used.into_iter().collect(),
+                cdc_prefix,
                 may_route,
                 cluster,
                 ..Self::default()
@@ -60,6 +67,12 @@ impl Wiring {
     /// A sink's consumer group.
     pub fn group(&self) -> String {
         SinkTaskOptions::group(&self.name, &self.config)
+    }
+
+    /// Whether a topic is named like those of this CDC source's tables. That does not show that the source has written it.
+    pub fn has_cdc_prefix(&self, topic: &str) -> bool {
+        let rest = self.cdc_prefix.as_deref().and_then(|prefix| topic.strip_prefix(prefix));
+        rest.is_some_and(|rest| rest.starts_with('.'))
     }
 
     /// Whether a sink reads a topic, once that exists.
@@ -80,6 +93,7 @@ impl Wiring {
     fn add_profile(&mut self, end: &End) {
         if self.is_source {
             self.written.extend(end.written().cloned());
+            self.cdc_prefix.clone_from(&end.profile.declaration.cdc_prefix);
             self.prefixes = end.prefixes().to_vec();
             self.may_route = end.profile.transforms.iter().any(|link| link.may_route);
         } else {

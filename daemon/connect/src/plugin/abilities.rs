@@ -2,7 +2,7 @@
 //! without running plugin code.
 
 use levada_connector_api::{
-    Config, ConnectorKind, Preset, Result,
+    Config, ConnectorError, ConnectorKind, Preset, Result,
     abi::host::{Library, LibraryConnector},
     extension::{
         Extension,
@@ -28,50 +28,60 @@ pub struct Abilities {
     pub(super) kinds: Vec<KindRules>,
     /// The database of a source that has one.
     pub(super) database: Option<DatabaseTraits>,
-    /// The defaults of each preset that the web UI offers, for a configuration without other keys.
+    /// The defaults of each preset that the web UI offers, for a configuration without other keys. Only Levada's own
+    /// libraries are asked, because another one may fail on such a configuration.
     pub(super) presets: BTreeMap<String, Config>,
 }
 
 impl Abilities {
     /// Asks each class of a library. This runs its code, so call it only in a process that may crash.
-    pub(super) fn of_classes(library: &Library) -> Vec<Self> {
-        let has_extensions = library.abi.1 >= EXTENSIONS_MINOR;
-        let mut known_kinds = Vec::new();
+    ///
+    /// Any failure rejects the library. The worker would otherwise take a class for one without a database, and its
+    /// reports for ones that need not be stored.
+    pub(super) fn of_classes(library: &Library, asks_presets: bool) -> Result<Vec<Self>> {
+        if library.abi.1 < EXTENSIONS_MINOR {
+            return Ok(vec![Self::default(); library.connectors.len()]);
+        }
 
+        let mut known_kinds = Vec::new();
         let mut all = Vec::new();
         for connector in &library.connectors {
-            // A class that cannot be created reports that when it is used.
-            let offered = has_extensions.then(|| Self::ask(connector).ok()).flatten();
-            let mut own = Self { has_extensions, ..offered.unwrap_or_default() };
+            let mut own = Self::ask(connector, asks_presets).map_err(|error| {
+                ConnectorError::fatal(format!("its class {} could not describe itself: {error}", connector.info.class))
+            })?;
 
             own.kinds.retain(|rules| !known_kinds.contains(rules));
             known_kinds.extend_from_slice(&own.kinds);
             all.push(own);
         }
-        all
+        Ok(all)
     }
 
-    fn ask(connector: &LibraryConnector) -> Result<Self> {
+    fn ask(connector: &LibraryConnector, asks_presets: bool) -> Result<Self> {
+        let names = [Preset::Changes.name(), keyed_rows::PRESET];
+        let names: &[&str] = if asks_presets { &names } else { &[] };
+
         let (kinds, database, presets) = match connector.info.kind {
             ConnectorKind::Source => {
                 let source = connector.source()?;
                 let send = |name: &str, request: &[u8]| source.extension(name, request);
-                (Kinds {}.call(send)?, Describe {}.call(send)?, presets(|config| source.preset_defaults(config)))
+                let presets = presets(names, |config| source.try_preset_defaults(config))?;
+                (Kinds {}.call(send)?, Describe {}.call(send)?, presets)
             }
             ConnectorKind::Sink => {
                 let sink = connector.sink()?;
                 let kinds = Kinds {}.call(|name, request| sink.extension(name, request))?;
-                (kinds, None, presets(|config| sink.preset_defaults(config)))
+                (kinds, None, presets(names, |config| sink.try_preset_defaults(config))?)
             }
         };
         Ok(Self { has_extensions: true, kinds: kinds.unwrap_or_default(), database, presets })
     }
 }
 
-fn presets(defaults_of: impl Fn(&Config) -> Config) -> BTreeMap<String, Config> {
-    let with_defaults = |preset: &str| {
-        let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
-        (preset.to_owned(), defaults_of(&config))
+fn presets(names: &[&str], defaults_of: impl Fn(&Config) -> Result<Config>) -> Result<BTreeMap<String, Config>> {
+    let with_defaults = |preset: &&str| {
+        let config = Config::from([(Preset::KEY.to_owned(), (*preset).to_owned())]);
+        Ok(((*preset).to_owned(), defaults_of(&config)?))
     };
-    [Preset::Changes.name(), keyed_rows::PRESET].into_iter().map(with_defaults).collect()
+    names.iter().map(with_defaults).collect()
 }

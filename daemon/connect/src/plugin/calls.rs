@@ -11,6 +11,7 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicU8, Ordering},
+        mpsc::{self, RecvTimeoutError},
     },
 };
 
@@ -79,19 +80,59 @@ impl PluginCalls {
         Self { abandoned, timeout, key: "plugin.scan.timeout.ms", requests: 1 }
     }
 
+    /// The same calls with another deadline.
+    pub(super) fn with_deadline(&self, key: &'static str, timeout: Duration) -> Self {
+        Self { timeout, key, ..self.clone() }
+    }
+
     /// Calls `body` and waits for its result. A panic or a timeout becomes an ordinary failure.
     pub async fn call<T: Send + 'static>(
         &self,
         what: &'static str,
         body: impl FnOnce() -> Result<T, ConnectorError> + Send + 'static,
     ) -> Result<T, Failure> {
+        let (send, receive) = tokio::sync::oneshot::channel();
+        let state = self.start(what, body, |outcome| send.send(outcome).err())?;
+
+        match time::timeout(self.deadline(), receive).await {
+            Ok(received) => masked(what, received.ok()),
+            Err(_) => Err(self.abandon(what, &state)),
+        }
+    }
+
+    /// Like [`Self::call`], for a caller that may block.
+    pub(super) fn call_blocking<T: Send + 'static>(
+        &self,
+        what: &'static str,
+        body: impl FnOnce() -> Result<T, ConnectorError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (send, receive) = mpsc::sync_channel(1);
+        let state = self.start(what, body, move |outcome| send.send(outcome).err().map(|unsent| unsent.0))?;
+
+        match receive.recv_timeout(self.deadline()) {
+            Err(RecvTimeoutError::Timeout) => Err(self.abandon(what, &state)),
+            received => masked(what, received.ok()),
+        }
+    }
+
+    fn deadline(&self) -> Duration {
+        self.timeout.saturating_mul(self.requests)
+    }
+
+    /// Starts the thread of a call, and returns its state. `deliver` returns the outcome if nobody waits for it.
+    fn start<T>(
+        &self,
+        what: &'static str,
+        body: impl FnOnce() -> Result<T, ConnectorError> + Send + 'static,
+        deliver: impl FnOnce(Result<T, Failure>) -> Option<Result<T, Failure>> + Send + 'static,
+    ) -> Result<Arc<AtomicU8>, Failure> {
         if self.abandoned.exhausted() {
             return Err(Failure::connect(format!(
                 "{} threads hang in connector calls; restart the worker to free them",
                 self.abandoned.count()
             )));
         }
-        let (send, receive) = tokio::sync::oneshot::channel();
+
         let state = Arc::new(AtomicU8::new(RUNNING));
         let (abandoned, of_thread) = (Arc::clone(&self.abandoned), Arc::clone(&state));
         let thread = levada_env::thread::spawn(&format!("call-{what}"), move || {
@@ -100,30 +141,29 @@ impl PluginCalls {
                 abandoned.remove();
             }
             // After a timeout the receiver is gone, so the plugin's result is dropped on this thread.
-            if let Err(unreceived) = send.send(outcome) {
-                discard(unreceived);
-            }
+            discard(deliver(outcome));
         });
-        if let Err(cause) = thread {
-            return Err(Failure::connect(format!("could not start a thread for {what}: {cause}")));
-        }
-        match time::timeout(self.timeout.saturating_mul(self.requests), receive).await {
-            // The plugin's message is displayed, and may quote secrets from its configuration (invariant 12).
-            Ok(Ok(outcome)) => {
-                outcome.map_err(|failure| Failure { trace: secrets::masked(&failure.trace).into_owned() })
-            }
-            Ok(Err(_)) => Err(Failure::connect(format!("the thread of {what} ended without a result"))),
-            Err(_) => {
-                // Increment first: the thread may end and decrement the count right after the compare-and-exchange.
-                self.abandoned.add();
-                if state.compare_exchange(RUNNING, ABANDONED, Ordering::AcqRel, Ordering::Acquire).is_err() {
-                    self.abandoned.remove();
-                }
-                let (key, millis) = (self.key, self.timeout.as_millis());
-                Err(Failure::connect(format!("{what} did not return within {key}={millis}")))
-            }
-        }
+        thread.map(|_| state).map_err(|cause| Failure::connect(format!("could not start a thread for {what}: {cause}")))
     }
+
+    /// Counts the thread of a call that has missed its deadline, until it returns.
+    fn abandon(&self, what: &str, state: &AtomicU8) -> Failure {
+        // Increment first: the thread may end and decrement the count right after the compare-and-exchange.
+        self.abandoned.add();
+        if state.compare_exchange(RUNNING, ABANDONED, Ordering::AcqRel, Ordering::Acquire).is_err() {
+            self.abandoned.remove();
+        }
+
+        let (key, millis) = (self.key, self.timeout.as_millis());
+        Failure::connect(format!("{what} did not return within {key}={millis}"))
+    }
+}
+
+/// The outcome that a call's thread has sent. The plugin's message is displayed, and may quote secrets from its
+/// configuration (invariant 12).
+fn masked<T>(what: &str, received: Option<Result<T, Failure>>) -> Result<T, Failure> {
+    let outcome = received.ok_or_else(|| Failure::connect(format!("the thread of {what} ended without a result")))?;
+    outcome.map_err(|failure| Failure { trace: secrets::masked(&failure.trace).into_owned() })
 }
 
 /// Runs `body` on the call's thread. Errors and panic payloads are converted to strings here, because their `Display`

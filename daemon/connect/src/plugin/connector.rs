@@ -4,11 +4,14 @@ use super::{
     Origin, Placement,
     artifact::{Artifact, Launcher, Lifetime},
     queries::Queries,
+    session::{Instance, LibraryCalls},
     version::{self, BUILT_IN_VERSIONS},
 };
 use levada_connector_api::{
     Config, ConnectorError, ConnectorInfo, ConnectorKind, Diagnostic, Preset, SinkConnector, SourceConnector,
     config::Rule,
+    extension::{open_source_check, open_target_check},
+    verify::{SourceCheck, TargetCheck},
 };
 use levada_connector_mirror::setup::{database::SourceDatabase, remote::RemoteDatabase};
 use levada_plugin_host::{TaskSetup, Validation};
@@ -36,6 +39,20 @@ impl Factory {
     /// A factory of sinks that can't fail.
     pub fn sink<C: SinkConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
         Self::Sink(Arc::new(move || Ok(Box::new(make()))))
+    }
+
+    /// Creates a connector for extension calls.
+    pub(super) fn instance(&self) -> levada_connector_api::Result<Instance> {
+        Ok(match self {
+            Self::Source(create) => {
+                let source = create()?;
+                Box::new(move |name, request| source.extension(name, request))
+            }
+            Self::Sink(create) => {
+                let sink = create()?;
+                Box::new(move |name, request| sink.extension(name, request))
+            }
+        })
     }
 }
 
@@ -65,6 +82,8 @@ pub struct Plugin {
     pub(super) artifact: Option<Arc<Artifact>>,
     /// Starts the process of `factory`, once the plugin is bound to a connector that has one.
     pub(super) launcher: Option<Launcher>,
+    /// The deadlines of the blocking calls to `factory`, if its library is loaded into the daemon.
+    pub(super) library_calls: Option<LibraryCalls>,
     /// The plugin from another origin that has the same class.
     pub(super) namesake: Option<Arc<Plugin>>,
     /// See [`Self::yielding_to_jars`].
@@ -89,6 +108,7 @@ impl Plugin {
             task_class: None,
             artifact: None,
             launcher: None,
+            library_calls: None,
             namesake: None,
             yields_to_jars: false,
             library_limit: |_| None,
@@ -164,10 +184,28 @@ impl Plugin {
     pub(super) fn database(self: &Arc<Self>) -> Option<&'static dyn SourceDatabase> {
         let database = self.artifact.as_ref()?.databases.iter().find(|database| database.class == self.info.class)?;
         let create = || {
-            let factory = self.placed(&Config::new(), Lifetime::Request).factory.clone();
-            RemoteDatabase::leak(database.traits.clone(), Box::new(Queries::new(factory)))
+            let queries = Queries::new(&self.placed(&Config::new(), Lifetime::Request));
+            RemoteDatabase::leak(database.traits.clone(), Box::new(queries))
         };
         Some(*database.proxy.get_or_init(create))
+    }
+
+    /// Opens the check of a source for a verification. `None` if it has none. Blocks.
+    pub(crate) fn source_check(&self, config: &Config) -> levada_connector_api::Result<Option<Box<dyn SourceCheck>>> {
+        match (&self.factory, &self.library_calls) {
+            (Factory::Source(_), Some(calls)) => open_source_check(config, calls.session(&self.factory)?),
+            (Factory::Source(create), None) => create()?.verifier(config),
+            (Factory::Sink(_), _) => Ok(None),
+        }
+    }
+
+    /// Like [`Self::source_check`], for a sink.
+    pub(crate) fn target_check(&self, config: &Config) -> levada_connector_api::Result<Option<Box<dyn TargetCheck>>> {
+        match (&self.factory, &self.library_calls) {
+            (Factory::Sink(_), Some(calls)) => open_target_check(config, calls.session(&self.factory)?),
+            (Factory::Sink(create), None) => create()?.verifier(config),
+            (Factory::Source(_), _) => Ok(None),
+        }
     }
 
     /// Why `config` needs this built-in connector, and not its library.
@@ -207,6 +245,7 @@ impl Plugin {
             task_class,
             artifact: Some(Arc::clone(artifact)),
             launcher: None,
+            library_calls: None,
             namesake: None,
             yields_to_jars: false,
             library_limit: |_| None,
@@ -246,7 +285,7 @@ impl Plugin {
         }
         let launcher = artifact.launcher(config, lifetime);
         let factory = process_factory(&info, launcher.clone());
-        Arc::new(Self { info, factory, placement, launcher: Some(launcher), ..Self::clone(self) })
+        Arc::new(Self { info, factory, placement, launcher: Some(launcher), library_calls: None, ..Self::clone(self) })
     }
 
     /// A factory of connectors whose tasks have this setup, and whether they run its stages. Blocks.

@@ -1,6 +1,8 @@
 //! The `dylib` placement: libraries inside the daemon, for operators who trust them. A library is never unloaded.
 
-use super::{Component, Factory, Placement, Plugin, PluginCalls, artifact::Artifact, bundle::Bundle};
+use super::{
+    Component, Factory, Placement, Plugin, PluginCalls, artifact::Artifact, bundle::Bundle, session::LibraryCalls,
+};
 use crate::task::AbandonedThreads;
 use levada_connector_api::{
     ConnectorKind,
@@ -34,8 +36,9 @@ pub(super) async fn load_bundle(
     let open = move || Ok(unsafe { load(&file).and_then(|library| Ok((library, load_transforms(&file)?))) });
     let loaded = calls.call("load", open).await.map_err(|_| Hangs(path.to_owned()))?;
     let artifact = Arc::new(artifact);
+    let calls = LibraryCalls::new(&artifact.processes.settings);
     Ok(loaded.map(|(library, stages)| Bundle {
-        connectors: library.connectors.into_iter().map(|connector| plugin(connector, &artifact)).collect(),
+        connectors: library.connectors.into_iter().map(|connector| plugin(connector, &artifact, &calls)).collect(),
         components: stages
             .into_iter()
             .map(|stage| Component::new(stage.info.clone(), &artifact, Some(stage)))
@@ -46,11 +49,11 @@ pub(super) async fn load_bundle(
     }))
 }
 
-fn plugin(connector: LibraryConnector, artifact: &Arc<Artifact>) -> Plugin {
+pub(super) fn plugin(connector: LibraryConnector, artifact: &Arc<Artifact>, calls: &LibraryCalls) -> Plugin {
     let hosted = Plugin::hosted(connector.info.clone(), None, artifact);
     let factory = match connector.info.kind {
         ConnectorKind::Source => Factory::Source(Arc::new(move || connector.source())),
         ConnectorKind::Sink => Factory::Sink(Arc::new(move || connector.sink())),
     };
-    Plugin { factory, placement: Placement::Dylib, ..hosted }
+    Plugin { factory, placement: Placement::Dylib, library_calls: Some(calls.clone()), ..hosted }
 }

@@ -26,6 +26,9 @@ mod programs;
 mod queries;
 mod registry;
 mod report;
+mod session;
+#[cfg(test)]
+mod tests;
 pub(crate) mod version;
 
 pub use abilities::Abilities;
@@ -43,7 +46,7 @@ pub use java::{JavaSettings, host_files};
 pub use loader::{LoadError, Loader, PluginSettings};
 pub use placement::{MIN_MEMORY_BYTES, Placement};
 pub use processes::{ProcessSettings, wait_for_jvms};
-pub(crate) use queries::Queries;
+pub(crate) use queries::InputFilter;
 pub(crate) use registry::VERSION_KEY;
 pub use registry::{NotFound, Registry, SkippedFile, Superseded};
 pub use report::ScannedClass;

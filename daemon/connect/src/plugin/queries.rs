@@ -3,13 +3,14 @@
 //! A call may start a process. So the results of pure calls are cached, and a thread of the runtime hands its other tasks
 //! over before it blocks (invariant 10).
 
-use super::Factory;
+use super::{Factory, Plugin, session::LibraryCalls};
 use levada_connector_api::{
-    Bytes, Config,
+    Bytes, Config, ConnectorError, Result,
     extension::{Extension, Response, calls::InputFiles},
     inventory::FileFilter,
 };
 use levada_connector_mirror::setup::remote::DatabaseLibrary;
+use levada_telemetry::secrets::Masks;
 use parking_lot::Mutex;
 use std::{collections::HashMap, fmt};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -18,8 +19,10 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 const MAX_CACHED_BYTES: usize = 4 << 20;
 
 /// The calls to one connector class, each to an instance of its own.
-pub(crate) struct Queries {
+pub(super) struct Queries {
     factory: Factory,
+    /// `None` in a process, which has deadlines of its own.
+    calls: Option<LibraryCalls>,
     cache: Mutex<Cache>,
 }
 
@@ -30,17 +33,8 @@ struct Cache {
 }
 
 impl Queries {
-    pub(crate) fn new(factory: Factory) -> Self {
-        Self { factory, cache: Mutex::default() }
-    }
-
-    /// The files that the source reads with `config`. A name that the source cannot be asked about is not selected.
-    pub(crate) fn into_file_filter(self, config: Config) -> FileFilter {
-        FileFilter::new(move |name| {
-            let request = InputFiles { config: config.clone(), names: vec![name.to_owned()] };
-            let selected = request.call(|name, request| self.query(name, request));
-            selected.ok().flatten().flatten().is_some_and(|selected| selected == [true])
-        })
+    pub(super) fn new(plugin: &Plugin) -> Self {
+        Self { factory: plugin.factory.clone(), calls: plugin.library_calls.clone(), cache: Mutex::default() }
     }
 }
 
@@ -64,9 +58,9 @@ impl DatabaseLibrary for Queries {
     }
 
     fn request(&self, name: &str, request: &[u8]) -> Response {
-        let call = || match &self.factory {
-            Factory::Source(create) => create()?.extension(name, request),
-            Factory::Sink(create) => create()?.extension(name, request),
+        let call = || match &self.calls {
+            Some(calls) => calls.request(&self.factory, name, request),
+            None => self.factory.instance()?(name, request),
         };
 
         let can_hand_over = Handle::try_current().is_ok_and(|own| own.runtime_flavor() == RuntimeFlavor::MultiThread);
@@ -78,5 +72,49 @@ impl DatabaseLibrary for Queries {
 impl fmt::Debug for Queries {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Queries").finish_non_exhaustive()
+    }
+}
+
+/// The files that a source reads. Unlike a [`FileFilter`], it can fail, because a library has to be asked.
+pub(crate) struct InputFilter(Box<dyn Fn(Vec<String>) -> Result<bool> + Send + Sync>);
+
+impl InputFilter {
+    #[cfg(test)]
+    pub(crate) fn failing(message: &'static str) -> Self {
+        Self(Box::new(move |_| Err(ConnectorError::fatal(message))))
+    }
+
+    pub(crate) fn of_built_in(filter: FileFilter) -> Self {
+        Self(Box::new(move |names| Ok(names.iter().any(|name| filter.selects(name)))))
+    }
+
+    /// The filter of a source that has said that it reads files with `config`.
+    pub(crate) fn of_library(plugin: &Plugin, config: Config) -> Self {
+        let queries = Queries::new(plugin);
+        let masks = Masks::of_config(&plugin.info.config_def, &config);
+
+        Self(Box::new(move |names| {
+            let request = InputFiles { config: config.clone(), names };
+            // The message is displayed, and may quote the configuration (invariant 12).
+            let response = request
+                .call(|name, request| queries.query(name, request))
+                .map_err(|error| ConnectorError::new(error.kind, masks.masked(&error.message)))?;
+
+            match response.flatten() {
+                Some(selected) if selected.len() == request.names.len() => Ok(selected.contains(&true)),
+                _ => Err(ConnectorError::fatal("the call input_files did not return a result for each name")),
+            }
+        }))
+    }
+
+    /// Whether the source reads one of the files with these names. That takes at most one call.
+    pub(crate) fn selects_any(&self, names: Vec<String>) -> Result<bool> {
+        if names.is_empty() { Ok(false) } else { (self.0)(names) }
+    }
+}
+
+impl fmt::Debug for InputFilter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("InputFilter").finish_non_exhaustive()
     }
 }

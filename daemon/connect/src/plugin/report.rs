@@ -43,18 +43,26 @@ pub(crate) type Report = Result<Vec<ScannedClass>, String>;
 pub(super) fn write(file: &Path) -> String {
     // SAFETY: the library is untrusted, which is why this process does nothing else.
     let report = match unsafe { load(file).and_then(|library| load_transforms(file).map(|_| library)) } {
-        Ok(library) => json!({ "connectors": classes(&library) }),
+        Ok(library) => describe(&library),
         Err(error) => json!({ "refused": error.to_string() }),
     };
     // The previous output may not end with a newline.
     format!("\n{MARK}{report}\n")
 }
 
-fn classes(library: &Library) -> Value {
+/// The report of a library that could be loaded.
+pub(super) fn describe(library: &Library) -> Value {
+    match Abilities::of_classes(library, FIRST_PARTY.contains(&library.name.as_str())) {
+        Ok(abilities) => json!({ "connectors": classes(library, abilities) }),
+        Err(error) => json!({ "refused": error.to_string() }),
+    }
+}
+
+fn classes(library: &Library, abilities: Vec<Abilities>) -> Value {
     library
         .connectors
         .iter()
-        .zip(Abilities::of_classes(library))
+        .zip(abilities)
         .map(|(connector, abilities)| {
             let kind = match connector.info.kind {
                 ConnectorKind::Source => "source",
