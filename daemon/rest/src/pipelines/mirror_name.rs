@@ -1,5 +1,6 @@
 //! A mirror's name, and the names that follow from it.
 
+use levada_connect::pipeline::Wiring;
 use levada_connector_api::Remedy;
 use levada_connector_mirror::{consistency::config::cut_topic, setup::url::InvalidMirror};
 use std::fmt;
@@ -57,6 +58,12 @@ impl MirrorName {
     pub(super) fn owns_topic(&self, topic: &str) -> bool {
         topic.strip_prefix(&self.topic_prefix()).is_some_and(|rest| rest.starts_with('.'))
             || topic == cut_topic(&self.topic_prefix())
+    }
+
+    /// Whether another source declares that it writes topics of this mirror.
+    pub(super) fn is_taken_by(&self, other: &Wiring) -> bool {
+        let of_tables = other.cdc_prefix.as_ref().map(|prefix| format!("{prefix}."));
+        other.name != self.source() && other.prefixes.iter().chain(&of_tables).any(|prefix| self.owns_topic(prefix))
     }
 
     /// The command that removes the mirror.

@@ -115,11 +115,9 @@ fn conflicts(rest: &RestState, definition: &Definition) -> Vec<MirrorFinding> {
             found.push(error_with_remedy(side, text, name.removal("To replace the mirror, first run")));
         }
     }
-    for other in view.names().into_iter().filter(|other| *other != name.source()) {
-        if view.setting(&other, "topic.prefix").is_some_and(|prefix| name.owns_topic(&format!("{}.", prefix.trim()))) {
-            let text = format!("connector {other} writes the topics {}.*; choose another name", name.topic_prefix());
-            found.push(error(SOURCE, text));
-        }
+    for other in view.wiring().iter().filter(|other| name.is_taken_by(other)) {
+        let text = format!("connector {} writes the topics {}.*; choose another name", other.name, name.topic_prefix());
+        found.push(error(SOURCE, text));
     }
     found
 }

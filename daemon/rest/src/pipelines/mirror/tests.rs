@@ -3,10 +3,11 @@
 use super::definition::differing_keys;
 use crate::{
     error::RestError,
-    pipelines::{causes, checks::target_errors, settings, status::unknown_health},
+    pipelines::{causes, checks::target_errors, mirror_name::MirrorName, settings, status::unknown_health},
     v1::{ConnectorHealth, MirrorSettings},
 };
 use axum::http::StatusCode;
+use levada_connect::pipeline::Wiring;
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
 use levada_connector_mirror::setup::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
@@ -32,6 +33,24 @@ fn a_mirror_with_added_keys_is_the_same_mirror() {
     assert!(differing_keys(&wanted, &stored, &[]).is_empty());
     stored.insert("table.include.list".to_owned(), "public.a".to_owned());
     assert_eq!(differing_keys(&wanted, &stored, &[]), ["table.include.list"]);
+}
+
+#[test]
+fn a_name_is_taken_by_the_declared_topics_of_another_source() {
+    let is_taken = |name: &str, cdc_prefix: Option<&str>, prefix: Option<&str>| {
+        // The key alone declares nothing.
+        let keys = Config::from([("topic.prefix".to_owned(), "mirror-shop".to_owned())]);
+        let mut other = Wiring::new(name.to_owned(), keys, true, Vec::new());
+        other.cdc_prefix = cdc_prefix.map(str::to_owned);
+        other.prefixes.extend(prefix.map(str::to_owned));
+        MirrorName::new("shop").unwrap().is_taken_by(&other)
+    };
+
+    assert!(is_taken("cdc", Some("mirror-shop"), None));
+    assert!(is_taken("query", None, Some("mirror-shop.")));
+    assert!(!is_taken("query", None, Some("mirror-shop")));
+    assert!(!is_taken("cdc", Some("mirror-shops"), None));
+    assert!(!is_taken("shop-source", Some("mirror-shop"), None));
 }
 
 #[test]

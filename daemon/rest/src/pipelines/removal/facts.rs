@@ -169,7 +169,7 @@ async fn written_topics(
 
     let mut table_topics = BTreeSet::new();
     if rest.databases().source(&source.config).is_ok() {
-        written.extend(source.config.get("topic.prefix").map(|prefix| cut_topic(prefix.trim())));
+        written.extend(source.cdc_prefix.as_deref().map(cut_topic));
 
         // The offsets have the names from before the transforms.
         let offsets = if source.may_route { Vec::new() } else { rest.herder.offsets(&source.name).await? };

@@ -248,10 +248,7 @@ impl Plan {
             return;
         }
 
-        let prefix = source.config.get("topic.prefix").map(|prefix| format!("{}.", prefix.trim()));
-        let looks_own = |topic: &&String| {
-            source.written.contains(*topic) || prefix.as_ref().is_some_and(|prefix| topic.starts_with(prefix))
-        };
+        let looks_own = |topic: &&String| source.written.contains(*topic) || source.has_cdc_prefix(topic);
         for topic in facts.other_topics.iter().filter(looks_own) {
             let is_listed = self.keeps.iter().any(|item| item.kind == ObjectKind::Topic && item.name == *topic);
             let has_owner =
@@ -319,10 +316,9 @@ fn other_use_of_sink(members: &Members, facts: &Facts, sink: &Member) -> Option<
     }
 
     // A named topic counts before it exists. One that the source declares is never foreign.
-    let prefix = members.source.as_ref().and_then(|source| source.config.get("topic.prefix"));
+    let source = members.wiring_of(&members.source_name());
     let is_expected = |topic: &&String| {
-        facts.own_topics.contains_key(*topic)
-            || prefix.is_some_and(|prefix| topic.starts_with(&format!("{}.", prefix.trim())))
+        facts.own_topics.contains_key(*topic) || source.is_some_and(|source| source.has_cdc_prefix(topic))
     };
     let awaited = wiring.named.iter().filter(|topic| !is_expected(topic) && !facts.orphaned_topics.contains(*topic));
     let existing = facts.other_topics.iter().filter(|topic| wiring.cluster.is_none() && wiring.subscribes(topic));

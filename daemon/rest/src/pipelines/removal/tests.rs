@@ -19,8 +19,10 @@ fn config(keys: &str) -> Config {
 }
 
 fn source(name: &str, topics: &[&str]) -> Wiring {
-    let keys = config(&format!("topic.prefix={name} column.exclude.list=a.b.c"));
-    Wiring::new(name.to_owned(), keys, true, topics.iter().map(ToString::to_string).collect())
+    let written = topics.iter().map(ToString::to_string).collect();
+    let mut source = Wiring::new(name.to_owned(), config("column.exclude.list=a.b.c"), true, written);
+    source.cdc_prefix = Some(name.to_owned());
+    source
 }
 
 fn sink(name: &str, keys: &str, sources: &[&str]) -> Wiring {
@@ -145,6 +147,17 @@ fn a_topic_under_the_prefix_that_the_source_has_not_written_stays_with_its_sink(
     let plan = cluster.plan();
     assert!(reason(&plan, "shop.events").contains("not known to have written"));
     assert!(reason(&plan, "lake").contains("also reads topic shop.events"));
+}
+
+#[test]
+fn a_sink_awaits_a_topic_under_the_prefix_only_of_a_source_that_captures_changes() {
+    let mut cluster = Cluster::new();
+    cluster.connectors[1] = sink("lake", &format!("topics={ORDERS},shop.public.later"), &["shop"]);
+    assert_eq!(cluster.plan().names(ObjectKind::Connector), ["shop", "lake"]);
+
+    let query = config("topic.prefix=shop connection.url=jdbc:x");
+    cluster.connectors[0] = Wiring::new("shop".to_owned(), query, true, vec![ORDERS.to_owned()]);
+    assert!(reason(&cluster.plan(), "lake").contains("also reads topic shop.public.later"));
 }
 
 #[test]
