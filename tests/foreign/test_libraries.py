@@ -13,7 +13,7 @@ import levada
 import postgres
 from change_files import current_rows, download, eventually
 from http_mocks import Request, Response, serve
-from test_changes import FILES, create, pg, source  # noqa: F401
+from test_changes import FILES, MANUAL_FILES, create, pg, source  # noqa: F401
 from test_changes_edges import cli
 from test_changes_verify import DIFFERENT, EQUAL, counts, verify
 from test_s3 import bucket, store  # noqa: F401
@@ -103,10 +103,12 @@ def test_the_libraries_run_the_whole_job(node: levada.Daemon, pg: postgres.Serve
         assert cli(node, "connectors", "restart", "lake").returncode == 0
         eventually(lambda: current_rows(lake / "shop.public.blocked", "id"), [(1,)], worker)
 
-        for sink in ("lake", "objects"):
-            assert counts(verify(node, EQUAL, sink=sink)) == {"blocked": 1, "notes": 1, "orders": 2972}
+        # A verification waits only briefly for a table that is still reported as stopped.
         for name in ("shop", "lake", "objects", "hook"):
             wait_for_health(worker, name)
+        for sink in ("lake", "objects"):
+            assert counts(verify(node, EQUAL, sink=sink)) == {"blocked": 1, "notes": 1, "orders": 2972}
+            wait_for_health(worker, sink)
 
     views = cli(node, "pipelines", "sql", "shop", "--sink", "lake")
     assert views.returncode == 0, views.stderr
@@ -128,7 +130,8 @@ def test_the_libraries_run_the_whole_job(node: levada.Daemon, pg: postgres.Serve
 def test_a_library_finds_and_repairs_the_rows_of_a_removed_file(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(TABLES)
     folder = node.directory / "lake" / ORDERS
-    worker = create(node, shop=source(pg), lake=FILES | {"path": "lake"})
+    # An automatic refill would race with the manual repair.
+    worker = create(node, shop=source(pg), lake=MANUAL_FILES | {"path": "lake"})
     eventually(lambda: len(current_rows(folder, "id") or []), 3000, worker)
 
     first = set(folder.iterdir())
