@@ -183,6 +183,27 @@ def test_a_library_lists_tables_and_has_its_slot_watched(node: levada.Daemon, pg
 
 
 @pytest.mark.long
+def test_a_node_without_the_library_does_not_remove_its_pipeline(node: levada.Daemon, pg: postgres.Server,  # noqa: F811
+                                                                 libraries: pathlib.Path, tmp_path: pathlib.Path) -> None:
+    pg.sql("CREATE TABLE orders (id int PRIMARY KEY)")
+    worker = create(node, shop=source(pg))
+    eventually(lambda: on_server(pg), ["levada_changes_shop"] * 2, worker)
+
+    node.plugin_path = tmp_path / "no-plugins"
+    node.plugin_path.mkdir()
+    node.restart()
+    for rejected in (worker.get("/v1/pipelines/shop/removal"), worker.call("DELETE", "/v1/pipelines/shop?discard_unread=true")):
+        assert rejected.status == 409, rejected
+        assert "lacks the plugin of connector shop" in rejected.text
+
+    node.plugin_path = libraries
+    node.restart()
+    removal = worker.call("DELETE", "/v1/pipelines/shop?discard_unread=true")
+    assert removal.status == 200, removal
+    assert on_server(pg) == []
+
+
+@pytest.mark.long
 def test_a_sink_that_would_feed_its_source_is_rejected(node: levada.Daemon, scratch: pathlib.Path) -> None:
     worker = create(node, inbox={"connector.class": "DirectorySource", "preset": "import", "input.path": str(scratch), "topic": "rows"})
     sink = {"connector.class": "DirectorySink", "preset": "json", "topics": "rows"}

@@ -40,6 +40,8 @@ pub(in crate::pipelines) enum Terms {
 
 /// Changes nothing.
 pub(in crate::pipelines) async fn plan(rest: &RestState, members: &Members) -> Result<Plan> {
+    require_source_plugin(rest, members)?;
+
     let facts = Facts::read(rest, members).await.map_err(|cause| {
         RestError::new(
             cause.status(),
@@ -47,6 +49,22 @@ pub(in crate::pipelines) async fn plan(rest: &RestState, members: &Members) -> R
         )
     })?;
     Ok(Plan::new(members, &facts))
+}
+
+/// Only its plugin knows what a CDC source keeps on its server. A removal without it would leave a slot behind unreported.
+fn require_source_plugin(rest: &RestState, members: &Members) -> Result<()> {
+    let Some(source) = &members.source else { return Ok(()) };
+    let is_cdc = members.wiring_of(&source.name).is_some_and(|wiring| wiring.cdc_prefix.is_some());
+    if !is_cdc || rest.herder.view().registry().lookup(&source.config).is_some() {
+        return Ok(());
+    }
+
+    let text = format!(
+        "a worker lacks the plugin of connector {}, so it cannot find what that keeps in its database, such as a \
+         replication slot. Nothing was removed. Install the plugin on every node and worker, and try again",
+        source.name
+    );
+    Err(RestError::new(StatusCode::CONFLICT, text))
 }
 
 /// Returns the plan as it was carried out.
