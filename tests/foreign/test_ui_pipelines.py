@@ -101,6 +101,10 @@ def wait_for_rows(views, expected, view):
     levada.wait_for(lambda: rows() == expected, 120, lambda: f"the query returns {expected}, not {rows()}")
 
 
+def first_order(files):
+    return duckdb.sql(f"""SELECT "Order", "Postal code", Amount FROM '{files}' WHERE "Order" = 1""").fetchall()
+
+
 @pytest.fixture
 def node(daemons):
     return daemons()
@@ -361,8 +365,9 @@ def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):
     continue_to(page, "Review")
 
     expect(create(page)).to_contain_text(f"://{store.bucket}/out/orders/", timeout=PATIENCE_MS)
+    levada.wait_for(lambda: store.keys("out/orders/"), 120, "the sink has written an object")
     files = cloud_keys.download(store, tmp_path / "objects", "out/orders/")
-    assert duckdb.sql(f"FROM '{files}/out/orders/*.parquet'").fetchall()[0][:3] == (1, "01067", 19.9)
+    assert first_order(f"{files}/out/orders/*.parquet") == [(1, "01067", 19.9)]
 
 
 @pytest.mark.long
@@ -390,7 +395,7 @@ def test_a_bucket_reaches_a_bucket(empty, tmp_path):
         expect(page.get_by_label("Query", exact=True)).to_contain_text("CREATE SECRET")
         empty.open("connector/orders-sink")
         store.download_file("lake", page.locator("td .mono").inner_text(), tmp_path / "first.parquet")
-        assert duckdb.sql(f"FROM '{tmp_path}/first.parquet'").fetchall()[0][:3] == (1, "01067", 19.9)
+        assert first_order(tmp_path / "first.parquet") == [(1, "01067", 19.9)]
 
 
 @pytest.mark.long
