@@ -25,10 +25,8 @@ class Cache(Sink):
                 elif change["op"] == "delete":
                     self.db.execute("DELETE FROM cache WHERE source = ? AND key = ?", place)
                 else:
-                    # An update may omit a large value that it did not change.
-                    old = self.db.execute("SELECT row FROM cache WHERE source = ? AND key = ?", place).fetchone()
-                    row = (json.loads(old[0]) if old and change["op"] == "update" else {}) | change["row"]
-                    self.db.execute("REPLACE INTO cache VALUES (?, ?, ?)", (*place, json.dumps(row, default=str)))
+                    row = json.dumps(change["row"], default=str)
+                    self.db.execute("REPLACE INTO cache VALUES (?, ?, ?)", (*place, row))
 
 
 if __name__ == "__main__":

@@ -111,6 +111,7 @@ def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch)
     server.sql("UPDATE t SET n = NULL WHERE id = 1")
     node.daemon.start()
     check_after("INSERT INTO t VALUES (6, 6, 'six')")
-    check_after("TRUNCATE t; INSERT INTO t VALUES (7, 7, 'seven')")
+    check_after("ALTER TABLE t DROP n; UPDATE t SET id = id")
+    check_after("TRUNCATE t; INSERT INTO t VALUES (7, 'seven')")
 
     eventually(lambda: node.worker.get("/v1/connectors/cache/health").body["health"], "HEALTHY", node.worker)
