@@ -55,6 +55,15 @@ impl Location {
         if bucket.is_empty() || (cloud != Cloud::S3 && !is_bucket_name(bucket)) {
             return Err(invalid());
         }
+
+        // The path becomes part of object names and of table metadata, where every reader would see the SAS.
+        if cloud == Cloud::Azure && has_sas(path) {
+            return Err(Error::config(format!(
+                "the location must not contain a SAS; use {}, and give the SAS with the credentials",
+                form(cloud)
+            )));
+        }
+
         Ok(Self { cloud, bucket: bucket.to_owned(), account, path: path.to_owned() })
     }
 }
@@ -67,6 +76,10 @@ pub(crate) fn is_bucket_name(name: &str) -> bool {
 
 pub(crate) fn is_account_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
+fn has_sas(path: &str) -> bool {
+    path.split_once('?').is_some_and(|(_, query)| query.split('&').any(|parameter| parameter.starts_with("sig=")))
 }
 
 fn account(host: &str) -> Option<AzureAccount> {
@@ -111,6 +124,8 @@ mod tests {
             ("gs://b?secret", "gs://BUCKET"),
             ("abfss://secret/x", "CONTAINER@ACCOUNT"),
             ("abfss://c@a.dfs.core.windows.net?sig=secret", "CONTAINER@ACCOUNT"),
+            ("abfss://c@a.dfs.core.windows.net/tables?sp=rwdl&sig=secret", "must not contain a SAS"),
+            ("wasbs://c@a.blob.core.windows.net/?sig=secret&sp=rwdl", "must not contain a SAS"),
             ("https://secret", "s3://BUCKET"),
         ] {
             let message = Location::parse(text).unwrap_err().to_string();
