@@ -33,6 +33,7 @@ def waiting_tables(pipe: Pipeline) -> dict[str, Any]:
     return {one["diagnostic"].get("table"): one for one in problems(pipe.worker, "lake", "needs_resync")}
 
 
+@pytest.mark.long
 def test_only_differences_are_written_unless_files_are_gone(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(f"{PARTITIONS}; INSERT INTO copy.t VALUES {VALUES}")
     create_tables(pg, "widened", "retyped", "moved")
@@ -55,6 +56,7 @@ def test_only_differences_are_written_unless_files_are_gone(daemons: Any, pg: po
     expect_health(pipe.worker, "lake", "HEALTHY")
 
 
+@pytest.mark.long
 def test_floats_of_another_precision_are_compared_as_readers_see_them(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     for name, kind in (("cast", "real"), ("printed", "real"), ("narrowed", "float8")):
@@ -73,6 +75,7 @@ def test_floats_of_another_precision_are_compared_as_readers_see_them(daemons: A
     assert current_rows(pipe.directory("narrowed"), "n") == [(0.10000000149011612,), (0.5,)]
 
 
+@pytest.mark.long
 def test_a_lost_slot_needs_a_command_only_where_no_comparison_is_safe(
     daemons: Any, pg: postgres.Server,  # noqa: F811
 ) -> None:

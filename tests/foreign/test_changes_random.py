@@ -425,6 +425,7 @@ SHORT: list[Step] = [Run.convert_column, Run.pause_beyond_retention]
 LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "steps", "seed"), [
     pytest.param("directory", SHORT, 0, id="short"),
     pytest.param("directory", ALL, SEED, id="directory", marks=LONG),

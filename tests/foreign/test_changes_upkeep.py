@@ -70,6 +70,7 @@ def started(daemons, server, **more):
     return pipe
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_only_a_definition_that_may_alter_values_is_repaired(daemons, database):  # noqa: F811
     harmless = {
@@ -100,6 +101,7 @@ def test_only_a_definition_that_may_alter_values_is_repaired(daemons, database):
     assert current_rows(pipe.directory("filled"), "n") == [(0,)]
 
 
+@pytest.mark.long
 def test_a_new_or_compacted_partition_is_not_read_and_an_attached_one_alone(daemons, pg):  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     create_partitioned(pg)
@@ -225,6 +227,7 @@ def test_changes_without_events_are_repaired_although_no_scan_lay_between_them(d
     pipe.expect("t", "id", [(key,) for key in range(10, 30)])
 
 
+@pytest.mark.long
 def test_no_command_with_a_limit_on_deletes_hides_a_new_archive(daemons, pg):  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     create_partitioned(pg)

@@ -336,6 +336,7 @@ def test_a_checkpoint_syncs_its_records_so_that_a_power_cut_is_no_rollback(site)
     assert int.from_bytes(before[-28:-20], "big") == 1
 
 
+@pytest.mark.long
 def test_archived_objects_are_reported_until_they_can_be_read(site, s3):
     node = with_orders(site.node())
     admin.create_topic(node.bootstrap, "tiered", 1, **TIERED)

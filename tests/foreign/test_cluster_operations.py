@@ -99,6 +99,7 @@ def recover(node, *options):
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False)
 
 
+@pytest.mark.long
 def test_a_survivor_is_recovered_and_runs_the_connectors(cluster):
     start_three(cluster)
     pipelines = Pipelines(cluster, 1)

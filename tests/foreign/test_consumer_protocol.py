@@ -136,6 +136,7 @@ def test_java_shares_a_group_with_librdkafka(group, settings):
     assert admin.committed(bootstrap, "g", "orders") == dict.fromkeys(range(6), 1)
 
 
+@pytest.mark.long
 def test_apache_tools_read_the_group_and_its_records(group):
     group.join(NEW, "^ord.*")
     group.settle("CONSUMER", [6])

@@ -89,7 +89,8 @@ def settle(mirror, source):
     mirror.wait_until_equal()
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))])
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(8))
 def test_every_difference_of_the_dumps_is_listed(daemons, database, seed):
     source, target = database(), database()
     before, after = history(seed)

@@ -86,6 +86,7 @@ def test_a_single_node_has_transactions_with_the_settings_of_a_cluster(daemons, 
     assert guarantees(daemon, "in") == ["exactly_once"]
 
 
+@pytest.mark.long
 def test_a_snapshot_without_offsets_reaches_its_readers_unless_exactly_once_is_required(daemons, server):  # noqa: F811
     daemon = daemons()
     worker = connect.Connect(daemon.rest_url)

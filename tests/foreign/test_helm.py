@@ -73,6 +73,7 @@ def test_rejects_values_that_cannot_work(values, message):
     assert done.returncode != 0 and message in done.stderr, done.stderr
 
 
+@pytest.mark.long
 def test_upgrade_moves_every_pod_without_a_client_error(network):
     release = helm.Release(network, VALUES | ZONES, SECRETS).start()
     before = release.status()

@@ -117,6 +117,7 @@ def verified(output):
     return {table: int(rows) for table, rows in re.findall(r"^(\S+) +equal +(\d+)", output, re.MULTILINE)}
 
 
+@pytest.mark.long
 def test_a_mirror_in_sqlite_is_created_repeated_removed_and_created_again(shop):
     output = shop.mirror("sqlite:copy.db", "--wait")
     assert verified(output) == {"orders": 3, "audit_log": 2, "empty": 0}, output
@@ -146,6 +147,7 @@ def test_a_mirror_in_sqlite_is_created_repeated_removed_and_created_again(shop):
     assert shop.sqlite("SELECT line FROM audit_log ORDER BY 1") == [("a",), ("a",), ("b",)]
 
 
+@pytest.mark.long
 def test_the_printed_sql_is_all_that_is_missing_and_leftovers_do_no_harm(shop, server, keys):
     copy = f"{shop.name}_copy"
     server.sql(f"CREATE DATABASE {copy}")
@@ -309,6 +311,7 @@ def test_only_an_admin_creates_and_removes_a_mirror(shop, daemons):
     assert shop.objects() == []
 
 
+@pytest.mark.long
 def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: F811
     odd = "public.<b>a,(b"
     shop.sql('CREATE TABLE "<b>a,(b" (id int PRIMARY KEY); ANALYZE orders')
@@ -376,6 +379,7 @@ def test_a_table_that_a_view_blocks_stops_alone_and_ends_the_wait(server, node, 
     shop.levada("mirror", "--remove", "store")
 
 
+@pytest.mark.long
 def test_a_new_mirror_applies_whole_transactions_and_can_switch(shop):
     def wait_for_in_step(value):
         levada.wait_for(lambda: {table["in_step"] for table in shop.rest.get(f"/v1/mirrors/{shop.name}").body["tables"]} == {value}, 90, f"in_step is {value}")

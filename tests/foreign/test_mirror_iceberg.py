@@ -70,6 +70,7 @@ def check_other_readers(pipe, readers, *tables):
             assert sorted(rows, key=str) == sorted(expected.rows, key=str), (table, reader.__name__)
 
 
+@pytest.mark.long
 def test_columns_keys_and_names_are_followed(mirrors):
     pipe = mirrors()
     mirror.follow_all(pipe, [one for one in mirror.MIGRATIONS if one.table in QUICK] + [RETYPED[0], RETYPED[3], WITHOUT_KEY[0]])

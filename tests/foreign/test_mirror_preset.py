@@ -62,7 +62,8 @@ def copied(pipe, table):
     return pipe.target.database.sql(f"SELECT count(*) FROM {table}")[0][0]
 
 
-@pytest.mark.parametrize("backlog", [None, pytest.param(SOURCE, marks=pytest.mark.long), pytest.param(SINK, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("backlog", [None, SOURCE, SINK])
 def test_every_migration_is_followed(mirrors, backlog):
     pipe = mirrors()
     mirror.follow_all(pipe, backlog=backlog)
@@ -115,6 +116,7 @@ def test_a_subject_with_a_level_of_its_own_is_not_relaxed(mirrors):
     assert pipe.rest.get("/registry/config/shop.public.strict-value").body == {"compatibilityLevel": "FULL"}
 
 
+@pytest.mark.long
 def test_maintenance_and_renames_read_no_rows(mirrors, server):
     pipe = mirrors()
     server.sql(f"ALTER DATABASE {pipe.source.name} SET log_statement = 'all'")
@@ -159,6 +161,7 @@ def test_an_at_least_once_source_that_lost_its_first_offsets_leaves_no_deleted_r
     mirror.follow_lost_offsets(mirrors())
 
 
+@pytest.mark.long
 def test_the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation(mirrors):
     pipe = started(mirrors(), KEYED, "reborn", "other")
     pipe.source.sql("DROP TABLE reborn")
@@ -274,6 +277,7 @@ def test_an_automatic_comparison_keeps_to_the_rate_and_to_the_limit_of_runs(mirr
     assert rejected.status == 409 and "4 verifications are running" in rejected.text, rejected
 
 
+@pytest.mark.long
 def test_a_view_stops_only_its_table_and_a_reload_keeps_the_table(mirrors):
     pipe = started(mirrors(), KEYED, "viewed", "rekeyed", "other")
     target = pipe.target.database

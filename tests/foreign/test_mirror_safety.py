@@ -37,6 +37,7 @@ def advised(pipe, command):
     return [shlex.split(text) for cause in pipe.health(SINK)["causes"] for text in re.findall(rf"`levada ({command} [^`]+)`", cause)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("pipe", ["iceberg", pytest.param("postgres", marks=LONG), pytest.param("sqlite", marks=LONG)], indirect=True)
 def test_a_resynchronization_deletes_no_more_than_its_dry_run_says(pipe):
     def copies():

@@ -268,7 +268,8 @@ def check_nothing_is_left(worker):
     assert worker.get("/v1/groups").body == []
 
 
-@pytest.mark.parametrize("user", ["terminal", pytest.param("browser", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.long
+@pytest.mark.parametrize("user", ["terminal", "browser"], indirect=True)
 def test_a_pipeline_from_a_database(user, node, database, scratch):
     worker = connect.Connect(node.rest_url)
     odd = ODD_TABLE.replace('"', '""')

@@ -109,6 +109,7 @@ def wait_for_offset(worker, name, offset):
     levada.wait_for(lambda: offsets(worker, name) == [offset], 60, lambda: f"{offset}, not {offsets(worker, name)}")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("placement", ["process", "dylib"])
 def test_library_transforms_run_between_built_in_ones(placement, request, libraries, daemons, scratch, unique):
     node = request.getfixturevalue("node") if placement == "process" else daemons(["plugin.placement=dylib"], plugin_path=libraries)

@@ -226,6 +226,7 @@ def test_a_recovered_file_backup_holds_a_source_whose_topic_is_ahead(site):
     wait_until_offloaded(restored, "lines")
 
 
+@pytest.mark.long
 def test_a_restore_without_the_configuration_holds_every_connector(site):
     files = site.directory / "connectors"
     files.mkdir()

@@ -255,6 +255,7 @@ def test_the_commands_of_a_mirror_work_with_its_password(empty, shop, scratch):
         assert connect.Connect(empty.url).call("POST", "/connectors", body).status == 201
 
 
+@pytest.mark.long
 def test_a_folder_of_csv_reaches_parquet_files(empty, node):
     page = empty.page
     expect(page.get_by_label("Jobs").get_by_role("link")).to_have_count(3)
@@ -303,6 +304,7 @@ def test_a_folder_of_csv_reaches_parquet_files(empty, node):
     expect(page.locator("main")).to_contain_text("exists. Choose another name.")
 
 
+@pytest.mark.long
 def test_a_file_that_needs_further_keys_is_no_dead_end(empty, scratch):
     (scratch / "towns.csv").write_text("Town,Size\nKöln,NA\nBonn,3\n", encoding="cp1252")
     page = empty.open("new-pipeline/folder")
@@ -425,6 +427,7 @@ def test_mariadb_reaches_an_iceberg_history(empty, tmp_path, request):
     levada.wait_for(lambda: rows() == [{"code": 7}], 120, rows)
 
 
+@pytest.mark.long
 def test_the_rest_of_a_topic_is_shown_as_an_upper_bound(view, rest, broker, unique):
     worker = Recorder(rest)
     name = unique("paged")
@@ -448,6 +451,7 @@ def test_the_rest_of_a_topic_is_shown_as_an_upper_bound(view, rest, broker, uniq
     expect(status).to_have_text("52 records; no more")
 
 
+@pytest.mark.long
 def test_transaction_markers_are_not_shown_as_records(view, rest, broker, unique):
     worker = Recorder(rest)
     name = unique("marked")

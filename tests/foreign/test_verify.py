@@ -143,6 +143,7 @@ def test_under_writes_it_finds_exactly_the_damaged_rows_and_repairs_them(pipe, t
     assert pipe.rest.get("/v1/connectors/sink/verifications").body["tables"][0]["verdict"] == "different"
 
 
+@pytest.mark.long
 def test_types_keys_and_tables_that_are_not_plain(pipe):
     pipe.source("""CREATE TABLE typed (id uuid PRIMARY KEY, a int[], t time, z timetz, r int4range, c char(5), n numeric, f real, i inet,
                      s timestamp(3), v interval, j json);
@@ -324,7 +325,8 @@ def test_a_repair_after_a_lost_slot_includes_the_deletes(pipe):
     pipe.assert_same("items")
 
 
-@pytest.mark.parametrize("kind", [mariadb.Server, pytest.param(mariadb.MySql, marks=pytest.mark.long)], ids=["mariadb", "mysql"])
+@pytest.mark.long
+@pytest.mark.parametrize("kind", [mariadb.Server, mariadb.MySql], ids=["mariadb", "mysql"])
 def test_sqlite_and_mysql_targets(pipe, tmp_path, kind):
     pipe.source(f"{ITEMS}; {TYPED}")
     pipe.capture()
@@ -346,6 +348,7 @@ def test_sqlite_and_mysql_targets(pipe, tmp_path, kind):
         maria.stop()
 
 
+@pytest.mark.long
 def test_an_iceberg_target_is_committed_on_demand_and_repaired(pipe, tmp_path):
     pipe.source(ITEMS)
     pipe.capture()
