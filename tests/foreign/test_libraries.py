@@ -57,6 +57,7 @@ def on_server(server: postgres.Server) -> list[str]:
     return server.sql("SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication").split()
 
 
+@pytest.mark.timeout(900)
 def test_the_libraries_run_the_whole_job(node: levada.Daemon, pg: postgres.Server, store: Any, bucket: str,  # noqa: F811
                                          tmp_path: pathlib.Path) -> None:
     lake = node.directory / "lake"

@@ -12,6 +12,9 @@ import pytest
 import connect
 import levada
 
+# The first test waits for the packages of a development build.
+pytestmark = pytest.mark.timeout(900)
+
 
 @pytest.fixture(scope="module", autouse=True)
 def packages(external, rounds, tmp_path_factory):
