@@ -80,6 +80,8 @@ def check_round_trips(pipe, names, per_copy, source=None):
         pipe.wait_until_equal(TABLES[-3:])
 
 
+# A development build is so slow that periodic queries dominate the count.
+@pytest.mark.long
 def test_postgresql(pipe):
     pipe.source.sql(*(mirror.KEYED.format(t=name) for name in TABLES))
     oids = pipe.source.sql("SELECT oid::text FROM pg_class WHERE relname LIKE 'small%' AND relkind = 'r'")
