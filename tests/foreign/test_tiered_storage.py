@@ -61,9 +61,18 @@ def take(consumer, count):
     return values
 
 
-def wait_until_offloaded(node, end):
-    levada.wait_for(lambda: Page(node.rest_url).values("levada_log_local_start_offset", topic="orders") == [end], 120,
-                    lambda: f"the records have left the disk\n{node.log_tail()}")
+def wait_until_offloaded(node, least_end):
+    """Waits until the whole log has left the disk, and returns its end offset.
+
+    That can exceed `least_end` after a crash, because the coordinator may then write its last marker again (ADR 30).
+    """
+    def offloaded_end():
+        page = Page(node.rest_url)
+        starts = page.values("levada_log_local_start_offset", topic="orders")
+        ends = page.values("kafka_log_log_logendoffset", topic="orders")
+        return int(ends[0]) if ends and starts == ends and ends[0] >= least_end else None
+
+    return levada.wait_for(offloaded_end, 120, lambda: f"the records have left the disk\n{node.log_tail()}")
 
 
 def why(node):
@@ -80,7 +89,7 @@ def test_a_topic_is_served_from_a_bucket_through_a_kill_and_an_outage(daemons, t
                        options=["--tiered-storage", f"s3://{iceberg_servers.BUCKET}/tier"])
         admin.create_topic(node.bootstrap, "orders", 1, **TIERED)
         uploaded = write_transactions(node.bootstrap, range(6))
-        wait_until_offloaded(node, 66)
+        assert wait_until_offloaded(node, 66) == 66
         assert Page(node.rest_url).values("kafka_server_brokertopicmetrics_remotelogsizebytes", topic="orders")[0] > 0
         describe = [str(levada.BINARY), "topics", "describe", "orders", "--bootstrap-server", node.bootstrap]
         assert "0 to 65" in subprocess.run(describe, capture_output=True, text=True, timeout=60, check=True).stdout
@@ -195,7 +204,7 @@ def test_uploaded_records_outlive_their_leader_and_then_all_their_replicas(tmp_p
         first.kill9()
         levada.wait_for(lambda: cluster.leader("orders") == 3, 60, "the follower leads")
         values += write_transactions(cluster.bootstrap, range(3, 6))
-        wait_until_offloaded(second, 66)
+        end = wait_until_offloaded(second, 66)
         second.kill9()
         survivor.kill9()
 
@@ -203,7 +212,7 @@ def test_uploaded_records_outlive_their_leader_and_then_all_their_replicas(tmp_p
         without_store = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         assert without_store.returncode != 0 and "tiered" in without_store.stderr, without_store
         recovered = subprocess.run([*command, *store], capture_output=True, text=True, timeout=60, check=False)
-        assert recovered.returncode == 0 and "orders-0: records from offset 66 on" in recovered.stdout, recovered
+        assert recovered.returncode == 0 and f"orders-0: records from offset {end} on" in recovered.stdout, recovered
         survivor.start()
         values += write_transactions(survivor.bootstrap, range(6, 9))
         consumer = consumer_at(survivor.bootstrap, 0)
