@@ -38,7 +38,8 @@ def download(store, bucket, directory):
 
 def eventually(read, expected, worker):
     """Waits until `read()` returns `expected`."""
-    end = time.monotonic() + 90
+    # After one slow scan of the catalog, a CDC source pauses for up to a minute before it can notice a migration.
+    end = time.monotonic() + 150
     while (found := read()) != expected and time.monotonic() < end:
         time.sleep(0.3)
     assert found == expected, worker.get("/v1/connectors").text

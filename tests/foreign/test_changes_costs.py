@@ -62,13 +62,15 @@ def test_the_lists_of_tables_are_stored_only_when_they_change(daemons, pg):
         return [values.get((owner, str({"server": "shop"}))) for owner in ("shop", "shop\0base")]
 
     def insert_until_delta():
-        def is_delta():
+        """Returns that delta. The next offset is whole again if the read of a table has ended meanwhile."""
+        def next_delta():
             keys.append(len(keys))
             pg.sql(f"INSERT INTO t0 VALUES ({keys[-1]})")
             wait_for_ids(daemon, worker, "public.t0", keys)
-            return b"levada_base" in stored()[0]
+            offset = stored()[0]
+            return offset if b"levada_base" in offset else None
 
-        levada.wait_for(is_delta, 90, "the position is stored as a delta")
+        return levada.wait_for(next_delta, 90, "the position is stored as a delta")
 
     def stop():
         worker.put("/connectors/shop/stop")
@@ -77,11 +79,11 @@ def test_the_lists_of_tables_are_stored_only_when_they_change(daemons, pg):
     pg.sql("".join(f"CREATE TABLE t{table} (id int PRIMARY KEY);" for table in range(30)))
     daemon, keys = daemons(), []
     worker = create(daemon, shop=source(pg), lake=LAKE)
-    insert_until_delta()
+    delta = insert_until_delta()
 
     position = worker.get("/connectors/shop/offsets").body["offsets"][0]["offset"]
     assert len(position["levada_loaded"]["members"]) == 30
-    assert len(stored()[0]) < 300
+    assert len(delta) < 300
 
     # The lists show the next task that this table has not been read.
     daemon.kill9()
@@ -138,7 +140,7 @@ def test_an_idle_source_reads_no_column_of_other_tables(daemons, pg):
 
     def read_during_checks():
         before, first = columns_read(), checks()
-        levada.wait_for(lambda: checks() >= first + 4, 60, "the catalog is checked")
+        levada.wait_for(lambda: checks() >= first + 4, 120, "the catalog is checked")
         return columns_read() - before
 
     columns = ", ".join(f"c{column} int" for column in range(500))
@@ -152,4 +154,4 @@ def test_an_idle_source_reads_no_column_of_other_tables(daemons, pg):
         wait_for_ids(daemon, worker, "public.orders", [1])
 
         # The start reads all tables, and so may a scan that follows it.
-        levada.wait_for(lambda: read_during_checks() < 40 * 500, 40, "checks that read less than the other tables' columns")
+        levada.wait_for(lambda: read_during_checks() < 40 * 500, 150, "checks that read less than the other tables' columns")

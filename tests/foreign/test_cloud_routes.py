@@ -98,7 +98,9 @@ def test_a_tiered_topic_is_restored_from_a_checkpoint(site, object_store):
     assert cli(lost, "backup", "create").returncode == 0
     lost.kill9()
     shutil.rmtree(lost.data_dir)
-    assert object_store.keys() == object_store.keys("levada/") != []
+
+    # The store may still complete an upload of the killed node, so two listings could differ.
+    assert {key.partition("/")[0] for key in object_store.keys()} == {"levada"}  # noqa: SIM118
 
     restored = site.node()
     site.restore(restored, "--takeover")

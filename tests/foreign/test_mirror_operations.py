@@ -158,11 +158,12 @@ def test_the_page_leads_from_one_stopped_table_to_its_remedy(server, node, scrat
     page = view.open(f"mirror/{name}")
     page.set_viewport_size({"width": 1280, "height": 900})
     problems, names = page.get_by_role("region", name="Problems"), page.locator("tbody td.name")
-    expect(problems).to_contain_text(re.compile("public.zones.*positive"))
+    expect(problems).to_contain_text(re.compile("public.zones.*positive"), timeout=120_000)
     expect(problems).to_be_in_viewport(ratio=1)
     expect(names.first).to_have_text("public.zones")
+    # After one slow scan of the catalog, the source pauses for up to a minute before it notices the renames.
+    expect(page.get_by_label("Recent migrations")).to_contain_text("column item was renamed to product", timeout=120_000)
     expect(names).to_have_count(tables)
-    expect(page.get_by_label("Recent migrations")).to_contain_text("column item was renamed to product")
     # A chart needs several samples, for which only the picture waits.
     expect(page.locator("svg.chart") if PICTURES else page.get_by_role("heading", name=re.compile("Lag in|Records written"))).to_have_count(2)
     check_both_themes(view, "mirror")

@@ -65,8 +65,15 @@ class Pipeline:
 
     def remove(self):
         """Removes it once its sinks have caught up."""
-        self.until(lambda: self.plan()["unread_records"] == 0)
-        removal = self.rest.call("DELETE", self.path)
+        def removal_without_unread_records():
+            if self.plan()["unread_records"] > 0:
+                return None
+
+            # The source may write more until it is stopped, such as the end of another table's read.
+            response = self.rest.call("DELETE", self.path)
+            return None if response.status == 409 and "Let the sinks catch up" in response.text else response
+
+        removal = self.until(removal_without_unread_records)
         assert removal.status == 200, removal
         return removal.body
 

@@ -36,7 +36,10 @@ def test_times_uuids_and_json_are_strings(daemons, pg):  # noqa: F811
 
     strings = {(name, "STRING") for name in ("opens", "zoned", "token", "extra")}
     assert logical_types(daemon.directory / "lake") == strings
-    eventually(lambda: logical_types(daemon.directory / "history"), strings, worker)
     for sink in ("lake", "history"):
         verified = cli(daemon, "verify", sink)
         assert verified.returncode == 0, verified.stdout + verified.stderr
+
+    # An Iceberg sink writes its files under their final names, so they are only known to be whole once it has stopped.
+    assert worker.put("/connectors/history/stop").status == 204
+    assert logical_types(daemon.directory / "history") == strings

@@ -10,6 +10,7 @@ import postgres
 from change_files import eventually
 from iceberg_readers import Warehouse, duckdb_query
 from test_changes import FILES, create, database, pg, source  # noqa: F401
+from test_changes_edges import cli
 from test_changes_iceberg import HISTORY
 from test_openapi import Recorder
 from test_s3 import bucket, store  # noqa: F401
@@ -132,6 +133,10 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
         check()
         with pytest.raises(duckdb.Error, match="orders has received new files with other columns"):
             sql.execute("FROM orders").fetchall()
+
+    # The update has made the views equal already, but the new type also causes a truncation and a read of the table.
+    complete = cli(daemon, "freshness", "lake", "--until", "now", "--wait", "100s")
+    assert complete.returncode == 0, complete.stdout + complete.stderr
 
     (remedy,) = (remedy["action"]["sql"] for problem in wait_for_health(worker, "lake", where=kinds)["problems"]
                  for remedy in problem["diagnostic"]["remedies"])
