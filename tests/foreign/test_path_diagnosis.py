@@ -1,4 +1,4 @@
-"""A path that the node's user cannot use gets one diagnosis from every file connector."""
+"""A path that the node's user cannot use gets one diagnosis from every connector that uses local files."""
 import json
 
 import pytest
@@ -47,6 +47,9 @@ def wait_for_diagnosis(node, name, config, *parts):
     ("pattern", {"connector.class": "FileSource", "topic": "t", "path": "../home/in/*.log"}),
     ("append", connect.file_sink("../home/out", "t")),
     ("directory", SINK | {"path": "../home/in/lake"}),
+    ("sqlite", {"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "topics": "t", "connection.url": "jdbc:sqlite:../home/in/a.db"}),
+    ("iceberg", {"connector.class": "IcebergSink", "topics": "t", "iceberg.tables": "db.t", "iceberg.catalog.type": "hadoop",
+                 "iceberg.catalog.warehouse": "../home/in/lake"}),
 ])
 def test_a_closed_folder_on_the_way_is_named_with_its_fix(node, name, config):
     home = node.directory.parent / "home"

@@ -4,7 +4,6 @@
 //! `FileStreamSink` with their own keys, Levada's `FileSource` and `FileSink`, SpoolDir's sources, which read files that are
 //! dropped into a directory, and `DirectorySink`, which writes files as the S3 sink writes objects.
 
-mod access;
 mod directory;
 mod hash;
 pub mod kinds;

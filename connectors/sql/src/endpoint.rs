@@ -10,7 +10,11 @@ use crate::{
 };
 use levada_connector_api::config::Secret;
 use levada_connector_jdbc::{Backend, JdbcUrl, split_port};
-use levada_connector_support::{local_files, problems::Problems};
+use levada_connector_support::{
+    access::{Need, diagnose},
+    local_files,
+    problems::Problems,
+};
 use sqlx::{
     ConnectOptions as _,
     mysql::MySqlConnectOptions,
@@ -58,13 +62,17 @@ impl Endpoint<'_> {
         if is_sqlite { Box::pin(self.open(access, watch)).await } else { Box::pin(self.dial(access, watch)).await }
     }
 
-    /// SQLite's file, if connectors may use it and its directory exists.
-    pub(crate) fn file(&self) -> Result<PathBuf> {
+    /// SQLite's file, if connectors may use it, the node has the permissions for `need`, and its directory exists.
+    pub(crate) fn file(&self, need: Need) -> Result<PathBuf> {
         let name = &self.url.database;
         let unusable = |error: io::Error| Error::setup(URL_KEY, format!("{name} cannot be used: {error}"));
         // Make the path absolute, so that SQLite cannot interpret it as a URI.
         let path = std::path::absolute(name).map_err(unusable)?;
         local_files::check(&path).map_err(unusable)?;
+        if let Some(cause) = diagnose(&path, need) {
+            return Err(Error::setup(URL_KEY, format!("{name} cannot be used: {cause}")));
+        }
+
         match path.parent().filter(|directory| !directory.is_dir()) {
             Some(directory) => {
                 Err(Error::setup(URL_KEY, format!("directory {} does not exist; create it", directory.display())))
@@ -83,7 +91,7 @@ impl Endpoint<'_> {
     }
 
     async fn open(&self, access: Access, watch: Watch) -> Result<Connection> {
-        let path = self.file()?;
+        let path = self.file(if access == Access::Read { Need::Read } else { Need::Write })?;
         let is_new = !path.exists();
         if is_new && access != Access::Create {
             return Err(Error::setup(

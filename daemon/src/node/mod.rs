@@ -349,7 +349,9 @@ async fn start_broker(
     if require_data == "wait"
         && let Some(storage) = tiered_storage(settings)?
     {
-        Box::pin(provenance::wait_for_restore(env, &config, storage, &progress)).await.map_err(start_failed)?;
+        Box::pin(provenance::wait_for_restore(env, &config, storage, &progress))
+            .await
+            .map_err(|error| start_failed(&error, &log_dir))?;
     }
 
     data_dir::check_restore(&log_dir)?;
@@ -364,15 +366,24 @@ async fn start_broker(
 
     progress.send_replace("this node is checking its data directory".to_owned());
     let location = Box::pin(provenance::check(env, settings, &config)).await;
-    let broker = Broker::start_with_progress(env.clone(), config, progress, opened).await.map_err(start_failed)?;
+    let broker = Broker::start_with_progress(env.clone(), config, progress, opened)
+        .await
+        .map_err(|error| start_failed(&error, &log_dir))?;
     provenance::settle(env, &broker, &log_dir, location).await;
     Ok(broker)
 }
 
-fn start_failed(error: StartError) -> NodeError {
+fn start_failed(error: &StartError, log_dir: &std::path::Path) -> NodeError {
     match error {
         StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) | StartError::Join(JoinError::NoSecret) => {
             NodeError::Config(one_line(&error.to_string()))
+        }
+        // The secret is the first file that a start reads.
+        StartError::Secret(SecretError::Io(cause)) if cause.kind() == std::io::ErrorKind::PermissionDenied => {
+            NodeError::Environment(format!(
+                "{error}; the node's user must own {} and all files in it",
+                log_dir.display()
+            ))
         }
         _ => NodeError::Environment(one_line(&error.to_string())),
     }

@@ -1,13 +1,13 @@
 //! The output directory, and its subdirectory for incomplete files.
 
 use super::file::{OpenFile, create_directory};
-use crate::{
-    access::{Need, diagnose},
-    hash::hash,
-};
+use crate::hash::hash;
 use levada_connector_api::Rejection;
 use levada_connector_file_sink::sink::{Catalog, ColumnStore, NameRange, Origin, Output, Target};
-use levada_connector_support::local_files;
+use levada_connector_support::{
+    access::{Need, diagnose},
+    local_files,
+};
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io,

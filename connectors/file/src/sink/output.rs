@@ -6,12 +6,14 @@
 
 use super::recovery::{Mark, Present, TAIL, path_hash};
 use crate::{
-    access::{Need, diagnose},
     hash::hash,
     tail::{FileId, id_of},
 };
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_support::local_files;
+use levada_connector_support::{
+    access::{Need, diagnose},
+    local_files,
+};
 use std::{
     collections::HashMap,
     fs::{self, File, OpenOptions, TryLockError},

@@ -1,13 +1,12 @@
 //! The spool directories: selects the next file, and moves it away once it is processed.
 
-use crate::{
-    access::{Need, diagnose, explained, unusable_directory},
-    hash::hash,
-    tail::FileId,
-};
+use crate::{hash::hash, tail::FileId};
 use levada_connector_api::{ConnectorError, Rejection, SourceOffset, inventory::FileFilter, java_text::civil};
 use levada_connector_importer::is_auxiliary;
-use levada_connector_support::local_files;
+use levada_connector_support::{
+    access::{Need, diagnose, explained, unusable_directory},
+    local_files,
+};
 use levada_java_compat::regex::JavaRegex;
 use serde_json::json;
 use std::{

@@ -1,12 +1,12 @@
 //! A task's reports, and the files that it sets aside for as long as their report applies.
 
 use super::{config::TaskSettings, directory::InputFile};
-use crate::access::{Need, diagnose};
 use levada_connector_api::{ConnectorError, Diagnostic, Result, SourceTaskContext};
 use levada_connector_importer::{
     findings::Findings,
     kinds::{FILE_REJECTED, FILE_WAITS},
 };
+use levada_connector_support::access::{Need, diagnose};
 use levada_formats::FormatError;
 use std::{
     collections::BTreeMap,

@@ -9,8 +9,8 @@ use super::{
     siblings::{Siblings, not_read},
     tracked_file::{ReadError, TrackedFile},
 };
-use crate::access::{Need, diagnose};
 use levada_connector_api::{Checkpoint, SourcePartition, Str};
+use levada_connector_support::access::{Need, diagnose};
 use std::{
     collections::VecDeque,
     io,

@@ -11,7 +11,7 @@ use levada_connector_api::{
     config::{ConfigErrors, KeyError, Rule},
 };
 use levada_connector_file_sink::sink::Folders;
-use levada_connector_support::local_files;
+use levada_connector_support::{access, local_files};
 use levada_iceberg::{
     catalog::{CatalogConfig, NameRules, TableIdent},
     check_properties,
@@ -118,7 +118,7 @@ impl Settings {
         let tolerates_errors = config.get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
         let cluster = Cluster::of(config).unwrap_or_default();
         let knows_histories = keys.is_history() && history::keeps_topics(config);
-        let local = LocalAccess { check: local_files::check, open: local_files::open };
+        let local = LocalAccess { check: local_files::check, open: local_files::open, explain: access::explained };
         let catalog = CatalogConfig::parse(&below(config, CATALOG_PREFIX), local);
         let rules = catalog.as_ref().map(CatalogConfig::name_rules).unwrap_or_default();
         let routing = routing(&keys, config, rules, &mut errors);

@@ -1,5 +1,6 @@
 //! Small helpers that several connectors use: local files, spill files, previews, time zones and change events.
 
+pub mod access;
 pub mod change_events;
 pub mod disk_space;
 pub mod export;

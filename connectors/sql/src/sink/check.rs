@@ -18,11 +18,12 @@ use levada_connector_jdbc::{
         naming::TableName,
     },
 };
+use levada_connector_support::access::Need;
 
 impl Checks for Target {
     async fn connect_for_check(&self) -> Result<Option<Connection>> {
         let (endpoint, is_sqlite) = (self.endpoint(), self.settings.url.backend == Backend::Sqlite);
-        if is_sqlite && self.settings.create && !endpoint.file()?.exists() {
+        if is_sqlite && self.settings.create && !endpoint.file(Need::Write)?.exists() {
             return Ok(None);
         }
         endpoint.connect(if is_sqlite { Access::Read } else { Access::Write }, None).await.map(Some)

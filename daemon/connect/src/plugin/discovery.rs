@@ -150,7 +150,7 @@ fn add_directory(
         }
     };
     let mut subdirectories = Vec::new();
-    for entry in entries {
+    for entry in entries.into_iter().filter(|entry| !entry.name.starts_with(jars::INSTALLING_PREFIX)) {
         let path = directory.join(&entry.name);
         if entry.kind == FileKind::Dir {
             subdirectories.push(path);

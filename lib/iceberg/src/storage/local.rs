@@ -26,11 +26,14 @@ pub struct LocalAccess {
     pub check: fn(&Path) -> io::Result<()>,
     /// Opens a path, unless it may not be used.
     pub open: fn(&Path, &OpenOptions) -> io::Result<File>,
+    /// Adds the cause and the fix to the error of an operation on a path, and keeps its kind.
+    pub explain: fn(&Path, io::Error) -> io::Error,
 }
 
 impl LocalAccess {
     /// Allows every path.
-    pub const UNRESTRICTED: Self = Self { check: |_| Ok(()), open: |path, options| options.open(path) };
+    pub const UNRESTRICTED: Self =
+        Self { check: |_| Ok(()), open: |path, options| options.open(path), explain: |_, error| error };
 }
 
 /// Files in local directories.
@@ -94,13 +97,15 @@ impl LocalStorage {
         drop(temporary);
         sync_parent(path)
     }
-}
 
-/// Runs `action` on the path that `location` names.
-fn at<T>(location: &str, action: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, StorageError> {
-    match Location::parse(location)? {
-        Location::Local(path) => action(path).map_err(|error| StorageError::from_io(location, error)),
-        Location::Object(_) => Err(StorageError::Config(format!("{location} is not a local path"))),
+    /// Runs `action` on the path that `location` names.
+    fn at<T>(&self, location: &str, action: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, StorageError> {
+        match Location::parse(location)? {
+            Location::Local(path) => {
+                action(path).map_err(|error| StorageError::from_io(location, (self.access.explain)(path, error)))
+            }
+            Location::Object(_) => Err(StorageError::Config(format!("{location} is not a local path"))),
+        }
     }
 }
 
@@ -133,7 +138,7 @@ impl Storage for LocalStorage {
     }
 
     fn create(&self, location: &str) -> Result<Box<dyn Upload>, StorageError> {
-        Ok(Box::new(at(location, |path| self.begin(path))?))
+        Ok(Box::new(self.at(location, |path| self.begin(path))?))
     }
 
     fn write(&self, location: &str, content: Bytes) -> Result<(), StorageError> {
@@ -141,25 +146,25 @@ impl Storage for LocalStorage {
     }
 
     fn read(&self, location: &str) -> Result<Bytes, StorageError> {
-        at(location, |path| {
+        self.at(location, |path| {
             let (file, size) = self.open(path)?;
             if size > MAX_READ_BYTES { Err(too_large(location).into()) } else { read_at(&file, 0..size) }
         })
     }
 
     fn read_range(&self, location: &str, range: Range<u64>) -> Result<Bytes, StorageError> {
-        at(location, |path| {
+        self.at(location, |path| {
             let (file, size) = self.open(path)?;
             if range.end > size { Err(too_short(location, &range).into()) } else { read_at(&file, range) }
         })
     }
 
     fn size(&self, location: &str) -> Result<u64, StorageError> {
-        at(location, |path| Ok(self.open(path)?.1))
+        self.at(location, |path| Ok(self.open(path)?.1))
     }
 
     fn delete(&self, location: &str) -> Result<(), StorageError> {
-        match at(location, |path| (self.access.check)(path).and_then(|()| fs::remove_file(path))) {
+        match self.at(location, |path| (self.access.check)(path).and_then(|()| fs::remove_file(path))) {
             Err(StorageError::NotFound { .. }) => Ok(()),
             other => other,
         }
@@ -168,14 +173,14 @@ impl Storage for LocalStorage {
 
 impl Directories for LocalStorage {
     fn write_if_absent(&self, location: &str, content: Bytes) -> Result<bool, StorageError> {
-        at(location, |path| match self.write_atomically(path, &content, rename_unless_present) {
+        self.at(location, |path| match self.write_atomically(path, &content, rename_unless_present) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
             other => other.map(|()| true),
         })
     }
 
     fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError> {
-        at(location, |path| {
+        self.at(location, |path| {
             self.write_atomically(path, &content, |from, to| {
                 // Remove the stale checksum file, against which Hadoop's local file system would verify the new
                 // content.
@@ -187,7 +192,7 @@ impl Directories for LocalStorage {
     }
 
     fn list(&self, directory: &str, prefix: &str) -> Result<Listing, StorageError> {
-        at(directory, |path| {
+        self.at(directory, |path| {
             (self.access.check)(path)?;
             let entries = match fs::read_dir(path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Listing::default()),
@@ -308,7 +313,7 @@ mod tests {
         let (home, root) = directory();
         fs::write(home.path().join("f"), "x").unwrap();
         let open = |path: &Path, options: &OpenOptions| deny(path).and_then(|()| options.open(path));
-        let storage = LocalStorage::new(LocalAccess { check: deny, open });
+        let storage = LocalStorage::new(LocalAccess { check: deny, open, ..LocalAccess::UNRESTRICTED });
         let (old, new) = (format!("{root}/f"), format!("{root}/d/g"));
         let errors = [
             storage.read(&old).err(),

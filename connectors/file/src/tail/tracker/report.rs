@@ -2,7 +2,6 @@
 
 use super::Tracker;
 use crate::{
-    access::{Need, diagnose, unusable_directory},
     kinds::{INVALID_TEXT, MISSED_LINES},
     tail::{
         discovery::{Discovery, Found, PathKind},
@@ -11,6 +10,7 @@ use crate::{
     text::InvalidText,
 };
 use levada_connector_api::{ConnectorError, Diagnostic, Result};
+use levada_connector_support::access::{Need, diagnose, unusable_directory};
 use std::time::Duration;
 
 /// How long a file may be missing before that counts as a problem: rotations leave a short gap.

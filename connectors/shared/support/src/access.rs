@@ -18,30 +18,35 @@ const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 /// What a connector does with a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub enum Need {
+    /// Includes listing a directory.
     Read,
     /// Includes creating the path.
     Write,
 }
 
 /// Why the node cannot use `path`, and the fix. `None` if neither a permission nor a read-only mount prevents it.
-pub(crate) fn diagnose(path: &Path, need: Need) -> Option<String> {
+pub fn diagnose(path: &Path, need: Need) -> Option<String> {
     let path = std::path::absolute(path).ok()?;
     let (blocker, obstacle) = find_obstacle(&path, need)?;
     Some(explain(&path, &blocker, obstacle, &Process::current()))
 }
 
-/// The `error` of reading `path`, with the diagnosis as its message if there is one.
-pub(crate) fn explained(path: &Path, error: io::Error) -> io::Error {
+/// The `error` of using `path`, with the diagnosis as its message if there is one.
+pub fn explained(path: &Path, error: io::Error) -> io::Error {
+    let kind = error.kind();
+    let is_blocked = matches!(kind, io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem);
     // A rejection by the file policy has no system error code, and states its own reason.
-    if error.kind() != io::ErrorKind::PermissionDenied || error.raw_os_error().is_none() {
+    if !is_blocked || error.raw_os_error().is_none() {
         return error;
     }
-    diagnose(path, Need::Read).map_or(error, |text| io::Error::new(io::ErrorKind::PermissionDenied, text))
+
+    let diagnosis = diagnose(path, Need::Read).or_else(|| diagnose(path, Need::Write));
+    diagnosis.map_or(error, |text| io::Error::new(kind, text))
 }
 
 /// The absolute path of a directory that the node cannot list, and the reason. `key` names the directory.
-pub(crate) fn unusable_directory(key: &str, path: &Path) -> String {
+pub fn unusable_directory(key: &str, path: &Path) -> String {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let shown = absolute.display();
     match diagnose(path, Need::Read) {
