@@ -182,6 +182,7 @@ impl Herder {
         let view = Arc::new(View {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
+            row_claims: Arc::clone(&self.reports.row_claims),
             registry: RwLock::new(self.registry),
             reloading: tokio::sync::Mutex::default(),
             events: Arc::clone(&self.reports.events),

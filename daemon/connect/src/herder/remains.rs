@@ -1,12 +1,12 @@
 //! What deleted connectors leave behind: their offsets, and the [`Remains`] that were noted at their deletion.
 
 use super::{error::HerderError, handle::HerderHandle, view::View};
-use crate::{preset, row_claims::RowClaims, store::Remains};
+use crate::{preset, store::Remains};
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, SourceOffset};
 use levada_connector_mirror::reconciler::{LogQuery, TableRecord};
 use levada_env::time::{self, Duration};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// How long the creation of an import waits for its offsets, and for the note on them.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,8 +74,7 @@ impl DeletedConnectors<'_> {
 
 /// Notes that a source with `preset=table` is about to forget its rows.
 pub(super) async fn note_reset(view: &View, name: &str, has_offsets: bool) -> Result<(), HerderError> {
-    let claims = RowClaims::new(Arc::clone(&view.statuses), Arc::clone(&view.config));
-    Ok(claims.note_reset(name, has_offsets, view.events.clock.wall_ms()).await?)
+    Ok(view.row_claims.note_reset(name, has_offsets, view.events.clock.wall_ms()).await?)
 }
 
 /// Notes the tables in a source's offsets before those are removed. Their files stay, so its successor must truncate

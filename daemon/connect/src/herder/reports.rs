@@ -29,7 +29,7 @@ pub struct TaskReports {
     statuses: Arc<StatusStore>,
     /// The herder fills it.
     pub(super) configs: Arc<RwLock<ConfigState>>,
-    row_claims: RowClaims,
+    pub(super) row_claims: Arc<RowClaims>,
     pub(super) events: Arc<EventLog>,
     topic_tracking: bool,
     versions: Mutex<BTreeMap<TaskId, String>>,
@@ -44,7 +44,7 @@ impl TaskReports {
         let (versions, waiting) = (Mutex::default(), Mutex::default());
         let configs = Arc::default();
         Arc::new(Self {
-            row_claims: RowClaims::new(Arc::clone(&statuses), Arc::clone(&configs)),
+            row_claims: Arc::new(RowClaims::new(Arc::clone(&statuses), Arc::clone(&configs))),
             statuses,
             configs,
             events: Arc::new(EventLog::new(clock)),

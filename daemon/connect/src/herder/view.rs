@@ -20,6 +20,7 @@ use crate::{
     pipeline::{Profile, guesses},
     plugin::{Placement, Plugin, Registry},
     preset::{self, Presets},
+    row_claims::RowClaims,
     sink_task::SinkTaskOptions,
     store::{
         ConfigMark, ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState,
@@ -42,6 +43,7 @@ use tokio::sync::watch;
 pub struct View {
     pub(super) config: Arc<RwLock<ConfigState>>,
     pub(super) statuses: Arc<StatusStore>,
+    pub(super) row_claims: Arc<RowClaims>,
     pub(super) registry: RwLock<Arc<Registry>>,
     /// Held during a reload of the plugins.
     pub(super) reloading: tokio::sync::Mutex<()>,
