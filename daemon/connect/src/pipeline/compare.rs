@@ -8,7 +8,7 @@ use crate::kinds::{CONVERTER_MISMATCH, DELETIONS_IGNORED, NO_TIMER, TOMBSTONES_F
 use crate::preset;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, Setting};
 use levada_connector_mirror::format::keyed_rows;
-use levada_converters::Compatibility;
+use levada_converters::{Compatibility, JsonConverter, full_name};
 use levada_transforms::Effects;
 
 /// The findings of a sink about one of its sources. `nullable` names a nullable column with a default, if the source has one.
@@ -30,26 +30,33 @@ fn mismatch(source: &Profile, sink: &Profile) -> Option<Diagnostic> {
     let values = source.value.as_ref().zip(sink.value.as_ref()).filter(|pair| fit(pair) != Compatibility::Reads);
     // Many sinks ignore keys, and read them as strings on purpose.
     let keys = source.key.as_ref().zip(sink.key.as_ref());
-    let keys = keys.filter(|pair| source.declaration.writes_keys && fit(pair) == Compatibility::Fails);
+    let keys = keys.filter(|pair| source.declaration.writes_keys && fails_on_keys(source, pair));
     let first @ (writer, reader) = values.or(keys)?;
+    let fails = values.is_none() || fit(&first) == Compatibility::Fails;
+
     let message = format!(
         "{} is {}, but source {} writes with {}, so {}",
         reader.key,
         reader.encoding,
         source.name,
         writer.encoding,
-        if fit(&first) == Compatibility::Fails {
-            "its records fail"
-        } else {
-            "the sink gets other values than were written"
-        }
+        if fails { "its records fail" } else { "the sink gets other values than were written" }
     );
     let settings: Vec<_> = keys.into_iter().chain(values).flat_map(|(writer, _)| writer.settings()).collect();
 
     // Such a sink keeps running with all its tables stopped, so its causes have to name the fix.
-    let stops_tables = fit(&first) == Compatibility::Fails && sink.is_change_log(Some(source));
+    let stops_tables = fails && sink.is_change_log(Some(source));
     let report = if stops_tables { Diagnostic::degraded(message) } else { Diagnostic::note(message) };
     Some(report.with_kind(CONVERTER_MISMATCH).with_key(reader.key).with_remedy(sink.remedy("Run", &settings)))
+}
+
+/// In general, a string may be JSON. The keys with which an import identifies its rows never are.
+fn fails_on_keys(source: &Profile, (writer, reader): &(&Codec, &Codec)) -> bool {
+    let parses_row_keys = preset::imports_files(&source.stored)
+        && full_name("StringConverter") == Some(writer.encoding.class())
+        && reader.encoding.class() == JsonConverter::CLASS;
+
+    parses_row_keys || reader.encoding.reading(&writer.encoding) == Compatibility::Fails
 }
 
 fn deletions(source: &Profile, sink: &Profile) -> Option<Diagnostic> {

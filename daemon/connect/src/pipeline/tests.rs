@@ -104,6 +104,17 @@ fn converters_that_do_not_match_get_the_settings_of_the_source() {
 }
 
 #[test]
+fn the_remedy_for_an_imported_topic_also_sets_the_key_converter() {
+    let import = || source("preset=table input.path=in key.converter=StringConverter value.converter=AvroConverter");
+
+    for reads in ["", "value.converter=AvroConverter"] {
+        let remedy = settings(&check(&[import(), sink(reads)]).remove(1));
+        assert!(remedy.contains("key.converter=org.apache.kafka.connect.storage.StringConverter"), "{remedy}");
+        assert_eq!(check(&[import(), sink(&format!("{reads} {remedy}"))])[1], []);
+    }
+}
+
+#[test]
 fn tombstones_are_followed_through_both_chains() {
     let filter = "transforms=f transforms.f.type=Filter transforms.f.predicate=p predicates=p predicates.p.type=RecordIsTombstone";
     let rewrite = &format!("{UNWRAP} transforms.u.delete.tombstone.handling.mode=rewrite");
