@@ -17,7 +17,8 @@ levada_connector_api::declare_kinds! {
     /// The sink's directory or prefix [is not the one that it has written
     /// to](../guides/file-targets.md#the-folders-of-a-change-log), or has files that the sink cannot continue, such as
     /// those of another cluster. The sink is stalled. Mount the right volume, or choose another place. To continue
-    /// there with a new read of the tables, run the command in the report.
+    /// there with a new read of the tables, run the command in the report. With `preset=table`, the folder has [the files
+    /// of another topic](presets.md#a-target-with-earlier-rows), which you must move away first.
     pub(crate) TARGET_MISMATCH = "target_mismatch", MissingData, WithCondition;
 
     /// The sink's directory [was found without its earlier files](../guides/file-targets.md#an-empty-disk), and the

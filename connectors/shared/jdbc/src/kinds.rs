@@ -18,6 +18,11 @@ levada_connector_api::declare_kinds! {
     /// has the same key. `mirror.consistency=table` writes each table on its own.
     pub(crate) CUT_WAIT = "cut_wait", None, WithCondition;
 
+    /// With `preset=table`, a table has rows that are [not from the topic that the sink now
+    /// reads](presets.md#a-target-with-earlier-rows). Its source would duplicate them or leave them outdated, so the
+    /// sink is stalled. Empty the table, or choose another one. To keep the rows, run the command in the report.
+    pub(crate) EARLIER_ROWS = "earlier_rows", MissingData, WithCondition;
+
     /// Some fields of [plain JSON](../guides/plain-json.md) have a NUL character, which PostgreSQL cannot store. They
     /// are kept as JSON text in the column `__escaped`, so a query of their own columns misses them. Read that column
     /// too. The report also ends with the first record after you drop it.

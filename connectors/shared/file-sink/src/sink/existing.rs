@@ -33,7 +33,7 @@ impl Author {
         self.topic_id != 0 && self.topic_id == other.topic_id
     }
 
-    fn has_other_topic(self, other: Self) -> bool {
+    pub(super) fn has_other_topic(self, other: Self) -> bool {
         self.topic_id != 0 && other.topic_id != 0 && self.topic_id != other.topic_id
     }
 }

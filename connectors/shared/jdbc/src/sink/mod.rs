@@ -42,6 +42,7 @@ pub mod mirror;
 pub mod naming;
 pub mod native;
 mod order_sensitive;
+mod origins;
 pub mod plan;
 mod plan_cache;
 mod pool;

@@ -7,6 +7,7 @@ use super::{
     mirror::{Mirroring, Positions, TableError, TableErrorKind, Tables, Transaction},
     naming::TableName,
     order_sensitive::OrderSensitive,
+    origins::{Arrival, Origins},
     retry::{Action, ErrorClass, Retries},
     watchdog::{Watchdog, cancelled},
     written::{self, NextOffsets},
@@ -31,6 +32,8 @@ const POOL_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 pub(super) enum Work<'a> {
     /// Writes records.
     Put(&'a [SinkRecord]),
+    /// Checks a table for earlier rows, and puts the report into the cell if the records have to wait.
+    Admit(&'a Origins, &'a Arrival, &'a Cell<Option<Diagnostic>>),
     /// Claims new partitions, and stores consumed offsets.
     Store(&'a [(TopicPartition, i64)]),
     /// Claims new partitions, and reads what is stored about mirrored tables.
@@ -432,6 +435,9 @@ impl<D: Mirroring> Session<D> {
                     Err(ConnectorError::config("mirror.consistency needs preset=mirror").into())
                 }
                 (Work::Put(records), _) => writer.write(database, &mut connection, records).await,
+                (Work::Admit(origins, arrival, cell), _) => {
+                    Box::pin(origins.admit(database, &mut connection, arrival)).await.map(|report| cell.set(report))
+                }
                 (Work::Store(consumed), _) => writer.store(&mut connection, consumed).await,
             };
             if result.as_ref().err().is_none_or(SinkError::keeps_connection) {

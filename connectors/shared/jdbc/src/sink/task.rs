@@ -6,6 +6,7 @@ use super::{
     event,
     ledger::{Claim, Ledger},
     mirror::{Indexer, Mirroring, Positions, Stops, TableError, Tables},
+    origins::Origins,
     pool::{Job, MIN_TABLES, Pool},
     session::{Delay, Halt, Session, Work},
     slow_tables::SlowTables,
@@ -59,6 +60,7 @@ pub(super) fn start<D: Mirroring>(
         cuts: cut_topic_of_sink(config)
             .map(|topic| Cuts::new(topic, config, Arc::clone(&context), Arc::clone(&problems))),
         positions: Positions::new(session.database.settings(), context.connector())?,
+        origins: Origins::new(session.database.settings(), config, context.connector())?,
         session,
         context,
         problems,
@@ -86,6 +88,8 @@ struct Task<D: Mirroring> {
     /// Set under `mirror.consistency=transaction`.
     cuts: Option<Cuts>,
     positions: Positions,
+    /// Set under `preset=table`.
+    origins: Option<Origins>,
     context: Arc<dyn SinkTaskContext>,
     problems: Arc<Problems>,
 }
@@ -168,6 +172,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
             return Ok(());
         }
         self.session.database.settings().typing.check_applies(records)?;
+        self.check_origins(records)?;
         self.session.run(Work::Put(records)).map(drop)
     }
 
@@ -220,6 +225,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
         self.roll_back();
         self.cuts.iter_mut().for_each(|cuts| cuts.is_assigned = false);
         self.slow.dequeue(partitions);
+        self.problems.set("origins", Vec::new());
         // Only a claim fences a batch that outlasts the rebalance, and the next claims need a writer.
         if lost || !self.session.is_interruptible() {
             self.slow.abort(|partition| partitions.contains(partition));
@@ -268,6 +274,25 @@ impl<D: Mirroring> SinkTask for Task<D> {
 impl<D: Mirroring> Task<D> {
     fn claim(&self, partition: &TopicPartition) -> Option<Claim> {
         self.session.writer.ledger.as_ref()?.claims.held.get(partition).copied()
+    }
+
+    /// Has the runtime deliver the batch again while one of its tables has the rows of another topic.
+    fn check_origins(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let Some(origins) = &mut self.origins else { return Ok(()) };
+
+        for arrival in origins.due(self.session.database.settings(), &*self.context, records) {
+            let report = Cell::default();
+            self.session.run(Work::Admit(origins, &arrival, &report))?;
+
+            if let Some(report) = report.take() {
+                self.problems.set("origins", vec![report]);
+                return Err(ConnectorError::retriable("the records wait, because their table has earlier rows"));
+            }
+            origins.note_passed(arrival);
+        }
+
+        self.problems.set("origins", Vec::new());
+        Ok(())
     }
 
     /// The partition whose batch keeps all other connections from writing.

@@ -24,7 +24,16 @@ pub(super) struct Sink {
     pub cluster: Cluster,
     pub acceptance: u32,
     pub folders: Option<Folders>,
+    /// Whether it has `preset=table`.
+    pub keeps_table: bool,
     pub settings: Arc<Settings>,
+}
+
+impl Sink {
+    /// Whether the partition with this stamp has yet to get its first file under `preset=table`.
+    pub(super) fn begins_table(&self, stamp: &Stamp) -> bool {
+        self.keeps_table && stamp.last_file.is_none()
+    }
 }
 
 /// The first record that the task gets from a partition.
@@ -34,6 +43,8 @@ pub(super) struct First {
     pub topic: Arc<str>,
     pub offset: i64,
     pub is_truncation: bool,
+    /// Whether a source with `preset=table` keeps its row current.
+    pub is_owned: bool,
 }
 
 /// A partition that is to be admitted.
@@ -64,11 +75,20 @@ impl Admission {
         let recoveries = self.author.recoveries;
         let mut stamp = self.stamp.clone().unwrap_or(Stamp { recoveries, is_inherited: true, ..Stamp::default() });
 
+        // Invariant 15: a source replaces only the rows that it has sent to its present topic.
+        if self.sink.begins_table(&stamp)
+            && self.first.as_ref().is_some_and(|first| first.is_owned)
+            && let Some(name) = permitted(self.survey(catalog).file_of_other_topic(), found)?.flatten()
+        {
+            found.push(reports::earlier_files(&self.place.topic, &catalog.root(), &name));
+            return Ok(Outcome::Blocked);
+        }
+
         // After a restore, an idle table's files may be ahead too.
         let from = self.first.as_ref().map(|first| first.offset).or(self.committed.filter(|_| self.is_restored()));
 
         let mut end = None;
-        if let Some(from) = from {
+        if let Some(from) = from.filter(|_| self.sink.folders.is_some() || stamp.is_behind) {
             end = permitted(self.survey(catalog).end(from), found)?.flatten();
         }
 

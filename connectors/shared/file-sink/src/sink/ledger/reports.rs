@@ -41,6 +41,17 @@ pub(super) fn mismatch(mismatch: Mismatch, cluster: &Cluster, connector: &str, u
     Diagnostic::stalled(message).with_kind(TARGET_MISMATCH).with_remedy(remedy)
 }
 
+/// It cannot be accepted: the earlier files have the same names and higher offsets, so their rows would hide the new ones.
+pub(super) fn earlier_files(topic: &str, root: &str, example: &str) -> Diagnostic {
+    let message = format!(
+        "{root} has files that are not from the present topic {topic}, such as {example}. The topic's source does not \
+         know their rows, so these could stay as duplicates or hide newer ones. Move all files out of the topic's \
+         folder, or give this sink another directory or prefix. Keep the files if they have rows that the source no \
+         longer has"
+    );
+    Diagnostic::stalled(message).with_kind(TARGET_MISMATCH).with_topic(topic)
+}
+
 pub(super) fn replaced(root: &str, noticed_ms: i64) -> Diagnostic {
     let message = format!(
         "directory {root} had lost both .levada-parts and the sink's last file when the task started, and the sink \

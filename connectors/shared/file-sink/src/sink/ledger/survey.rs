@@ -12,6 +12,9 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 /// The most files that are kept from a listing (invariant 9). Only those that were in flight together matter.
 const MAX_FILES: usize = 10_000;
 
+/// The files that are inspected to find whose a folder is. Each costs a request to a bucket.
+const SAMPLED_FILES: usize = 8;
+
 /// The last file of a partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastFile {
@@ -56,6 +59,34 @@ impl Survey<'_> {
             ControlFlow::Break(())
         })?;
         Ok(has_files)
+    }
+
+    /// The name of a file that another topic has left in this one's folder. That topic may have had more partitions.
+    pub(super) fn file_of_other_topic(&self) -> Result<Option<String>, CatalogError> {
+        let layout = &self.settings.layout;
+        let Some((names, pattern)) = layout.name_range(&self.place).zip(WrittenFiles::new(layout)) else {
+            return Ok(None);
+        };
+        let is_in_folder = |name: &str| {
+            let Some((TopicPartition { partition, .. }, _)) = pattern.parse(name) else { return false };
+            layout.name_range(&TopicPartition { partition, ..self.place.clone() }).is_some_and(|it| it.holds(name))
+        };
+
+        let mut sample = Vec::new();
+        self.catalog.list(&names.prefix(), &mut |name| {
+            if is_in_folder(name) {
+                sample.push(name.to_owned());
+            }
+            if sample.len() < SAMPLED_FILES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+
+        for name in sample {
+            let author = self.catalog.inspect(&name)?.and_then(|file| file.author);
+            if author.is_some_and(|author| author.has_other_topic(self.author)) {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
     }
 
     /// What the files have from the offset `from` on. `None` if there are no files.

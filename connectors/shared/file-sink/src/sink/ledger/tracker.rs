@@ -19,6 +19,7 @@ use levada_connector_api::{
     block::RecordRef,
     cluster::{Cluster, TRIMMED},
 };
+use levada_connector_support::table::{self, OWNER_HEADER};
 use std::{
     collections::HashMap,
     sync::{
@@ -62,6 +63,7 @@ impl Ledger {
             acceptance: cluster.acceptance(config),
             cluster,
             folders: Folders::of(settings, config),
+            keeps_table: table::is_selected(config),
             settings: Arc::clone(settings),
         };
         Some(Self { sink: Arc::new(sink), columns: Columns::of(config), entries: HashMap::new() })
@@ -99,7 +101,7 @@ impl Ledger {
         }
 
         let stage = match &stamp {
-            Some(stamp) if !has_folders && !stamp.is_behind => Stage::Admitted,
+            Some(stamp) if !has_folders && !stamp.is_behind && !self.sink.begins_table(stamp) => Stage::Admitted,
             _ => Stage::NeedsRecord,
         };
         let has_written = stamp.as_ref().is_none_or(|stamp| stamp.record.is_some());
@@ -142,8 +144,11 @@ impl Ledger {
         match entry.stage {
             Stage::NeedsRecord => {
                 let is_truncation = self.columns.is_truncation(record);
-                entry.admission.first =
-                    Some(First { topic: Arc::clone(record.topic()), offset: record.offset(), is_truncation });
+                let is_owned = self.sink.keeps_table
+                    && record.unpack().headers.iter().any(|header| header.key.as_str() == OWNER_HEADER);
+
+                let topic = Arc::clone(record.topic());
+                entry.admission.first = Some(First { topic, offset: record.offset(), is_truncation, is_owned });
                 entry.begin(writers);
             }
             Stage::Blocked => entry.begin(writers),

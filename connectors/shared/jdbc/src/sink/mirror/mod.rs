@@ -28,7 +28,7 @@ pub use driver::{Mirroring, blocking_views};
 pub(super) use indexes::Indexer;
 pub use levada_connector_mirror::target::follower::{TableError, TableErrorKind};
 pub(super) use position::Positions;
-pub(super) use state::{alter_offsets, read_retirement};
+pub(super) use state::{alter_offsets, quoted, read_retirement};
 pub(super) use stops::Stops;
 pub(super) use tables::Tables;
 pub(super) use transaction::Transaction;

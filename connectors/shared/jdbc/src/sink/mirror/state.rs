@@ -117,7 +117,7 @@ impl State {
 }
 
 /// A table's name in SQL.
-pub(super) fn quoted(backend: Backend, name: &TableName) -> String {
+pub(in crate::sink) fn quoted(backend: Backend, name: &TableName) -> String {
     TableId { schema: name.schema.clone().unwrap_or_default(), name: name.name.clone() }.quoted_for(backend)
 }
 
