@@ -7,6 +7,8 @@ use std::{fmt, str::FromStr};
 pub(super) struct Allowance {
     /// `sync.deletes.max`.
     pub max: Option<u64>,
+    /// `sync.deletes.oldest`.
+    pub covers_oldest: bool,
     pub confirmed: Option<Confirmation>,
 }
 

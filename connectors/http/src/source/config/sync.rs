@@ -68,6 +68,10 @@ pub(super) struct SyncKeys {
     /// than ten records and 1 % are held, and so is an empty list.
     #[config(key = "sync.deletes.max", min = 0, group = "Sync")]
     max_deletes: Option<i64>,
+    /// Whether the list's oldest records are deleted like any others. By default they are held, because the API may
+    /// show only a window of its records.
+    #[config(key = "sync.deletes.oldest", default = "false", group = "Sync")]
+    deletes_oldest: bool,
     /// Confirms the deletions that the report `deletions_held` describes, with the value from that report. It has no
     /// effect on later ones.
     #[config(key = "sync.deletes.confirmed", check = check_confirmation, importance = "low", group = "Sync")]
@@ -155,6 +159,7 @@ impl SyncKeys {
         DeleteSettings {
             allowance: Allowance {
                 max: self.max_deletes.map(i64::unsigned_abs),
+                covers_oldest: self.deletes_oldest,
                 confirmed: self.confirmed.as_ref().and_then(|text| text.parse().ok()),
             },
             whole_pass_interval_ms: i64::try_from(self.whole_pass_interval.as_millis()).unwrap_or(i64::MAX),

@@ -70,6 +70,12 @@ impl Deletions {
         (self.stored_guard.generation(), self.guard.generation())
     }
 
+    /// Remembers the key of a record that is new to the source.
+    pub(super) fn add(&mut self, key: &str) {
+        self.keys.add(key);
+        self.guard.feed.note_arrival();
+    }
+
     pub(super) fn needs_whole_pass(&self, now: i64) -> bool {
         let is_stale = |ended: i64| now.saturating_sub(ended).abs() >= self.settings.whole_pass_interval_ms;
         self.needs_second_pass || self.last_whole_pass.is_none_or(is_stale)
@@ -78,7 +84,7 @@ impl Deletions {
     /// Counts a whole pass that this task has read from its first page to its last. Returns whether deletions are due.
     pub(super) fn end_whole_pass(&mut self, digests: &mut Digests, extent: Extent, now: i64) -> bool {
         let tally = digests.count_absences();
-        self.guard.feed.note(extent, tally.missing, |key| digests.is_missing(key));
+        self.guard.feed.note(extent, tally.missing, digests);
         let is_first = self.last_whole_pass.replace(now).is_none();
 
         // A mass deletion during a pass shows only in part at first. That part must not pass the guard alone.

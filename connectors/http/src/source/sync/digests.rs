@@ -1,8 +1,8 @@
 //! The last delivered version of each record, in about 25 bytes. Pure.
 
-use super::guard::Tally;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The number of digests that an offset holds. They take 187 kB of its one record.
@@ -49,6 +49,17 @@ pub(super) enum Novelty {
     Unchanged,
     /// It was already on an earlier page of this pass.
     Duplicate,
+}
+
+/// The counts after a complete pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tally {
+    /// The records that were sent and not deleted.
+    pub known: u64,
+    /// Those that this pass lacks.
+    pub missing: u64,
+    /// Those that the pass before it has lacked too.
+    pub gone: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +132,11 @@ impl Digests {
             tally.gone += u64::from(entry.absences >= MAX_ABSENCES);
         }
         tally
+    }
+
+    /// Whether the record with this [`Digest::key`] was sent, and not deleted since.
+    pub(super) fn is_known(&self, key: i64) -> bool {
+        self.entries.contains_key(&key)
     }
 
     /// Whether the last whole pass has lacked the record with this [`Digest::key`].

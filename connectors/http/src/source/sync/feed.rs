@@ -1,8 +1,9 @@
 //! Notices a list that shows only its latest records, such as the last 20 events or those of one day. Pure.
 //!
-//! A record that such a feed no longer shows still exists. It always leaves at the feed's old end. The deletion of a
-//! list's oldest record looks the same, so only the user can decide about that one.
+//! A record that such a feed no longer shows still exists. A feed loses its oldest record first, so only that one is
+//! watched. Its deletion from a complete list looks the same, so the user has to decide.
 
+use super::{ages::Oldest, digests::Digests};
 use crate::{
     pointer::{Pointer, members},
     source::instant,
@@ -17,43 +18,73 @@ pub(super) struct Extent {
     pub records: u64,
     /// The key hashes of the first and the last record.
     pub ends: Option<[i64; 2]>,
+    /// Whether these two records are new to the source.
+    pub are_ends_new: [bool; 2],
+    pub oldest: Oldest,
     /// Whether a page has shown that the list ends because there are no more records.
     pub is_exhaustive: bool,
     pub is_newest_first: bool,
+}
+
+impl Extent {
+    /// Notes the next record, by its key hash.
+    pub(super) fn note(&mut self, key: i64, is_new: bool) {
+        if self.ends.is_none() {
+            self.are_ends_new[0] = is_new;
+        }
+        self.are_ends_new[1] = is_new;
+        self.ends.get_or_insert([key; 2])[1] = key;
+    }
 }
 
 /// What is remembered from pass to pass. It is a stored format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Feed {
-    previous: Extent,
+    previous: Option<Extent>,
     /// Whether the list has ever gained records before its first one, and after its last one.
     has_grown: [bool; 2],
+    /// The key hash of a record that no other one was seen before. Whatever order a feed has, it drops this record
+    /// before those that have arrived later.
+    first_seen: Option<i64>,
+    /// Whether the list has gained a record since its first pass, or has already lost its oldest one.
+    is_moving: bool,
     is_suspected: bool,
 }
 
 impl Feed {
-    /// Notes a whole pass that lacks `missing` records. `is_missing` says whether a key hash is that of one of them.
-    pub(super) fn note(&mut self, extent: Extent, missing: u64, is_missing: impl Fn(i64) -> bool) {
-        let previous = std::mem::replace(&mut self.previous, extent);
-        self.is_suspected &= missing > 0;
+    /// Notes a record that is new to the source.
+    pub(super) fn note_arrival(&mut self) {
+        self.is_moving |= self.previous.is_some();
+    }
 
-        let Some(ends) = previous.ends else { return };
-        let has_lost = ends.map(is_missing);
-        for end in 0..2 {
-            self.has_grown[end] |= !has_lost[end] && extent.ends.is_some_and(|now| now[end] != ends[end]);
+    /// Notes a whole pass that lacks `missing` records, whose absences the `digests` have counted.
+    pub(super) fn note(&mut self, extent: Extent, missing: u64, digests: &Digests) {
+        self.is_suspected &= missing > 0;
+        let Some(previous) = self.previous.replace(extent) else { return };
+
+        let is_oldest_deleted = self.first_seen.take_if(|key| !digests.is_known(*key)).is_some();
+        self.is_moving |= is_oldest_deleted;
+        self.first_seen = self.first_seen.or(previous.oldest.into_iter().flatten().next());
+
+        let has_lost = previous.ends.map(|ends| ends.map(|key| digests.is_missing(key))).unwrap_or_default();
+        for (end, has_grown) in self.has_grown.iter_mut().enumerate() {
+            *has_grown |= previous.ends.is_some() && !has_lost[end] && extent.are_ends_new[end];
         }
 
         let [has_lost_first, has_lost_last] = has_lost;
         let [grows_at_start, grows_at_end] = self.has_grown;
-        self.is_suspected |= if extent.is_exhaustive {
-            // Most lists with a total are complete, so it takes all the signs of a feed.
-            has_lost_last && grows_at_start && previous.is_newest_first
-        } else {
+        let has_lost_oldest = (has_lost_first && grows_at_end)
+            || (has_lost_last && grows_at_start)
+            || previous.oldest.into_iter().chain([self.first_seen]).flatten().any(|key| digests.is_missing(key));
+        self.is_suspected |= self.is_moving && has_lost_oldest;
+
+        // A list that does not show its end may be the first page of a longer one, in any order.
+        if !extent.is_exhaustive && extent.records > 0 {
             let is_full = extent.records >= previous.records;
-            (has_lost_first && (is_full || grows_at_end || has_lost_last))
-                || (has_lost_last && (is_full || grows_at_start || previous.is_newest_first))
-        };
+            self.is_suspected |= (has_lost_first && (is_full || has_lost_last))
+                || (has_lost_last && (is_full || previous.is_newest_first));
+        }
     }
 
     /// Whether the missing records may only have become too old for the list.
@@ -77,17 +108,38 @@ pub(super) fn is_newer(first: &RawValue, last: &RawValue, key: Option<&Pointer>)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use crate::source::sync::{
+        ages::Ages,
+        digests::{Digest, Novelty},
+    };
 
-    fn is_suspected(passes: &[&[i64]], is_exhaustive: bool) -> bool {
+    /// Each letter of a pass is a key. Records that are gone are deleted unless the list seems to be a feed.
+    fn is_suspected(passes: &str, is_exhaustive: bool) -> bool {
+        let record: &RawValue = serde_json::from_str("{}").unwrap();
         let mut feed = Feed::default();
-        let mut known = BTreeSet::<i64>::new();
-        for list in passes {
-            known.extend(*list);
-            let ends = list.first().zip(list.last()).map(|(first, last)| [*first, *last]);
-            let is_newest_first = list.first() > list.last();
-            let extent = Extent { records: list.len() as u64, ends, is_exhaustive, is_newest_first };
-            feed.note(extent, (known.len() - list.len()) as u64, |key| !list.contains(&key));
+        let mut digests = Digests::decode("", 100);
+
+        for list in passes.split(' ') {
+            let is_newest_first = list.chars().next() > list.chars().next_back();
+            let mut extent = Extent { records: list.len() as u64, is_exhaustive, is_newest_first, ..Extent::default() };
+            let mut ages = Ages::default();
+            for key in list.chars().map(String::from) {
+                let digest = Digest::new(&key, "");
+                let is_new = digests.observe(digest, true) == Novelty::New;
+                extent.note(digest.key(), is_new);
+                ages.note(record, &key, digest.key());
+                if is_new {
+                    feed.note_arrival();
+                }
+            }
+
+            let missing = digests.count_absences().missing;
+            feed.note(Extent { oldest: ages.oldest(), ..extent }, missing, &digests);
+
+            if !feed.is_suspected() {
+                digests.forget_gone();
+            }
+            digests.begin_pass();
         }
         feed.is_suspected()
     }
@@ -95,23 +147,32 @@ mod tests {
     #[test]
     fn only_a_record_that_leaves_at_the_old_end_suggests_a_feed() {
         // The passes, and the results without and with a total.
-        let histories: [(&[&[i64]], [bool; 2]); 12] = [
-            (&[&[3, 2, 1], &[4, 3, 2]], [true, true]),
-            (&[&[3, 2, 1], &[4, 3]], [true, true]),
-            (&[&[3, 2, 1], &[4, 3, 2], &[5, 4, 3, 2]], [true, true]),
-            (&[&[3, 2, 1], &[3, 2]], [true, false]),
-            (&[&[1, 2, 3], &[2, 3, 4], &[2, 3, 4]], [true, false]),
-            (&[&[1, 2], &[1, 2, 3], &[2, 3]], [true, false]),
-            (&[&[1, 2], &[], &[3]], [true, false]),
-            (&[&[3, 2, 1], &[4, 3, 2], &[4, 3, 2, 1]], [false, false]),
-            (&[&[3, 2, 1], &[4, 3, 1]], [false, false]),
-            (&[&[2, 1], &[3, 2, 1], &[2, 1]], [false, false]),
-            (&[&[1, 2], &[1, 2, 3], &[1, 2]], [false, false]),
-            (&[&[1, 2, 3], &[2, 3]], [false, false]),
-        ];
-
-        for (passes, expected) in histories {
-            assert_eq!([false, true].map(|is_exhaustive| is_suspected(passes, is_exhaustive)), expected, "{passes:?}");
+        for (passes, expected) in [
+            ("321 432", [true, true]),
+            ("321 43", [true, true]),
+            ("321 432 5432", [true, true]),
+            ("321 32", [true, false]),
+            ("123 234 234", [true, true]),
+            ("12 123 23", [true, true]),
+            ("123 23 234", [true, true]),
+            ("12  3", [true, true]),
+            ("12 34", [true, true]),
+            // The records have no order.
+            ("2143 25436", [true, true]),
+            // The keys have no order, but the list has.
+            ("917 175", [true, true]),
+            // Nothing arrives, but the oldest record leaves for the second time.
+            ("1234 234 234 34", [true, true]),
+            ("321 432 4321", [false, false]),
+            ("321 431", [false, false]),
+            ("21 321 21", [false, false]),
+            ("12 123 12", [false, false]),
+            ("123 23", [false, false]),
+            // A changed record moves to the top, and then a new one comes and goes.
+            ("321 132 4132 132", [false, false]),
+            ("123 1234 134 134 145", [false, false]),
+        ] {
+            assert_eq!([false, true].map(|is_exhaustive| is_suspected(passes, is_exhaustive)), expected, "{passes}");
         }
     }
 

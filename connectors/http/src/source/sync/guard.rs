@@ -1,6 +1,6 @@
 //! Decides whether the records that an API no longer lists are deleted, or held for the user (invariant 15). Pure.
 
-use super::feed::Feed;
+use super::{digests::Tally, feed::Feed};
 use crate::{
     kinds::DELETIONS_HELD,
     source::allowance::{Allowance, Confirmation},
@@ -12,17 +12,6 @@ use serde::{Deserialize, Serialize};
 const CONFIRMED: &str = "sync.deletes.confirmed";
 /// So many deletions are ordinary in a list of any size.
 const ORDINARY_DELETES: u64 = 10;
-
-/// The counts after a complete pass.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Tally {
-    /// The records that were sent and not deleted.
-    pub known: u64,
-    /// Those that this pass lacks.
-    pub missing: u64,
-    /// Those that the pass before it has lacked too.
-    pub gone: u64,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -96,7 +85,7 @@ impl Guard {
             Reason::RequestChanged
         } else if tally.missing == tally.known && allowance.max.is_none() {
             Reason::EmptyList
-        } else if self.feed.is_suspected() && allowance.max.is_none() {
+        } else if self.feed.is_suspected() && !allowance.covers_oldest {
             Reason::PushedOut
         } else if is_within_limit(tally.known, tally.gone, allowance) {
             return true;
@@ -122,28 +111,30 @@ impl Guard {
             (Reason::EmptyList, _) => "the list is empty",
             (Reason::TooMany, None) => "they are more than ten records and 1 %",
             (Reason::TooMany, Some(_)) => "they are more than sync.deletes.max",
-            (Reason::PushedOut, _) => "they have left at the list's end, as in a feed or on the first of several pages",
-        };
-        let advice = if hold.reason == Reason::PushedOut {
-            "set pagination.mode to read further pages, sync.deletes=false to keep the rows of a feed, or \
-             sync.deletes.max if the list is complete"
-        } else {
-            "if they should be listed, correct the request or its permissions"
+            (Reason::PushedOut, _) => "the list has lost its oldest record, as a feed or a single page of a list does",
         };
 
         let Tally { known, gone, .. } = hold.tally;
         let message = format!(
-            "the API no longer lists {gone} of {known} records, and they are not deleted, because {reason}; {advice}"
+            "the API no longer lists {gone} of {known} records, and they are not deleted, because {reason}; if they \
+             should be listed, correct the request, its permissions or pagination.mode"
         );
-        let confirmation = Confirmation { hold: hold.since, deletes: gone }.to_string();
-        let delete = Remedy::set("To delete them, run", connector, &[(CONFIRMED, &confirmation)]);
+        let report = Diagnostic::degraded(message).with_kind(DELETIONS_HELD).with_key(CONFIRMED);
 
-        let mut report = Diagnostic::degraded(message).with_kind(DELETIONS_HELD).with_key(CONFIRMED);
-        if hold.reason == Reason::PushedOut {
-            let keep = Remedy::set("To keep the rows of a feed, run", connector, &[("sync.deletes", "false")]);
-            report = report.with_remedy(keep);
+        let confirmation = Confirmation { hold: hold.since, deletes: gone }.to_string();
+        let confirm = (CONFIRMED, confirmation.as_str());
+        if hold.reason != Reason::PushedOut {
+            return Some(report.with_remedy(Remedy::set("To delete them, run", connector, &[confirm])));
         }
-        Some(report.with_remedy(delete))
+
+        // A feed loses records all the time, so both remedies decide about the later ones too.
+        let keep = Remedy::set("To keep all rows from now on, run", connector, &[("sync.deletes", "false")]);
+        let delete = Remedy::set(
+            "To delete these rows, and the oldest ones from now on, run",
+            connector,
+            &[confirm, ("sync.deletes.oldest", "true")],
+        );
+        Some(report.with_remedy(keep).with_remedy(delete))
     }
 }
 
@@ -166,14 +157,14 @@ mod tests {
             (1, 1, Some(5), true),
             (5000, 6, Some(5), false),
         ] {
-            let allowance = Allowance { max, confirmed: None };
+            let allowance = Allowance { max, ..Allowance::default() };
             assert_eq!(Guard::default().allows(tally(known, gone), allowance, 0), expected, "{gone} of {known}");
         }
     }
 
     #[test]
     fn a_confirmation_covers_one_hold_with_a_margin() {
-        let allowance = Allowance { max: None, confirmed: "40@7".parse().ok() };
+        let allowance = Allowance { confirmed: "40@7".parse().ok(), ..Allowance::default() };
         let mut guard = Guard::default();
         assert!(!guard.allows(tally(100, 40), Allowance::default(), 7));
 

@@ -4,6 +4,7 @@
 //! [`digests`] suppress the records that it reads again. [`deletions`] compares the passes with the sent [`keys`], and
 //! asks the [`guard`]. Everything but the [`ledger`] is pure.
 
+mod ages;
 mod checksums;
 mod deletions;
 mod digests;

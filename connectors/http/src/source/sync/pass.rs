@@ -5,6 +5,7 @@
 //! accepted once a further pass shows that no record has shifted, however long that takes.
 
 use super::{
+    ages::Ages,
     checksums::Checksums,
     deletions::Deletions,
     digests::{Digest, Digests, MAX_STORED, Novelty},
@@ -90,6 +91,7 @@ struct Observed {
     /// The number of records on the first page.
     page_size: u64,
     extent: Extent,
+    ages: Ages,
     /// The lowest and the highest total that the bodies have stated.
     totals: Option<(u64, u64)>,
 }
@@ -374,12 +376,15 @@ impl Passes {
             let needs_key = self.deletions.is_some() || content.starts_with('{');
             flaws.lacks_key |= key.is_none() && settings.reading.key.is_some() && needs_key;
 
-            self.observed.extent.ends.get_or_insert([digest.key(); 2])[1] = digest.key();
-
             let novelty = observe(&mut self.digests, self.deletions.as_mut(), key.as_deref(), digest);
             flaws.is_over_limit |= novelty == Novelty::OverLimit;
             if matches!(novelty, Novelty::New | Novelty::Changed | Novelty::OverLimit) {
                 selected.push(*span);
+            }
+
+            self.observed.extent.note(digest.key(), novelty == Novelty::New);
+            if let Some((record, key)) = record.zip(key.as_deref()).filter(|_| self.deletions.is_some()) {
+                self.observed.ages.note(record, key, digest.key());
             }
 
             if let Some(key) = key.filter(|_| self.sync.is_table) {
@@ -578,7 +583,8 @@ impl Passes {
             match &mut self.deletions {
                 None => self.digests.forget_unseen(REMEMBERED_PASSES),
                 Some(deletions) if is_whole && !self.observed.is_partial => {
-                    let extent = Extent { records: self.pass.records, ..self.observed.extent };
+                    let oldest = self.observed.ages.oldest();
+                    let extent = Extent { records: self.pass.records, oldest, ..self.observed.extent };
                     self.has_changed |= deletions.end_whole_pass(&mut self.digests, extent, now);
                 }
                 Some(_) => {}
@@ -689,7 +695,7 @@ fn observe(digests: &mut Digests, deletions: Option<&mut Deletions>, key: Option
 
     let novelty = digests.observe(digest, deletions.keys.has_room_for(key));
     if novelty == Novelty::New {
-        deletions.keys.add(key);
+        deletions.add(key);
     }
     novelty
 }

@@ -139,6 +139,7 @@ fn converges(seed: u64, is_table: bool, mode: &'static str, order: Order, progre
         ("retry.backoff.ms", "0"),
         ("sync.lookback.ms", "0"),
         ("sync.deletes.max", "25"),
+        ("sync.deletes.oldest", "true"),
     ];
     let keys = [&paging[..], progress].concat();
     let offsets = Offsets::default();

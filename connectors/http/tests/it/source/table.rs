@@ -280,11 +280,12 @@ fn records_that_leave_a_feed_are_held_unless_the_user_allows_deletions() {
 
     world.list(1..21);
     assert_eq!(world.settle(&mut task), 21);
-    confirmation(&task, "as in a feed");
+    confirmation(&task, "its oldest record");
 
     world.list(3..23);
     assert_eq!(world.settle(&mut world.start(&[])), 23);
-    assert_eq!(world.settle(&mut world.start(&[("sync.deletes.max", "5")])), 20);
+    assert_eq!(world.settle(&mut world.start(&[("sync.deletes.max", "5")])), 23);
+    assert_eq!(world.settle(&mut world.start(&[("sync.deletes.oldest", "true")])), 20);
 }
 
 #[test]
@@ -310,15 +311,38 @@ fn the_rows_of_a_feed_that_shrinks_are_held_and_then_kept_by_the_remedy() {
 }
 
 #[test]
-fn a_list_that_states_its_total_is_no_feed() {
-    let mut world = World::new(0..0);
-    let mut task = world.start(&[]);
+fn a_window_with_a_total_is_held_in_any_order_and_other_deletions_are_not() {
+    type Record = fn(u64) -> Json;
+    // Each list is sorted by `place`.
+    let windows: [Record; 4] = [
+        |age| json!({"id": age, "place": age}),
+        |age| json!({"id": age, "place": (age + 3) * 7 % 23}),
+        |age| json!({"id": format!("k{}", (age + 5) * 11 % 23), "place": age}),
+        |age| json!({"id": format!("k{}", (age + 5) * 11 % 23), "place": (age + 3) * 7 % 23, "at": 1_700_000_000 + age}),
+    ];
 
-    for first in 0..2 {
-        world.respond(move |_| ok(&records(first..first + 20)).header("x-total-count", 20));
-        assert_eq!(world.settle(&mut task), 20);
+    for record in windows {
+        let show = |world: &World, ages: Range<u64>, deleted: Option<u64>| {
+            let mut list: Vec<_> = ages.filter(|age| Some(*age) != deleted).map(record).collect();
+            list.sort_by_key(|record| record["place"].as_u64());
+            world.respond(move |_| ok(&json!({"items": list, "total": list.len()})));
+        };
+        let mut world = World::new(0..0);
+        show(&world, 0..20, None);
+        let mut task = world.start(&[]);
+        world.settle(&mut task);
+
+        show(&world, 0..21, Some(9));
+        assert_eq!(world.settle(&mut task), 20, "{}", record(0));
+        assert_eq!(problems(&task), [], "{}", record(0));
+
+        // The window moves while the source is stopped.
+        drop(task);
+        show(&world, 1..22, Some(9));
+        let mut task = world.start(&[]);
+        assert_eq!(world.settle(&mut task), 21, "{}", record(0));
+        confirmation(&task, "its oldest record");
     }
-    assert_eq!(problems(&task), []);
 }
 
 #[test]
@@ -427,7 +451,7 @@ fn only_passes_without_the_watermark_delete() {
         ("sync.watermark.pointer", "/at"),
         ("sync.watermark.param", "since"),
         ("sync.lookback.ms", "0"),
-        ("sync.deletes.max", "2"),
+        ("sync.deletes.oldest", "true"),
     ];
 
     world.respond(since(0..5));
