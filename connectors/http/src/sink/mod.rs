@@ -10,6 +10,7 @@ mod connector;
 mod delete;
 mod failure;
 mod ids;
+mod origins;
 mod plan;
 mod preview;
 mod replacement;

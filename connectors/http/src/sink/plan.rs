@@ -8,6 +8,7 @@
 use super::{
     config::{NullBehavior, Settings},
     delete::{self, Unnamed},
+    origins::{Admission, Origins},
     reporter::Reports,
     template::Template,
 };
@@ -66,8 +67,8 @@ pub(super) struct Plan {
     pub lanes: Vec<VecDeque<Request>>,
     /// Records that can't be sent at all.
     pub bad: Vec<(usize, ConnectorError)>,
-    /// The first deletion that names no record. The plan ends before it.
-    pub stop: Option<(usize, Unnamed)>,
+    /// The first record that would leave the server with wrong records, whether it is sent or not. The plan ends before it.
+    pub stop: Option<(usize, ConnectorError)>,
     /// What the reporter has yet to write.
     pub reports: Reports,
     batch_id: BatchId,
@@ -93,7 +94,7 @@ struct Lane {
 
 impl Plan {
     /// Plans a batch.
-    pub(super) fn new(settings: &Settings, records: &[SinkRecord]) -> Result<Self> {
+    pub(super) fn new(settings: &Settings, origins: &mut Origins, records: &[SinkRecord]) -> Result<Self> {
         let (lane_count, mut bad) = (settings.max_in_flight, Vec::new());
         let mut lanes: Vec<Lane> = Vec::new();
         lanes.resize_with(lane_count, Lane::default);
@@ -111,9 +112,16 @@ impl Plan {
                 continue;
             }
 
-            if settings.is_table && delete::is_truncation(&record.value) {
-                stop = Some((index, Unnamed::Truncation));
-                break;
+            if settings.is_table {
+                match origins.admit(settings, record) {
+                    Admission::Skip => continue,
+                    _ if delete::is_truncation(&record.value) => stop = Some((index, Unnamed::Truncation.at(record))),
+                    Admission::Stop(error) => stop = Some((index, error)),
+                    Admission::Send => {}
+                }
+                if stop.is_some() {
+                    break;
+                }
             }
 
             let delete = match (record.value.is_null(), settings.on_null) {
@@ -136,7 +144,7 @@ impl Plan {
                 && !settings.delete_without_key
                 && let Err(unnamed) = delete::check_record(&settings.delete_url, record)
             {
-                stop = Some((index, unnamed));
+                stop = Some((index, unnamed.at(record)));
                 break;
             }
 

@@ -2,6 +2,7 @@
 
 use super::{
     config::Settings,
+    origins::Origins,
     plan::Plan,
     send::{End, Sender},
 };
@@ -13,7 +14,7 @@ use reqwest::{Method, Url};
 /// Batches are those of one `put` with exactly these records. Bodies are shown uncompressed.
 pub(super) fn requests(mut settings: Settings, records: &[SinkRecord]) -> Result<Vec<PlannedWrite>> {
     let is_compressed = std::mem::take(&mut settings.gzip);
-    let Plan { lanes, mut bad, stop, .. } = Plan::new(&settings, records)?;
+    let Plan { lanes, mut bad, stop, .. } = Plan::new(&settings, &mut Origins::default(), records)?;
     let sender = Sender::new(settings)?;
     let mut writes = Vec::new();
     for mut request in lanes.into_iter().flatten() {
@@ -33,8 +34,7 @@ pub(super) fn requests(mut settings: Settings, records: &[SinkRecord]) -> Result
             }
         }
     }
-    writes.extend(bad.into_iter().map(|(index, error)| PlannedWrite::rejected(index, error.message)));
-    writes.extend(stop.map(|(index, unnamed)| PlannedWrite::rejected(index, unnamed.at(&records[index]).message)));
+    writes.extend(bad.into_iter().chain(stop).map(|(index, error)| PlannedWrite::rejected(index, error.message)));
     writes.sort_by_key(|write| write.records.first().copied());
     Ok(writes)
 }

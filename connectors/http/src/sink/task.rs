@@ -6,6 +6,7 @@
 
 use super::{
     config::{Dialect, ErrorBehavior, Settings, without_effect},
+    origins::Origins,
     plan::Plan,
     reporter::Outcome,
     send::{End, MAX_PUT_TIME, Sender},
@@ -38,6 +39,7 @@ struct Running {
     runtime: Runtime,
     context: Arc<dyn SinkTaskContext>,
     sender: Sender,
+    origins: Origins,
     plan: Option<Plan>,
 }
 
@@ -57,12 +59,15 @@ impl SinkTask for HttpSinkTask {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime =
             runtime.map_err(|error| ConnectorError::retriable("cannot start the async runtime").caused_by(error))?;
-        self.running = Some(Running { runtime, context, sender: Sender::new(settings)?, plan: None });
+        let sender = Sender::new(settings)?;
+        self.running = Some(Running { runtime, context, sender, origins: Origins::default(), plan: None });
         Ok(())
     }
 
-    fn open(&mut self, _added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
-        if let Some(Running { context, sender, .. }) = &mut self.running {
+    fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
+        if let Some(Running { context, sender, origins, .. }) = &mut self.running {
+            origins.restore(&sender.settings, added);
+
             let id = |owned: &TopicPartition| Some((Arc::clone(&owned.topic), context.topic_id(&owned.topic)?));
             sender.ids.topics = owned.iter().filter_map(id).collect();
         }
@@ -82,7 +87,9 @@ impl SinkTask for HttpSinkTask {
             running.context.set_diagnostics(reports);
         }
 
-        Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, String::new())).collect())
+        let claims = self.running.as_ref().map(|running| running.origins.metadata()).unwrap_or_default();
+        let metadata = |partition: &TopicPartition| claims.get(&*partition.topic).cloned().unwrap_or_default();
+        Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, metadata(partition))).collect())
     }
 
     fn close(&mut self, _partitions: &[TopicPartition], _lost: bool) -> Result<()> {
@@ -113,7 +120,7 @@ impl Running {
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut plan = match self.plan.take().filter(|plan| plan.is_of(records)) {
             Some(plan) => plan,
-            None => Plan::new(&self.sender.settings, records)?,
+            None => Plan::new(&self.sender.settings, &mut self.origins, records)?,
         };
         let result = self.work(&mut plan, records);
         if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Retriable) {
@@ -159,7 +166,7 @@ impl Running {
                 }
 
                 // No error handling applies here: a skipped delete would leave its record on the server unnoticed.
-                return plan.stop.as_ref().map_or(Ok(()), |(index, unnamed)| Err(unnamed.at(&records[*index])));
+                return plan.stop.take().map_or(Ok(()), |(_, error)| Err(error));
             };
             self.context.set_retry_backoff(at.saturating_duration_since(Instant::now()));
             return Err(ConnectorError::retriable(cause));

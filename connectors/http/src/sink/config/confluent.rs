@@ -10,6 +10,9 @@ use levada_connector_support::{plain_json, table};
 use levada_http::StatusRanges;
 use std::time::Duration;
 
+pub(crate) const SKIPPED_SOURCES: &str = "sources.skipped";
+pub(crate) const MERGED_SOURCES: &str = "sources.merged";
+
 /// Keys of `io.confluent.connect.http.HttpSinkConnector`.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = rules)]
@@ -75,6 +78,14 @@ pub(super) struct ConfluentConfig {
     /// collection. Specific to Levada.
     #[config(key = "delete.without.key", default = "false", importance = "low", group = "Levada")]
     pub delete_without_key: bool,
+    /// With `preset=table`, the source connectors, tables or topics whose records are not sent. The sink stops at a
+    /// second source of one index, and its error gives the name. Specific to Levada.
+    #[config(key = "sources.skipped", default = "", importance = "low", group = "Levada")]
+    pub skipped_sources: Vec<String>,
+    /// With `preset=table`, the source connectors, tables or topics that may share an index with another one, because
+    /// their keys never overlap. Specific to Levada.
+    #[config(key = "sources.merged", default = "", importance = "low", group = "Levada")]
+    pub merged_sources: Vec<String>,
     /// How to handle records that the server rejects: `fail` hands them to the connector's error handling, which fails
     /// the task or, with `errors.tolerance=all`, writes them to the dead letter queue; `log` and `ignore` skip them.
     #[config(
@@ -153,7 +164,7 @@ pub(crate) fn preset_defaults(config: &Config) -> Config {
 }
 
 fn table_defaults(config: &Config) -> Config {
-    let mut defaults = plain_json::defaults(&[("behavior.on.null.values", "delete")]);
+    let mut defaults = plain_json::defaults(&[("behavior.on.null.values", "delete"), table::HEADER_CONVERTER]);
 
     // The transform that flattens change events would drop a truncation before the sink can notice it.
     for alias in config.get("transforms").into_iter().flat_map(|aliases| aliases.split(',')).map(str::trim) {
@@ -170,7 +181,14 @@ fn check_optional_url(text: &str) -> Result<(), String> {
 }
 
 fn rules(config: &Config) -> Vec<KeyError> {
-    patterns_rule(config).into_iter().chain(delete_rule(config)).chain(topics_rule(config)).collect()
+    let errors = patterns_rule(config).into_iter().chain(delete_rule(config));
+    errors.chain(topics_rule(config)).chain(sources_rule(config)).collect()
+}
+
+/// Without the preset, the records that the user wants skipped would be sent.
+fn sources_rule(config: &Config) -> Option<KeyError> {
+    let names = config.get(SKIPPED_SOURCES).filter(|names| !names.trim().is_empty() && !table::is_selected(config))?;
+    Some(KeyError::invalid(SKIPPED_SOURCES, names, "it needs preset=table"))
 }
 
 fn delete_rule(config: &Config) -> Option<KeyError> {

@@ -6,6 +6,6 @@ mod own;
 mod reporter;
 mod settings;
 
-pub(crate) use confluent::{preset_defaults, without_effect};
+pub(crate) use confluent::{MERGED_SOURCES, SKIPPED_SOURCES, preset_defaults, without_effect};
 pub(super) use settings::Settings;
 pub(crate) use settings::{Dialect, ErrorBehavior, NullBehavior, Retries};

@@ -101,6 +101,8 @@ pub(crate) struct ResponseRules {
 /// The settings of a sink task.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
+    /// The connector's name, for the commands in errors.
+    pub name: String,
     /// Where records go.
     pub url: Template,
     /// Where DELETE requests go.
@@ -121,6 +123,10 @@ pub(crate) struct Settings {
     pub sends_changes: bool,
     /// Whether the server's records must stay equal to the source's, as with `preset=table`.
     pub is_table: bool,
+    /// `sources.skipped`.
+    pub skipped_sources: Vec<String>,
+    /// `sources.merged`.
+    pub merged_sources: Vec<String>,
     /// The key of Standard Webhooks signatures.
     pub signing_key: Option<Key>,
     pub responses: ResponseRules,
@@ -205,6 +211,7 @@ impl Settings {
         let url = |key, text| template(key, text).map(|url| if has_plain_keys { url.with_plain_keys() } else { url });
 
         Ok(Self {
+            name: untrimmed(config, "name", "NAME"),
             url: url("http.api.url", &keys.url)?,
             delete_url: url("delete.url", delete_url.unwrap_or(&keys.url))?,
             method: method(&keys.method)?,
@@ -213,6 +220,8 @@ impl Settings {
             strict: false,
             sends_changes: Preset::Changes.is_selected(config),
             is_table: table::is_selected(config),
+            skipped_sources: keys.skipped_sources,
+            merged_sources: keys.merged_sources,
             numeric_decimals: false,
             replacements: Replacement::read(
                 &untrimmed(config, "regex.patterns", ""),
@@ -312,6 +321,7 @@ impl Settings {
             }
         };
         Ok(Self {
+            name: untrimmed(config, "name", "NAME"),
             url: Template::literal(&keys.url),
             delete_url: Template::literal(&keys.url),
             method: Method::POST,
@@ -320,6 +330,8 @@ impl Settings {
             strict: true,
             sends_changes: false,
             is_table: false,
+            skipped_sources: Vec::new(),
+            merged_sources: Vec::new(),
             numeric_decimals: keys.decimals == "NUMERIC",
             replacements: Vec::new(),
             on_null: NullBehavior::Fail,
