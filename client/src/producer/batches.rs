@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 
-/// The unused capacity that a batch's buffer may have, in addition to the batch's own size.
+/// The unused capacity that a batch's buffer may have, in addition to a quarter of the batch's size.
 const MAX_UNUSED_BYTES: usize = 4096;
 
 /// The size at which a request with several batches accepts no further batch.
@@ -208,7 +208,7 @@ impl BatchProducer {
             transaction.fail(error.clone());
         }
         let bytes = bytes?;
-        let (bytes, spare) = if bytes.capacity() > 2 * bytes.len() + MAX_UNUSED_BYTES {
+        let (bytes, spare) = if bytes.capacity() > bytes.len() + bytes.len() / 4 + MAX_UNUSED_BYTES {
             (Bytes::copy_from_slice(&bytes), Some(bytes))
         } else {
             (Bytes::from(bytes), None)

@@ -13,10 +13,13 @@ use crate::{
 };
 use levada_env::{Clock, Instant};
 use levada_kafka_wire::records::RecordBatchBuilder;
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 
 /// Buffers kept for the next batches.
 const SPARE_BUFFERS: usize = 16;
+/// The open batches that get a buffer of a full batch's size. Those of further partitions grow with their records, so that
+/// a few records for each of a thousand topics take little memory.
+const FULL_SIZE_BUFFERS: usize = 16;
 /// The maximum size of a header besides its key and value.
 const HEADER_OVERHEAD: usize = 10;
 /// The batch size limit if the topic's is unknown: Kafka's default `max.message.bytes`.
@@ -61,12 +64,15 @@ pub struct Producer {
     options: ProducerOptions,
     batches: BatchProducer,
     topics: Vec<TopicState>,
+    /// The index in `topics` of each name.
+    topic_indexes: HashMap<Arc<str>, usize>,
     last_topic: usize,
     /// Number of the next record.
     next: u64,
     deliveries: Vec<Delivery>,
     /// The first rejection since the last [`Producer::finish`].
     rejected: Option<ClientError>,
+    open_batches: usize,
     open_bytes: usize,
     spare: Vec<Vec<u8>>,
     /// The largest regular batch size of any topic.
@@ -95,10 +101,12 @@ impl Producer {
             options,
             batches,
             topics: Vec::new(),
+            topic_indexes: HashMap::new(),
             last_topic: 0,
             next: 0,
             deliveries: Vec::new(),
             rejected: None,
+            open_batches: 0,
             open_bytes: 0,
             spare: Vec::new(),
             usual_bytes: 0,
@@ -182,6 +190,7 @@ impl Producer {
         self.watch.add(found.clone());
         let state = TopicState::new(found.name, self.options.batch_bytes, limit, slots, self.topics.len());
         self.usual_bytes = self.usual_bytes.max(state.batch_bytes);
+        self.topic_indexes.insert(topic.into(), self.topics.len());
         self.topics.push(state);
         Ok(Some(found.partitions))
     }
@@ -223,7 +232,7 @@ impl Producer {
     /// The index of a loaded topic. The most recently used one is checked first.
     fn topic_index(&mut self, topic: &str) -> Option<usize> {
         if self.topics.get(self.last_topic).is_none_or(|last| *last.name != *topic) {
-            self.last_topic = self.topics.iter().position(|known| *known.name == *topic)?;
+            self.last_topic = *self.topic_indexes.get(topic)?;
         }
         Some(self.last_topic)
     }
@@ -260,8 +269,9 @@ impl Producer {
         let too_large = || ClientError::RecordTooLarge { topic: record.topic.to_owned(), size, limit };
         let place = state.places.get_mut(partition).ok_or_else(|| unknown_topic(record.topic))?;
         let opened = place.open.is_none();
+        let capacity = if self.open_batches < FULL_SIZE_BUFFERS { batch_bytes } else { 0 };
         let open = place.open.get_or_insert_with(|| OpenBatch {
-            builder: RecordBatchBuilder::new(self.spare.pop().unwrap_or_else(|| Vec::with_capacity(batch_bytes))),
+            builder: RecordBatchBuilder::new(self.spare.pop().unwrap_or_else(|| Vec::with_capacity(capacity))),
             first,
             due: (!linger.is_zero()).then(|| Instant::now() + linger),
         });
@@ -273,6 +283,7 @@ impl Producer {
             }
             return Err(too_large());
         }
+        self.open_batches += usize::from(opened);
         self.open_bytes += open.builder.size() - before;
         self.next += 1;
         if let Some(transaction) = &mut self.batches.transaction {
@@ -284,6 +295,7 @@ impl Producer {
     fn submit(&mut self, topic: usize, partition: usize) -> Result<(), ClientError> {
         let closed = self.topics.get_mut(topic).and_then(|state| state.close(partition));
         let Some((slot, open)) = closed else { return Ok(()) };
+        self.open_batches = self.open_batches.saturating_sub(1);
         self.open_bytes = self.open_bytes.saturating_sub(open.builder.size());
         let buffer = self.batches.send(slot, open.builder, open.first)?;
         self.keep(buffer);

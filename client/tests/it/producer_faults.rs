@@ -200,6 +200,18 @@ fn a_batch_that_fails_at_once_outside_of_the_runtime_is_tried_again() {
     assert_eq!(broker.log.lock().values[&0], ["a"]);
 }
 
+/// A broker in the same process caches the batch, and counts only its size.
+#[tokio::test(start_paused = true)]
+async fn a_batch_does_not_retain_a_buffer_of_nearly_twice_its_size() {
+    let broker = FaultyBroker::new(1, 0);
+    let mut producer = producer(&broker, Arc::new(OpenGate)).await;
+    let slot = producer.open(&topic(), 0);
+
+    let mut half_full = RecordBatchBuilder::new(Vec::with_capacity(1 << 20));
+    half_full.append(1, None, Some(&vec![b'v'; 600_000]), []).unwrap();
+    assert!(producer.send(slot, half_full, 0).unwrap().is_some());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_small_batch_gives_its_large_buffer_back() {
     let broker = FaultyBroker::new(1, 0);
@@ -211,11 +223,11 @@ async fn a_small_batch_gives_its_large_buffer_back() {
     assert_eq!(buffer.map(|buffer| buffer.capacity()), Some(1 << 20));
     let first = producer.in_flight_bytes();
     assert!(first < 100, "{first}");
-    let value = vec![b'v'; 600_000];
+    let value = vec![b'v'; 900_000];
     let mut large = RecordBatchBuilder::new(Vec::with_capacity(1 << 20));
     large.append(1, None, Some(&value), []).unwrap();
     assert!(producer.send(slot, large, 1).unwrap().is_none());
-    assert!(producer.in_flight_bytes() > 600_000 + first);
+    assert!(producer.in_flight_bytes() > 900_000 + first);
     finish(&mut producer).await;
     assert_eq!(producer.in_flight_bytes(), 0);
     assert_eq!(broker.log.lock().values[&0], ["small", std::str::from_utf8(&value).unwrap()]);
