@@ -9,6 +9,10 @@ use levada_connector_api::{Bytes, ConnectorError, Result, SinkRecord, Value, abi
 use levada_formats::{ParquetColumns, ParquetLayout, ParquetRows};
 use std::mem;
 
+/// The mean size of a file's rows, and the size of all, from which it [is wide](Batch::is_wide).
+const WIDE_ROW_BYTES: usize = 2 << 10;
+const WIDE_FILE_BYTES: usize = 2 << 20;
+
 /// The content of a file that its writer thread has not got yet.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
@@ -22,6 +26,10 @@ pub(super) struct Batch {
     records: Vec<SinkRecord>,
     /// The memory of `parts` and `records`.
     bytes: usize,
+    /// The records of the whole file so far.
+    count: usize,
+    /// The memory that its spilled and taken records have had.
+    moved_bytes: usize,
 }
 
 /// The parts and the records that were moved to disk together.
@@ -46,6 +54,8 @@ impl Batch {
 
     /// Adds a record. Without `columnar`, this record and the rest of the file stay records.
     pub(super) fn push(&mut self, record: RecordRef<'_>, columnar: Option<&mut Columnar>) {
+        self.count += 1;
+
         match (&mut self.columns, columnar) {
             (Some(columns), Some(columnar)) => {
                 if columnar.push(record, columns).is_some() {
@@ -65,6 +75,13 @@ impl Batch {
     /// Whether records are split into columns.
     pub(super) fn is_columnar(&self) -> bool {
         self.columns.is_some()
+    }
+
+    /// Whether this is a Parquet file with many large rows. A page has at least 1,024 rows, and the encoder makes several
+    /// copies of it. So the encoder of such a file needs several times the memory of its row group.
+    pub(super) fn is_wide(&self) -> bool {
+        let bytes = self.moved_bytes + self.bytes();
+        self.is_columnar() && bytes >= WIDE_FILE_BYTES && bytes >= self.count * WIDE_ROW_BYTES
     }
 
     /// Whether any records are on disk.
@@ -89,6 +106,8 @@ impl Batch {
 
         let mut taken = mem::take(self);
         self.columns = taken.columns.take();
+        self.count = taken.count;
+        self.moved_bytes = taken.moved_bytes + taken.bytes;
         taken
     }
 
@@ -125,6 +144,7 @@ impl Batch {
         let parts = self.parts.take().map(|(layout, parts)| (layout, parts.len()));
         self.spilled.push(Spilled { extent, parts });
         self.records = Vec::new();
+        self.moved_bytes += self.bytes;
         Ok(Some(mem::take(&mut self.bytes)))
     }
 

@@ -50,6 +50,7 @@ mod spill;
 mod stamp;
 mod target;
 mod task;
+mod turns;
 mod typing;
 mod verify;
 mod writers;

@@ -5,7 +5,7 @@ pub(super) mod preview;
 use super::{
     Nulls, Settings, Target,
     ledger::Ledger,
-    partition::{Arrival, Partition},
+    partition::{Arrival, OpenFile, Partition},
     spill::Spill,
     typing::Typing,
     writers::{Failure, WriterContext, Writers},
@@ -34,6 +34,8 @@ const LAST_WAIT: Duration = Duration::from_secs(10);
 
 /// The open files that are passed to the writer threads as they grow. Each needs its own encoder.
 const MAX_STREAMS: usize = 4;
+/// The streams that a [wide](super::batch::Batch::is_wide) file counts for, because its encoder holds a whole page unencoded.
+const WIDE_STREAMS: usize = 2;
 /// The buffered bytes from which a schemaless file that is already on disk is spilled again.
 const SPILL_STEP_BYTES: usize = 256 * 1024;
 
@@ -458,7 +460,7 @@ impl Running {
 
     fn free_streams(&mut self) -> usize {
         let streams = self.partitions.values_mut().flat_map(Partition::open_files).filter(|file| file.streaming);
-        MAX_STREAMS.saturating_sub(streams.count())
+        MAX_STREAMS.saturating_sub(streams.map(|file| streams_of(file)).sum())
     }
 
     /// Passes the columns of large Parquet files to their encoders.
@@ -471,11 +473,12 @@ impl Running {
         let mut free = self.free_streams();
         for file in self.partitions.values_mut().flat_map(Partition::open_files) {
             let bytes = file.batch.bytes();
-            if bytes < large || !file.batch.is_columnar() || (free == 0 && !file.streaming) {
+            let needed = if file.streaming { 0 } else { streams_of(file) };
+            if bytes < large || !file.batch.is_columnar() || needed > free {
                 continue;
             }
 
-            free -= usize::from(!file.streaming);
+            free -= needed;
             self.writers.stream(file);
             self.held = self.held.saturating_sub(bytes);
         }
@@ -524,8 +527,9 @@ impl Running {
             // Stream a large file to its encoder. Spill small files instead, because each streamed file needs its own
             // encoder.
             let is_large = bytes >= self.settings.stream_bytes();
-            if !file.is_inferred && (file.streaming || (free > 0 && is_large && !latest_only)) {
-                free = free.saturating_sub(usize::from(!file.streaming));
+            let needed = if file.streaming { 0 } else { streams_of(file) };
+            if !file.is_inferred && (file.streaming || (needed <= free && is_large && !latest_only)) {
+                free -= needed;
                 self.writers.stream(file);
                 self.held = self.held.saturating_sub(bytes);
             } else if let Some(freed) = file.batch.spill(&mut self.spill)? {
@@ -540,6 +544,10 @@ impl Running {
         }
         Ok(())
     }
+}
+
+fn streams_of(file: &OpenFile) -> usize {
+    if file.batch.is_wide() { WIDE_STREAMS } else { 1 }
 }
 
 fn partition_of(record: RecordRef<'_>) -> TopicPartition {

@@ -14,6 +14,7 @@ use super::{
     pool::Pool,
     record_keys::KeyWriter,
     sequence::{Sequence, route},
+    turns::{Turn, Turns},
 };
 use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext, TopicPartition};
@@ -43,6 +44,7 @@ pub(super) struct WriterContext {
     pub context: Arc<dyn SinkTaskContext>,
     /// The memory in flight.
     pub pool: Pool,
+    turns: Turns,
     /// Set when the task stops.
     pub stop: Arc<AtomicBool>,
     /// The findings about columns and names are raised here, and are never withdrawn, because the earlier files remain.
@@ -93,6 +95,8 @@ struct Job {
     nullable_keys: bool,
     origin: Origin,
     batch: Batch,
+    /// See [`Batch::is_wide`].
+    is_wide: bool,
     /// The topic and the columns of a schemaless file.
     inferred: Option<(Arc<str>, FileColumns)>,
     end: Option<(Range, Arc<AtomicUsize>)>,
@@ -123,6 +127,7 @@ impl WriterContext {
         Self {
             problems: Problems::new(move |all| reporter.set_diagnostics(all)),
             column_log: ColumnLog::new(&settings.layout),
+            turns: Turns::new(settings.memory),
             target,
             settings,
             context,
@@ -300,6 +305,7 @@ impl Writers {
             nullable_keys: file.nullable_keys,
             origin: file.origin.clone(),
             batch,
+            is_wide: file.batch.is_wide(),
             inferred: file.columns.clone().map(|columns| (Arc::clone(&file.topic), columns)),
             end,
         };
@@ -362,19 +368,25 @@ impl Written {
     }
 
     /// A file without records is not created.
-    fn finish(mut self, range: Range, retry_policy: &RetryPolicy<'_>) -> Result<()> {
+    fn finish(mut self, range: Range, turn: &mut Turn<'_>, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         if let Some(keys) = &mut self.keys {
             keys.finish(&mut self.encoder, &mut self.bytes)?;
         }
         if self.encoder.written() == 0 {
+            turn.end();
             if let Err(error) = self.output.abort() {
                 tracing::warn!(%error, "parts of a file without records are left behind");
             }
             return Ok(());
         }
         self.encoder.finish(&mut self.bytes)?;
+        turn.end();
         self.output.finish(self.bytes, range, retry_policy)
     }
+}
+
+fn unsent_bytes(files: &[Written]) -> usize {
+    files.iter().map(|file| file.bytes.len()).sum()
 }
 
 impl Worker {
@@ -449,7 +461,9 @@ impl Worker {
         };
         let mut files = files.inspect_err(|_| shared.pool.give(bytes))?;
         let retry_policy = RetryPolicy { shared: &shared, thread: self.number };
+        let mut turn = shared.turns.take(job.is_wide);
         let written = job.batch.each(|chunk| {
+            let unsent_before = unsent_bytes(&files);
             match chunk {
                 Chunk::Records(records) => {
                     for mut record in records {
@@ -468,7 +482,11 @@ impl Worker {
                     }
                 }
             }
-            files.iter_mut().try_for_each(|file| file.output.write(&mut file.bytes, &retry_policy))
+
+            // A Parquet file gets bytes only at the end of a row group, when its encoder holds little.
+            let has_new_bytes = unsent_bytes(&files) > unsent_before;
+            let mut send = || files.iter_mut().try_for_each(|file| file.output.write(&mut file.bytes, &retry_policy));
+            if has_new_bytes { turn.pause(send) } else { send() }
         });
         shared.pool.give(bytes);
         if let Err(error) = written {
@@ -481,7 +499,7 @@ impl Worker {
         };
         // Finish the values file last, so that a source that finds it also finds the files with its keys, headers and
         // timestamps.
-        files.into_iter().rev().try_for_each(|file| file.finish(range, &retry_policy))?;
+        files.into_iter().rev().try_for_each(|file| file.finish(range, &mut turn, &retry_policy))?;
         if left.fetch_sub(1, Ordering::AcqRel) == 1 {
             shared.context.request_commit();
         }
