@@ -13,6 +13,7 @@ use super::{
 use crate::{
     plugin::{Lifetime, Plugin},
     sink_task::SinkTaskOptions,
+    store::REDACTION_KEY,
 };
 use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::{Config, ConnectorKind, OffsetMap, Preset, TopicPartition};
@@ -97,7 +98,7 @@ impl HerderHandle {
         let read = time::timeout(self.options.call_timeout, self.offset_store.all(name)).await;
         let mut offsets =
             read.map_err(|_| HerderError::Plugin(format!("the offsets of {name} were not read in time")))??;
-        offsets.retain(|(partition, _)| partition.contains_key("levada_redaction"));
+        offsets.retain(|(partition, _)| partition.contains_key(REDACTION_KEY));
         // A table's name must not be resolved as a placeholder.
         let state = (!offsets.is_empty()).then(|| json!(offsets).to_string().replace('$', r"\u0024"));
         Ok(state.map(|state| ("levada.redaction.offsets".to_owned(), state)).into_iter().collect())

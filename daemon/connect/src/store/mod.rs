@@ -27,6 +27,7 @@ pub(crate) use notes::{Claim, LastVerification, TaskNote, TaskRequest, TaskRun};
 pub use notes::{CutoverCheck, Remains};
 pub(crate) use offset_delta::{DeltaEncoder, EncodedOffsets, base_owner};
 pub use offset_store::OffsetStore;
+pub(crate) use offset_store::REDACTION_KEY;
 pub use record::TargetState;
 pub use status_state::{ConnectorStatus, State, Status};
 pub(crate) use status_state::{StatusKey, StatusState};

@@ -25,6 +25,9 @@ use std::{
     },
 };
 
+/// The member of the partitions in which a CDC source stores the state of its masks.
+pub(crate) const REDACTION_KEY: &str = "levada_redaction";
+
 /// Writes and replays the offsets topic.
 pub struct OffsetStore {
     topic: Arc<InternalTopic>,
@@ -101,7 +104,9 @@ impl OffsetStore {
         let forms = state.connectors.get(connector).into_iter().flat_map(HashMap::values);
         let mut entries: Vec<&Entry> = forms.filter_map(|forms| newest(forms)).collect();
         // Scripts take the first offset of a CDC source for its position.
-        entries.sort_by_key(|entry| (entry.partition.contains_key(TABLE_KEY), entry.since));
+        entries.sort_by_key(|Entry { partition, since, .. }| {
+            (partition.contains_key(TABLE_KEY), partition.contains_key(REDACTION_KEY), *since)
+        });
         Ok(entries.into_iter().map(|entry| (entry.partition.clone(), state.whole(connector, entry))).collect())
     }
 
@@ -375,6 +380,16 @@ mod tests {
         by_hand(r#"["c",{"a":1,"b":2}]"#, Some(r#"{"p":7}"#)).await;
         by_hand(r#"["c",{"a":1,"b":2}]"#, None).await;
         assert_eq!(store.get("c", &[partition]).await.unwrap(), [None]);
+    }
+
+    #[tokio::test]
+    async fn a_position_is_listed_before_the_state_of_masks_and_tables() {
+        let store = store(&MemoryBus::new());
+        let expected = ["server", REDACTION_KEY, TABLE_KEY].map(|key| (object(key, 1), object("p", 1)));
+        for (partition, offset) in expected.iter().rev().cloned() {
+            store.put("c", &[(partition, Some(offset))], None).await.unwrap();
+        }
+        assert_eq!(store.all("c").await.unwrap(), expected);
     }
 
     #[tokio::test]
