@@ -11,7 +11,7 @@ use levada_kafka_wire::{
     ApiKey, ErrorCode,
     messages::{
         api_versions::ApiVersionsRequest,
-        create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest},
+        create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse},
         delete_groups::DeleteGroupsRequest,
         delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic},
         delete_topics::{DeleteTopicState, DeleteTopicsRequest},
@@ -37,6 +37,49 @@ pub struct Group {
     pub members: Vec<String>,
 }
 
+/// A topic to create.
+#[derive(Clone, Debug, Default)]
+pub struct NewTopic {
+    /// Name.
+    pub name: String,
+    /// Partition count; `None` for the broker's default.
+    pub partitions: Option<i32>,
+    /// Replication factor; `None` for the broker's default.
+    pub replication_factor: Option<i16>,
+    /// Topic configs.
+    pub configs: Vec<(String, String)>,
+}
+
+impl NewTopic {
+    fn to_wire(&self) -> CreatableTopic {
+        let config =
+            |(name, value): &(String, String)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) };
+        CreatableTopic {
+            name: self.name.clone(),
+            num_partitions: self.partitions.unwrap_or(-1),
+            replication_factor: self.replication_factor.unwrap_or(-1),
+            configs: self.configs.iter().map(config).collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Whether the request has created this topic. A response may list its topics in any order.
+    fn outcome_in(&self, response: &CreateTopicsResponse) -> Result<bool, ClientError> {
+        let result = response.topics.iter().find(|result| result.name == self.name);
+        let result = result.ok_or(ClientError::WrongAnswer { api: ApiKey::CreateTopics })?;
+
+        match ErrorCode::from_code(result.error_code) {
+            Some(ErrorCode::None) => Ok(true),
+            Some(ErrorCode::TopicAlreadyExists) => Ok(false),
+            _ => Err(ClientError::rejected(
+                format!("topic {}", self.name),
+                result.error_code,
+                result.error_message.clone(),
+            )),
+        }
+    }
+}
+
 /// Administrative calls over a transport. Cheap to clone.
 #[derive(Clone)]
 pub struct Admin {
@@ -58,29 +101,27 @@ impl Admin {
         replication_factor: Option<i16>,
         configs: &[(String, String)],
     ) -> Result<bool, ClientError> {
-        let configs =
-            configs.iter().map(|(name, value)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) });
-        let topic = CreatableTopic {
-            name: name.to_owned(),
-            num_partitions: partitions.unwrap_or(-1),
-            replication_factor: replication_factor.unwrap_or(-1),
-            configs: configs.collect(),
-            ..Default::default()
-        };
+        let topic = NewTopic { name: name.to_owned(), partitions, replication_factor, configs: configs.to_vec() };
+        let outcome = self.create_topics(&[topic]).await?.pop();
+        outcome.unwrap_or(Err(ClientError::WrongAnswer { api: ApiKey::CreateTopics }))
+    }
+
+    /// Creates topics in one request, and returns the outcome of each in order, as [`Admin::create_topic`] does. The
+    /// request is repeated while any of them has a retriable error.
+    pub async fn create_topics(&self, topics: &[NewTopic]) -> Result<Vec<Result<bool, ClientError>>, ClientError> {
         let request = CreateTopicsRequest {
-            topics: vec![topic],
+            topics: topics.iter().map(NewTopic::to_wire).collect(),
             timeout_ms: self.deadline.as_millis() as i32,
             validate_only: false,
         };
+
         retrying(self.deadline, || async {
             let response = call(&*self.transport, request.clone(), self.deadline).await?;
-            let result = response.topics.into_iter().next();
-            let result = result.ok_or(ClientError::WrongAnswer { api: ApiKey::CreateTopics })?;
-            match ErrorCode::from_code(result.error_code) {
-                Some(ErrorCode::None) => Ok(true),
-                Some(ErrorCode::TopicAlreadyExists) => Ok(false),
-                _ => Err(ClientError::rejected(format!("topic {name}"), result.error_code, result.error_message)),
-            }
+            let outcome = |topic: &NewTopic| match topic.outcome_in(&response) {
+                Err(error) if error.is_retriable() => Err(error),
+                outcome => Ok(outcome),
+            };
+            topics.iter().map(outcome).collect()
         })
         .await
     }

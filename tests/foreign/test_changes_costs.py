@@ -1,10 +1,15 @@
-"""What `preset=changes` costs while it runs, in commits, bytes, pages and round trips."""
+"""What `preset=changes` costs while it runs, in commits, bytes, pages, round trips and memory."""
 import json
+import pathlib
+import re
 import time
 
 import confluent_kafka
+import pyarrow.parquet
+import pytest
 
 import levada
+import prometheus
 from change_files import current_rows, eventually
 from test_changes import FILES, create, database, pg, source  # noqa: F401
 from test_mirror_source_distance import recorded
@@ -153,3 +158,62 @@ def test_an_idle_source_reads_no_column_of_other_tables(daemons, pg):
 
         # The start reads all tables, and so may a scan that follows it.
         levada.wait_for(lambda: read_during_checks() < 40 * 500, 40, "checks that read less than the other tables' columns")
+
+
+def insert_while_stopped(pg, worker, tables):
+    """One transaction with a row for each table, which the source finds whole when it resumes."""
+    def are_read():
+        offsets = worker.get("/connectors/shop/offsets").text
+        return '"lsn"' in offsets and 'loads"' not in offsets
+
+    levada.wait_for(are_read, 300, "the tables are read")
+    worker.put("/connectors/shop/stop")
+    worker.wait_for_states("shop", "STOPPED")
+    pg.sql("".join(f"INSERT INTO {table} VALUES (0);" for table in tables))
+    worker.put("/connectors/shop/resume")
+
+
+def test_the_topics_and_schemas_of_a_batch_are_created_together_and_a_rejection_names_its_topic(daemons, pg):
+    def requests():
+        return sum(prometheus.Page(daemon.rest_url).values("kafka_network_requestmetrics_requests_total", request="CreateTopics"))
+
+    tables = [f"t{number}" for number in range(20)]
+    pg.sql("".join(f"CREATE TABLE {table} (id int PRIMARY KEY);" for table in [*tables, "first", "bad", "last"]))
+    bad = {"topic.creation.groups": "bad", "topic.creation.bad.include": ".*bad", "topic.creation.bad.retention.ms": "long"}
+    daemon = daemons()
+    worker = create(daemon, shop=source(pg, **bad), lake=LAKE)
+
+    insert_while_stopped(pg, worker, tables)
+    for table in tables:
+        wait_for_ids(daemon, worker, f"public.{table}", [0])
+
+    # One by one, each table would need a request and two changes of the registry. The worker's topics need requests too.
+    assert requests() < len(tables)
+    assert sum(b'"proposed"' in record.value() for record in committed_records(daemon, "_schemas")[0]) < len(tables)
+
+    insert_while_stopped(pg, worker, ["first", "bad", "last"])
+    assert "could not create topic shop.public.bad" in worker.wait_for_failure("shop")
+
+
+@pytest.mark.long
+def test_large_rows_of_many_tables_take_bounded_memory(daemons, pg):
+    def written_rows():
+        return sum(pyarrow.parquet.read_metadata(file).num_rows for file in daemon.directory.glob("lake/shop.*/*.parquet"))
+
+    tables, rows = 10, 1800
+    body = "(SELECT string_agg(md5(g || '.' || part), '') FROM generate_series(1, 250) part)"
+    pg.sql(f"CREATE TABLE t0 (id int PRIMARY KEY, body text); INSERT INTO t0 SELECT g, {body} FROM generate_series(1, {rows}) g")
+    for table in range(1, tables):
+        pg.sql(f"CREATE TABLE t{table} (LIKE t0 INCLUDING ALL); INSERT INTO t{table} SELECT * FROM t0")
+
+    # All files are closed at once, by the last row of each.
+    daemon = daemons()
+    worker = create(daemon, shop=source(pg), lake=LAKE | {"flush.size": str(rows + 1), "rotate.schedule.interval.ms": "-1"})
+    insert_while_stopped(pg, worker, [f"t{table}" for table in range(tables)])
+    levada.wait_for(lambda: written_rows() == tables * (rows + 1), 300, "all files are written")
+
+    # The mapped code of a release build adds 70 MB.
+    kilobytes = dict(re.findall(r"(\w+):\s+(\d+) kB", pathlib.Path(f"/proc/{daemon.pid}/status").read_text()))
+    peak_mb = (int(kilobytes["VmHWM"]) - int(kilobytes["RssFile"])) * 1024 / 1e6
+    print(f"{peak_mb:.0f} MB without mapped code")
+    assert peak_mb < 230

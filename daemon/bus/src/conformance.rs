@@ -377,7 +377,13 @@ async fn administration(bus: &dyn Bus, prefix: &str) -> Check {
     let configs = vec![("cleanup.policy".to_owned(), "compact".to_owned())];
     let new = NewTopic { name: topic.clone(), partitions: Some(2), replication_factor: None, configs };
     ensure(bus.create_topic(new.clone()).await.map_err(wrong("create_topic"))?, || "not created".to_owned())?;
-    ensure(!bus.create_topic(new).await.map_err(wrong("create_topic"))?, || "created twice".to_owned())?;
+
+    let further = NewTopic { name: format!("{prefix}-further"), ..new.clone() };
+    let invalid = NewTopic { name: format!("{prefix} invalid"), ..new.clone() };
+    let outcomes = bus.create_topics(vec![new, invalid, further]).await;
+    let are_separate = matches!(&outcomes[..], [Ok(false), Err(error), Ok(true)] if error.to_string().contains(&format!("{prefix} invalid")));
+    ensure(are_separate, || format!("an existing, an invalid and a new topic gave {outcomes:?}"))?;
+
     known(bus, &topic).await?;
     let found = bus.describe_topic(&topic, &["cleanup.policy"]).await.map_err(wrong("describe_topic"))?;
     let found = found.ok_or("a topic that was created is not found")?;

@@ -20,12 +20,12 @@ pub mod rdkafka;
 
 pub(crate) use ack_tracker::AckTracker;
 pub use error::BusError;
-pub use levada_client::BoxFuture;
+pub use levada_client::{BoxFuture, admin::NewTopic};
 pub(crate) use metadata_tracker::MetadataTracker;
 pub use model::{
     AckReport, ConsumedRecord, ConsumerEvent, ConsumerOptions, GroupDescription, GroupPosition, GroupPositions,
-    LostRecords, NewTopic, OffsetReset, PartitionRecords, ProduceFailure, ProducerOptions, ProducerRecord,
-    TopicDescription, TopicRecord, WriteRecord,
+    LostRecords, OffsetReset, PartitionRecords, ProduceFailure, ProducerOptions, ProducerRecord, TopicDescription,
+    TopicRecord, WriteRecord,
 };
 pub use owner::OwnerToken;
 
@@ -74,8 +74,15 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
 
 /// Administration.
 pub trait BusAdmin: Send + Sync {
-    /// Creates a topic. Returns `Ok(false)` if it already exists.
-    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>>;
+    /// Creates topics with distinct names in one request, and returns the outcome of each in order: `Ok(false)` if it
+    /// already exists. A rejected topic does not affect the others.
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<bool>>>;
+
+    /// [`BusAdmin::create_topics`] for one topic.
+    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>> {
+        let outcomes = self.create_topics(vec![topic]);
+        Box::pin(async move { outcomes.await.pop().unwrap_or(Err(BusError::Closed)) })
+    }
 
     /// The partition count and the requested configs. `None` if the topic does not exist.
     fn describe_topic(&self, topic: &str, configs: &[&str]) -> BoxFuture<'_, Result<Option<TopicDescription>>>;

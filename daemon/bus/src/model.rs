@@ -228,7 +228,9 @@ pub struct GroupPosition {
     pub partition: TopicPartition,
     /// The offset that is committed.
     pub committed: Option<i64>,
-    /// The log start offset.
+    /// The offset at which the partition has begun. It is 0, unless the topic was created after a recovery.
+    pub first: i64,
+    /// The log start offset. If it is beyond `first`, records have been deleted.
     pub start: i64,
     /// The offset after the last record that the consumer may read.
     pub end: i64,
@@ -288,19 +290,6 @@ pub struct TopicRecord {
     pub key: Option<Bytes>,
     /// Value; `None` is a tombstone.
     pub value: Option<Bytes>,
-}
-
-/// A topic to create.
-#[derive(Clone, Debug, Default)]
-pub struct NewTopic {
-    /// Name.
-    pub name: String,
-    /// Partition count; `None` for the log's default.
-    pub partitions: Option<i32>,
-    /// Replication factor; `None` for the log's default.
-    pub replication_factor: Option<i16>,
-    /// Topic configs.
-    pub configs: Vec<(String, String)>,
 }
 
 /// The description of a topic.

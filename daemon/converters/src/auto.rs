@@ -89,6 +89,10 @@ impl Converter for AutoConverter {
         self.writer(schema).from_connect(topic, schema, value, scratch)
     }
 
+    fn prepare_topics(&self, schemas: &[(&str, &Arc<Schema>)]) {
+        self.writer(schemas.first().map(|(_, schema)| *schema)).prepare_topics(schemas);
+    }
+
     fn row_encoder(&self, topic: &str, schema: &Arc<Schema>, part: &Part) -> Option<Box<dyn RowEncoder>> {
         self.writer(Some(schema)).row_encoder(topic, schema, part)
     }

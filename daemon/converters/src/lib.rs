@@ -60,6 +60,12 @@ pub trait Converter: Send + Sync {
         scratch: &'a mut Vec<u8>,
     ) -> Result<Option<&'a [u8]>, ConvertError>;
 
+    /// Announces the first schema of each of several new topics, so that a registry can store them together. Errors are
+    /// left for [`Converter::from_connect`] to report. The call may block if the converter [may wait](Converter::may_wait).
+    fn prepare_topics(&self, schemas: &[(&str, &Arc<Schema>)]) {
+        let _ = schemas;
+    }
+
     /// An encoder for the packed records of one template, whose key or value is the struct `part`. It writes the same
     /// bytes as [`Converter::from_connect`], and needs no [`Converter::header`]. `None` if the converter has none, or
     /// has not converted a value of this topic and schema yet. The call never blocks.

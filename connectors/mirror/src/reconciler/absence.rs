@@ -76,17 +76,19 @@ fn absences<'a>(turn: &Turn<'a>, sink: &Sink) -> Vec<(&'a TableRecord, Absence)>
             (may_have_earlier_rows && is_read && position.is_none()).then_some(Absence::NeverWritten)
         }
         None if sink.subscription.contains(&record.topic) => Some(Absence::TopicDeleted),
-        Some(&PartitionPosition { committed: None, start_offset, stable_end_offset, .. })
-            if start_offset > 0 && start_offset >= stable_end_offset =>
-        {
-            Some(Absence::Expired(start_offset))
-        }
+        Some(position) if has_expired_unread(position) => Some(Absence::Expired(position.start_offset)),
         _ => None,
     };
 
     let without_gap =
         pipeline.captured().filter(|record| sink.gaps.refillable.values().all(|topic| *topic != record.topic));
     without_gap.filter_map(|record| Some((record, absence(record)?))).collect()
+}
+
+/// Whether the partition has had records, and all of them were deleted before the sink committed an offset.
+fn has_expired_unread(position: &PartitionPosition) -> bool {
+    let has_lost_records = position.start_offset > position.first_offset;
+    position.committed.is_none() && has_lost_records && position.start_offset >= position.stable_end_offset
 }
 
 fn report(turn: &mut Turn<'_>, sink: &Sink, record: &TableRecord, absence: Absence) {
@@ -159,4 +161,30 @@ fn close_obsolete_gaps(turn: &mut Turn<'_>, sink: &Sink) {
 
     let ids = sink.gaps.refillable.iter().filter(is_obsolete).map(|(id, _)| id.clone()).collect();
     turn.close_gaps(sink.name(), ids);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::TopicPartition;
+
+    fn has_expired(first_offset: i64, start_offset: i64, stable_end_offset: i64) -> bool {
+        has_expired_unread(&PartitionPosition {
+            partition: TopicPartition { topic: "shop.orders".into(), partition: 0 },
+            committed: None,
+            first_offset,
+            start_offset,
+            stable_end_offset,
+            end_offset: first_offset + 5,
+        })
+    }
+
+    #[test]
+    fn only_deleted_records_have_expired_also_in_a_topic_that_follows_a_restore() {
+        for first in [0, 1 << 30] {
+            assert!(!has_expired(first, first, first), "the first transaction is open");
+            assert!(!has_expired(first, first + 2, first + 5), "the sink notices this loss itself");
+            assert!(has_expired(first, first + 5, first + 5));
+        }
+    }
 }

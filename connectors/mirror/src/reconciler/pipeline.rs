@@ -191,6 +191,8 @@ pub struct PartitionPosition {
     pub partition: TopicPartition,
     /// The offset that the sink has committed.
     pub committed: Option<i64>,
+    /// The offset at which the partition has begun. It is 0, unless the topic was created after a recovery.
+    pub first_offset: i64,
     /// The first offset that retention has left.
     pub start_offset: i64,
     /// The offset after the last record that a consumer can read.

@@ -15,11 +15,15 @@ use levada_connector_api::{Committed, TopicPartition};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 impl BusAdmin for NativeBus {
-    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>> {
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<bool>>> {
         Box::pin(async move {
-            let NewTopic { name, partitions, replication_factor, configs } = topic;
-            let created = self.admin.create_topic(&name, partitions, replication_factor, &configs).await;
-            created.map_err(|error| bus_error(format!("creation of topic {name}"), error))
+            let outcomes = self.admin.create_topics(&topics).await;
+            let outcomes = outcomes.unwrap_or_else(|error| vec![Err(error); topics.len()]);
+
+            let named = topics.iter().zip(outcomes).map(|(topic, outcome)| {
+                outcome.map_err(|error| bus_error(format!("creation of topic {}", topic.name), error))
+            });
+            named.collect()
         })
     }
 
@@ -112,11 +116,13 @@ impl BusAdmin for NativeBus {
                 ends = self.admin.list_offsets(&plain, LATEST, true).await.map_err(failed)?;
             }
             let offsets = starts.into_iter().zip(ends).zip(watermarks);
-            let positions = plain.into_iter().zip(offsets).map(|(key, ((start, end), high_watermark))| {
+            let positions = named.into_iter().zip(offsets).map(|((topic, index), ((start, end), high_watermark))| {
+                let key = (topic.name, index);
                 let committed = committed.get(&key).copied();
                 GroupPosition {
                     partition: TopicPartition { topic: key.0, partition: key.1 },
                     committed,
+                    first: levada_topic_id::first_offset(topic.id),
                     start,
                     end,
                     high_watermark,

@@ -16,7 +16,7 @@ use crate::{
 };
 use levada_connector_api::{Committed, TopicPartition};
 use rdkafka::{
-    admin::{self, AdminOptions, TopicReplication},
+    admin::{self, AdminOptions, TopicReplication, TopicResult},
     error::RDKafkaErrorCode as Code,
 };
 use std::sync::Arc;
@@ -35,6 +35,22 @@ impl RdkafkaBus {
         let turn = TURNS.acquire().await.map_err(|_| BusError::Closed)?;
         Ok((access.client(properties::admin(tuning))?, turn))
     }
+
+    async fn request_topics(&self, topics: &[NewTopic]) -> Result<Vec<TopicResult>> {
+        let (client, _turn) = self.admin_client().await?;
+        let requested: Vec<_> = topics.iter().map(new_topic).collect();
+        let response = client.create_topics(&requested, &options());
+
+        let action = format!("creation of topic {}", topics.first().map_or("", |topic| &topic.name));
+        response.await.map_err(|error| no_response(&client, action, error))
+    }
+}
+
+fn new_topic(topic: &NewTopic) -> admin::NewTopic<'_> {
+    let replication = TopicReplication::Fixed(topic.replication_factor.map_or(-1, i32::from));
+    let mut new = admin::NewTopic::new(&topic.name, topic.partitions.unwrap_or(-1), replication);
+    new.config = topic.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    new
 }
 
 fn options() -> AdminOptions {
@@ -48,20 +64,24 @@ fn no_response(client: &Client<AdminHandle>, action: String, fault: impl Into<Fa
 }
 
 impl BusAdmin for RdkafkaBus {
-    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool>> {
+    fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<bool>>> {
         Box::pin(async move {
-            let (client, _turn) = self.admin_client().await?;
-            let replication = TopicReplication::Fixed(topic.replication_factor.map_or(-1, i32::from));
-            let mut new = admin::NewTopic::new(&topic.name, topic.partitions.unwrap_or(-1), replication);
-            new.config = topic.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-            let response = client.create_topics([&new], &options());
-            let action = format!("creation of topic {}", topic.name);
-            match response.await.map_err(|error| no_response(&client, action, error))?.pop() {
-                Some(Ok(_)) => Ok(true),
-                Some(Err((_, Code::TopicAlreadyExists))) => Ok(false),
-                // The crate drops the broker's message, which names the setting to fix. A second request retrieves it.
-                _ => self.admin().await?.direct.create_topic(topic.clone()).await,
+            let results = match self.request_topics(&topics).await {
+                Ok(results) => results,
+                Err(error) => return vec![Err(error); topics.len()],
+            };
+
+            let mut outcomes = Vec::new();
+            for topic in topics {
+                let is_own = |result: &&TopicResult| matches!(result, Ok(name) | Err((name, _)) if *name == topic.name);
+                outcomes.push(match results.iter().find(is_own) {
+                    Some(Ok(_)) => Ok(true),
+                    Some(Err((_, Code::TopicAlreadyExists))) => Ok(false),
+                    // The crate drops the broker's message, which names the setting to fix. A second request retrieves it.
+                    _ => async { self.admin().await?.direct.create_topic(topic).await }.await,
+                });
             }
+            outcomes
         })
     }
 

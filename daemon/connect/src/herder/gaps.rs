@@ -206,7 +206,7 @@ pub(super) fn unconsumed(positions: &[GroupPosition]) -> impl Iterator<Item = Lo
 
 /// The records that were deleted between two polls from partitions in which the group has no offset. No task notices them.
 pub(super) fn never_consumed(before: &[GroupPosition], now: &[GroupPosition]) -> Vec<LostRecords> {
-    let unread = now.iter().filter(|position| position.committed.is_none() && position.start > 0);
+    let unread = now.iter().filter(|position| position.committed.is_none() && position.start > position.first);
     let deleted = |position: &GroupPosition| {
         let earlier = before.iter().find(|earlier| earlier.partition == position.partition)?;
         deleted_from(position, earlier.committed.unwrap_or(earlier.start))
@@ -295,8 +295,9 @@ mod tests {
     #[test]
     fn records_can_expire_before_the_first_commit() {
         let partition = || TopicPartition { topic: "t".into(), partition: 0 };
-        let at =
-            |committed, start| [GroupPosition { partition: partition(), committed, start, end: 9, high_watermark: 9 }];
+        let at = |committed, start| {
+            [GroupPosition { partition: partition(), committed, first: 0, start, end: 9, high_watermark: 9 }]
+        };
         assert_eq!(
             never_consumed(&at(None, 2), &at(None, 5)),
             [LostRecords { partition: partition(), from: 2, to: 5 }]

@@ -141,7 +141,7 @@ mod tests {
 
     fn position(partition: i32, committed: Option<i64>) -> GroupPosition {
         let partition = TopicPartition { topic: "t".into(), partition };
-        GroupPosition { partition, committed, start: 10, end: 50, high_watermark: 50 }
+        GroupPosition { partition, committed, first: 0, start: 10, end: 50, high_watermark: 50 }
     }
 
     #[test]

@@ -103,6 +103,7 @@ impl RepairHost {
         let position = |position: &GroupPosition| PartitionPosition {
             partition: position.partition.clone(),
             committed: position.committed,
+            first_offset: position.first,
             start_offset: position.start,
             stable_end_offset: position.end,
             end_offset: position.high_watermark,

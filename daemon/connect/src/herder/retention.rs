@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn the_warning_comes_at_half_of_the_retention() {
         let partition = TopicPartition { topic: "t".into(), partition: 0 };
-        let position = GroupPosition { partition, committed: None, start: 0, end: 100, high_watermark: 100 };
+        let position = GroupPosition { partition, committed: None, first: 0, start: 0, end: 100, high_watermark: 100 };
         let (by_time, by_size) = (Retention { ms: Some(600_000), bytes: None }, Retention { ms: None, bytes: Some(9) });
         assert_eq!(warning(&position, 10, by_time, 299_000), None);
         assert!(warning(&position, 10, by_time, 300_000).unwrap().message.contains("in 5 minutes"));

@@ -3,8 +3,11 @@
 use super::{SchemaRegistry, SchemasError};
 use levada_converters::{BuiltinRegistry, ConvertError, Known, Registry};
 use levada_env::blocking::block_on;
-use levada_schema_registry::{Content, Registration, RegistryError, State, Subject, Which};
+use levada_schema_registry::{Content, Registration, RegistryError, SchemaVersion, State, Subject, Which};
 use std::sync::Arc;
+
+/// The bytes of schemas in one change. Its proposal is a single record, which must fit the topic's size limit.
+const CHANGE_BYTES: usize = 128 << 10;
 
 /// Makes `schemas` available to converters. Their calls block, and run on `runtime`.
 pub fn for_converters(schemas: Arc<SchemaRegistry>, runtime: tokio::runtime::Handle) -> BuiltinRegistry {
@@ -20,6 +23,24 @@ impl BlockingRegistry {
     fn read<T>(&self, query: impl FnOnce(&State) -> levada_schema_registry::Result<T>) -> Result<T, ConvertError> {
         block_on(&self.runtime, self.schemas.read(query)).map_err(failed)
     }
+
+    /// [`Registry::register_first_versions`] for schemas that fit one change.
+    fn register_together(
+        &self,
+        schemas: &[(&str, &Content)],
+        normalize: bool,
+    ) -> Result<Vec<Option<Known>>, ConvertError> {
+        let mut new = Vec::new();
+        for (subject, content) in schemas {
+            new.push((subject_of(subject)?, registration(content, normalize)));
+        }
+        let versions = block_on(&self.runtime, self.schemas.register_first_versions(&new)).map_err(failed)?;
+
+        self.read(|state| {
+            let resolve = |made: SchemaVersion| known(state, made.id, Some(made.version), &made.content).ok();
+            Ok(versions.into_iter().map(|version| version.and_then(resolve)).collect())
+        })
+    }
 }
 
 fn failed(error: SchemasError) -> ConvertError {
@@ -34,6 +55,10 @@ fn subject_of(name: &str) -> Result<Subject, ConvertError> {
     Subject::parse(name).map_err(|error| ConvertError::new(error.to_string()))
 }
 
+fn registration(content: &Content, normalize: bool) -> Registration {
+    Registration { content: content.clone(), normalize: normalize.then_some(true), ..Registration::default() }
+}
+
 /// A schema with the schemas that it references.
 fn known(state: &State, id: i32, version: Option<i32>, content: &Content) -> levada_schema_registry::Result<Known> {
     let references = state.resolve(&content.references)?;
@@ -44,10 +69,27 @@ fn known(state: &State, id: i32, version: Option<i32>, content: &Content) -> lev
 impl Registry for BlockingRegistry {
     fn register(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {
         let subject = subject_of(subject)?;
-        let normalize = normalize.then_some(true);
-        let new = Registration { content: content.clone(), normalize, ..Registration::default() };
+        let new = registration(content, normalize);
         let made = block_on(&self.runtime, self.schemas.register(subject, new)).map_err(failed)?;
         self.read(|state| known(state, made.id, Some(made.version), &made.content))
+    }
+
+    fn register_first_versions(&self, mut schemas: &[(&str, &Content)], normalize: bool) -> Vec<Option<Known>> {
+        let mut registered = Vec::new();
+        while !schemas.is_empty() {
+            let mut bytes = 0;
+            let fitting = schemas.iter().take_while(|(subject, content)| {
+                bytes += subject.len() + content.schema.len();
+                bytes <= CHANGE_BYTES
+            });
+            let (next, rest) = schemas.split_at(fitting.count().max(1));
+
+            // The conversion of each record meets this error again, and reports it.
+            let Ok(versions) = self.register_together(next, normalize) else { break };
+            registered.extend(versions);
+            schemas = rest;
+        }
+        registered
     }
 
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Result<Known, ConvertError> {

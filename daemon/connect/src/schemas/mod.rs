@@ -152,6 +152,19 @@ impl SchemaRegistry {
         .await
     }
 
+    /// Registers the first versions of several subjects in one change. Returns `None` for a schema that is rejected, or
+    /// whose subject has versions.
+    async fn register_first_versions(
+        &self,
+        schemas: &[(Subject, Registration)],
+    ) -> Result<Vec<Option<SchemaVersion>>, SchemasError> {
+        self.commit(|state| {
+            let schemas = schemas.to_vec();
+            self.on_thread(move || Ok(first_versions(Arc::unwrap_or_clone(state), schemas)))
+        })
+        .await
+    }
+
     /// Commits a change that is quick to decide.
     pub async fn change<T>(
         &self,
@@ -271,6 +284,25 @@ impl SchemaRegistry {
     }
 }
 
+/// Decides each registration on the state that the earlier ones leave, so that no two schemas get the same id.
+fn first_versions(mut state: State, schemas: Vec<(Subject, Registration)>) -> Change<Vec<Option<SchemaVersion>>> {
+    let mut all = Change { records: Vec::new(), response: Vec::new() };
+    for (subject, new) in schemas {
+        let is_first = state.versions(&subject).is_empty();
+        let Some(Ok(change)) = is_first.then(|| state.register(&subject, new)) else {
+            all.response.push(None);
+            continue;
+        };
+
+        for record in &change.records {
+            state.apply(&record.key, record.value.as_deref());
+        }
+        all.records.extend(change.records);
+        all.response.push(Some(change.response));
+    }
+    all
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -296,6 +328,27 @@ mod tests {
         // The first registry sees what the other wrote.
         assert_eq!(schemas.read(|state| Ok(state.last_id("."))).await.unwrap(), 2);
         assert_eq!(schemas.read(|state| Ok(state.subjects(false).count())).await.unwrap(), 3);
+    }
+
+    #[tokio::test]
+    async fn first_versions_share_one_proposal_and_leave_out_old_subjects_and_invalid_schemas() {
+        let bus = MemoryBus::new();
+        let schemas = SchemaRegistry::new(bus.clone(), 1);
+        register(&schemas, "old", r#""int""#).await.unwrap();
+
+        let texts = [("a", r#""long""#), ("old", r#""long""#), ("b", "{"), ("c", r#""string""#), ("d", r#""long""#)];
+        let new = texts.map(|(subject, text)| {
+            let content = Content::new(SchemaType::Avro, text);
+            (Subject::parse(subject).unwrap(), Registration { content, ..Registration::default() })
+        });
+        let versions = schemas.register_first_versions(&new).await.unwrap();
+        let ids: Vec<_> = versions.into_iter().map(|version| version.map(|version| version.id)).collect();
+        assert_eq!(ids, [Some(2), None, None, Some(3), Some(2)]);
+
+        let values = bus.records(TOPIC).into_iter().filter_map(|(_, value)| value);
+        assert_eq!(values.filter(|value| value.contains("proposed")).count(), 2);
+        let restarted = SchemaRegistry::new(bus, 1);
+        assert_eq!(restarted.read(|state| Ok(state.subjects(false).count())).await, Ok(4));
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! Writes a mirror's cuts, each in the transaction of the last records that it covers (ADR 24).
 
-use super::{SourceTaskOptions, SourceTaskSpec, topics};
+use super::{SourceTaskOptions, SourceTaskSpec, topics, upcoming::Upcoming};
 use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
 use levada_bus::{BusProducer, ConsumerOptions, ProducerRecord};
 use levada_connector_api::{Bytes, TopicPartition};
@@ -72,12 +72,12 @@ impl Cuts {
     pub(super) fn append(
         &mut self,
         shared: &SharedTaskState,
-        options: &SourceTaskOptions,
+        spec: &SourceTaskSpec,
         producer: &mut dyn BusProducer,
     ) -> Result<(), TaskFailure> {
         self.review(shared);
         let now = self.started.elapsed();
-        self.has_topic = self.has_topic || topics::ensure(shared, options, producer, &self.topic)?;
+        self.has_topic = self.has_topic || topics::ensure(shared, spec, producer, &self.topic, Upcoming::default())?;
         if !self.has_topic || !self.cutter.is_due(now) {
             return Ok(());
         }

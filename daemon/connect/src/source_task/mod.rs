@@ -19,6 +19,7 @@ mod retention;
 mod runner;
 mod signals;
 mod topics;
+mod upcoming;
 
 pub use backups::Backups;
 pub(crate) use boundary::TransactionBoundary;

@@ -5,12 +5,12 @@ mod origin;
 mod packed;
 mod staged;
 
-use super::{SourceTaskSpec, retention::RetentionCheck, topics};
+use super::{SourceTaskSpec, retention::RetentionCheck, topics, upcoming::Upcoming};
 use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
 use crate::validate::reserved_topic_text;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
-use levada_connector_api::{Checkpoint, ConnectorError, RawHeader, Schema, SourceRecord, Value, packed::PolledRecord};
+use levada_connector_api::{ConnectorError, RawHeader, Schema, SourceRecord, Value, packed::PolledRecord};
 use levada_converters::{ConvertError, Converter, raw_headers, serialized_bytes};
 use packed::{Converters, Templates};
 use staged::Prepared;
@@ -63,7 +63,7 @@ impl RecordSender {
         Ok(())
     }
 
-    /// Sends one record. `now` replaces a missing timestamp, and `later` has the checkpoints of its poll that follow it.
+    /// Sends one record. `now` replaces a missing timestamp.
     pub(super) fn send(
         &mut self,
         shared: &SharedTaskState,
@@ -71,8 +71,13 @@ impl RecordSender {
         producer: &mut dyn BusProducer,
         record: PolledRecord,
         now: i64,
-        later: &[Checkpoint],
+        mut upcoming: Upcoming<'_>,
     ) -> Result<Sent, TaskFailure> {
+        if !spec.transforms.is_empty() || !self.prepared.is_empty() {
+            upcoming.records = &[];
+        }
+
+        let later = upcoming.checkpoints;
         let converters =
             Converters { key: &*spec.key_converter, value: &*spec.value_converter, header: &*spec.header_converter };
         // `prepare` has unpacked the records if a plugin has a stage.
@@ -84,7 +89,7 @@ impl RecordSender {
             let topic = &template.topic;
             let outgoing = ProducerRecord { topic, partition: None, key, value, timestamp: Some(now), headers };
             let origin = || origin::describe(topic, &template.value.value(row), later);
-            let sent = append(shared, spec, producer, outgoing, origin)?;
+            let sent = append(shared, spec, producer, outgoing, upcoming, origin)?;
             self.topics.count(shared, topic, &sent);
             return Ok(sent);
         }
@@ -150,7 +155,8 @@ impl RecordSender {
             timestamp: Some(record.timestamp.unwrap_or(now)),
             headers,
         };
-        let sent = append(shared, spec, producer, outgoing, || origin::describe(topic, &record.value, later))?;
+        let sent =
+            append(shared, spec, producer, outgoing, upcoming, || origin::describe(topic, &record.value, later))?;
         if let (Sent::Appended(_), Some(timestamp)) = (&sent, record.timestamp) {
             self.retention.check(shared, topic, timestamp, now);
         }
@@ -215,6 +221,7 @@ fn append(
     spec: &SourceTaskSpec,
     producer: &mut dyn BusProducer,
     record: ProducerRecord<'_>,
+    upcoming: Upcoming<'_>,
     origin: impl Fn() -> String,
 ) -> Result<Sent, TaskFailure> {
     let ProducerRecord { topic, partition, .. } = record;
@@ -226,7 +233,7 @@ fn append(
         match producer.append(outgoing) {
             Ok(batch) => return Ok(Sent::Appended(batch)),
             Err(BusError::UnknownTopic { .. }) => {
-                if !topics::ensure(shared, &spec.options, producer, topic)? {
+                if !topics::ensure(shared, spec, producer, topic, upcoming)? {
                     return Ok(Sent::Stopping);
                 }
             }

@@ -12,6 +12,7 @@ use super::{
     outcomes::Outcomes,
     producer,
     record::{RecordSender, Sent},
+    upcoming::Upcoming,
 };
 use crate::{
     store::DeltaEncoder,
@@ -397,8 +398,10 @@ impl Runner {
 
         let mut ends = ends.into_iter().peekable();
         let now = self.shared.runtime.clock.wall_ms();
-        let (mut checkpoints, records) = (batch.checkpoints.into_iter(), batch.records.len() as u64);
-        for (index, record) in batch.records.into_iter().enumerate() {
+        let count = batch.records.len();
+        let (mut checkpoints, mut records) = (batch.checkpoints.into_iter(), batch.records.into_iter());
+        while let Some(record) = records.next() {
+            let index = count - records.len() - 1;
             while checkpoints.as_slice().first().is_some_and(|checkpoint| checkpoint.after <= index)
                 && let Some(checkpoint) = checkpoints.next()
             {
@@ -413,14 +416,9 @@ impl Runner {
             while let Some(end) = ends.next_if(|end| end.after <= index) {
                 self.end_as_defined(end)?;
             }
-            match self.sender.send(
-                &self.shared,
-                &mut self.spec,
-                &mut *self.producer,
-                record,
-                now,
-                checkpoints.as_slice(),
-            )? {
+
+            let upcoming = Upcoming { records: records.as_slice(), checkpoints: checkpoints.as_slice() };
+            match self.sender.send(&self.shared, &mut self.spec, &mut *self.producer, record, now, upcoming)? {
                 Sent::Appended(batch) => {
                     self.appended += 1;
                     self.cuts.iter_mut().for_each(|cuts| cuts.cutter.appended());
@@ -451,7 +449,7 @@ impl Runner {
             self.checkpoint(checkpoint);
         }
         ends.try_for_each(|end| self.end_as_defined(end))?;
-        self.shared.metrics.handled(records);
+        self.shared.metrics.handled(count as u64);
         self.sender.count_topics(&self.shared);
         self.shared.remember_converter_problems();
         if let Some(reports) = self.sender.retention.take_changed_reports(&self.shared, now) {

@@ -1,6 +1,6 @@
 //! Creates a source task's missing topics when their first record arrives, and checks the existing ones for its preset.
 
-use super::{SourceTaskOptions, claims};
+use super::{SourceTaskOptions, SourceTaskSpec, claims, options::TopicCreation, upcoming::Upcoming};
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
 use levada_connector_api::{Config, Preset};
@@ -9,6 +9,9 @@ use std::{sync::Arc, time::Duration};
 
 /// The delay before checking again for a topic that is not created automatically, or whose creation failed.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The most topics that are created together with the one that a record needs.
+const MAX_FURTHER_TOPICS: usize = 500;
 
 /// The name of the retried call in the task's health.
 const LOOKUP: &str = "lookup of a topic";
@@ -30,18 +33,20 @@ fn wait<F: Future>(shared: &SharedTaskState, options: &SourceTaskOptions, step: 
 /// limit, and returns `false` if the task is asked to stop first.
 pub(super) fn ensure(
     shared: &SharedTaskState,
-    options: &SourceTaskOptions,
+    spec: &SourceTaskSpec,
     producer: &mut dyn BusProducer,
     topic: &Arc<str>,
+    mut upcoming: Upcoming<'_>,
 ) -> Result<bool, TaskFailure> {
+    let options = &spec.options;
     // Without rules, the broker's automatic topic creation applies.
-    let create = options.topic_creation.is_none();
+    let is_automatic = options.topic_creation.is_none();
     let retry = |doing: &str, error: &BusError| {
         tracing::warn!(connector = %shared.id.connector, task = shared.id.task, %topic, %error, "could not {doing} yet");
         shared.call_failed(LOOKUP, &format!("could not {doing}: {error}"));
     };
     loop {
-        match wait(shared, options, producer.load_topic(topic, create)) {
+        match wait(shared, options, producer.load_topic(topic, is_automatic)) {
             None => return Ok(false),
             Some(Ok(Some(partitions))) => {
                 shared.call_succeeded(LOOKUP);
@@ -52,13 +57,13 @@ pub(super) fn ensure(
             }
             Some(Ok(None)) => {
                 if let Some(creation) = &options.topic_creation {
-                    let created = wait(shared, options, shared.runtime.bus.create_topic(creation.topic(topic)));
+                    let created = create(shared, spec, creation, topic, upcoming);
+                    // A retry is for this topic alone, so that no other one can hold it up.
+                    upcoming.records = &[];
+
                     match created {
                         None => return Ok(false),
-                        Some(Ok(made)) => {
-                            tracing::info!(connector = %shared.id.connector, task = shared.id.task, %topic, made, "topic for source records");
-                            continue;
-                        }
+                        Some(Ok(())) => continue,
                         Some(Err(error)) if error.is_retriable() => {
                             retry("create the topic", &error);
                         }
@@ -85,6 +90,59 @@ pub(super) fn ensure(
             return Ok(false);
         }
     }
+}
+
+/// Creates `topic`, and returns its outcome; `None` if the task must stop first.
+///
+/// The missing topics of the upcoming records are created in the same request, and their schemas are registered together.
+/// One that fails is tried again for its own first record, so the task sends all records before that one.
+fn create(
+    shared: &SharedTaskState,
+    spec: &SourceTaskSpec,
+    creation: &TopicCreation,
+    topic: &str,
+    upcoming: Upcoming<'_>,
+) -> Option<Result<(), BusError>> {
+    let further = wait(shared, &spec.options, further_topics(shared, &spec.options, topic, upcoming))?;
+    let names = || std::iter::once(topic).chain(further.iter().map(String::as_str));
+
+    let requested = names().map(|name| creation.topic(name)).collect();
+    let outcomes = wait(shared, &spec.options, shared.runtime.bus.create_topics(requested))?;
+    for (topic, outcome) in names().zip(&outcomes) {
+        if let Ok(made) = *outcome {
+            tracing::info!(connector = %shared.id.connector, task = shared.id.task, %topic, made, "topic for source records");
+        }
+    }
+
+    let mut outcomes = outcomes.into_iter();
+    let own = outcomes.next().unwrap_or(Err(BusError::Closed));
+    let created: Vec<_> =
+        further.into_iter().zip(outcomes).filter_map(|(name, made)| made.ok().map(|_| name)).collect();
+    if !created.is_empty() {
+        let _call = shared.calling("converter");
+        spec.key_converter.prepare_topics(&upcoming.key_schemas(&created));
+        spec.value_converter.prepare_topics(&upcoming.value_schemas(&created));
+    }
+    Some(own.map(drop))
+}
+
+/// The missing topics of the upcoming records, apart from `topic`. Empty if the lookup fails.
+async fn further_topics(
+    shared: &SharedTaskState,
+    options: &SourceTaskOptions,
+    topic: &str,
+    upcoming: Upcoming<'_>,
+) -> Vec<String> {
+    let is_reserved = |name: &str| options.reserved_topics.iter().any(|reserved| **reserved == *name);
+    let others = upcoming.topics().filter(|name| *name != topic && !is_reserved(name));
+    let mut names: Vec<_> = others.take(MAX_FURTHER_TOPICS).map(str::to_owned).collect();
+    if names.is_empty() {
+        return names;
+    }
+
+    let Ok(existing) = shared.runtime.bus.topic_ids(&names).await else { return Vec::new() };
+    names.retain(|name| existing.iter().all(|(other, _)| other != name));
+    names
 }
 
 /// With `preset=changes`, sets `snapshot.reload` if the source's topics or targets may have rows, so that a new snapshot

@@ -126,8 +126,8 @@ impl Bus for MemoryBus {
 }
 
 impl BusAdmin for MemoryBus {
-    fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, levada_bus::Result<bool>> {
-        Box::pin(async move {
+    fn create_topics(&self, new: Vec<NewTopic>) -> BoxFuture<'_, Vec<levada_bus::Result<bool>>> {
+        let create = move |topic: NewTopic| {
             let mut topics = self.topics.lock();
             if topics.contains_key(&topic.name) {
                 return Ok(false);
@@ -135,7 +135,8 @@ impl BusAdmin for MemoryBus {
             let partitions = topic.partitions.unwrap_or(1);
             topics.insert(topic.name, Topic { partitions, configs: topic.configs, records: Vec::new() });
             Ok(true)
-        })
+        };
+        Box::pin(async move { new.into_iter().map(create).collect() })
     }
 
     fn describe_topic(&self, topic: &str, _: &[&str]) -> BoxFuture<'_, levada_bus::Result<Option<TopicDescription>>> {
@@ -179,7 +180,7 @@ impl BusAdmin for MemoryBus {
             let partition = TopicPartition { topic: name.as_str().into(), partition: 0 };
             let committed = committed.and_then(|group| group.get(&partition)).copied();
             let end = topic.records.len() as i64;
-            GroupPosition { partition, committed, start: 0, end, high_watermark: end }
+            GroupPosition { partition, committed, first: 0, start: 0, end, high_watermark: end }
         };
         let partitions = topics.iter().filter(|(name, _)| consumer.topics.contains(name)).map(position).collect();
         let missing = consumer.topics.iter().filter(|name| !topics.contains_key(*name)).cloned().collect();

@@ -40,7 +40,7 @@ use levada_connector_api::{
     packed::Part,
 };
 use levada_schema_registry::{Content, SchemaType};
-use options::{Choice, Options};
+use options::{Choice, Options, Strategy};
 use rules::Direction;
 use std::sync::Arc;
 
@@ -224,18 +224,23 @@ impl<F: Format> SchemaConverter<F> {
             Choice::LookUp => self.look_up(&subject, &content, plain),
         };
         let known = known.map_err(|error| self.explained(error, &subject))?;
+        self.writer_with(&known, &subject, schema)
+    }
+
+    /// A writer that encodes values of `schema` with a registered schema.
+    fn writer_with(&self, known: &Known, subject: &str, schema: Option<&Arc<Schema>>) -> Result<Writer, ConvertError> {
         known.expect(F::TYPE, F::CLASS)?;
-        self.options.rules.check(&known, Direction::Write)?;
+        self.options.rules.check(known, Direction::Write)?;
         if matches!(self.options.choice, Choice::Register) {
-            self.format.compare_versions(&|| self.previous_version(&subject, &known), &known);
+            self.format.compare_versions(&|| self.previous_version(subject, known), known);
         }
-        let value = self.format.writer(&known, plain).map_err(|mut error| {
+        let value = self.format.writer(known, schema.map(AsRef::as_ref)).map_err(|mut error| {
             error.message = format!("{}; the schema is that of subject {subject}, id {}", error.message, known.id);
             error
         })?;
         let (prefix, header) = match self.options.placement {
             Placement::Prefix => ([framing::prefix(known.id).as_slice(), value.after_id()].concat(), None),
-            Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, &known, value.after_id())?)),
+            Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, known, value.after_id())?)),
         };
         Ok(Writer { schema: schema.cloned(), prefix, header, value })
     }
@@ -340,6 +345,31 @@ impl<F: Format> Converter for SchemaConverter<F> {
         scratch.extend_from_slice(&writer.prefix);
         writer.value.write(value, scratch)?;
         Ok(Some(scratch))
+    }
+
+    fn prepare_topics(&self, schemas: &[(&str, &Arc<Schema>)]) {
+        // The versions of a subject that several topics share must keep the order of their records.
+        if self.options.choice != Choice::Register || self.options.strategy != Strategy::Topic {
+            return;
+        }
+
+        let mut generated = Vec::new();
+        for &(topic, schema) in schemas {
+            let subject = self.options.strategy.subject(topic, self.options.is_key, None);
+            if let (Ok(subject), Ok((content, _))) = (subject, self.format.schema(Some(schema))) {
+                generated.push((topic, schema, subject, content));
+            }
+        }
+
+        let requested: Vec<_> = generated.iter().map(|(_, _, subject, content)| (subject.as_str(), content)).collect();
+        let registered = self.registry.register_first_versions(&requested, self.options.normalize);
+
+        for (&(topic, schema, ref subject, _), known) in generated.iter().zip(registered) {
+            if let Some(Ok(writer)) = known.map(|known| self.writer_with(&known, subject, Some(schema))) {
+                let (address, kept) = (Arc::as_ptr(schema) as usize, Some(Arc::clone(schema)));
+                self.writers.put(address, topic, Arc::new(writer), kept, self.options.latest_life());
+            }
+        }
     }
 
     fn row_encoder(&self, topic: &str, schema: &Arc<Schema>, part: &Part) -> Option<Box<dyn RowEncoder>> {

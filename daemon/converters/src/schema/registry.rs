@@ -65,6 +65,11 @@ type Lookup = Result<Known, ConvertError>;
 pub trait Registry: Send + Sync {
     /// Registers a schema under a subject, unless the subject already has it.
     fn register(&self, subject: &str, content: &Content, normalize: bool) -> Lookup;
+    /// Registers the first versions of several subjects together, and returns them in order. A schema has `None`, or no
+    /// entry, if it is left for [`Registry::register`], as when its subject exists or it is rejected.
+    fn register_first_versions(&self, _schemas: &[(&str, &Content)], _normalize: bool) -> Vec<Option<Known>> {
+        Vec::new()
+    }
     /// The version of a subject that has this schema.
     fn look_up(&self, subject: &str, content: &Content, normalize: bool) -> Lookup;
     /// The latest version of a subject.

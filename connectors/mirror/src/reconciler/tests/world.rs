@@ -470,6 +470,7 @@ impl World {
             partitions.push(PartitionPosition {
                 partition: TopicPartition { topic: table.as_str().into(), partition: 0 },
                 committed: Some(target.committed as i64),
+                first_offset: 0,
                 start_offset: 0,
                 stable_end_offset: topic.len() as i64,
                 end_offset: topic.len() as i64,

@@ -162,7 +162,7 @@ impl Runner {
         }
         self.drain()?;
         match (self.is_idle(), &mut self.cuts) {
-            (true, Some(cuts)) => cuts.append(&self.shared, &self.spec.options, &mut *self.producer),
+            (true, Some(cuts)) => cuts.append(&self.shared, &self.spec, &mut *self.producer),
             _ => Ok(()),
         }
     }
