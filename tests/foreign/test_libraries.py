@@ -12,6 +12,7 @@ import connect
 import levada
 import postgres
 from change_files import current_rows, download, eventually
+from cluster import Cluster
 from http_mocks import Request, Response, serve
 from test_changes import FILES, MANUAL_FILES, create, pg, source  # noqa: F401
 from test_changes_edges import cli
@@ -202,6 +203,75 @@ def test_a_node_without_the_library_does_not_remove_its_pipeline(node: levada.Da
     removal = worker.call("DELETE", "/v1/pipelines/shop?discard_unread=true")
     assert removal.status == 200, removal
     assert on_server(pg) == []
+
+
+def test_a_source_that_is_deleted_without_its_plugin_has_its_slot_reported(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    def restart(has_plugin: bool) -> None:
+        node.settings.append(f"connector.builtin.enable={str(has_plugin).lower()}")
+        node.restart()
+        node.settings.pop()
+
+    def slot_reports() -> list[Any]:
+        listed = [one for deleted in worker.get("/v1/leftovers").body for one in deleted["leftovers"]]
+        return [one for one in listed if one["diagnostic"]["kind"]["name"] == "idle_object"]
+
+    pg.sql("CREATE TABLE orders (id int PRIMARY KEY)")
+    node = daemons()
+    worker = create(node, shop=source(pg))
+    eventually(lambda: on_server(pg), ["levada_changes_shop"] * 2, worker)
+
+    restart(has_plugin=False)
+    deletion = cli(node, "connectors", "delete", "shop")
+    assert deletion.returncode == 0, deletion
+    assert "stays on 127.0.0.1" in deletion.stderr
+    assert "stays on 127.0.0.1" in cli(node, "why").stdout
+
+    [report] = slot_reports()
+    query, command = report["actions"]
+    eventually(lambda: pg.sql(query), "levada_changes_shop|postgres", worker)
+    assert command == "levada connectors forget shop"
+
+    # The report lasts until the same source takes over the slot.
+    restart(has_plugin=True)
+    assert slot_reports() == [report]
+    create(node, shop=source(pg))
+    assert slot_reports() == []
+
+    # A slot that was noted with its name is also listed without the plugin.
+    assert worker.delete("shop").status == 204
+    assert ["levada_changes_shop" in one["text"] for one in slot_reports()] == [True]
+    restart(has_plugin=False)
+    assert slot_reports() == [report]
+
+    assert cli(node, *command.split()[1:]).returncode == 0
+    assert slot_reports() == []
+
+
+@pytest.mark.long
+def test_the_health_is_true_after_a_node_without_the_plugin_takes_over(tmp_path: pathlib.Path) -> None:
+    def healths() -> dict[str, str]:
+        return {row["name"]: row["health"] for row in survivor.get("/v1/connectors").body}
+
+    cluster = Cluster(tmp_path)
+    try:
+        first = cluster.add(1, [])
+        sink = {"connector.class": "DirectorySink", "preset": "json", "topics": "rows"}
+        worker = create(first, running=sink | {"path": "running"}, stopped=sink | {"path": "stopped"})
+        assert worker.put("/connectors/stopped/stop").status == 204
+
+        for number in (2, 3):
+            cluster.add(number, ["--join", first.bootstrap, "--set", "connector.builtin.enable=false"])
+        cluster.wait_until_whole()
+        survivor = connect.Connect(cluster.nodes[2].rest_url)
+        eventually(healths, {"running": "HEALTHY", "stopped": "STOPPED"}, survivor)
+
+        first.kill9()
+        eventually(healths, {"running": "FAILED", "stopped": "STOPPED"}, survivor)
+
+        assert survivor.put("/connectors/stopped/resume").status == 202
+        eventually(healths, {"running": "FAILED", "stopped": "FAILED"}, survivor)
+    finally:
+        cluster.end()
 
 
 @pytest.mark.long

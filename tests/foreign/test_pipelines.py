@@ -335,6 +335,23 @@ def test_a_slot_is_listed_although_another_server_has_its_names(shops, scratch):
     shop.until(lambda: "may already be gone" in str(shop.leftovers()))
 
 
+@pytest.mark.long
+def test_a_slot_is_checked_again_after_an_outage_of_its_database(daemons, scratch):
+    with postgres.temporary_server(fsync="off") as database:
+        shop = Shop(daemons(), database, "outage", scratch)
+        shop.create_source()
+        shop.until(lambda: shop.on_server() == [shop.slot, shop.slot])
+        assert shop.rest.delete(shop.name).status == 204
+
+        database.stop()
+        slot = shop.leftovers()[0]
+        assert f"replication slot {shop.slot} stays" in slot["text"]
+
+        database.start()
+        shop.sql(slot["actions"][0])
+        shop.until(lambda: shop.slot not in str(shop.leftovers()))
+
+
 def test_the_route_of_mirrors_drops_a_slot_with_another_name(shops):
     shop = shops()
     shop.sql("SELECT pg_create_logical_replication_slot('renamed', 'pgoutput')")

@@ -39,6 +39,16 @@ impl RestState {
     pub(crate) fn databases(&self) -> Databases {
         Databases { plugins: Some(self.herder.view().registry()), ..self.mirrors.databases.clone() }
     }
+
+    /// Whether a connector is a CDC source whose plugin this worker lacks. Only that plugin knows what it keeps on its server.
+    pub(super) fn lacks_cdc_plugin(&self, connector: &str) -> bool {
+        let view = self.herder.view();
+        if view.plugin_of(connector).is_some() {
+            return false;
+        }
+
+        view.wiring().iter().any(|wiring| wiring.name == connector && wiring.cdc_prefix.is_some())
+    }
 }
 
 /// The databases that pipelines and mirrors can use.

@@ -13,7 +13,7 @@ use crate::{
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use levada_connect::{herder::DeletedConnectors, sink_task::SinkTaskOptions, store::Remains};
-use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Preset, Remedy};
+use levada_connector_api::{Config, Diagnostic, DiagnosticKind, ErrorKind, Preset, Remedy};
 use levada_connector_mirror::setup::database::{Ownership, ServerObject, ServerObjectKind};
 use levada_env::{
     Instant,
@@ -36,6 +36,11 @@ const NAMED_TOPICS: usize = 3;
 
 const UNCHECKED: &str = ". The server was not asked, so the slot may already be gone";
 
+/// The keys that distinguish the slots of sources whose plugin is missing. None is a secret. The class is omitted, so that a
+/// plugin that is installed later derives no name from keys that may be incomplete.
+const UNNAMED_SLOT_KEYS: [&str; 6] = ["name", Preset::KEY, HOST, "database.port", "database.dbname", "slot.name"];
+const HOST: &str = "database.hostname";
+
 fn problem(report: &Diagnostic) -> Problem {
     Problem { dismissible: false, ..Problem::from(report) }
 }
@@ -46,7 +51,11 @@ pub(crate) async fn of_connector(State(rest): State<RestState>, params: Params) 
     let config = rest.herder.view().describe(name).ok_or_else(|| not_found(name))?.config;
     let others = other_connectors(&rest, name);
 
-    let note = rest.databases().slot(&config).and_then(|slot| slot.after_deletion(&config, &others));
+    let note = if has_unnamed_slot(&rest, name, &config) {
+        Some(unnamed_slot_report(&config))
+    } else {
+        rest.databases().slot(&config).and_then(|slot| slot.after_deletion(&config, &others))
+    };
     Ok(Json(ConnectorLeftovers { leftovers: note.iter().map(problem).collect() }))
 }
 
@@ -55,6 +64,7 @@ pub(crate) struct Deletion {
     name: String,
     config: Config,
     is_sink: bool,
+    has_unnamed_slot: bool,
     topics: Vec<String>,
 }
 
@@ -63,7 +73,8 @@ impl Deletion {
         let view = rest.herder.view();
         let config = view.describe(name)?.config;
         let is_sink = config.contains_key("topics") || config.contains_key("topics.regex");
-        Some(Self { name: name.to_owned(), config, is_sink, topics: view.topics(name) })
+        let has_unnamed_slot = has_unnamed_slot(rest, name, &config);
+        Some(Self { name: name.to_owned(), config, is_sink, has_unnamed_slot, topics: view.topics(name) })
     }
 
     /// Notes what it has left behind. The connector is gone, so a failure is only logged.
@@ -81,7 +92,12 @@ impl Deletion {
             remains.topics = remains.topics.into_iter().take(MAX_TOPICS).collect();
         }
 
-        if let Some(keys) = slot_keys(rest, &self.config) {
+        if self.has_unnamed_slot {
+            let keys = unnamed_slot_keys(&self.config);
+            remains.slots.retain(|known| *known != keys);
+            remains.slots.insert(0, keys);
+            remains.slots.truncate(MAX_SLOTS);
+        } else if let Some(keys) = slot_keys(rest, &self.config) {
             remains.slots.retain(|known| !is_adopted(rest, known, slice::from_ref(&keys)));
 
             let mut configs = rest.mirrors.deleted_sources.lock();
@@ -121,6 +137,32 @@ fn slot_keys(rest: &RestState, config: &Config) -> Option<Config> {
     Some(keys)
 }
 
+/// Whether a connector may leave a slot that this worker cannot name.
+fn has_unnamed_slot(rest: &RestState, name: &str, config: &Config) -> bool {
+    rest.databases().source(config).is_err() && rest.lacks_cdc_plugin(name)
+}
+
+fn unnamed_slot_keys(config: &Config) -> Config {
+    let mut keys = config.clone();
+    keys.retain(|key, _| UNNAMED_SLOT_KEYS.contains(&key.as_str()));
+    keys
+}
+
+/// The report on a slot that no plugin of this worker can name.
+fn unnamed_slot_report(keys: &Config) -> Diagnostic {
+    let host = keys.get(HOST).map_or("its server", |host| host.trim());
+    let text = format!(
+        "replication slot of the source, if it has one, stays on {host} and can fill the server's disk. Its name is not \
+         known, because a worker lacks or lacked the source's plugin"
+    );
+
+    let remedy = Remedy::sql(
+        "In PostgreSQL, drop it with pg_drop_replication_slot unless something will read it again. To find it, run there",
+        "SELECT slot_name, database FROM pg_replication_slots WHERE NOT active;",
+    );
+    Diagnostic::note(text).with_kind(DiagnosticKind::IDLE_OBJECT).with_remedy(remedy)
+}
+
 /// The slot and the publications that `keys` name.
 fn objects(rest: &RestState, keys: &Config, connectors: &[Config]) -> Vec<ServerObject> {
     let mirror =
@@ -131,6 +173,10 @@ fn objects(rest: &RestState, keys: &Config, connectors: &[Config]) -> Vec<Server
 /// Whether one of the `connectors` has taken over the slot that `keys` name. Shards and environments often have the same names
 /// on different servers, so only a connector with the same address counts.
 fn is_adopted(rest: &RestState, keys: &Config, connectors: &[Config]) -> bool {
+    if rest.databases().slot(keys).is_none() {
+        return connectors.iter().any(|other| unnamed_slot_keys(other) == unnamed_slot_keys(keys));
+    }
+
     let address = |config: &Config| rest.databases().address(config);
     let neighbors: Vec<_> = connectors.iter().filter(|other| address(other) == address(keys)).cloned().collect();
 
@@ -165,13 +211,17 @@ async fn is_dropped(rest: &RestState, keys: &Config) -> bool {
     );
     let Some((config, slot)) = due.zip(rest.databases().slot(keys)) else { return false };
 
-    let observed = time::timeout(TIMEOUT, rest.herder.inspect(&config, move |config| slot.observe(config))).await;
+    let check = rest.herder.inspect(&config, move |config| match slot.observe(config) {
+        Err(error) if error.kind == ErrorKind::Retriable && error.rejection().is_none() => Ok(false),
+        observed => observed.map(|slot| slot.is_none()),
+    });
+    let dropped = time::timeout(TIMEOUT, check).await.unwrap_or(Ok(false));
 
-    // After a failure it is not asked again, because rejected passwords can lock an account.
-    if !matches!(observed, Ok(Ok(Some(_)))) {
+    // After a permanent failure it is not asked again, because rejected passwords can lock an account.
+    if !matches!(dropped, Ok(false)) {
         rest.mirrors.deleted_sources.lock().retain(|(config, _)| !is_its(config));
     }
-    matches!(observed, Ok(Ok(None)))
+    matches!(dropped, Ok(true))
 }
 
 /// The reports on the slots and publications of a name's `remains`, from which it removes those that are gone.
@@ -183,6 +233,8 @@ async fn server_reports(rest: &RestState, name: &str, remains: &mut Remains, may
         let mut objects = objects(rest, &keys, &connectors);
         if is_adopted(rest, &keys, &connectors) {
             objects.clear();
+        } else if rest.databases().slot(&keys).is_none() {
+            reports.push(unnamed_slot_report(&keys).with_remedy(forgetting("Afterwards, run", name)));
         } else if may_connect && is_dropped(rest, &keys).await {
             continue;
         }

@@ -51,11 +51,10 @@ pub(in crate::pipelines) async fn plan(rest: &RestState, members: &Members) -> R
     Ok(Plan::new(members, &facts))
 }
 
-/// Only its plugin knows what a CDC source keeps on its server. A removal without it would leave a slot behind unreported.
+/// A removal without the source's plugin would leave its slot behind.
 fn require_source_plugin(rest: &RestState, members: &Members) -> Result<()> {
     let Some(source) = &members.source else { return Ok(()) };
-    let is_cdc = members.wiring_of(&source.name).is_some_and(|wiring| wiring.cdc_prefix.is_some());
-    if !is_cdc || rest.herder.view().registry().lookup(&source.config).is_some() {
+    if !rest.lacks_cdc_plugin(&source.name) {
         return Ok(());
     }
 
@@ -110,6 +109,7 @@ pub(in crate::pipelines) async fn remove(rest: &RestState, api: &Api, members: &
 async fn stop(rest: &RestState, api: &Api, members: &Members, terms: Terms) -> Result<Plan> {
     let accepted = async || {
         if terms == Terms::MirrorRoute {
+            require_source_plugin(rest, members)?;
             return Ok(Plan::new(members, &Facts::read_for_mirror_route(rest, members).await));
         }
 
