@@ -17,6 +17,7 @@ from test_changes import source
 from test_cli import Cli
 from test_plugin_projects import Node
 from test_python_plugins import PLUGINS
+from waiting import kinds, wait_for_health
 
 CHANGES = {"preset": "changes", "topics.regex": "shop[.].*"}
 ID = UUID("0e37df36-f698-11e6-8dd4-cb9ced3df976")
@@ -87,13 +88,15 @@ def test_a_change_has_ordinary_values_and_the_names_of_the_columns(node, server,
     assert (truncated["key"], truncated["row"]) == (None, None)
 
 
-def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch):
-    def cached():
-        with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(scratch / "cache.db")) as db:
-            return sorted((json.loads(row) for row, in db.execute("SELECT row FROM cache")), key=lambda row: row["id"])
+def cached_rows(scratch):
+    with contextlib.suppress(sqlite3.OperationalError), contextlib.closing(sqlite3.connect(scratch / "cache.db")) as db:
+        return sorted((json.loads(row) for row, in db.execute("SELECT row FROM cache")), key=lambda row: row["id"])
 
+
+def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch):
     def check():
-        eventually(cached, json.loads(server.sql("SELECT coalesce(jsonb_agg(t ORDER BY id), '[]') FROM t")), node.worker)
+        rows = json.loads(server.sql("SELECT coalesce(jsonb_agg(t ORDER BY id), '[]') FROM t"))
+        eventually(lambda: cached_rows(scratch), rows, node.worker)
 
     def check_after(statements):
         server.sql(statements)
@@ -115,3 +118,22 @@ def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch)
     check_after("TRUNCATE t; INSERT INTO t VALUES (7, 'seven')")
 
     eventually(lambda: node.worker.get("/v1/connectors/cache/health").body["health"], "HEALTHY", node.worker)
+
+
+@pytest.mark.long
+def test_the_command_in_a_finding_lets_the_worker_repair_the_cache(node, server, scratch):
+    server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+    node.create("shop", "PostgresSource", source(server))
+    node.create("cache", "example.Cache", CHANGES | {"file": scratch / "cache.db"})
+    eventually(lambda: cached_rows(scratch), [{"id": 1}], node.worker)
+
+    # No event carries the default.
+    server.sql("ALTER TABLE t ADD n int DEFAULT 7")
+    health = wait_for_health(node.worker, "cache", "DEGRADED", where=lambda health: "needs_resync" in kinds(health))
+    finding = health["problems"][kinds(health).index("needs_resync")]
+    assert finding["diagnostic"]["message"].endswith("sink cache would receive the rows, and does not have resync.automatic=true")
+    assert finding["actions"] == ["levada connectors config cache --set resync.automatic=true"]
+
+    node.cli.run(*finding["actions"][0].split()[1:])
+    eventually(lambda: cached_rows(scratch), [{"id": 1, "n": 7}], node.worker)
+    wait_for_health(node.worker, "cache")

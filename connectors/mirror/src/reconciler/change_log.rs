@@ -47,9 +47,12 @@ impl ChangeLog {
 /// Why a user has to decide on a resynchronization.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManualReason {
-    /// A sink does not allow it.
-    #[error("sink {0} would receive the rows, and lacks preset=changes or resync.automatic=true")]
+    /// A sink is not known to be a change log.
+    #[error("sink {0} would receive the rows, and is not known to write each change with preset=changes")]
     Sink(String),
+    /// A change log does not allow it.
+    #[error("sink {0} would receive the rows, and does not have resync.automatic=true")]
+    ManualLog(String),
     /// An application reads the topic.
     #[error("consumer group {0} would receive the rows too")]
     ConsumerGroup(String),
@@ -82,9 +85,17 @@ pub enum ManualReason {
 }
 
 impl ManualReason {
-    /// The command that corrects `table` without a truncation, if there is one.
+    /// The command that allows automatic repairs, if one key prevents them.
+    pub(super) fn consent(&self) -> Option<Remedy> {
+        let Self::ManualLog(sink) = self else { return None };
+
+        let instruction = "If that sink can handle a truncation and all rows at any time, run";
+        Some(Remedy::set(instruction, sink, &[(ChangeLog::AUTOMATIC_KEY, "true")]))
+    }
+
+    /// The command that allows the repair of `table`, or corrects it without a truncation, if there is one.
     fn remedy(&self, table: &str) -> Option<Remedy> {
-        let Self::TooManyDeletes { sink, rows } = self else { return None };
+        let Self::TooManyDeletes { sink, rows } = self else { return self.consent() };
 
         let options = ["--table", table, "--repair", "--max-deletes", &rows.to_string()];
         Some(Remedy::levada("If the source is the right database, run", "verify", &[sink], &options))

@@ -205,7 +205,9 @@ impl<'a> Consumers<'a> {
 
     fn objecting_sink(&self, record: &TableRecord) -> Option<ManualReason> {
         let sink = self.sinks(record).find(|sink| !sink.accepts_refills())?;
-        Some(ManualReason::Sink(sink.name().to_owned()))
+        let name = sink.name().to_owned();
+
+        Some(if sink.is_change_log() { ManualReason::ManualLog(name) } else { ManualReason::Sink(name) })
     }
 
     fn other_reader(&self, record: &TableRecord) -> Option<ManualReason> {

@@ -42,7 +42,9 @@ pub(super) fn findings(consumers: &Consumers<'_>) -> Vec<(String, Diagnostic)> {
     let Some(reason) = objection(consumers) else { return Vec::new() };
 
     let text = format!("source {} has missed changes, and does not continue automatically: {reason}", pipeline.name());
-    let finding = Diagnostic::note(text).with_kind(ChangeLog::NEEDS_RESYNC);
+    let mut finding = Diagnostic::note(text).with_kind(ChangeLog::NEEDS_RESYNC);
+    finding.remedies.extend(reason.consent());
+
     let logs = pipeline.sinks.iter().filter(|sink| sink.is_change_log() && pipeline.feeds(sink));
     logs.map(|log| (log.name().to_owned(), finding.clone())).collect()
 }
