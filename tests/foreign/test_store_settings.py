@@ -1,6 +1,8 @@
 """Every route to S3 has the same settings: it finds the bucket's region, assumes a role, encrypts, and uses a proxy or a trust store."""
 import contextlib
 import dataclasses
+import http.server
+import threading
 import urllib.parse
 
 import pytest
@@ -14,6 +16,7 @@ import levada
 from iceberg_readers import S3_KEY, S3_SECRET, Warehouse
 from iceberg_servers import BUCKET, Response
 from iceberg_sink import Sink
+from test_cli import Cli
 from tiering import TOPIC as TIERED
 
 REGION = "eu-north-1"
@@ -126,3 +129,35 @@ def test_a_rotated_profile_needs_no_restart(daemons, scratch, monkeypatch):
         assert node.stop() == 0
 
     assert "InvalidAccessKeyId" not in node.log_path.read_text()
+
+
+@pytest.mark.long
+def test_a_configuration_can_be_changed_while_its_store_hangs(daemons, scratch):
+    ended = threading.Event()
+
+    class EndlessResponse(http.server.BaseHTTPRequestHandler):
+        """Sends just enough to evade a timeout that counts only silence."""
+
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            with contextlib.suppress(OSError):
+                while not ended.wait(1):
+                    self.wfile.write(b" ")
+
+    node = daemons()
+    worker = connect.Connect(node.rest_url)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), EndlessResponse) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        sink = {"connector.class": "S3Sink", "preset": "json", "topics": "rows", "s3.bucket.name": BUCKET, "s3.region": REGION,
+                "store.url": f"http://127.0.0.1:{server.server_port}", **KEYS}
+        try:
+            created = worker.create("lake", sink, initial_state="STOPPED")
+            assert created.status == 201, created
+            changed = Cli(scratch, node.rest_url).run("connectors", "config", "lake", "--set", "flush.size=7")
+        finally:
+            ended.set()
+            server.shutdown()
+
+    assert "lake: the node is still checking the configuration" in changed.stderr
+    assert worker.get("/connectors/lake/config").body["flush.size"] == "7"

@@ -3,23 +3,33 @@
 use crate::config::StoreSettings;
 use levada_clouds::Cloud;
 use levada_connector_api::{ConnectorError, config::KeyError};
-use levada_store::{Access, CredentialFault, Error, ErrorKind, Outage};
+use levada_store::{Access, CredentialFault, Error, ErrorKind, Observer, Outage};
+
+/// Abandons a request after a few seconds, even if its response still trickles in.
+struct Impatient;
+
+impl Observer for Impatient {
+    fn cancelled(&self) -> bool {
+        true
+    }
+}
 
 /// Errors that a retry does not fix. They prevent the creation of the connector.
 pub(crate) fn errors(store: &StoreSettings, prefix: &str) -> Vec<KeyError> {
-    let found = check(store, prefix, Access::List);
+    // Each save of a configuration waits for this, and an outage does not prevent the save.
+    let found = check(store, prefix, Access::List, &Impatient);
     found.iter().filter(|error| !is_advice(error)).map(|error| key_error(store, error)).collect()
 }
 
 /// Problems that are transient or affect only some requests. The connector is created anyway, and retries.
 pub(crate) fn advice(store: &StoreSettings, prefix: &str, access: Access<'_>) -> Vec<KeyError> {
-    let found = check(store, prefix, access);
+    let found = check(store, prefix, access, &());
     found.iter().filter(|error| is_advice(error)).map(|error| key_error(store, error)).collect()
 }
 
-fn check(store: &StoreSettings, prefix: &str, access: Access<'_>) -> Vec<Error> {
+fn check(store: &StoreSettings, prefix: &str, access: Access<'_>, observer: &dyn Observer) -> Vec<Error> {
     match store.quick_client() {
-        Ok(client) => access.check(&*client, &(), prefix),
+        Ok(client) => access.check(&*client, observer, prefix),
         Err(error) => vec![error],
     }
 }

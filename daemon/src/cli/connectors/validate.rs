@@ -2,14 +2,19 @@
 
 use crate::cli::{
     CliError,
-    output::{Cell, Table, Tone, painted, print},
+    output::{Cell, Table, Tone, painted, print, say},
     remote::{Rest, RestFailure, decode},
 };
 use levada_connect::validate::RawConfig;
+use levada_env::time::{self, Duration};
 use levada_rest::v1::FindingList;
 use levada_telemetry::plural::counted;
 use reqwest::StatusCode;
 use serde_json::{Value as Json, json};
+use std::pin::pin;
+
+/// After this time, the user learns what the command waits for.
+const SLOW_VALIDATION: Duration = Duration::from_secs(4);
 
 /// Prefixes an error with the connector that it concerns.
 pub(super) fn of_connector(name: &str, error: CliError) -> CliError {
@@ -20,9 +25,22 @@ pub(super) fn of_connector(name: &str, error: CliError) -> CliError {
 pub(super) async fn all(rest: &Rest, configs: &[(&str, &RawConfig)]) -> Result<(), CliError> {
     let mut errors = Vec::new();
     for (name, config) in configs {
-        errors.extend(errors_of(rest, name, config).await?);
+        errors.extend(with_notice(name, errors_of(rest, name, config)).await?);
     }
     if errors.is_empty() { Ok(()) } else { Err(CliError::config(format!("{}\nnothing was saved", errors.join("\n")))) }
+}
+
+/// Waits for a validation, and reports a slow one. Connect's route has no warnings, so it would not mention a server that hangs.
+async fn with_notice<T>(name: &str, validation: impl Future<Output = T>) -> T {
+    let mut validation = pin!(validation);
+    if let Ok(result) = time::timeout(SLOW_VALIDATION, &mut validation).await {
+        return result;
+    }
+
+    say(&format!(
+        "{name}: the node is still checking the configuration. If a server does not respond, `levada doctor` or --dry-run names it"
+    ));
+    validation.await
 }
 
 /// As [`all`], for a dry run: prints the errors and the warnings as a table.
