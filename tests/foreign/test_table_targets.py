@@ -200,3 +200,28 @@ def test_a_sink_merges_its_topics_and_a_second_sink_asks(daemons: Any) -> None:
     for number, put in enumerate(puts, 3):
         put("b.csv", csv([(number, 1)]))
     pipe.expect([(row, 1) for row in range(6)])
+
+
+@pytest.mark.long
+def test_another_node_continues_the_table(cluster: Any, server: postgres.Server) -> None:  # noqa: F811
+    def send(number: int) -> None:
+        producer = confluent_kafka.Producer({"bootstrap.servers": cluster.bootstrap})
+        producer.produce("sales", f'{{"id": {number}, "amount": 1}}', key=str(number), headers={"__levada.owner": "in"})
+        assert producer.flush(60) == 0
+
+    cluster.wait_until_whole()
+    cluster.create("sales")
+    pipes = {number: Pipeline(node) for number, node in cluster.nodes.items()}
+    first = next(iter(pipes.values()))
+    first.postgres(server)
+    send(1)
+    first.expect([(1, 1)])
+
+    worker_id = first.worker.get("/connectors/table/status").body["tasks"][0]["worker_id"]
+    (owner,) = (number for number, node in cluster.nodes.items() if node.rest_url.endswith(worker_id))
+    cluster.terminate(owner)
+    survivor = next(pipe for number, pipe in pipes.items() if number != owner)
+    survivor.readers = first.readers
+
+    send(2)
+    survivor.expect([(1, 1), (2, 1)])
