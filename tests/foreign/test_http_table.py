@@ -62,7 +62,7 @@ def wait_for_health(node: Any, name: str, state: str, cause: str = "") -> Any:
 
 def follow_remedy(node: Any, report: Any, key: str) -> None:
     """Runs the command of a report that sets `key`."""
-    command = next(part for part in str(report["causes"]).split("`") if f"--set {key}" in part)
+    command = next(part for part in str(report["causes"]).split("`") if part.startswith("levada ") and key in part)
     subprocess.run([levada.BINARY, *shlex.split(command)[1:], "--url", node.rest_url], check=True, timeout=60)
 
 
