@@ -18,6 +18,8 @@ from test_mirror_safety import pipe, server  # noqa: F401
 # ruff: noqa: F811
 TABLES = [f"small_{number}" for number in range(40)]
 READS_ROWS = re.compile(rb"COPY |CONSISTENT SNAPSHOT|SESSION TRANSACTION READ ONLY")
+# PostgreSQL's check of the catalog and its scan of the tables run by a timer, and list the OIDs of all tables.
+PERIODIC = re.compile(rb"WITH temps AS|pg_current_wal_insert_lsn\(\) END, CASE WHEN pg_is_in_recovery")
 
 
 class Recorder(socketserver.BaseRequestHandler):
@@ -48,13 +50,16 @@ def recorded(port):
 
 
 def check_round_trips(pipe, names, per_copy, source=None):
+    def is_for_a_table(request):
+        return any(name.encode() in request for name in names) and not PERIODIC.search(request)
+
     def per_table():
-        """Periodic queries depend on time, so a session that reads no rows counts only when it names a table."""
+        """Periodic queries depend on time, so a session that reads no rows counts only with its other queries for tables."""
         requests, relay.requests = relay.requests, []
         readers = {session for session, data in requests if READS_ROWS.search(data)}
         # Nothing waits for the commit of a read.
         awaited = [(session, data) for session, data in requests if not data.endswith(b"COMMIT\0")]
-        count = sum(session in readers or any(name.encode() in data for name in names) for session, data in awaited)
+        count = sum(session in readers or is_for_a_table(data) for session, data in awaited)
         print(f"{count} round trips for {len(TABLES)} tables")
         return count / len(TABLES)
 
@@ -80,7 +85,6 @@ def check_round_trips(pipe, names, per_copy, source=None):
         pipe.wait_until_equal(TABLES[-3:])
 
 
-# A development build is so slow that periodic queries dominate the count.
 @pytest.mark.long
 def test_postgresql(pipe):
     pipe.source.sql(*(mirror.KEYED.format(t=name) for name in TABLES))
