@@ -1,7 +1,9 @@
 """What `preset=changes` costs while it runs, in commits, bytes, pages, round trips and memory."""
+import contextlib
 import json
 import pathlib
 import re
+import threading
 import time
 
 import confluent_kafka
@@ -195,6 +197,24 @@ def test_the_topics_and_schemas_of_a_batch_are_created_together_and_a_rejection_
     assert "could not create topic shop.public.bad" in worker.wait_for_failure("shop")
 
 
+@contextlib.contextmanager
+def sampled_memory(pid):
+    """Samples of a process's anonymous memory in MB. The kernel's peak would include the mapped code of the build."""
+    def sample():
+        while not ended.wait(0.02):
+            status = pathlib.Path(f"/proc/{pid}/status").read_text()
+            samples.append(int(re.search(r"RssAnon:\s+(\d+)", status)[1]) * 1024 / 1e6)
+
+    samples, ended = [], threading.Event()
+    sampler = threading.Thread(target=sample)
+    sampler.start()
+    try:
+        yield samples
+    finally:
+        ended.set()
+        sampler.join()
+
+
 @pytest.mark.long
 def test_large_rows_of_many_tables_take_bounded_memory(daemons, pg):
     def written_rows():
@@ -208,12 +228,12 @@ def test_large_rows_of_many_tables_take_bounded_memory(daemons, pg):
 
     # All files are closed at once, by the last row of each.
     daemon = daemons()
-    worker = create(daemon, shop=source(pg), lake=LAKE | {"flush.size": str(rows + 1), "rotate.schedule.interval.ms": "-1"})
-    insert_while_stopped(pg, worker, [f"t{table}" for table in range(tables)])
-    levada.wait_for(lambda: written_rows() == tables * (rows + 1), 300, "all files are written")
+    with sampled_memory(daemon.pid) as megabytes:
+        worker = create(daemon, shop=source(pg))
+        assert worker.create("lake", LAKE | {"flush.size": str(rows + 1), "rotate.schedule.interval.ms": "-1"}).status == 201
+        insert_while_stopped(pg, worker, [f"t{table}" for table in range(tables)])
+        levada.wait_for(lambda: written_rows() == tables * (rows + 1), 300, "all files are written")
 
     # The mapped code of a release build adds 70 MB.
-    kilobytes = dict(re.findall(r"(\w+):\s+(\d+) kB", pathlib.Path(f"/proc/{daemon.pid}/status").read_text()))
-    peak_mb = (int(kilobytes["VmHWM"]) - int(kilobytes["RssFile"])) * 1024 / 1e6
-    print(f"{peak_mb:.0f} MB without mapped code")
-    assert peak_mb < 230
+    print(f"{max(megabytes):.0f} MB without mapped code")
+    assert max(megabytes) < 230
