@@ -1,11 +1,13 @@
 """A path that the node's user cannot use gets one diagnosis from every connector that uses local files."""
 import json
+import os
+import subprocess
 
 import pytest
 
 import connect
 import levada
-from service_user import unstarted_node
+from service_user import NODE_UID, unstarted_node
 
 SINK = {"connector.class": "DirectorySink", "preset": "changes", "topics": "t"}
 
@@ -64,3 +66,17 @@ def test_a_folder_of_another_user_needs_the_permission_to_write(node):
 def test_a_read_only_mount_is_not_mistaken_for_a_missing_permission(node):
     folder = node.directory.parent / "mounted"
     wait_for_diagnosis(node, "mounted", SINK | {"path": str(folder)}, f"{folder} is on a file system that is read-only")
+
+
+def test_a_start_on_the_segments_of_another_user_prints_a_command_that_works(external):
+    with unstarted_node(external) as node:
+        assert node.start().stop() == 0
+        segment = max(node.data_dir.glob("log/connect-configs-0/*.log"))
+        os.chown(segment, 0, 0)
+        segment.chmod(0o644)
+
+        start = subprocess.run(node.command(), user=NODE_UID, cwd=node.directory, capture_output=True, text=True, timeout=120, check=False)
+        assert start.returncode != 0 and f"{segment} belongs to another user" in start.stderr, start
+
+        subprocess.run(start.stderr.split("run: sudo ")[1].splitlines()[0], shell=True, check=True)
+        node.start()

@@ -1,9 +1,20 @@
-//! Creates the data directory so that other users of the machine cannot read it: the log holds passwords (invariant 12).
+//! Creates and checks the data directory. Only the node's user may use it, because the log holds passwords (invariant 12).
 
 use super::NodeError;
 use levada_connector_api::Action;
-use levada_env::permissions::{create_private_dir, is_open_to_others};
-use std::{io, path::Path};
+use levada_env::{
+    Disk,
+    permissions::{create_private_dir, is_open_to_others},
+};
+use rustix::{
+    fs::{Access, access, stat},
+    io::Errno,
+    process::geteuid,
+};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 /// Creates the log directory and the data directory above it, each with mode 700 if it is new.
 pub(super) fn create(log_dir: &Path) -> io::Result<()> {
@@ -20,6 +31,41 @@ pub(super) fn check_restore(log_dir: &Path) -> Result<(), NodeError> {
         )));
     }
     Ok(())
+}
+
+/// Fails if the log has files of another user that the node must write, as after a restore by root. The first write
+/// would otherwise take the whole log offline, and be reported as a failed disk.
+pub(super) fn check_owner(disk: &dyn Disk, data_dir: &Path, log_dir: &Path) -> Result<(), NodeError> {
+    let active_segments = entries(disk, log_dir).into_iter().filter_map(|partition| {
+        let segments = entries(disk, &partition)
+            .into_iter()
+            .filter(|file| file.extension().is_some_and(|extension| extension == "log"));
+        segments.max()
+    });
+    let outer = if log_dir.exists() { log_dir } else { data_dir };
+    let Some(path) = [outer.to_owned()].into_iter().chain(active_segments).find(|path| is_foreign(path)) else {
+        return Ok(());
+    };
+
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
+    let user = geteuid().as_raw().to_string();
+    // The slash follows a link to another disk.
+    let chown = ["sudo", "chown", "-R", &user, &format!("{}/", absolute(data_dir))].map(str::to_owned);
+    Err(NodeError::Environment(format!(
+        "{} belongs to another user, and the node's user {user} may not write to it. If that is the right user for the \
+         node, run: {}",
+        absolute(&path),
+        Action::Command(chown.to_vec())
+    )))
+}
+
+fn entries(disk: &dyn Disk, directory: &Path) -> Vec<PathBuf> {
+    disk.read_dir(directory).unwrap_or_default().into_iter().map(|entry| directory.join(entry.name)).collect()
+}
+
+fn is_foreign(path: &Path) -> bool {
+    access(path, Access::WRITE_OK) == Err(Errno::ACCESS)
+        && stat(path).is_ok_and(|status| status.st_uid != geteuid().as_raw())
 }
 
 /// Warns if other users can enter an existing log directory.

@@ -355,6 +355,10 @@ async fn start_broker(
     }
 
     data_dir::check_restore(&log_dir)?;
+    // An empty mount point often belongs to root. If data is required, its absence is the better explanation.
+    if !config.require_data || log_dir.exists() {
+        data_dir::check_owner(&*env.disk, &data_dir, &log_dir)?;
+    }
     if !config.require_data {
         data_dir::create(&log_dir).map_err(|cause| {
             environment(&format!("the data directory {} cannot be created", data_dir.display()), &cause)

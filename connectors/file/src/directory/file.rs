@@ -3,7 +3,10 @@
 use super::target::{part, rejection};
 use levada_connector_api::{ConnectorError, Result};
 use levada_connector_file_sink::sink::{Author, Conflict, Existing, Origin, Output, Overlap, Range, RetryPolicy};
-use levada_connector_support::local_files;
+use levada_connector_support::{
+    access::{Need, diagnose},
+    local_files,
+};
 use rustix::fs::{CWD, RenameFlags, XattrFlags};
 use std::{
     fs::{self, File},
@@ -103,7 +106,12 @@ impl OpenFile {
             io::ErrorKind::CrossesDevices => ConnectorError::config(format!(
                 "{place} is on another file system than `path`; set `path` to a directory on that file system"
             )),
-            _ => ConnectorError::fatal(format!("{place} can't be written: {error}")).with_rejection(rejection(error)),
+            _ => {
+                let rejection = rejection(error);
+                let diagnosis = rejection.and_then(|_| diagnose(&self.place, Need::Write));
+                let cause = diagnosis.unwrap_or_else(|| error.to_string());
+                ConnectorError::fatal(format!("{place} can't be written: {cause}")).with_rejection(rejection)
+            }
         }
     }
 
