@@ -11,7 +11,7 @@ DENY = cargo deny --locked check --hide-inclusion-graph bans licenses sources
 LONG_PARTS = $(addprefix test-long-,api seeds rust mysql s3 foreign soak placements platforms)
 # Most foreign tests often wait for a server. The limit leaves each worker enough ports.
 WORKERS = --numprocesses $$((2 * $$(nproc))) --maxprocesses 8 --dist loadfile
-.PHONY: help build plugins java-host demo demo-all check test test-full test-long $(LONG_PARTS) long-inputs test-placements test-rust test-foreign fuzz bench package package-libraries docs advisories lint lint-workflows fmt clean-tools
+.PHONY: help build plugins java-host demo demo-all check test test-full test-long $(LONG_PARTS) long-inputs test-placements test-deploy test-rust test-foreign fuzz bench package package-libraries docs advisories lint lint-workflows fmt clean-tools
 .NOTPARALLEL:
 
 # No test may contact a cloud's instance metadata service.
@@ -143,6 +143,10 @@ test-placements: plugins ## the connector suites again, with the libraries of `m
 	@scripts/setup-test-tools.sh test
 	LEVADA_TEST_PLACEMENT=process $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
 	LEVADA_TEST_PLACEMENT=dylib $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
+
+test-deploy: $(if $(LEVADA_BIN),,build) ## as root: the package and the Compose files in a QEMU guest, and the chart on an API server; ARGS go to pytest
+	@scripts/setup-test-tools.sh deploy
+	LEVADA_BIN=$${LEVADA_BIN:-target/release/levada} $(PYTEST) tests/deploy $(ARGS)
 
 test-rust: ## only clippy and the Rust tests; ARGS go to nextest
 	@scripts/setup-test-tools.sh test

@@ -19,6 +19,7 @@
 #   scripts/setup-test-tools.sh platforms  what `quick` and `python` install, and Rust for macOS and for Linux on arm64
 #   scripts/setup-test-tools.sh mysql    what `test` installs, and MySQL
 #   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL, MongoDB and Java connectors for `make test-long`
+#   scripts/setup-test-tools.sh deploy   what `package` and `python` install, and QEMU, mmdebstrap, Compose, SeaweedFS, Prometheus, Helm and Kubernetes' servers
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
 set -euo pipefail
@@ -168,6 +169,12 @@ want_test() {
 want_bench() {
   [ -f /usr/include/librdkafka/rdkafka.h ] || WANT+=(librdkafka-dev)
   want npm nodejs npm
+}
+
+want_guest() {
+  want qemu-system-x86_64 qemu-system-x86
+  want mmdebstrap mmdebstrap
+  have mkfs.ext4 || [ -x /usr/sbin/mkfs.ext4 ] || WANT+=(e2fsprogs)
 }
 
 check_cargo() {
@@ -509,6 +516,16 @@ setup_seaweedfs() {
   micromamba create -y -q -p "$dir" -c conda-forge seaweedfs=4.18 >/dev/null
 }
 
+# For `make test-deploy`. Debian 12 has no Kubernetes servers, and only the first version of Compose.
+setup_orchestrators() {
+  local compose=$TOOLS/docker-compose kubernetes=$TOOLS/kubernetes
+  [ -x "$compose/bin/docker-compose" ] && [ -x "$kubernetes/bin/kube-apiserver" ] && return
+  have micromamba || { say "no Compose and no Kubernetes: install micromamba, and run again"; exit 3; }
+  say "Compose and Kubernetes from conda-forge into target/test-tools"
+  micromamba create -y -q -p "$compose" -c conda-forge docker-compose=5.5 >/dev/null
+  micromamba create -y -q -p "$kubernetes" -c conda-forge etcd kubernetes-server=1.34 kubernetes-client=1.34 >/dev/null
+}
+
 # For scripts/check-platforms.sh. A standard library of conda-forge works only with its compiler of the same version.
 setup_cross() { # setup_cross TARGET CONDA-VERSION
   local dir=$TOOLS/rust-$1
@@ -562,6 +579,8 @@ case "${1:-test}" in
   platforms) setup_quick; setup_python; setup_cross aarch64-apple-darwin 1.96; setup_cross aarch64-unknown-linux-gnu 1.94 ;;
   test) setup_test ;;
   long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_django; setup_dataframes; setup_java_long ;;
+  deploy) require_linux; want_build; want_package; want_java; want_venv; want openssl openssl; want_guest; apt_install; check_cargo
+    setup_python; setup_prometheus; setup_helm; setup_seaweedfs; setup_orchestrators ;;
   api) want_build; apt_install; check_cargo; cargo_tool cargo-semver-checks 0.51.0 ;;
   mysql) setup_test; setup_mysql ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
