@@ -28,7 +28,7 @@ services:
     volumes:
       - levada-data:/var/lib/levada
       - ./deploy/compose/entrypoint.sh:/etc/levada/entrypoint.sh:ro
-      - ./deploy/compose/connectors:/etc/levada/connectors:ro
+      - ./deploy/compose/pipeline:/etc/levada/connectors:ro
       # Files for the file connectors of the examples.
       - ./examples:/examples:ro
     healthcheck:

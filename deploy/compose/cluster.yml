@@ -39,7 +39,7 @@ services:
       LEVADA_WORKER_REST_ADVERTISED_HOST_NAME: levada-1
       LEVADA_URL: http://levada-1:8083
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:8083:8083"]
-    volumes: ["levada-1:/var/lib/levada", "./cluster-connectors:/etc/levada/connectors:ro"]
+    volumes: ["levada-1:/var/lib/levada", "./connectors:/etc/levada/connectors:ro"]
 
   levada-2:
     <<: *node
@@ -49,7 +49,7 @@ services:
       LEVADA_WORKER_REST_ADVERTISED_HOST_NAME: levada-2
       LEVADA_URL: http://levada-2:8083
     ports: ["127.0.0.1:9093:9092", "127.0.0.1:8084:8083"]
-    volumes: ["levada-2:/var/lib/levada", "./cluster-connectors:/etc/levada/connectors:ro"]
+    volumes: ["levada-2:/var/lib/levada", "./connectors:/etc/levada/connectors:ro"]
 
   levada-3:
     <<: *node
@@ -59,7 +59,7 @@ services:
       LEVADA_WORKER_REST_ADVERTISED_HOST_NAME: levada-3
       LEVADA_URL: http://levada-3:8083
     ports: ["127.0.0.1:9094:9092", "127.0.0.1:8085:8083"]
-    volumes: ["levada-3:/var/lib/levada", "./cluster-connectors:/etc/levada/connectors:ro"]
+    volumes: ["levada-3:/var/lib/levada", "./connectors:/etc/levada/connectors:ro"]
 
   postgres:
     extends: {file: ../../docker-compose.yml, service: postgres}

@@ -15,7 +15,7 @@ fi
 
 dpkg --purge levada
 ps -u {qemu.USER} -o pid= | xargs -r kill -KILL || true
-rm -rf /var/lib/levada /var/lib/levada-output /etc/levada /etc/systemd/system/levada.service.d /usr/local/lake /home/{qemu.USER}
+rm -rf /var/lib/levada /var/lib/levada-output /etc/levada /etc/systemd/system/levada.service.d /usr/local/lake /srv/disk /home/{qemu.USER}
 install -d -m 700 -o {qemu.USER} -g {qemu.USER} /home/{qemu.USER}
 if getent passwd levada; then userdel levada; fi
 if getent group levada-output; then groupdel levada-output; fi

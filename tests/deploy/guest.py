@@ -107,8 +107,13 @@ class Guest:
 
         levada.wait_for(lambda: running_pid() or qemu.poll() is not None, 60, "QEMU has started")
         guest = cls()
-        guest._wait_for_file(JOBS / "ready", cls._console)
+        guest._wait_for_boot()
         return guest
+
+    def _wait_for_boot(self):
+        self._wait_for_file(JOBS / "ready", self._console)
+        # An emulated context switch is expensive, and otherwise each write to a pipe causes one.
+        self.run("echo NO_WAKEUP_PREEMPTION >/sys/kernel/debug/sched/features", user="root")
 
     @staticmethod
     def _console():
@@ -121,7 +126,7 @@ class Guest:
     def reboot(self):
         (JOBS / "ready").unlink()
         self.submit("systemctl reboot", user="root")
-        self._wait_for_file(JOBS / "ready", self._console)
+        self._wait_for_boot()
 
     def submit(self, script, user):
         """Starts `script` in the user's home directory, with the groups of a new session. It ends at its first failing command."""

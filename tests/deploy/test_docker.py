@@ -100,7 +100,7 @@ def test_one_node_runs_the_pipeline_through_down_and_up(guest, current):
     project.check_out(current)
     project.run("docker images --quiet levada | xargs -r docker rmi --force --no-prune")
 
-    output = project.run(printed(GUIDE, "docker compose up"))
+    output = project.run(printed(GUIDE, "levada connectors"))
     assert re.search(r"^lake .*^shop ", output, re.MULTILINE | re.DOTALL), output
     assert "4|sugar|5" in project.sql(ORDERS)
     project.check_files()
@@ -134,10 +134,16 @@ def test_a_volume_of_the_last_release_keeps_its_connectors_and_its_slot(guest, l
     project.check_files_and_copy()
     before = state()
     assert sorted(before[0]) == ["copy", "lake", "shop"]
-    project.run("docker compose down")
 
+    # After `git pull`, a reboot or a restart starts the earlier container, which mounts the files of the new checkout.
     project.check_out(current)
-    project.run("docker compose up --wait")
+    project.run("docker compose restart levada")
+    project.sql("INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
+    project.check_files_and_copy()
+    assert state() == before
+
+    project.run(printed(GUIDE, "git pull").replace("git pull\n", ""))
+    assert "earlier release" in project.run("docker compose logs levada")
     project.sql("DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
     project.check_files_and_copy()
     assert state() == before

@@ -162,6 +162,18 @@ def test_a_rest_user_that_root_removes_is_locked_out(guest, current):
     assert status(carol) == "200"
 
 
+def test_restored_data_behind_a_link_goes_to_the_node_and_outlives_a_purge(guest, current):
+    guest.run("""
+        mkdir /srv/disk; ln -s /srv/disk /var/lib/levada
+        touch /srv/disk/restored; ln -s /etc/hostname /srv/disk/elsewhere""", user="root")
+    install(guest, current)
+    assert guest.run("stat -L -c %U /srv/disk/restored /srv/disk/elsewhere", user="root").split() == ["levada", "root"]
+
+    for command in printed(GUIDE, "apt purge").splitlines():
+        guest.run(f"yes | {command}")
+        assert guest.run("readlink /var/lib/levada") == "/srv/disk\n"
+
+
 def test_the_remedies_for_a_closed_home_and_for_protect_system_work(guest, current):
     def diagnosis(name, config):
         """The rejection of the configuration, and the connector's health."""

@@ -82,6 +82,13 @@ def test_mounts_exist_and_advertised_ports_are_published_on_loopback(path):
             assert f"{outer.removeprefix('PLAINTEXT://')}:9092" in service["ports"]
 
 
+def test_the_directory_that_earlier_containers_mount_has_no_preset():
+    """After `git pull`, they apply its files at their next start, and a preset would give the source another slot and format."""
+    files = list((levada.ROOT / "deploy/compose/connectors").iterdir())
+    assert sorted(file.stem for file in files) == ["copy", "lake", "shop"]
+    assert not any("preset" in file.read_text() for file in files)
+
+
 @pytest.mark.long
 def test_single_node_runs_the_pipeline_and_resumes_on_a_new_address(network, tmp_path):
     project = compose.Project(network, "docker-compose.yml").up()
@@ -119,7 +126,7 @@ def test_a_volume_from_before_the_preset_keeps_its_connectors_and_its_slot(netwo
     # Earlier releases started the binary itself, with the connectors that the three nodes still have.
     project = compose.Project(network, "docker-compose.yml")
     current = project.services["levada"]
-    mounts = current["mounts"] | {"/etc/levada/connectors": levada.ROOT / "deploy/compose/cluster-connectors"}
+    mounts = current["mounts"] | {"/etc/levada/connectors": levada.ROOT / "deploy/compose/connectors"}
     project.services["levada"] = current | {"entrypoint": ["levada"], "mounts": mounts}
     check_pipeline(project.up(), "INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
     before = state()

@@ -134,3 +134,10 @@ def test_the_data_of_an_earlier_release_keeps_its_working_directory(machine: Mac
     machine.run("postrm purge")
     machine.install()
     assert machine.working_directory() == "/var/lib/levada"
+
+
+def test_an_empty_disk_counts_as_a_new_installation(machine: Machine) -> None:
+    (machine.root / "var/lib/levada/lost+found").mkdir()
+    machine.install()
+
+    assert machine.working_directory() == "/var/lib/levada-output"

@@ -77,7 +77,7 @@ def cluster(external, database, store, tmp_path):
                  "lake": {"store.url": store.meta.endpoint_url}}
     (tmp_path / "connectors").mkdir()
     for name, address in addresses.items():
-        connector = yaml.safe_load((levada.ROOT / f"deploy/compose/cluster-connectors/{name}.yaml").read_text())
+        connector = yaml.safe_load((levada.ROOT / f"deploy/compose/connectors/{name}.yaml").read_text())
         connector["config"] |= address
         (tmp_path / f"connectors/{name}.json").write_text(json.dumps(connector))
     # The cache grows up to its limit, which would look like a leak.

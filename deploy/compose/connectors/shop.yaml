@@ -1,12 +1,12 @@
-# Captures every table of the database shop into a topic, such as shop.public.orders.
+# Captures the table orders into the topic shop.public.orders.
 name: shop
 config:
-  connector.class: PostgresSource
-  preset: changes
+  connector.class: io.debezium.connector.postgresql.PostgresConnector
   topic.prefix: shop
+  plugin.name: pgoutput
+  publication.autocreate.mode: filtered
+  table.include.list: public.orders
   database.hostname: postgres
   database.user: postgres
   database.password: levada-demo
   database.dbname: shop
-  # The sample server has no certificate.
-  database.sslmode: disable

@@ -24,7 +24,8 @@ copy_libraries() { # copy_libraries PATH...: those that these programs of the gu
 
 add_tool() { # add_tool FILE: a program of the host
   install --strip "$1" "$ROOT/tmp/tool"
-  copy_libraries /tmp/tool
+  # ldd does not list the loader of a program without libraries.
+  copy_libraries /tmp/tool /usr/bin/true
   mv "$ROOT/tmp/tool" "$TREE/usr/bin/${1##*/}"
 }
 
@@ -68,8 +69,8 @@ finish debian debian
 
 # The compilers. A test adds /prebuilt/levada to this archive, and imports it as the image of Rust.
 begin
-copy_libraries /bin/bash
-copy /usr/bin/bash /etc/ssl/certs/ca-certificates.crt
+copy_libraries /usr/bin/{bash,install}
+copy /usr/bin/{bash,install} /etc/ssl/certs/ca-certificates.crt
 add_script cargo <<<'mkdir -p target/dist; ln -s /prebuilt/levada target/dist/levada'
 add_script python3 <<<'echo "A stand-in for the output of $1"'
 add_script mvn <<<'mkdir -p target/java-host target/java-host-build'
