@@ -21,6 +21,8 @@ PID_FILE = RUN / "qemu.pid"
 USER = "ada"
 # Without KVM, everything takes ten to twenty times as long.
 TIMEOUT_SECONDS = 900
+# With random addresses, QEMU would translate a program's code again for each process.
+KERNEL_OPTIONS = "console=ttyS0 quiet mitigations=off apparmor=0 norandmaps"
 
 
 def recreate(directory):
@@ -92,7 +94,7 @@ class Guest:
         command = [
             "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem", "-smp", "1", "-m", "4096",
             "-nodefaults", "-nic", "none", "-display", "none", "-device", "virtio-rng-pci",
-            "-kernel", SYSTEM / "vmlinuz", "-initrd", SYSTEM / "initrd", "-append", "console=ttyS0 quiet mitigations=off apparmor=0",
+            "-kernel", SYSTEM / "vmlinuz", "-initrd", SYSTEM / "initrd", "-append", KERNEL_OPTIONS,
             "-drive", f"file={DISK / 'disk.img'},format=raw,if=virtio,cache=unsafe,snapshot={'off' if keeps_changes else 'on'}",
             "-virtfs", f"local,path={SHARE},mount_tag=share,security_model=none",
             "-serial", f"file:{RUN / 'console.log'}", "-pidfile", PID_FILE.resolve(),

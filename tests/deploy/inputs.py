@@ -8,7 +8,7 @@ import subprocess
 
 import levada
 import releases
-from guest import CACHE, SHARE, recreate
+from guest import CACHE, SHARE, cached, recreate
 
 LAST_RELEASE = "abbb2864"
 # The parts of a checkout that the guides use.
@@ -25,8 +25,15 @@ class Release:
     def shared(self):
         """The guest's path of a directory with the checkout, and with the release's package in `package`."""
         directory = SHARE / self.name
-        recreate(directory)
-        subprocess.run(["tar", "-cf", directory / "checkout.tar", *CHECKOUT], cwd=self.source, check=True)
+        checkout = subprocess.run(["tar", "-c", "--sort=name", "--mtime=@0", *CHECKOUT], cwd=self.source, capture_output=True, check=True).stdout
+
+        # A kept guest may have the package of an earlier run.
+        inputs = [str(self.binary), str(self.binary.stat().st_mtime_ns), checkout.hex()]
+        cached(directory, inputs, lambda: self._package(directory, checkout))
+        return f"/share/{self.name}"
+
+    def _package(self, directory, checkout):
+        (directory / "checkout.tar").write_bytes(checkout)
 
         # Decompressing would take minutes in the guest.
         options = {"LEVADA_BIN": str(self.binary), "LEVADA_PACKAGE_DIR": str(directory / "package"),
@@ -35,13 +42,12 @@ class Release:
 
         (stripped,) = directory.glob("package/*/usr/bin/levada")
         os.link(stripped, directory / "levada")
-        return f"/share/{self.name}"
 
     def check_out(self, guest):
         """Replaces the user's ~/levada with this release, as after `make package`."""
         guest.run(f"""
             rm -rf levada; mkdir -p levada/target
-            tar -xf {self.shared}/checkout.tar -C levada
+            tar -xmf {self.shared}/checkout.tar -C levada
             ln -s {self.shared}/package levada/target/package""")
 
 

@@ -13,8 +13,10 @@ from guest import DISK, SHARE, recreate
 from manual import printed, wait_until_equal
 
 GUIDE = "docs/guides/docker-compose.md"
+CLUSTER = "docker compose -f deploy/compose/cluster.yml"
 ORDERS = "SELECT id, item, quantity FROM orders ORDER BY id"
 CURL_S3 = "curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 --user levada:levada-demo -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'"
+ADDRESS = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
 NODES = {"levada-1": 8083, "levada-2": 8084, "levada-3": 8085}
 # For the sink without a preset.
 LATEST_ROWS = """
@@ -38,26 +40,29 @@ def compiler(booted_guest, current):
 
 
 class Project:
-    def __init__(self, guest, compose="docker compose"):
+    def __init__(self, guest, name="levada"):
         self.guest = guest
-        self.compose = compose
+        self.name = name
         self.exports = ""
         self.bucket = SHARE / "bucket"
         recreate(self.bucket)
         self.bucket.chmod(0o777)
 
     def check_out(self, release):
-        """Only the timers of the health checks differ from the release's files: at their pace, the checks would take the whole processor."""
+        """Only timers differ from the release's files: at their pace, health checks and scrapes would take the whole processor."""
         release.check_out(self.guest)
-        timers = "s/ interval: .*/ interval: 20s/; s/ start_period: .*/ start_period: 900s/"
-        self.run(f"sed -i '{timers}' docker-compose.yml deploy/compose/cluster.yml")
+        timers = "s/interval: .*/interval: 50s/; s/ start_period: .*/ start_period: 900s/"
+        self.run(f"sed -i '{timers}' docker-compose.yml deploy/compose/cluster.yml deploy/compose/prometheus.yml")
 
     def run(self, script):
         # BuildKit times out under emulation.
         return self.guest.run(f"cd levada; export DOCKER_BUILDKIT=0 {self.exports}\n{script}")
 
     def sql(self, statement, database="shop"):
-        return self.run(f'{self.compose} exec postgres psql -U postgres {database} -qAtX -c "{statement}"').splitlines()
+        """Connects to the container's address, because `docker compose exec` takes many seconds here."""
+        return self.run(f"""
+            address=$(docker inspect --format '{ADDRESS}' {self.name}-postgres-1)
+            PGPASSWORD=levada-demo psql -h $address -U postgres {database} -qAtX -c "{statement}" """).splitlines()
 
     def get(self, path, port=8083):
         return json.loads(self.run(f"curl -sSf 'http://127.0.0.1:{port}{path}'"))
@@ -124,7 +129,7 @@ def test_a_volume_of_the_last_release_keeps_its_connectors_and_its_slot(guest, l
 
     project = Project(guest)
     project.check_out(current)
-    project.run("docker compose build")
+    project.run("docker images --quiet levada | grep . || docker compose build")
 
     # Mounting the earlier binary saves the minutes of a second build.
     project.check_out(last)
@@ -150,7 +155,7 @@ def test_a_volume_of_the_last_release_keeps_its_connectors_and_its_slot(guest, l
 
 
 def test_three_nodes_continue_without_a_killed_container(guest, current):
-    project = Project(guest, "docker compose -f deploy/compose/cluster.yml")
+    project = Project(guest, "levada-cluster")
     project.check_out(current)
 
     output = project.run(printed(GUIDE, "cluster.yml build") + 'echo "$LEVADA_JOIN_SECRET"')
@@ -161,15 +166,15 @@ def test_three_nodes_continue_without_a_killed_container(guest, current):
     (task,) = project.get("/connectors/shop/status")["tasks"]
     victim = task["worker_id"].split(":")[0]
     survivor = next(node for node in NODES if node != victim)
-    project.run(f"{project.compose} kill {victim}")
+    project.run(f"{CLUSTER} kill {victim}")
     project.sql("DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
     project.check_files_and_copy()
 
-    project.run(f"{project.compose} up --wait")
+    project.run(f"{CLUSTER} up --wait")
     project.sql("INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
     project.check_files_and_copy()
     assert len(project.slots()) == 1
-    wait_until_equal(lambda: project.run(f"{project.compose} exec {survivor} levada cluster").count("running"), 3)
+    wait_until_equal(lambda: project.run(f"{CLUSTER} exec {survivor} levada cluster").count("running"), 3)
     wait_until_equal(lambda: project.health("shop", "lake", "copy"), {"HEALTHY"})
 
     scraped = "/api/v1/query?query=" + urllib.parse.quote('up{job="levada"} == 1')

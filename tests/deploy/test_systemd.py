@@ -5,6 +5,7 @@ import shlex
 
 import duckdb
 
+import levada
 from guest import SHARE, recreate
 from manual import printed, wait_until_equal
 from test_docs import blocks
@@ -125,32 +126,51 @@ def health(guest, name):
     return json.loads(guest.run(f"curl -s {REST}/v1/connectors/{name}/health"))
 
 
-def test_root_administers_the_service_and_a_users_node_stays_independent(guest, current):
+def test_root_administers_a_service_with_restored_data(guest, current):
+    """An installation takes over a minute, so these steps share one."""
+    guest.run("mkdir /var/lib/levada; cd /var/lib/levada; touch restored; ln -s /etc/hostname elsewhere", user="root")
     install(guest, current)
+    assert guest.run("cd /var/lib/levada; stat -L -c %U restored elsewhere", user="root").split() == ["levada", "root"]
+
+    check_commands_of_root(guest)
+    check_node_of_a_user(guest, current)
+    check_remedies_for_paths(guest)
+    check_removal_of_a_rest_user(guest)
+
+    # The link comes last, because Debian 12's systemd does not start a service whose state directory is one.
+    guest.run("mv /var/lib/levada /srv/disk; ln -s /srv/disk /var/lib/levada", user="root")
+    for command in printed(GUIDE, "apt purge").splitlines():
+        guest.run(f"yes | {command}")
+        assert guest.run("readlink /var/lib/levada") == "/srv/disk\n"
+
+
+def check_commands_of_root(guest):
     for command in ("levada config", "levada users add eve"):
         assert "sudo" in guest.attempt(command).stderr
 
     output = guest.run(printed(GUIDE, "sudo levada users add"))
     assert re.search(r"data\.dir.*/var/lib/levada", output), output
     assert "alice" in guest.run("sudo levada users list")
-    assert guest.run("find /var/lib/levada /home/ada/levada-data ! -user levada 2>/dev/null || true", user="root") == ""
+    assert guest.run("test ! -e ~ada/levada-data; find /var/lib/levada/ ! -user levada", user="root") == ""
 
     guest.run("sudo systemctl reload levada; sudo systemctl kill --signal KILL levada")
     wait_until_equal(lambda: service(guest, "NRestarts"), "1")
     wait_until_ready(guest)
     wait_until_equal(lambda: "acme.Source" in guest.run("levada plugins"), True)
 
+
+def check_node_of_a_user(guest, current):
     (serve,) = re.findall(r"`(levada serve --kafka-listen [^`]*)`", (current.source / GUIDE).read_text())
-    guest.run(f"{serve} >levada.log 2>&1 &")
+    process = guest.run(f"{serve} >levada.log 2>&1 & echo $!")
     wait_until_ready(guest, "http://127.0.0.1:18083")
     assert "acme.Source" not in guest.run("test -d levada-data; levada plugins --url http://127.0.0.1:18083")
+    guest.run(f"kill {process}")
 
 
-def test_a_rest_user_that_root_removes_is_locked_out(guest, current):
+def check_removal_of_a_rest_user(guest):
     def status(credentials):
         return guest.run(f"curl -s -o /dev/null -w '%{{http_code}}' --user {shlex.quote(credentials)} {REST}/connectors")
 
-    install(guest, current)
     guest.run("""echo 'rest.users.file = "/etc/levada/rest-users"' >>/etc/levada/levada.toml""", user="root")
     carol, dan = (f"{name}:{guest.run(f'sudo levada users add {name} --rest admin').strip()}" for name in ("carol", "dan"))
     guest.run("sudo systemctl restart levada")
@@ -162,39 +182,34 @@ def test_a_rest_user_that_root_removes_is_locked_out(guest, current):
     assert status(carol) == "200"
 
 
-def test_restored_data_behind_a_link_goes_to_the_node_and_outlives_a_purge(guest, current):
-    guest.run("""
-        mkdir /srv/disk; ln -s /srv/disk /var/lib/levada
-        touch /srv/disk/restored; ln -s /etc/hostname /srv/disk/elsewhere""", user="root")
-    install(guest, current)
-    assert guest.run("stat -L -c %U /srv/disk/restored /srv/disk/elsewhere", user="root").split() == ["levada", "root"]
+def check_remedies_for_paths(guest):
+    def put(name, config):
+        return guest.run(f"curl -s -X PUT {REST}/connectors/{name}/config --json {shlex.quote(json.dumps(config))}")
 
-    for command in printed(GUIDE, "apt purge").splitlines():
-        guest.run(f"yes | {command}")
-        assert guest.run("readlink /var/lib/levada") == "/srv/disk\n"
+    def wait_for_diagnosis(name, config, part):
+        """The diagnosis is in the rejection of the configuration, or else in the connector's health."""
+        response = put(name, config)
 
+        def diagnosis():
+            text = response + json.dumps(health(guest, name))
+            return part in text and text
 
-def test_the_remedies_for_a_closed_home_and_for_protect_system_work(guest, current):
-    def diagnosis(name, config):
-        """The rejection of the configuration, and the connector's health."""
-        put = f"curl -s -X PUT {REST}/connectors/{name}/config --json {shlex.quote(json.dumps(config))}"
-        return guest.run(f"{put}; curl -s {REST}/v1/connectors/{name}/health")
+        return levada.wait_for(diagnosis, 300, lambda: f"{response} or {health(guest, name)} has {part}")
 
-    install(guest, current)
     guest.run("echo tea >in.txt; sudo install -d -o levada /usr/local/lake")
     source = {"connector.class": "FileStreamSource", "topic": "lines", "file": "/home/ada/in.txt"}
     sink = {"connector.class": "FileStreamSink", "topics": "lines", "file": "/usr/local/lake/out.txt"}
 
-    wait_until_equal(lambda: "may not enter /home/ada" in diagnosis("in", source), True)
-    guest.run(re.search(r"`(sudo setfacl [^`]*)`", diagnosis("in", source))[1])
+    guest.run(re.search(r"`(sudo setfacl [^`]*)`", wait_for_diagnosis("in", source, "may not enter /home/ada"))[1])
 
-    wait_until_equal(lambda: "ReadWritePaths" in diagnosis("out", sink), True)
+    wait_for_diagnosis("out", sink, "ReadWritePaths")
     guest.run("""
+        mkdir -p /etc/systemd/system/levada.service.d
         printf '[Service]\\nReadWritePaths=/usr/local/lake\\n' >/etc/systemd/system/levada.service.d/override.conf
         systemctl daemon-reload
         systemctl restart levada""", user="root")
     wait_until_ready(guest)
 
-    diagnosis("in", source)
-    diagnosis("out", sink)
+    put("in", source)
+    put("out", sink)
     wait_until_equal(lambda: guest.attempt("cat /usr/local/lake/out.txt", user="root").stdout, "tea\n")
