@@ -161,9 +161,9 @@ def check_commands_of_root(guest):
 
 def check_node_of_a_user(guest, current):
     (serve,) = re.findall(r"`(levada serve --kafka-listen [^`]*)`", (current.source / GUIDE).read_text())
-    process = guest.run(f"{serve} >levada.log 2>&1 & echo $!")
+    process = guest.run(f"mkdir own; cd own; {serve} >levada.log 2>&1 & echo $!")
     wait_until_ready(guest, "http://127.0.0.1:18083")
-    assert "acme.Source" not in guest.run("test -d levada-data; levada plugins --url http://127.0.0.1:18083")
+    assert "acme.Source" not in guest.run("test -d own/levada-data; levada plugins --url http://127.0.0.1:18083")
     guest.run(f"kill {process}")
 
 
