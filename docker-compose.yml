@@ -4,6 +4,8 @@ services:
   levada:
     build: .
     image: levada:0.2.0
+    # No image is published, so one of this name in a registry would be somebody else's.
+    pull_policy: never
     entrypoint: [sh, /etc/levada/entrypoint.sh]
     command: [serve, --connectors, /etc/levada/connectors]
     ports:
@@ -26,7 +28,7 @@ services:
     volumes:
       - levada-data:/var/lib/levada
       - ./deploy/compose/entrypoint.sh:/etc/levada/entrypoint.sh:ro
-      - ./deploy/compose/connectors:/etc/levada/connectors:ro
+      - ./deploy/compose/pipeline:/etc/levada/connectors:ro
       # Files for the file connectors of the examples.
       - ./examples:/examples:ro
     healthcheck:
