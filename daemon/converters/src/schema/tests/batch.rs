@@ -2,7 +2,7 @@
 
 use super::*;
 use levada_connector_api::{Projection, block::ValueRef};
-use proptest::{prelude::*, sample::Index};
+use proptest::{prelude::*, sample::Index, strategy::Strategy};
 
 /// The bytes that damage an event.
 const PIECES: &[&[u8]] =
