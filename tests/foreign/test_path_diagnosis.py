@@ -71,7 +71,7 @@ def test_a_read_only_mount_is_not_mistaken_for_a_missing_permission(node):
 def test_a_start_on_the_segments_of_another_user_prints_a_command_that_works(external):
     with unstarted_node(external) as node:
         assert node.start().stop() == 0
-        segment = max(node.data_dir.glob("log/connect-configs-0/*.log"))
+        segment = max(node.data_dir.glob("log/__cluster_metadata-0/*.log"))
         os.chown(segment, 0, 0)
         segment.chmod(0o644)
 
