@@ -50,8 +50,8 @@ class Terminal:
                   {"preset": "changes", "topics.regex": "shop[.].*", "path": str(lake)})
 
     def create_from_folder(self, inbox, lake):
-        self.post({"connector.class": "DirectorySource", "preset": "import", "input.path": str(inbox), "topic": "shop"},
-                  {"preset": "json", "topics": "shop", "path": str(lake)})
+        self.post({"connector.class": "DirectorySource", "preset": "table", "input.path": str(inbox), "topic": "shop"},
+                  {"preset": "table", "topics": "shop", "path": str(lake)})
 
     def views(self):
         return self.cli.text("pipelines", "sql", "shop")
@@ -353,9 +353,11 @@ def test_a_pipeline_from_a_folder(user, node, database, scratch):
     # The import reads all files again, so its user has to decide about the old output.
     deliver(3)
     user.create_from_folder(inbox, scratch / "lake")
-    wait_for_health(worker, "shop-sink", "FAILED")
+    levada.wait_for(lambda: "target_mismatch" in worker.get("/v1/connectors/shop-sink/health").text, 120, "the sink finds the old files")
+    user.retry("Move all files out of the topic's folder")
+
+    # The sink continues by itself once they are gone.
     (scratch / "lake/shop").rename(scratch / "earlier")
-    user.retry("move all files of the earlier topic away")
     wait_for_rows(user, "SELECT id FROM shop", [(1,), (2,), (3,)])
 
 
