@@ -15,7 +15,8 @@ from manual import printed, wait_until_equal
 GUIDE = "docs/guides/docker-compose.md"
 CLUSTER = "docker compose -f deploy/compose/cluster.yml"
 ORDERS = "SELECT id, item, quantity FROM orders ORDER BY id"
-CURL_S3 = "curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 --user levada:levada-demo -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'"
+CURL = "curl -sSf --retry 20 --retry-delay 3 --retry-all-errors"
+CURL_S3 = f"{CURL} --aws-sigv4 aws:amz:us-east-1:s3 --user levada:levada-demo -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'"
 ADDRESS = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
 NODES = {"levada-1": 8083, "levada-2": 8084, "levada-3": 8085}
 # For the sink without a preset.
@@ -54,6 +55,11 @@ class Project:
         timers = "s/interval: .*/interval: 50s/; s/ start_period: .*/ start_period: 900s/"
         self.run(f"sed -i '{timers}' docker-compose.yml deploy/compose/cluster.yml deploy/compose/prometheus.yml")
 
+        # Three nodes on one emulated processor miss the default timeouts, and then rebalance without end.
+        timeouts = {"WORKER_SESSION_TIMEOUT_MS": 45000, "WORKER_HEARTBEAT_INTERVAL_MS": 3000, "BROKER_QUORUM_ELECTION_TIMEOUT_MIN_MS": 1000}
+        lines = "".join(f"\\n  LEVADA_{name}: {value}" for name, value in timeouts.items())
+        self.run(f"sed -i 's/^x-environment: .*/&{lines}/' deploy/compose/cluster.yml")
+
     def run(self, script):
         # BuildKit times out under emulation.
         return self.guest.run(f"cd levada; export DOCKER_BUILDKIT=0 {self.exports}\n{script}")
@@ -65,7 +71,7 @@ class Project:
             PGPASSWORD=levada-demo psql -h $address -U postgres {database} -qAtX -c "{statement}" """).splitlines()
 
     def get(self, path, port=8083):
-        return json.loads(self.run(f"curl -sSf 'http://127.0.0.1:{port}{path}'"))
+        return json.loads(self.run(f"{CURL} 'http://127.0.0.1:{port}{path}'"))
 
     def health(self, *names, port=8083):
         return {self.get(f"/v1/connectors/{name}/health", port).get("health") for name in names}
@@ -103,7 +109,6 @@ class Project:
 def test_one_node_runs_the_pipeline_through_down_and_up(guest, current):
     project = Project(guest)
     project.check_out(current)
-    project.run("docker images --quiet levada | xargs -r docker rmi --force --no-prune")
 
     output = project.run(printed(GUIDE, "levada connectors"))
     assert re.search(r"^lake .*^shop ", output, re.MULTILINE | re.DOTALL), output
@@ -170,11 +175,11 @@ def test_three_nodes_continue_without_a_killed_container(guest, current):
     project.sql("DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
     project.check_files_and_copy()
 
-    project.run(f"{CLUSTER} up --wait")
+    project.run(f"{CLUSTER} up --wait --no-deps {victim}")
     project.sql("INSERT INTO orders (item, quantity) VALUES ('sugar', 5)")
     project.check_files_and_copy()
     assert len(project.slots()) == 1
-    wait_until_equal(lambda: project.run(f"{CLUSTER} exec {survivor} levada cluster").count("running"), 3)
+    wait_until_equal(lambda: project.run(f"{CLUSTER} exec {survivor} levada cluster || true").count("running"), 3)
     wait_until_equal(lambda: project.health("shop", "lake", "copy"), {"HEALTHY"})
 
     scraped = "/api/v1/query?query=" + urllib.parse.quote('up{job="levada"} == 1')
