@@ -1,5 +1,6 @@
 """Checkpoints, `levada restore`, and `levada cluster recover` on a file backup, with real processes."""
 import json
+import os
 import re
 import shutil
 import socket
@@ -7,6 +8,7 @@ import sqlite3
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 import pytest
 from confluent_kafka import (
@@ -106,7 +108,9 @@ class Site:
         wait_for_values(node, "lines", self.lines)
 
     def objects(self, pattern="*"):
-        return {path for path in self.store.rglob(pattern) if path.is_file()}
+        # The node may delete a directory during the listing. That fails rglob, whereas os.walk skips it.
+        files = (Path(directory, name) for directory, _, names in os.walk(self.store) for name in names)
+        return {path for path in files if path.match(pattern)}
 
 
 @pytest.fixture
