@@ -57,7 +57,7 @@ impl<W: WriteCell> RowEncoder for RowProgram<W> {
 
     fn write(&self, row: &Row, out: &mut Vec<u8>) -> bool {
         for step in &self.steps {
-            if !step.writer.write(row.get(step.cell), out) {
+            if !row.with_cell(step.cell, |cell| step.writer.write(cell, out)) {
                 return false;
             }
             if !step.then.is_empty() {

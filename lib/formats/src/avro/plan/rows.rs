@@ -56,6 +56,8 @@ impl WriteCell for Step {
             (What::Bytes, Cell::Bytes(raw)) => bytes(raw, out),
             (What::Whole, Cell::Value(Value::Int64(number))) => long(*number, out),
             (What::Whole, Cell::Value(Value::Int32(number))) => long(i64::from(*number), out),
+            (What::Boolean, Cell::Value(Value::Boolean(flag))) => out.push(u8::from(*flag)),
+            (What::Optional(null @ 0.., ..), Cell::Value(Value::Null)) if step.default.is_none() => long(*null, out),
             (_, Cell::Value(value)) => return Self::write(step, value, out).is_ok(),
             _ => return Self::write(step, &cell.to_value(), out).is_ok(),
         }
