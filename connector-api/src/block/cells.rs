@@ -145,7 +145,8 @@ impl Cells {
     }
 
     /// Reads a cell.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a `ValueRef` that is returned through memory stalls its reader")]
     pub fn get(&self, cell: Cell) -> ValueRef<'_> {
         match cell.0 {
             Stored::Null => ValueRef::Null,
@@ -163,7 +164,7 @@ impl Cells {
         }
     }
 
-    /// Inlined, it would make [`Self::get`] too large to be inlined itself.
+    /// Inlined, it would enlarge every caller of [`Self::get`].
     #[inline(never)]
     fn get_tree(&self, index: usize) -> ValueRef<'_> {
         (&self.trees[index]).into()

@@ -1,7 +1,7 @@
 //! A sink record in either form.
 
 use super::{Cell, Cells, ValueRef};
-use crate::{Schema, SinkRecord};
+use crate::{Headers, Schema, SinkRecord};
 use std::{borrow::Cow, sync::Arc};
 
 /// The parts in which the packed records of one run differ.
@@ -97,6 +97,12 @@ impl<'a> RecordRef<'a> {
     #[inline]
     pub fn value(self) -> ValueRef<'a> {
         self.packed.map_or_else(|| (&self.head.value).into(), |(row, cells)| cells.get(row.value))
+    }
+
+    /// Headers.
+    #[inline]
+    pub fn headers(self) -> &'a Headers {
+        &self.head.headers
     }
 
     /// The record with trees of values. This is free unless it is packed.

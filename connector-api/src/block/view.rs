@@ -125,11 +125,12 @@ impl<'a> StructRef<'a> {
     }
 
     /// The value of the field with this index.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a `ValueRef` that is returned through memory stalls its reader")]
     pub fn get(self, index: usize) -> Option<ValueRef<'a>> {
         match self.0 {
             Form::Tree(tree) => tree.values.get(index).map(ValueRef::from),
-            Form::Packed(cells, cell) => cells.fields_of(cell).get(index).map(|field| cells.get(*field)),
+            Form::Packed(cells, cell) => Some(cells.get(*cells.fields_of(cell).get(index)?)),
         }
     }
 

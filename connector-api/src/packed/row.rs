@@ -9,7 +9,7 @@ use std::{
     sync::OnceLock,
 };
 
-/// The size of the blocks that the rows of a [`RowBuffer`] share.
+/// The largest size of the blocks that the rows of a [`RowBuffer`] share.
 const BLOCK_BYTES: usize = 32 << 10;
 /// A larger row has an allocation of its own, so that little of a block stays unused.
 const MAX_SHARED_BYTES: usize = BLOCK_BYTES / 4;
@@ -44,7 +44,8 @@ impl Cell<'_> {
     }
 }
 
-/// Creates rows that share blocks of 32 KiB, so that they need no allocation of their own.
+/// Creates rows that share blocks of up to 32 KiB, so that they need no allocation of their own. The first block fits one
+/// row, and the next ones grow. So a new buffer for each batch costs little, and an idle source holds no memory.
 ///
 /// A block is freed with the last of its rows. So [detach](Row::detach) a row that is kept for much longer than its
 /// neighbors. Clones, and the values that are read from a row, never refer to its block.
@@ -52,6 +53,8 @@ impl Cell<'_> {
 pub struct RowBuffer {
     /// The rest of the current block.
     unused: BytesMut,
+    /// The size of the current block.
+    block_bytes: usize,
 }
 
 impl RowBuffer {
@@ -64,7 +67,8 @@ impl RowBuffer {
         }
 
         if self.unused.len() < size {
-            self.unused = BytesMut::zeroed(BLOCK_BYTES);
+            self.block_bytes = (4 * self.block_bytes).clamp(size, BLOCK_BYTES);
+            self.unused = BytesMut::zeroed(self.block_bytes);
         }
         Row::within(self.unused.split_to(size), cells)
     }
@@ -471,13 +475,13 @@ mod tests {
     #[test]
     fn rows_share_a_block_that_nothing_else_refers_to() {
         let mut buffer = RowBuffer::default();
-        let [first, mut detached, unpacked] = ["a", "b", "c"].map(|text| {
-            let mut row = buffer.row(1, 1);
+        let [_, first, mut detached, unpacked] = ["alone", "a", "b", "c"].map(|text| {
+            let mut row = buffer.row(1, text.len());
             row.push(Value::string(text));
             row
         });
         let start = first.buffer.as_ptr() as usize;
-        let is_in_block = |bytes: &[u8]| (start..start + BLOCK_BYTES).contains(&(bytes.as_ptr() as usize));
+        let is_in_block = |bytes: &[u8]| (start..start + buffer.block_bytes).contains(&(bytes.as_ptr() as usize));
         assert!(is_in_block(detached.data()));
 
         detached.detach();

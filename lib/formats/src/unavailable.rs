@@ -1,7 +1,7 @@
 //! How change events mark a value that the CDC source did not receive, such as an unchanged TOAST value.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use levada_connector_api::{Bytes, Header, Str, Value};
+use levada_connector_api::{Bytes, Header, Str, Value, block::ValueRef};
 use md5::{Digest as _, Md5};
 
 /// The header that names the unavailable fields whose types cannot hold the placeholder.
@@ -57,11 +57,17 @@ impl Placeholder {
     /// Whether a value is the placeholder: as a string, as bytes, or in the array or map that its schema requires.
     #[inline]
     pub fn is(&self, value: &Value) -> bool {
+        self.is_ref(value.into())
+    }
+
+    /// Like [`Self::is`], for a borrowed value.
+    #[inline]
+    pub fn is_ref(&self, value: ValueRef<'_>) -> bool {
         match value {
-            Value::String(text) => *text == self.text || *text == self.object,
-            Value::Bytes(bytes) => *bytes == self.bytes,
-            Value::Array(items) => self.is_list(items),
-            Value::Map(entries) => matches!(entries.as_slice(), [(key, value)] if self.is(key) && self.is(value)),
+            ValueRef::String(text) => self.text == text || self.object == text,
+            ValueRef::Bytes(bytes) => self.bytes == bytes,
+            ValueRef::Array(items) => self.is_list(items),
+            ValueRef::Map(entries) => matches!(entries, [(key, value)] if self.is(key) && self.is(value)),
             _ => false,
         }
     }
