@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{
     Header, Headers, Schema, SchemaType, SourceRecord, Str, Value,
-    packed::{Part, PolledRecord, RecordTemplate, Row},
+    packed::{Part, PolledRecord, RecordTemplate, Row, RowBuffer},
 };
 use levada_connector_debezium::{
     envelope::{CommonSchemas, SnapshotMark, context_headers, optional, plain, source_schema},
@@ -30,6 +30,8 @@ const SOURCE_CELLS: usize = 11;
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub records: Vec<PolledRecord>,
+    /// The memory of their rows. Each batch has its own, so that a delivery keeps no other rows alive.
+    rows: RowBuffer,
     /// Their approximate memory in bytes.
     pub bytes: usize,
 }
@@ -80,20 +82,26 @@ impl Moment {
 
     /// Adds the fields of the block `source` that differ between the events of a table.
     fn push_cells(&self, row: &mut Row) {
-        let text = |text: &Option<Str>| text.clone().map_or(Value::Null, Value::String);
-        row.extend([
-            Value::Int64(self.micros.div_euclid(1000)),
-            Value::String(self.mark.text()),
-            Value::Int64(self.micros),
-            Value::Int64(self.micros.saturating_mul(1000)),
-            Value::Int64(self.server_id.into()),
-            text(&self.gtid),
-            Value::String(self.log.file.clone()),
-            Value::Int64(self.log.offset as i64),
-            Value::Int32(self.row),
-            self.thread_id.map_or(Value::Null, |thread| Value::Int64(thread.into())),
-            text(&self.query),
-        ]);
+        row.push(Value::Int64(self.micros.div_euclid(1000)));
+        row.push_text(&self.mark.text());
+        row.push(Value::Int64(self.micros));
+        row.push(Value::Int64(self.micros.saturating_mul(1000)));
+        row.push(Value::Int64(self.server_id.into()));
+        match &self.gtid {
+            Some(gtid) => row.push_text(gtid),
+            None => row.push(Value::Null),
+        }
+        row.push_text(&self.log.file);
+        row.push(Value::Int64(self.log.offset as i64));
+        row.push(Value::Int32(self.row));
+        row.push(self.thread_id.map_or(Value::Null, |thread| Value::Int64(thread.into())));
+        // All rows of a statement share its text.
+        row.push(self.query.clone().map_or(Value::Null, Value::String));
+    }
+
+    /// The bytes that [`Self::push_cells`] copies.
+    fn copied_bytes(&self) -> usize {
+        self.mark.text().len() + self.gtid.as_deref().map_or(0, str::len) + self.log.file.len()
     }
 
     /// The id of the transaction that begins at this moment.
@@ -175,7 +183,7 @@ impl Emitter {
     }
 
     pub(crate) fn source_of(&self, moment: &Moment, database: Str, table: Option<Str>) -> Value {
-        let mut row = Row::with_capacity(SOURCE_CELLS, 0);
+        let mut row = Row::with_capacity(SOURCE_CELLS, moment.copied_bytes());
         moment.push_cells(&mut row);
         self.source_part(database, table, 0).value(&row)
     }
@@ -218,7 +226,7 @@ impl Emitter {
             return self.read(table, values, template.source.clone());
         }
 
-        let mut row = table.cells_of(values, ENVELOPE_CELLS);
+        let mut row = table.cells_of(&mut self.batch.rows, values, Vec::new(), (ENVELOPE_CELLS, 0));
         push_envelope(&mut row, Value::Null, self.now);
         self.batch.push(PolledRecord::packed(&template.record, row));
     }
@@ -271,8 +279,9 @@ impl Emitter {
         if self.skips(operation.code()) {
             return;
         }
-        let mut row = table.cells_of(values, old.len() + ENVELOPE_CELLS + SOURCE_CELLS);
-        row.extend(old);
+
+        let more = (ENVELOPE_CELLS + SOURCE_CELLS, moment.copied_bytes());
+        let mut row = table.cells_of(&mut self.batch.rows, values, old, more);
         push_envelope(&mut row, self.transaction_block(table), self.now);
         moment.push_cells(&mut row);
         let source = |first| self.source_part(table.database.clone(), Some(table.short_name.clone()), first);

@@ -22,10 +22,16 @@ use std::sync::Arc;
 
 /// Whether the stream's rows of a table are needed. Discards a plan that its copy has outgrown.
 pub(super) fn wants_rows(database: &Str, table: &Str, capture: &mut Capture) -> bool {
-    let (tracker, key) = (&capture.history.tracker, (database.clone(), table.clone()));
-    if tracker.copies.is_none() || capture.plans.get(&key).is_some_and(|plan| tracker.fits(&plan.table)) {
+    let tracker = &capture.history.tracker;
+    if tracker.copies.is_none() {
         return true;
     }
+
+    let key = (database.clone(), table.clone());
+    if capture.plans.get(&key).is_some_and(|plan| tracker.fits(&plan.table)) {
+        return true;
+    }
+
     capture.plans.remove(&key);
     let name = TableName { database: database.to_string(), table: table.to_string() };
     tracker.copy_of(&name).is_some_and(|copy| copy.phase() != Phase::Unread)

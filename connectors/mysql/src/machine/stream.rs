@@ -71,6 +71,8 @@ pub(crate) struct Machine {
     flavor: Flavor,
     /// Decodes the stream, while there is one.
     decoder: Option<Decoder>,
+    /// Whether the decoder has got an event since the last step.
+    has_new_event: bool,
     /// How to request the first stream, as long as the offset's position is not one in this server's binlog.
     first_start: Option<DumpStart>,
     /// The stored position, if this server wrote it and has purged its file: the binlog is still the same one.
@@ -125,6 +127,7 @@ impl Machine {
             timers: Timers::new(config),
             flavor: facts.flavor,
             decoder: None,
+            has_new_event: false,
             first_start: None,
             purged: None,
             resumption: restart.resumption,
@@ -335,7 +338,10 @@ impl Machine {
         {
             return Ok(self.duty(duty));
         }
-        if is_between && !self.changes.is_open() {
+
+        // The scans and reads had their turn before the event was requested, and have the next one once it is decoded.
+        let has_new_event = std::mem::take(&mut self.has_new_event);
+        if is_between && !self.changes.is_open() && !has_new_event {
             let is_located = self.is_located();
             let (capture, reads) = (&mut self.capture, &mut self.reads);
             scans::step(capture, is_located, reads.places_stream, now)?;
@@ -457,6 +463,7 @@ impl Machine {
     pub(crate) fn received(&mut self, event: Bytes) {
         if let Some(decoder) = &mut self.decoder {
             decoder.push(event);
+            self.has_new_event = true;
         }
     }
 

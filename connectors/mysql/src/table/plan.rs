@@ -8,7 +8,7 @@ use crate::{
 };
 use levada_connector_api::{
     Schema, Str, Value,
-    packed::{self, Part, RecordTemplate},
+    packed::{self, Part, RecordTemplate, RowBuffer},
 };
 use levada_connector_debezium::{mask::Mask, redaction::Treatment, row_event::Operation};
 use levada_connector_mirror::{format::Reload, source::reader::row_identity};
@@ -125,17 +125,29 @@ impl Table {
         }
     }
 
-    /// The cells of a row's fields and of its key, with capacity for `more`.
-    pub(crate) fn cells_of(&self, row: Vec<Value>, more: usize) -> packed::Row {
+    /// The cells of a row's fields, of its key and of its `old` fields, with capacity for more cells and bytes.
+    pub(crate) fn cells_of(
+        &self,
+        buffer: &mut RowBuffer,
+        row: Vec<Value>,
+        old: Vec<Value>,
+        (more_cells, more_bytes): (usize, usize),
+    ) -> packed::Row {
         let key = self
             .key
             .as_ref()
             .filter(|_| self.fields.is_some())
             .map(|(_, columns)| pick(&row, columns))
             .unwrap_or_default();
-        let mut cells = packed::Row::with_capacity(row.len() + key.len() + more, 0);
-        cells.extend(self.fields_of(row));
+        let fields = self.fields_of(row);
+
+        let count = fields.len() + key.len() + old.len();
+        let bytes = copied_bytes(&fields) + copied_bytes(&key) + copied_bytes(&old);
+        let mut cells = buffer.row(count + more_cells, bytes + more_bytes);
+
+        cells.extend(fields);
         cells.extend(key);
+        cells.extend(old);
         cells
     }
 
@@ -201,6 +213,16 @@ pub(crate) fn row_bytes(row: &[Value]) -> usize {
         _ => 8,
     };
     row.iter().map(bytes).sum()
+}
+
+/// The bytes that a packed row copies from these values.
+fn copied_bytes(values: &[Value]) -> usize {
+    let bytes = |value: &Value| match value {
+        Value::String(text) => text.len(),
+        Value::Bytes(bytes) => bytes.len(),
+        _ => 0,
+    };
+    values.iter().map(bytes).filter(|bytes| *bytes <= packed::Row::MAX_COPIED_BYTES).sum()
 }
 
 fn pick(row: &[Value], columns: &[usize]) -> Vec<Value> {

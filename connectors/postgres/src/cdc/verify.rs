@@ -19,7 +19,7 @@ use crate::{
 };
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
-    packed::PolledRecord,
+    packed::{PolledRecord, RowBuffer},
     verify::{Column, Kind, LostPosition, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
 use levada_connector_debezium::{repair, signal::Signal};
@@ -168,7 +168,7 @@ fn find<'a>(tables: &'a HashMap<String, (TableInfo, Table)>, name: &str) -> Resu
 /// Decodes a row. As in the task, a column becomes text if its schema cannot hold a value.
 fn decode(plan: &mut Cow<'_, Table>, line: &Bytes) -> Result<DecodedRow> {
     loop {
-        let error = match plan.decode_line(line) {
+        let error = match plan.decode_line(line, &mut RowBuffer::default()) {
             Ok(row) => return Ok(row),
             Err(error) => error,
         };

@@ -7,9 +7,6 @@ use levada_connector_api::{Bytes, Schema, Str, Value, packed::Row};
 use levada_formats::TimeUnit;
 use std::sync::Arc;
 
-/// The longest text that is copied into a row. A longer one shares the memory of the input.
-const MAX_COPIED_BYTES: usize = 1024;
-
 /// How a type's text becomes a value.
 #[derive(Clone, Debug)]
 pub(crate) enum Decode {
@@ -103,6 +100,18 @@ fn integer(text: &[u8]) -> Result<i64, DecodeError> {
         (false, ..=0x7fff_ffff_ffff_ffff) => Ok(number as i64),
         (true, ..=0x8000_0000_0000_0000) => Ok((number as i64).wrapping_neg()),
         _ => Err(DecodeError::new("a whole number of 64 bits")),
+    }
+}
+
+fn integer32(text: &[u8]) -> Result<i32, DecodeError> {
+    i32::try_from(integer(text)?).map_err(|_| DecodeError::new("of 32 bits"))
+}
+
+fn boolean(text: &[u8]) -> Result<bool, DecodeError> {
+    match text {
+        b"t" => Ok(true),
+        b"f" => Ok(false),
+        _ => Err(DecodeError::new("a boolean")),
     }
 }
 
@@ -216,7 +225,7 @@ impl Decode {
             _ => self,
         };
         let is_added = match decode {
-            Self::Text => raw.len() <= MAX_COPIED_BYTES && row.push_utf8(raw),
+            Self::Text => raw.len() <= Row::MAX_COPIED_BYTES && row.push_utf8(raw),
             Self::Decimal(scale) => {
                 numeric::small(raw, *scale).map(|(bytes, start)| row.push_bytes(&bytes[start..])).is_some()
             }
@@ -224,6 +233,8 @@ impl Decode {
                 time::common_timestamp(raw, *width).is_some_and(|(text, end)| row.push_utf8(&text[..end]))
             }
             Self::Int64 => integer(raw).map(|number| row.push(Value::Int64(number))).is_ok(),
+            Self::Int32 => integer32(raw).map(|number| row.push(Value::Int32(number))).is_ok(),
+            Self::Boolean => boolean(raw).map(|flag| row.push(Value::Boolean(flag))).is_ok(),
             _ => false,
         };
         if !is_added {
@@ -241,14 +252,10 @@ impl Decode {
             }
             Self::WithinDay(_) if raw.starts_with(b"24:") => return Err(DecodeError::new("a time before 24:00")),
             Self::Strict(inner) | Self::WithinDay(inner) => return inner.decode(raw, owner),
-            Self::Int32 => Value::Int32(i32::try_from(integer(raw)?).map_err(|_| DecodeError::new("of 32 bits"))?),
+            Self::Int32 => Value::Int32(integer32(raw)?),
             Self::Int64 => Value::Int64(integer(raw)?),
             Self::Int16 => Value::Int16(i16::try_from(integer(raw)?).map_err(|_| DecodeError::new("of 16 bits"))?),
-            Self::Boolean => match raw {
-                b"t" => Value::Boolean(true),
-                b"f" => Value::Boolean(false),
-                _ => return Err(DecodeError::new("a boolean")),
-            },
+            Self::Boolean => Value::Boolean(boolean(raw)?),
             Self::Float32 => Value::Float32(parse(raw, "a number")?),
             Self::Float64 | Self::DecimalDouble => Value::Float64(parse(raw, "a number")?),
             Self::Bytea(mode) => binary(bytea(raw)?, *mode),
@@ -395,7 +402,7 @@ mod tests {
         ) {
             let raw: Bytes = text.bytes().chain(damage).collect();
             let decimals = [-1, 0, 2].map(Decode::Decimal);
-            for plain in [Decode::Text, Decode::Int64].into_iter().chain(decimals).chain([0, 3, 6].map(Decode::ZonedTimestamp)) {
+            for plain in [Decode::Text, Decode::Int32, Decode::Int64].into_iter().chain(decimals).chain([0, 3, 6].map(Decode::ZonedTimestamp)) {
                 for decode in [Decode::Strict(Box::new(plain.clone())), plain] {
                     let mut row = Row::default();
                     let pushed = decode.push(&raw, &raw, &mut row).map(|()| row.value(0));

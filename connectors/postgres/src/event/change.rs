@@ -79,7 +79,9 @@ impl Emitter {
             before => {
                 let operation = if before.is_some() { Operation::UpdateWithOld } else { Operation::Update };
                 let mut cells = after.into_cells();
-                cells.append(before.map(|before| before.values).unwrap_or_default());
+                if let Some(before) = before {
+                    cells.append(before.values);
+                }
                 batch.push(with_header(self.event(table, operation, cells, moment), unsent));
             }
         }

@@ -5,7 +5,7 @@ use super::{Moment, SharedSchemas, TransactionCount, source::SourceBlocks};
 use crate::{config::BinaryMode, datatype::binary, naming::Naming, pattern::Choice};
 use levada_connector_api::{
     Bytes, Headers, Str, Value,
-    packed::{PolledRecord, RecordTemplate},
+    packed::{PolledRecord, RecordTemplate, RowBuffer},
 };
 use levada_connector_debezium::{
     envelope::{SnapshotMark, context_headers, side_record},
@@ -48,6 +48,8 @@ pub(crate) struct EmitterOptions {
 pub(crate) struct Batch {
     /// Records in order.
     pub records: Vec<PolledRecord>,
+    /// The memory of their rows. Each batch has its own, so that a delivery keeps no other rows alive.
+    pub rows: RowBuffer,
     /// Their approximate memory in bytes.
     pub bytes: usize,
     /// Whether a row may exceed the limit of its topic.
@@ -59,6 +61,12 @@ impl Batch {
     pub(crate) fn grow(&mut self, bytes: usize) {
         self.bytes += bytes;
         self.has_large_row |= bytes >= LARGE_ROW_BYTES;
+    }
+
+    /// Notes that a decoded row has no event. Rare events among such rows would each keep a large block alive, so the blocks
+    /// begin small again.
+    pub(crate) fn row_dropped(&mut self) {
+        self.rows = RowBuffer::default();
     }
 
     pub(super) fn push(&mut self, record: impl Into<PolledRecord>) {

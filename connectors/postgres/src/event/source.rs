@@ -71,7 +71,7 @@ impl SourceBlocks {
         sequence.extend([digits.format(moment.lsn), "\"]"]);
         let number = |number: Option<i64>| number.map_or(Value::Null, Value::Int64);
         row.push(Value::Int64(moment.micros.div_euclid(1000)));
-        row.push(Value::String(moment.mark.text()));
+        row.push_text(&moment.mark.text());
         row.push_text(sequence);
         row.push(Value::Int64(moment.micros));
         row.push(Value::Int64(moment.micros.saturating_mul(1000)));

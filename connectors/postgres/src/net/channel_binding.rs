@@ -1,6 +1,6 @@
 //! Channel binding of the type `tls-server-end-point` (RFC 5929), which ties SCRAM authentication to the server's certificate.
 
-use super::dial::Stream;
+use super::{dial::Stream, read_ahead::ReadAhead};
 use ring::digest::{SHA256, SHA384, SHA512, digest};
 use std::{
     convert::Infallible,
@@ -28,17 +28,17 @@ pub(super) fn end_point(stream: &Stream) -> Option<Vec<u8>> {
 pub(crate) struct Negotiated;
 
 impl TlsConnect<Stream> for Negotiated {
-    type Stream = Stream;
+    type Stream = ReadAhead<Stream>;
     type Error = Infallible;
-    type Future = Ready<Result<Stream, Infallible>>;
+    type Future = Ready<Result<Self::Stream, Infallible>>;
 
     fn connect(self, stream: Stream) -> Self::Future {
-        ready(Ok(stream))
+        ready(Ok(ReadAhead::new(stream)))
     }
 }
 
-impl TlsStream for Stream {
+impl TlsStream for ReadAhead<Stream> {
     fn channel_binding(&self) -> ChannelBinding {
-        end_point(self).map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
+        end_point(self.get_ref()).map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
 }

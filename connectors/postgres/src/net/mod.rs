@@ -5,6 +5,7 @@ mod dial;
 mod plaintext_warning;
 mod pooled;
 mod primary;
+mod read_ahead;
 mod rejections;
 mod replication;
 mod session;

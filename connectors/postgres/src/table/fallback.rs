@@ -2,7 +2,7 @@
 
 use super::{KeyPart, RowError, Table, parameters};
 use crate::datatype::Codec;
-use levada_connector_api::{Bytes, Schema, SchemaType};
+use levada_connector_api::{Bytes, Schema, SchemaType, packed::RowBuffer};
 use levada_connector_debezium::logical::missing;
 use levada_connector_support::change_events::{ELEMENTS_TEXT_OF, TEXT_OF};
 use std::sync::Arc;
@@ -81,8 +81,11 @@ fn is_fraction(schema: &Schema) -> bool {
 /// The plan that holds the values of all these lines of COPY.
 pub(crate) fn fitted_to(mut fitted: Table, lines: &[Bytes]) -> Table {
     if fitted.columns.iter().flatten().any(|plan| plan.fallback.is_some()) {
+        let mut buffer = RowBuffer::default();
         for line in lines {
-            while let Some(table) = fitted.decode_line(line).err().and_then(|error| with_text_for(&fitted, &error)) {
+            while let Some(table) =
+                fitted.decode_line(line, &mut buffer).err().and_then(|error| with_text_for(&fitted, &error))
+            {
                 fitted = table;
             }
         }

@@ -5,7 +5,10 @@ use crate::{
     datatype::DecodeError,
     pgoutput::{Cell, Tuple},
 };
-use levada_connector_api::{Bytes, Value, packed::Row};
+use levada_connector_api::{
+    Bytes, Value,
+    packed::{Row, RowBuffer},
+};
 use levada_connector_debezium::{record_limit::Oversized, row_event::ENVELOPE_CELLS};
 use std::sync::Arc;
 
@@ -16,6 +19,10 @@ const MAX_KEY_CHARACTERS: usize = 100;
 const MAX_RESERVED_BYTES: usize = 2048;
 /// The cells that the block `source` adds to a row of the stream.
 pub(crate) const SOURCE_CELLS: usize = 10;
+/// The most bytes that its fields `snapshot` and `sequence` add.
+const SOURCE_BYTES: usize = 52;
+/// The bytes that are reserved for each field in addition to its text. A timestamp is longer in an event than in COPY.
+const SPARE_FIELD_BYTES: usize = 4;
 
 /// A row that can't be represented.
 #[derive(Debug, thiserror::Error)]
@@ -88,13 +95,24 @@ impl DecodedRow {
 impl Table {
     /// Decodes a row of the stream. A large value that did not change is taken from the `old` row where that has it,
     /// which the server ensures for the columns of the replica identity.
-    pub(crate) fn decode(&self, row: Tuple<'_>, owner: &Bytes, old: Option<Tuple<'_>>) -> Result<DecodedRow, RowError> {
-        self.decode_cells(row, owner, old, true)
+    pub(crate) fn decode(
+        &self,
+        row: Tuple<'_>,
+        owner: &Bytes,
+        old: Option<Tuple<'_>>,
+        buffer: &mut RowBuffer,
+    ) -> Result<DecodedRow, RowError> {
+        self.decode_cells(row, owner, old, true, buffer)
     }
 
     /// Decodes the old row of a change, in which the columns outside the replica identity are null.
-    pub(crate) fn decode_old(&self, row: Tuple<'_>, owner: &Bytes) -> Result<DecodedRow, RowError> {
-        self.decode_cells(row, owner, None, self.has_full_identity)
+    pub(crate) fn decode_old(
+        &self,
+        row: Tuple<'_>,
+        owner: &Bytes,
+        buffer: &mut RowBuffer,
+    ) -> Result<DecodedRow, RowError> {
+        self.decode_cells(row, owner, None, self.has_full_identity, buffer)
     }
 
     /// No value is invented for a null in a row that `is_complete` (invariant 17).
@@ -104,13 +122,18 @@ impl Table {
         owner: &Bytes,
         old: Option<Tuple<'_>>,
         is_complete: bool,
+        buffer: &mut RowBuffer,
     ) -> Result<DecodedRow, RowError> {
         let sent = row.len();
         if sent + self.unsent != self.columns.len() {
             return Err(self.misfit());
         }
+
+        // The event of an update appends the old row, whose text is in `owner` too.
+        let old_cells = if old.is_some() { self.fields.len() } else { 0 };
+        let mut decoded = self.room(buffer, owner.len() + SOURCE_BYTES, old_cells + ENVELOPE_CELLS + SOURCE_CELLS);
+
         let whole = row;
-        let mut decoded = self.room(owner.len(), ENVELOPE_CELLS + SOURCE_CELLS);
         for (index, column) in self.columns.iter().enumerate() {
             let cell =
                 if index < sent { row.next().ok().flatten().ok_or_else(|| self.misfit())? } else { Cell::Unchanged };
@@ -141,8 +164,8 @@ impl Table {
     }
 
     /// Decodes a line of COPY's text format.
-    pub(crate) fn decode_line(&self, line: &Bytes) -> Result<DecodedRow, RowError> {
-        let mut decoded = self.room(line.len(), ENVELOPE_CELLS);
+    pub(crate) fn decode_line(&self, line: &Bytes, buffer: &mut RowBuffer) -> Result<DecodedRow, RowError> {
+        let mut decoded = self.room(buffer, line.len(), ENVELOPE_CELLS);
         let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());
         for (index, column) in self.columns.iter().enumerate() {
             let rest = line.get(start..).ok_or_else(|| self.misfit())?;
@@ -198,14 +221,20 @@ impl Table {
 
     /// A row of nulls, and of zeros where a column allows no null.
     pub(crate) fn blank_row(&self) -> DecodedRow {
-        let mut row = self.room(0, ENVELOPE_CELLS);
+        let mut row = self.room(&mut RowBuffer::default(), 0, ENVELOPE_CELLS);
         self.columns.iter().flatten().for_each(|plan| row.push(plan, plan.missing.clone()));
         row
     }
 
     /// An empty row with capacity for the values in `text_bytes` of the server's text, and for `more_cells` of its event.
-    fn room(&self, text_bytes: usize, more_cells: usize) -> DecodedRow {
-        let values = Row::with_capacity(self.fields.len() + more_cells, text_bytes.min(MAX_RESERVED_BYTES));
+    #[inline]
+    fn room(&self, buffer: &mut RowBuffer, text_bytes: usize, more_cells: usize) -> DecodedRow {
+        let key_only_cells =
+            self.key.iter().flat_map(|key| &key.parts).filter(|part| matches!(part, KeyPart::Extra(_)));
+        let cells = self.fields.len() + key_only_cells.count() + more_cells;
+        let bytes = text_bytes + SPARE_FIELD_BYTES * self.fields.len();
+
+        let values = buffer.row(cells, bytes.min(MAX_RESERVED_BYTES));
         DecodedRow { values, extra: Vec::new(), unavailable: Vec::new() }
     }
 
@@ -303,7 +332,7 @@ impl Table {
     /// Whether two rows have equal keys, or the table has no key.
     pub(crate) fn has_same_key(&self, one: &DecodedRow, other: &DecodedRow) -> bool {
         self.key.iter().flat_map(|key| &key.parts).all(|part| match *part {
-            KeyPart::Value(index) => one.values.get(index) == other.values.get(index),
+            KeyPart::Value(index) => one.values.has_same_cell(index, &other.values),
             KeyPart::Extra(index) => one.extra.get(index) == other.extra.get(index),
         })
     }

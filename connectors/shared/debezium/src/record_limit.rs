@@ -74,7 +74,8 @@ impl RecordLimits {
                 headers.chain([&record.key, &record.value]).map(|value| self.value_size(value)).sum()
             }
             PolledRecord::Packed(template, row) => {
-                let cells = (0..row.len()).map(|index| self.column_size() + self.cell_size(row.get(index)));
+                let size = |index| self.column_size() + row.with_cell(index, |cell| self.cell_size(cell));
+                let cells = (0..row.len()).map(size);
                 cells.sum::<usize>() + self.value_size(&template.key.value(row))
             }
         }

@@ -212,6 +212,8 @@ impl Capture {
             copies = self.planner.copies.take_unstored();
         }
         let batch = std::mem::take(&mut self.output.batch);
+        self.output.batch.records.reserve(batch.records.len());
+
         let (mut offset, table_schemas) =
             (position.map(|position| position.to_offset()), self.table_schemas.take_unstored());
         if let Some((offset, id)) = offset.as_mut().zip(self.ledger.repaired.as_deref()) {

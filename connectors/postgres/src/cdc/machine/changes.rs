@@ -1,4 +1,4 @@
-//! Turns the change of a row into events. This is the hot path: a row is decoded once, and its values share the message's memory.
+//! Turns the change of a row into events. This is the hot path: a row is decoded once, into the memory of its batch.
 
 use super::capture::Capture;
 use crate::{
@@ -64,7 +64,7 @@ impl<'a> Change<'a> {
         let mut is_later_value = false;
         let incomplete = match self {
             Self::Insert(cells) => {
-                let row = table.decode(cells, owner, None)?;
+                let row = table.decode(cells, owner, None, &mut batch.rows)?;
                 // A key change that makes a row pass the publication's filter arrives as an insert without unchanged values.
                 let has_new_key = !row.unavailable().is_empty();
                 let incomplete = capture.incomplete.check(table, cells, None, &row, has_new_key);
@@ -74,8 +74,8 @@ impl<'a> Change<'a> {
                 incomplete
             }
             Self::Update(old, cells) => {
-                let before = old.map(|old| table.decode_old(old, owner)).transpose()?;
-                let after = table.decode(cells, owner, old)?;
+                let before = old.map(|old| table.decode_old(old, owner, &mut batch.rows)).transpose()?;
+                let after = table.decode(cells, owner, old, &mut batch.rows)?;
                 let has_new_key = before.as_ref().is_some_and(|before| !table.has_same_key(before, &after));
                 let incomplete = capture.incomplete.check(table, cells, old, &after, has_new_key);
                 is_later_value = capture.incomplete.later_values.changed(
@@ -88,7 +88,7 @@ impl<'a> Change<'a> {
                 incomplete
             }
             Self::Delete(old) => {
-                let row = table.decode_old(old, owner)?;
+                let row = table.decode_old(old, owner, &mut batch.rows)?;
                 emitter.delete(table, row, moment, batch);
                 None
             }
@@ -99,7 +99,9 @@ impl<'a> Change<'a> {
         };
         batch.grow(owner.len());
         // `skipped.operations` may have dropped the event.
-        if let Some(row) = incomplete.filter(|_| batch.records.len() > records) {
+        if batch.records.len() == records {
+            batch.row_dropped();
+        } else if let Some(row) = incomplete {
             capture.incomplete.add(row, batch.records.len() - 1);
         }
         // An update has several events only if it changes the key.

@@ -178,7 +178,7 @@ impl Chunks {
         }
         let (Capture { planner, output, ledger, .. }, table) = (capture, fitted_to(table.clone(), &lines));
         for line in lines {
-            match (table.decode_line(&line), &table.mirrored) {
+            match (table.decode_line(&line, &mut output.batch.rows), &table.mirrored) {
                 (Ok(row), _) => output.push_read(&table, row, &moment, line.len()),
                 // A reload sends the column as text, or reports the row.
                 (Err(error), Some(own)) if planner.make_textual(&table, &error) || output.rejects_bad_rows() => {
@@ -200,7 +200,7 @@ impl Chunks {
         for mut line in lines {
             let (is_absent, mut key) = (take_absence(&mut line), Vec::new());
             table.write_line_key(&line, &mut key);
-            match (table.decode_line(&line), updates.get(&key)) {
+            match (table.decode_line(&line, &mut capture.output.batch.rows), updates.get(&key)) {
                 (Ok(_), Some(_)) if is_absent => {}
                 (Ok(mut row), newer) => {
                     newer.into_iter().flatten().for_each(|newer| row.complete(newer));

@@ -198,7 +198,7 @@ impl FullRead {
         let Some(table) = self.tables.get_mut(job.table) else { return Ok(None) };
         let record = loop {
             let plan = table.textual.as_deref().unwrap_or(&job.plan.table);
-            match plan.decode_line(line) {
+            match plan.decode_line(line, &mut capture.output.batch.rows) {
                 Ok(row) => break capture.output.emitter.read(plan, row, &table.moment),
                 Err(error) => match with_text_for(plan, &error) {
                     Some(textual) => table.textual = Some(Box::new(textual)),

@@ -143,7 +143,8 @@ impl IncompleteRows {
         let wanted = |field: &usize| {
             let is_unsent = row.unavailable().contains(field);
             let is_configured = |config: &Reselect| {
-                let lacking = (config.nulls && row.values.get(*field).is_null()) || (config.unavailable && is_unsent);
+                let lacking = (config.nulls && row.values.with_cell(*field, |cell| cell.is_null()))
+                    || (config.unavailable && is_unsent);
                 lacking && config.column(&table.id.schema, &table.id.name, table.field_column(*field))
             };
             (has_new_key && is_unsent) || self.config.as_ref().is_some_and(is_configured)

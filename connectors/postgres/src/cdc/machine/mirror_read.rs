@@ -222,7 +222,7 @@ impl MirrorReads {
         let plan = &block.part.plan;
         let (oid, table) = (plan.source.info.oid, &plan.source.table);
         for line in &block.rows {
-            match table.decode_line(line) {
+            match table.decode_line(line, &mut capture.output.batch.rows) {
                 Ok(row) => {
                     let start = capture.output.batch.records.len();
                     capture.output.push_read(table, row, &plan.moment, line.len());
@@ -276,7 +276,15 @@ impl MirrorReads {
             Change::Truncate => Effect::Truncate,
         };
         if !read.backlog.may_pass(&(), effect) {
-            read.backlog.push((), effect, batch.records.drain(from..).collect(), bytes);
+            let mut records: Vec<_> = batch.records.drain(from..).collect();
+            for record in &mut records {
+                // The record outlives its batch, and only its own bytes are counted.
+                if let PolledRecord::Packed(_, row) = record {
+                    row.detach();
+                }
+            }
+
+            read.backlog.push((), effect, records, bytes);
             batch.bytes = batch.bytes.saturating_sub(bytes);
         }
         if read.backlog.is_full() {

@@ -166,6 +166,7 @@ impl Output {
 
     /// Reports that a change log lacks a row (invariant 17).
     pub(super) fn leave_out(&mut self, table: &TableId, origin: RowOrigin, cause: String) {
+        self.batch.row_dropped();
         self.warn(format!("table {table} lacks a row until it is repaired: {cause}"));
         if origin != RowOrigin::Repair {
             self.note(table, StreamEvent::Unsendable { cause, is_read: origin == RowOrigin::Read });
@@ -175,6 +176,7 @@ impl Output {
     /// Handles a row that cannot be represented according to `event.processing.failure.handling.mode`: fails, warns or
     /// skips it.
     pub(crate) fn bad_row(&mut self, reason: &RowError) -> Result<()> {
+        self.batch.row_dropped();
         match self.on_bad_row {
             FailureMode::Fail => Err(Error::Data(format!(
                 "{reason}. Exclude the column with column.exclude.list, or skip such rows with \

@@ -28,7 +28,7 @@ use crate::{
     event::{Moment, SnapshotMark},
     table::Table,
 };
-use levada_connector_api::{Bytes, ErrorKind};
+use levada_connector_api::{Bytes, ErrorKind, packed::RowBuffer};
 use levada_connector_mirror::{
     StreamEvent, Unlogged,
     source::{
@@ -576,9 +576,9 @@ impl Reads {
             part.plan.purpose == Purpose::Repair && part.plan.source.table.value_schema == table.value_schema
         };
         let is_kept = match (new, keys.as_slice()) {
-            (Some(new), [key]) if self.scheduler.parts.parts().any(|part| misses(part) && is_repair(part)) => {
-                table.decode(new, owner, old).is_ok_and(|row| self.chunks.keep_update(key, row))
-            }
+            (Some(new), [key]) if self.scheduler.parts.parts().any(|part| misses(part) && is_repair(part)) => table
+                .decode(new, owner, old, &mut RowBuffer::default())
+                .is_ok_and(|row| self.chunks.keep_update(key, row)),
             _ => false,
         };
 

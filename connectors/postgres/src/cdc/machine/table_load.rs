@@ -147,7 +147,7 @@ impl TableLoad {
     fn emit_line(&mut self, output: &mut Output, plan: &PartPlan, line: &Bytes) -> Result<()> {
         loop {
             let table = self.textual.as_ref().map_or(&plan.source.table, |(_, textual)| textual);
-            let error = match table.decode_line(line) {
+            let error = match table.decode_line(line, &mut output.batch.rows) {
                 Ok(row) => {
                     output.push_read(table, row, &plan.moment, line.len());
                     return Ok(());
