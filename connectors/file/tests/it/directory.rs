@@ -504,6 +504,72 @@ fn spilled_columns_of_packed_records_give_the_same_files_and_errors_as_plain_rec
     assert!(files == expected_files);
 }
 
+/// A record that is put alone starts a run of its own, so every decision is made for it.
+#[test]
+fn a_run_of_rows_ends_wherever_a_single_row_would_be_treated_differently() {
+    const RESTORED: i64 = 2_000_000_000;
+    let mut price = Schema::new(SchemaType::Bytes).named("org.apache.kafka.connect.data.Decimal");
+    price.parameters.insert("scale".to_owned(), "1".to_owned());
+    price.parameters.insert("connect.decimal.precision".to_owned(), "2".to_owned());
+    let schema =
+        Arc::new(Schema::structure([("id", Arc::new(Schema::new(SchemaType::Int64))), ("price", Arc::new(price))]));
+
+    let topic = partition().topic;
+    let row = |offset: i64| {
+        let id = if offset == 3 { Value::Null } else { Value::Int64(offset) };
+        let unscaled = if offset == RESTORED + 3 { 100 } else { 99 };
+        let row = Value::structure(Arc::clone(&schema), vec![id, Value::Bytes(vec![unscaled].into())]);
+        let value = if offset == 24 { Value::Null } else { row };
+        SinkRecord {
+            topic: Arc::clone(&topic),
+            value_schema: Some(Arc::clone(&schema)),
+            ..record("t", 0, offset, value)
+        }
+    };
+    let records: Vec<_> = (0..32).chain(RESTORED..RESTORED + 11).map(row).collect();
+
+    let written = |batch_size: usize| {
+        let world = World::new();
+        let keys = |flush_size| {
+            [
+                ("format.class", "ParquetFormat"),
+                ("flush.size", flush_size),
+                ("native.types", "true"),
+                ("native.types.adaptive", "true"),
+                ("behavior.on.null.values", "ignore"),
+            ]
+        };
+
+        // A task that crashes has planned the first two files.
+        let mut run = start(&world, &GroupOffsets::new(), &keys("10"));
+        run.put(&records[..22]).unwrap();
+        let (place, offset, boundaries) = run.pre_commit().unwrap().remove(0);
+        run.stop();
+
+        let mut group = GroupOffsets::from([(place, (offset, boundaries))]);
+        let mut run = start(&world, &group, &keys("8"));
+        run.context.tolerate_errors();
+        for batch in records.chunks(batch_size) {
+            run.put(batch).unwrap();
+        }
+        commit_until(&mut run, &mut group, RESTORED + 11);
+
+        let mut reported: Vec<_> = run.context.reported().into_iter().map(|(record, _)| record.offset).collect();
+        reported.sort_unstable();
+        run.stop();
+        (files(&world.path("out")), reported)
+    };
+
+    let (files, reported) = written(records.len());
+    let name = |start: i64| format!("topics/t/partition=0/t+0+{start:010}.snappy.parquet");
+    assert_eq!(
+        files.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>(),
+        [0, 10, 20, 29, RESTORED, RESTORED + 3].map(name)
+    );
+    assert!(reported.contains(&3));
+    assert!((files, reported) == written(1));
+}
+
 #[test]
 fn a_file_that_fails_after_its_partition_has_moved_does_not_fail_the_task() {
     let world = World::new();

@@ -12,6 +12,16 @@ pub struct ByteValues {
 }
 
 impl ByteValues {
+    /// `ends` has the end of each value in `data`, in ascending order.
+    pub(super) fn from_parts(data: Vec<u8>, ends: Vec<usize>) -> Self {
+        Self { data, ends }
+    }
+
+    /// All values, without separators.
+    pub(super) fn data(&self) -> &[u8] {
+        &self.data
+    }
+
     /// Adds a value, and returns what it counts for in the size of a row group.
     #[inline]
     pub fn push(&mut self, value: &[u8]) -> usize {

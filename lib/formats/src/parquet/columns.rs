@@ -44,8 +44,10 @@ pub struct ParquetFields<'a> {
 
 impl ParquetFields<'_> {
     /// Adds the next field. `None` if its column cannot hold the value.
+    ///
+    /// Values are passed down by reference. One is written field by field, so a wide copy would stall on those writes.
     #[inline]
-    pub fn push(&mut self, value: ValueRef<'_>) -> Option<()> {
+    pub fn push(&mut self, value: &ValueRef<'_>) -> Option<()> {
         let ((_, node), field) = self.remaining.next()?;
         self.columns.field(node, &field.schema, value, 0, 0).ok()
     }
@@ -113,7 +115,7 @@ impl Columns {
 
     /// Adds a record, or nothing when it does not fit.
     pub(super) fn push(&mut self, root: &Node, schema: &Schema, value: ValueRef<'_>) -> Result<()> {
-        self.record(|columns| columns.value(root, schema, value, 0, 0))
+        self.record(|columns| columns.value(root, schema, &value, 0, 0))
     }
 
     /// Like [`Self::push`], for a struct that has fields, all of which `fill` must add.
@@ -149,14 +151,13 @@ impl Columns {
         &mut self,
         node: &Node,
         schema: &Schema,
-        value: ValueRef<'_>,
+        value: &ValueRef<'_>,
         mut definition: i16,
         repetition: i16,
     ) -> Result<()> {
-        let value = match (value, &schema.default) {
-            (ValueRef::Null, Some(default)) if !node.optional => default.into(),
-            (value, _) => value,
-        };
+        let default = schema.default.as_ref().filter(|_| value.is_null() && !node.optional).map(ValueRef::from);
+        let value = default.as_ref().unwrap_or(value);
+
         if node.optional {
             if value.is_null() {
                 self.null(node, definition, repetition);
@@ -171,8 +172,8 @@ impl Columns {
             (Kind::Leaf(index), value) => self.leaf(*index, value, definition, repetition)?,
             (Kind::Struct(nodes), ValueRef::Struct(fields)) if fields.len() == nodes.len() => {
                 for (index, ((name, node), field)) in nodes.iter().zip(&schema.fields).enumerate() {
-                    let value = fields.get(index).unwrap_or(ValueRef::Null);
-                    self.field(node, &field.schema, value, definition, repetition)
+                    let value = fields.get(index);
+                    self.field(node, &field.schema, value.as_ref().unwrap_or(&ValueRef::Null), definition, repetition)
                         .map_err(|error| error.in_field(name))?;
                 }
             }
@@ -184,7 +185,7 @@ impl Columns {
                 let element = part(schema.value_schema.as_deref())?;
                 for (index, item) in items.iter().enumerate() {
                     let repetition = if index == 0 { repetition } else { *level };
-                    self.value(node, element, item.into(), definition + 1, repetition)?;
+                    self.value(node, element, &item.into(), definition + 1, repetition)?;
                 }
             }
             (Kind::Map(_, nodes), ValueRef::Map([])) => {
@@ -195,8 +196,8 @@ impl Columns {
                 let (keys, values) = (part(schema.key_schema.as_deref())?, part(schema.value_schema.as_deref())?);
                 for (index, (key, item)) in entries.iter().enumerate() {
                     let repetition = if index == 0 { repetition } else { *level };
-                    self.value(&nodes.0, keys, key.into(), definition + 1, repetition)?;
-                    self.value(&nodes.1, values, item.into(), definition + 1, repetition)?;
+                    self.value(&nodes.0, keys, &key.into(), definition + 1, repetition)?;
+                    self.value(&nodes.1, values, &item.into(), definition + 1, repetition)?;
                 }
             }
             _ => return Err(wrong_type()),
@@ -210,7 +211,7 @@ impl Columns {
         &mut self,
         node: &Node,
         schema: &Schema,
-        value: ValueRef<'_>,
+        value: &ValueRef<'_>,
         definition: i16,
         repetition: i16,
     ) -> Result<()> {
@@ -222,8 +223,9 @@ impl Columns {
         }
     }
 
-    #[inline]
-    fn leaf(&mut self, index: usize, value: ValueRef<'_>, definition: i16, repetition: i16) -> Result<()> {
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each value, and a call costs more than adding a number")]
+    fn leaf(&mut self, index: usize, value: &ValueRef<'_>, definition: i16, repetition: i16) -> Result<()> {
         if let Some(column) = self.all.get_mut(index) {
             self.bytes += column.open.values.push(value)? + 4;
             column.level(definition, repetition);

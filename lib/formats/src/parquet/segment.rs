@@ -54,15 +54,15 @@ impl Values {
 
     /// Adds a value, and returns what it counts for in the size of a row group.
     #[inline]
-    pub(super) fn push(&mut self, value: ValueRef<'_>) -> Result<usize> {
+    pub(super) fn push(&mut self, value: &ValueRef<'_>) -> Result<usize> {
         match (self, value) {
-            (Self::Boolean(values), ValueRef::Boolean(yes)) => values.push(yes),
-            (Self::Int32(values), ValueRef::Int8(number)) => values.push(i32::from(number)),
-            (Self::Int32(values), ValueRef::Int16(number)) => values.push(i32::from(number)),
-            (Self::Int32(values), ValueRef::Int32(number)) => values.push(number),
-            (Self::Int64(values), ValueRef::Int64(number)) => values.push(number),
-            (Self::Float(values), ValueRef::Float32(number)) => values.push(number),
-            (Self::Double(values), ValueRef::Float64(number)) => values.push(number),
+            (Self::Boolean(values), ValueRef::Boolean(yes)) => values.push(*yes),
+            (Self::Int32(values), ValueRef::Int8(number)) => values.push(i32::from(*number)),
+            (Self::Int32(values), ValueRef::Int16(number)) => values.push(i32::from(*number)),
+            (Self::Int32(values), ValueRef::Int32(number)) => values.push(*number),
+            (Self::Int64(values), ValueRef::Int64(number)) => values.push(*number),
+            (Self::Float(values), ValueRef::Float32(number)) => values.push(*number),
+            (Self::Double(values), ValueRef::Float64(number)) => values.push(*number),
             (Self::Bytes(values), ValueRef::String(text)) => return Ok(values.push(text.as_bytes())),
             (Self::Bytes(values), ValueRef::Bytes(bytes)) => return Ok(values.push(bytes)),
             (Self::Fixed(values), ValueRef::Bytes(unscaled)) => return Ok(values.push(&decimal(unscaled)?)),
@@ -231,10 +231,8 @@ impl Segment {
             Values::Float(values) => out.extend(values.iter().flat_map(|number| number.to_le_bytes())),
             Values::Double(values) => out.extend(values.iter().flat_map(|number| number.to_le_bytes())),
             Values::Bytes(values) | Values::Fixed(values) => {
-                for value in values.values() {
-                    put_count(value.len(), out);
-                    out.extend_from_slice(value);
-                }
+                values.values().for_each(|value| put_count(value.len(), out));
+                out.extend_from_slice(values.data());
             }
         }
     }
@@ -252,10 +250,14 @@ impl Segment {
             Values::Float(values) => *values = take_list(input, f32::from_le_bytes)?,
             Values::Double(values) => *values = take_list(input, f64::from_le_bytes)?,
             Values::Bytes(values) | Values::Fixed(values) => {
-                for _ in 0..take_count(input)? {
-                    let length = take_count(input)?;
-                    values.push(input.split_off(..length)?);
+                let count = take_count(input)?;
+                let mut ends = Vec::with_capacity(count.min(input.len()));
+                let mut end = 0_usize;
+                for _ in 0..count {
+                    end = end.checked_add(take_count(input)?)?;
+                    ends.push(end);
                 }
+                *values = ByteValues::from_parts(input.split_off(..end)?.to_vec(), ends);
             }
         }
         Some(Self { values, definitions, repetitions })

@@ -8,12 +8,10 @@ use super::{
     scalar::Class,
 };
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
+use indexmap::IndexMap;
 use levada_connector_api::Schema;
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashSet, sync::Arc};
 
 /// The JSON column with an object of the values that have no column of their own.
 pub const EXTRA: &str = "__extra";
@@ -94,7 +92,7 @@ impl Column {
 #[serde(from = "Vec<Column>", into = "Vec<Column>")]
 pub struct Columns {
     all: Vec<Column>,
-    by_field: HashMap<String, Vec<usize>>,
+    by_field: IndexMap<String, Vec<usize>>,
     lowercase_names: HashSet<String>,
     pub(super) extra: Option<usize>,
 }
@@ -124,6 +122,17 @@ impl Columns {
     /// The indexes of a field's columns.
     pub fn of_field(&self, field: &str) -> &[usize] {
         self.by_field.get(field).map_or(&[], Vec::as_slice)
+    }
+
+    /// Like [`Self::of_field`], for the next field of a record. `next` starts at 0 for each record. Most records have their
+    /// fields in the order of the columns, so it saves hashing the name.
+    pub(super) fn of_next_field(&self, field: &str, next: &mut usize) -> &[usize] {
+        let is_next = self.by_field.get_index(*next).is_some_and(|(known, _)| known == field);
+        let position = if is_next { Some(*next) } else { self.by_field.get_index_of(field) };
+        let Some(position) = position else { return &[] };
+
+        *next = position + 1;
+        &self.by_field[position]
     }
 
     /// Appends a column that the target has.

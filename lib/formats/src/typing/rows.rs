@@ -1,7 +1,7 @@
 //! Puts the values of a record into their columns.
 
 use super::{Classified, ColumnType, Columns, Kind, Rules, with_kept_fields};
-use crate::{Datum, FormatError, Result, embedded_json::text_of, limits::ValueCount};
+use crate::{Datum, FormatError, Result, embedded_json::text_of, limits::ValueCount, slot::nulls};
 use levada_connector_api::{Schema, Value};
 use std::sync::Arc;
 
@@ -41,12 +41,13 @@ impl RowBuilder {
 
     fn fill(&self, columns: &Columns, schema: &Schema, object: &Value, count: &ValueCount) -> Option<Vec<Value>> {
         count.add_struct(schema.fields.len()).ok()?;
-        let mut values = vec![Value::Null; schema.fields.len()];
+        let mut values = nulls(schema.fields.len());
         let mut extra = Vec::new();
+        let mut next = 0;
 
         self.rules.for_each_field(object, |field, value| {
             // If a name repeats, its last value counts.
-            let own = columns.of_field(field);
+            let own = columns.of_next_field(field, &mut next);
             for index in own {
                 values[*index] = Value::Null;
             }

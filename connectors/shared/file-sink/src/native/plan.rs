@@ -273,13 +273,13 @@ impl Plan {
     pub(super) fn accepts(&self, value: ValueRef<'_>) -> bool {
         match (&self.step, value) {
             (Step::Array(plan), ValueRef::Array(items)) => items.iter().all(|item| plan.accepts(item.into())),
-            _ => self.convert(value).is_ok(),
+            _ => self.convert(&value).is_ok(),
         }
     }
 
     /// Converts a value of the schema that the plan was made for.
     pub(super) fn apply(&self, value: &Value) -> Result<Value, FieldError> {
-        Ok(match self.convert(value.into())? {
+        Ok(match self.convert(&value.into())? {
             Converted::Same => value.clone(),
             Converted::Decimal(unscaled) => shortest_bytes(unscaled),
             Converted::Other(value) => value,
@@ -294,42 +294,53 @@ impl Plan {
         };
 
         for (index, plan) in plans.iter().enumerate() {
-            let value = row.get(index)?;
-            let converted = match plan {
-                None => Converted::Same,
-                // The column parses a UUID, and rejects an invalid one.
-                Some(Self { step: Step::Uuid, .. }) if matches!(value, ValueRef::String(text) if !text.is_empty()) => {
-                    Converted::Same
-                }
-                Some(plan) => plan.convert(value).ok()?,
-            };
-
+            // Each value stays where it was returned. See `ParquetFields::push`.
+            let field = row.get(index);
+            let given = field.as_ref()?;
+            let converted;
             let unscaled;
-            columns.push(match &converted {
-                Converted::Same => value,
-                Converted::Decimal(number) => {
-                    unscaled = number.to_be_bytes();
-                    ValueRef::Bytes(&unscaled)
+            let replacement;
+
+            let value = match plan {
+                None | Some(Self { step: Step::Keep, .. }) => given,
+                // The column parses a UUID, and rejects an invalid one.
+                Some(Self { step: Step::Uuid, .. }) if matches!(given, ValueRef::String(text) if !text.is_empty()) => {
+                    given
                 }
-                Converted::Other(value) => value.into(),
-            })?;
+                Some(plan) => {
+                    converted = plan.convert(given);
+                    match converted.as_ref().ok()? {
+                        Converted::Same => given,
+                        Converted::Decimal(number) => {
+                            unscaled = number.to_be_bytes();
+                            replacement = ValueRef::Bytes(&unscaled);
+                            &replacement
+                        }
+                        Converted::Other(value) => {
+                            replacement = value.into();
+                            &replacement
+                        }
+                    }
+                }
+            };
+            columns.push(value)?;
         }
         Some(())
     }
 
     /// The one rule for each type. Its ordinary values need no allocation.
     #[inline]
-    fn convert(&self, value: ValueRef<'_>) -> Result<Converted, FieldError> {
+    fn convert(&self, value: &ValueRef<'_>) -> Result<Converted, FieldError> {
         match (&self.step, value) {
             (Step::Keep, _) | (_, ValueRef::Null) => Ok(Converted::Same),
             (&Step::TimeNumber { from, to, infinite }, _) => Ok(time_number(value, from, to, infinite)?),
-            (&Step::Rescale(from, scale), _) => Ok(rescaled(value, from, scale)?),
-            (&Step::Bounded { from, scale, digits }, _) => Ok(bounded(value, from, scale, digits)?),
+            (&Step::Rescale(from, scale), _) => Ok(rescaled(*value, from, scale)?),
+            (&Step::Bounded { from, scale, digits }, _) => Ok(bounded(*value, from, scale, digits)?),
             (Step::Json, ValueRef::String(text)) if is_json(text) => Ok(Converted::Same),
             (Step::Uuid, ValueRef::String(text)) if text.len() == 36 && uuid::Uuid::try_parse(text).is_ok() => {
                 Ok(Converted::Same)
             }
-            _ => self.rebuild(value).map(Converted::Other),
+            _ => self.rebuild(*value).map(Converted::Other),
         }
     }
 
@@ -378,14 +389,14 @@ impl Plan {
     }
 }
 
-fn time_number(value: ValueRef<'_>, from: TimeField, to: NativeType, infinite: bool) -> Result<Converted, Unfit> {
+fn time_number(value: &ValueRef<'_>, from: TimeField, to: NativeType, infinite: bool) -> Result<Converted, Unfit> {
     if let (NativeType::Timestamp(..), ValueRef::Int64(number)) = (to, value)
         && from.native == to
         && number.unsigned_abs() < ORDINARY_TIMESTAMP
     {
         return Ok(Converted::Same);
     }
-    from.read(value)?.number(to, infinite).map(Converted::Other)
+    from.read(*value)?.number(to, infinite).map(Converted::Other)
 }
 
 fn rescaled(value: ValueRef<'_>, from: DecimalField, scale: i32) -> Result<Converted, Unfit> {

@@ -54,22 +54,25 @@ impl Batch {
 
     /// Adds a record. Without `columnar`, this record and the rest of the file stay records.
     pub(super) fn push(&mut self, record: RecordRef<'_>, columnar: Option<&mut Columnar>) {
-        self.count += 1;
-
-        match (&mut self.columns, columnar) {
-            (Some(columns), Some(columnar)) => {
-                if columnar.push(record, columns).is_some() {
-                    return;
-                }
+        if let Some(columnar) = columnar {
+            if self.push_columns(record, columnar) {
+                return;
             }
-            (Some(_), None) => {
-                self.take_parts();
-                self.columns = None;
-            }
-            (None, _) => {}
+        } else {
+            self.take_parts();
+            self.columns = None;
         }
 
+        self.count += 1;
         self.bytes += weight(self.records.push_mut(record.unpack().into_owned()));
+    }
+
+    /// Adds a record to the columns. Returns false, and adds nothing, if there are none or if they cannot hold it.
+    #[inline]
+    pub(super) fn push_columns(&mut self, record: RecordRef<'_>, columnar: &mut Columnar) -> bool {
+        let is_added = self.columns.as_mut().is_some_and(|columns| columnar.push(record, columns).is_some());
+        self.count += usize::from(is_added);
+        is_added
     }
 
     /// Whether records are split into columns.
@@ -129,7 +132,9 @@ impl Batch {
         }
 
         self.take_parts();
-        let mut bytes = Vec::new();
+
+        // Encoded columns are smaller than their memory, so this buffer is never moved.
+        let mut bytes = Vec::with_capacity(if self.parts.is_some() { self.bytes } else { 0 });
         self.parts.iter().flat_map(|(_, parts)| parts).for_each(|part| part.encode(&mut bytes));
         if !self.records.is_empty() {
             let records = batch::write_sink(&self.records)?;
@@ -157,8 +162,9 @@ impl Batch {
             if records.is_empty() { Ok(()) } else { take(Chunk::Records(records)) }
         };
 
+        let mut buffer = Bytes::new();
         for spilled in self.spilled {
-            let (parts, records) = spilled.read()?;
+            let (parts, records) = spilled.read(&mut buffer)?;
             pass(parts, records)?;
         }
         pass(self.parts.map(|(_, parts)| parts).unwrap_or_default(), self.records)
@@ -166,12 +172,13 @@ impl Batch {
 }
 
 impl Spilled {
-    fn read(self) -> Result<(Vec<ParquetRows>, Vec<SinkRecord>)> {
+    /// The records refer to `buffer`. Once they are dropped, the next call reuses its memory.
+    fn read(self, buffer: &mut Bytes) -> Result<(Vec<ParquetRows>, Vec<SinkRecord>)> {
         let unreadable =
             |cause: String| ConnectorError::fatal(format!("records that waited on disk can't be read: {cause}"));
-        let bytes = Bytes::from(self.extent.read().map_err(|cause| unreadable(cause.to_string()))?);
+        self.extent.read(buffer).map_err(|cause| unreadable(cause.to_string()))?;
 
-        let mut rest = &bytes[..];
+        let mut rest = &buffer[..];
         let mut parts = Vec::new();
         if let Some((layout, count)) = &self.parts {
             for _ in 0..*count {
@@ -179,7 +186,7 @@ impl Spilled {
             }
         }
 
-        let records = if rest.is_empty() { Vec::new() } else { batch::read_sink(bytes.slice_ref(rest))? };
+        let records = if rest.is_empty() { Vec::new() } else { batch::read_sink(buffer.slice_ref(rest))? };
         Ok((parts, records))
     }
 }

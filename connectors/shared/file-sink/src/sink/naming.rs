@@ -37,6 +37,11 @@ impl Layout {
         }
     }
 
+    /// Whether a partition's records have the same place if they have the same topic and schema.
+    pub(super) fn places_runs(&self) -> bool {
+        matches!(self, Self::Directories { partitioner: Partitioner::Topic(_) | Partitioner::Flat, .. })
+    }
+
     /// The possible names of a topic partition's files. Returns `None` if names do not identify the partition.
     pub(crate) fn name_range(&self, place: &TopicPartition) -> Option<NameRange> {
         match self {

@@ -14,7 +14,11 @@ use super::{
     stamp::Stamp,
 };
 use crate::native::TextFallback;
-use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition, block::RecordRef, inventory::CompletedFile};
+use levada_connector_api::{
+    Committed, Schema, SinkRecord, TopicPartition,
+    block::{RecordRef, ValueRef},
+    inventory::CompletedFile,
+};
 use levada_connector_support::plain_json::with_value;
 use levada_formats::{Result, typing::kept_fields};
 use std::{
@@ -184,8 +188,10 @@ pub(super) struct Arrival<'a> {
     pub now: i64,
     /// The path for a null value whose key is written.
     pub tombstone: Option<&'a str>,
-    /// Whether the record may be split into columns. Otherwise the rest of its file is buffered as records.
-    pub has_room_for_columns: bool,
+    /// The memory that columns may still take. Without any, the rest of the record's file is buffered as records.
+    pub column_room_bytes: usize,
+    /// The partition's next records, which may [follow it](Partition::add_followers) into its file.
+    pub later: &'a [RecordRef<'a>],
 }
 
 /// The result of adding a record.
@@ -193,6 +199,8 @@ pub(super) struct Arrival<'a> {
 pub(super) struct Taken {
     /// The change in memory use. It is negative if the record replaced larger ones, or if an estimate was corrected.
     pub bytes: isize,
+    /// How many of the later records were added too.
+    pub followers: usize,
 }
 
 impl Partition {
@@ -257,7 +265,7 @@ impl Partition {
         self.closed.into_iter().flat_map(|closed| closed.files).chain(self.open.files)
     }
 
-    /// Adds a record. `id` is that of the task's latest file.
+    /// Adds a record, and the later ones that follow it into its file. `id` is that of the task's latest file.
     pub(super) fn put(
         &mut self,
         settings: &Settings,
@@ -279,12 +287,11 @@ impl Partition {
             if self.closed.is_empty() && self.open.records == 0 {
                 self.base = Some(offset + 1);
             }
-            return Ok(Taken { bytes: 0 });
+            return Ok(Taken { bytes: 0, followers: 0 });
         }
 
-        // The range of a file must not include the offsets that a restore has lost (invariant 20).
-        let follows_restore = self.open.records > 0 && offset - self.open.end >= RESTORE_GAP;
-        if self.plan.is_empty() && (follows_restore || self.closes(&settings.rotation, &placed)) {
+        let is_restored = self.open.records > 0 && follows_restore(offset, self.open.end);
+        if self.plan.is_empty() && (is_restored || self.closes(&settings.rotation, &placed)) {
             self.close_open(offset);
         }
 
@@ -306,11 +313,76 @@ impl Partition {
         }
 
         let record = projected.as_ref().map_or(record, RecordRef::from);
-        let bytes = self.add(settings, record, &placed, index, clock, arrival, id);
-        if self.plan.is_empty() && settings.rotation.records.is_some_and(|max| self.open.records >= max) {
-            self.close_open(offset + 1);
+        let bytes_before = index.map_or(0, |index| self.open.files[index].batch.bytes());
+        let index = self.add(settings, record, &placed, index, clock, arrival, id);
+
+        let followers = if projected.is_none() {
+            let max_bytes = bytes_before.saturating_add(arrival.column_room_bytes);
+            self.add_followers(settings, record, arrival.later, index, max_bytes)
+        } else {
+            0
+        };
+        let bytes = self.open.files[index].batch.bytes() as isize - bytes_before as isize;
+
+        if self.room_for_records(&settings.rotation) == 0 {
+            self.close_open(self.open.end);
         }
-        Ok(Taken { bytes })
+        Ok(Taken { bytes, followers })
+    }
+
+    /// Adds the leading records of `later` to the columns of the file that has just taken `first`, and returns their number.
+    ///
+    /// These are rows with the topic and the schema of `first`, so whatever was decided for it holds for them too. The run
+    /// ends before a row that the columns reject, such as one that turns a column into text, or at `max_bytes` of columns.
+    fn add_followers(
+        &mut self,
+        settings: &Settings,
+        first: RecordRef<'_>,
+        later: &[RecordRef<'_>],
+        index: usize,
+        max_bytes: usize,
+    ) -> usize {
+        let Some(schema) = first.value_schema() else { return 0 };
+        let is_alike = |record: RecordRef<'_>| {
+            Arc::ptr_eq(record.topic(), first.topic())
+                && record.value_schema().is_some_and(|own| Arc::ptr_eq(own, schema))
+                && matches!(record.value(), ValueRef::Struct(row) if Arc::ptr_eq(row.schema(), schema))
+        };
+        if !self.layout.places_runs() || !settings.reads_blocks() || !is_alike(first) {
+            return 0;
+        }
+        if self.published.as_ref().is_some_and(|published| first.offset() < published.end_offset()) {
+            return 0;
+        }
+
+        let room = self.room_for_records(&settings.rotation);
+        let planned_end = self.plan.front().map_or(i64::MAX, |boundary| boundary.end);
+        let Some(columnar) = &mut self.columnar else { return 0 };
+        let file = &mut self.open.files[index];
+
+        let mut count = 0;
+        for record in later.iter().copied().take(room) {
+            let offset = record.offset();
+            let is_in_range = offset < planned_end && !follows_restore(offset, file.last + 1);
+            let may_follow = is_in_range && file.batch.bytes() < max_bytes && is_alike(record);
+            if !may_follow || !file.batch.push_columns(record, columnar) {
+                break;
+            }
+
+            file.last = offset;
+            count += 1;
+        }
+
+        file.count += count as u64;
+        self.open.records += count as u64;
+        self.open.end = file.last + 1;
+        count
+    }
+
+    /// How many more records the open files take. Before a planned boundary, their count does not close them.
+    fn room_for_records(&self, rotation: &Rotation) -> usize {
+        let max = rotation.records.filter(|_| self.plan.is_empty());
+        max.and_then(|max| max.saturating_sub(self.open.records).try_into().ok()).unwrap_or(usize::MAX)
     }
 
     fn is_published(&self, record: RecordRef<'_>, placed: &Placed, clock: i64) -> bool {
@@ -328,6 +400,7 @@ impl Partition {
         self.stamp.as_ref().map_or(0, Stamp::base)
     }
 
+    /// Adds a record to the open file with this `index`, or else to a new one. Returns the index of its file.
     #[expect(clippy::too_many_arguments, reason = "what a record brings with it")]
     fn add(
         &mut self,
@@ -338,7 +411,7 @@ impl Partition {
         clock: i64,
         arrival: Arrival<'_>,
         id: &mut u64,
-    ) -> isize {
+    ) -> usize {
         let tombstones = arrival.tombstone.is_some();
         let is_inferred = self.inference.is_some() && record.value_schema().is_none();
         let name_base = self.name_base();
@@ -423,12 +496,11 @@ impl Partition {
         file.last = offset;
         file.count += 1;
 
-        let bytes_before = file.batch.bytes();
         if settings.latest_only {
             file.batch.clear();
         }
-        file.batch.push(record, self.columnar.as_mut().filter(|_| arrival.has_room_for_columns));
-        file.batch.bytes() as isize - bytes_before as isize
+        file.batch.push(record, self.columnar.as_mut().filter(|_| arrival.column_room_bytes > 0));
+        index
     }
 
     /// The wall-clock time for a record. Before a planned boundary, it is the time that the earlier task stored.
@@ -443,7 +515,7 @@ impl Partition {
         if open.records == 0 {
             return false;
         }
-        let changed = open.path.as_ref() != Some(&placed.path);
+        let changed = open.path.as_ref().is_none_or(|path| !is_same(path, &placed.path));
         let is_new = || open.find(&placed.path).is_none();
         let full = rotation.max_open.is_some_and(|max| open.files.len() >= max && is_new());
         let clocks = changed && self.layout.uses_clock() && open.clock.len() >= MAX_CLOCKS;
@@ -582,6 +654,11 @@ impl Partition {
         });
         released.collect()
     }
+}
+
+/// Whether a restore has lost the offsets from `end` to `offset`. The range of a file must not include them (invariant 20).
+fn follows_restore(offset: i64, end: i64) -> bool {
+    offset - end >= RESTORE_GAP
 }
 
 fn fit(settings: &Settings, file: &OpenFile, record: RecordRef<'_>) -> Fit {

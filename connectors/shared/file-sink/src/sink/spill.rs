@@ -3,10 +3,11 @@
 //! The files are unlinked as soon as they are open, so a crash leaves nothing behind. The records are still in their
 //! topic and are delivered again. A file is released once all its records are written.
 
+use levada_connector_api::Bytes;
 use levada_connector_support::nameless_file;
 use std::{
     fs::File,
-    io,
+    io, mem,
     os::unix::fs::FileExt,
     path::PathBuf,
     sync::{
@@ -90,11 +91,14 @@ impl Spill {
 }
 
 impl Extent {
-    /// Reads the bytes.
-    pub(super) fn read(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; self.length];
+    /// Replaces `buffer` with the bytes. Its memory is reused unless it is shared, because new memory must be zeroed first.
+    pub(super) fn read(&self, buffer: &mut Bytes) -> io::Result<()> {
+        let mut bytes = mem::take(buffer).try_into_mut().unwrap_or_default();
+        bytes.resize(self.length, 0);
+
         self.segment.file.read_exact_at(&mut bytes, self.start)?;
-        Ok(bytes)
+        *buffer = bytes.freeze();
+        Ok(())
     }
 }
 
@@ -112,7 +116,16 @@ mod tests {
         let second = spill.keep(&large).unwrap().unwrap();
         assert!(spill.keep(&large).unwrap().is_none(), "they are past the limit");
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0, "the files have no names");
-        assert_eq!((first.read().unwrap(), second.read().unwrap() == large), (b"abc".to_vec(), true));
+
+        let mut buffer = Bytes::new();
+        first.read(&mut buffer).unwrap();
+        let shared = buffer.clone();
+        second.read(&mut buffer).unwrap();
+        assert!(buffer == large);
+        assert_eq!(shared, "abc", "shared memory is not reused");
+        first.read(&mut buffer).unwrap();
+        assert_eq!(buffer, "abc");
+
         drop(second);
         assert!(spill.used() > 50 << 20, "the first bytes are in the same file");
         drop(first);

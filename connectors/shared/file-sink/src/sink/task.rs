@@ -314,9 +314,11 @@ impl Running {
             return Err(ConnectorError::fatal(text));
         };
         let shifted = self.ledger.as_mut().and_then(|ledger| ledger.prepare(partition, records));
+        let shifted: Option<Vec<_>> = shifted.as_ref().map(|shifted| shifted.iter().map(RecordRef::from).collect());
 
-        let mut take_one = |record: RecordRef<'_>| {
-            let report = |error: ConnectorError| self.context.report(&record.unpack(), error);
+        // Returns how many of the `later` records were taken with this one.
+        let mut take_run = |record: RecordRef<'_>, later: &[RecordRef<'_>]| -> Result<usize> {
+            let report = |error: ConnectorError| self.context.report(&record.unpack(), error).map(|()| 0);
             let name = || format!("record {} of {}-{}", record.offset(), place.topic, place.partition);
 
             let mut tombstone = None;
@@ -329,7 +331,7 @@ impl Running {
                             // The record is skipped even without error tolerance or a dead letter queue.
                             let _ = report(ConnectorError::data("the record has a null value"));
                         }
-                        return Ok(());
+                        return Ok(0);
                     }
                     Nulls::Fail => {
                         let text =
@@ -357,25 +359,30 @@ impl Running {
                 Err(error) => return report(error.into()),
             }
 
-            let has_room_for_columns = self.held < self.settings.memory.max(MAX_COLUMN_BYTES);
-            let arrival = Arrival { now, tombstone, has_room_for_columns };
+            let column_room_bytes = self.settings.memory.max(MAX_COLUMN_BYTES).saturating_sub(self.held);
+            // If this record was replaced, those like it need a replacement too.
+            let later = if replacement.is_none() { later } else { &[] };
+            let arrival = Arrival { now, tombstone, column_room_bytes, later };
             let taken = replacement.as_ref().map_or(record, RecordRef::from);
             match partition.put(&self.settings, taken, arrival, &mut self.last_file) {
                 Ok(taken) => {
                     self.held = self.held.saturating_add_signed(taken.bytes);
-                    Ok(())
+                    Ok(taken.followers)
                 }
                 Err(error) => report(error.into()),
             }
         };
 
-        let rejected = records.iter().enumerate().find_map(|(index, record)| {
-            let record = shifted.as_ref().map_or(*record, |shifted| (&shifted[index]).into());
-            Some((record.offset(), take_one(record).err()?))
-        });
-        if let Some((offset, error)) = rejected {
-            self.context.stop_table(&place, offset, error)?;
-            self.stopped.insert(place, offset);
+        let mut rest = shifted.as_deref().unwrap_or(records);
+        while let [record, later @ ..] = rest {
+            match take_run(*record, later) {
+                Ok(followers) => rest = &later[followers..],
+                Err(error) => {
+                    self.context.stop_table(&place, record.offset(), error)?;
+                    self.stopped.insert(place, record.offset());
+                    break;
+                }
+            }
         }
         Ok(())
     }

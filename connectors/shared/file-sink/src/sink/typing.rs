@@ -76,35 +76,39 @@ impl Typing {
         let Some(rules) = self.rules.filter(|rules| rules.is_flat) else { return Ok(()) };
         self.declared.drain(..self.declared.len().saturating_sub(1));
 
-        for record in records {
-            let Some(schema) = record.value_schema() else { continue };
-            if is_dictionary(schema) {
-                continue;
-            }
+        let is_same_run = |one: &RecordRef<'_>, other: &RecordRef<'_>| {
+            Arc::ptr_eq(one.topic(), other.topic())
+                && one.value_schema().map(Arc::as_ptr) == other.value_schema().map(Arc::as_ptr)
+        };
+        records.chunk_by(is_same_run).try_for_each(|run| self.prepare_run(run, rules, shared))
+    }
 
-            if self.find(record.topic(), schema).is_none() {
-                let other = |is_kept| Declared {
-                    topic: Arc::clone(record.topic()),
-                    schema: Arc::clone(schema),
-                    is_kept,
-                    safe_integers: Vec::new(),
-                };
-                self.declared.push(match record.value() {
-                    ValueRef::Struct(_) if is_flat_row(schema) => {
-                        Declared::of_flat_row(record.topic(), schema, &[], rules, shared)?
-                    }
-                    ValueRef::Null => continue,
-                    ValueRef::Struct(_) => other(has_known_scales(record.topic(), schema, rules, shared)?),
-                    _ => other(false),
-                });
-            }
+    /// The records of `run` share their topic and their schema.
+    fn prepare_run(&mut self, run: &[RecordRef<'_>], rules: Rules, shared: &WriterContext) -> Result<()> {
+        let Some(first) = run.iter().find(|record| !record.value().is_null()) else { return Ok(()) };
+        let Some(schema) = first.value_schema().filter(|schema| !is_dictionary(schema)) else { return Ok(()) };
+        let topic = first.topic();
 
-            // A kept row passes no census, so its large integers are recorded here, before any file has them.
-            let Some(known) = self.find(record.topic(), schema) else { continue };
-            let large = known.large_integers(record.value());
-            if !large.is_empty() {
-                self.declared.push(Declared::of_flat_row(record.topic(), schema, &large, rules, shared)?);
-            }
+        if self.find(topic, schema).is_none() {
+            let other = |is_kept| Declared {
+                topic: Arc::clone(topic),
+                schema: Arc::clone(schema),
+                is_kept,
+                safe_integers: Vec::new(),
+            };
+            self.declared.push(match first.value() {
+                ValueRef::Struct(_) if is_flat_row(schema) => Declared::of_flat_row(topic, schema, &[], rules, shared)?,
+                ValueRef::Struct(_) => other(has_known_scales(topic, schema, rules, shared)?),
+                _ => other(false),
+            });
+        }
+
+        // A kept row passes no census, so its large integers are recorded here, before any file has them.
+        let mut rows = run.iter().map(|record| record.value());
+        while let Some(known) = self.find(topic, schema).filter(|known| !known.safe_integers.is_empty())
+            && let Some(large) = rows.by_ref().map(|row| known.large_integers(row)).find(|large| !large.is_empty())
+        {
+            self.declared.push(Declared::of_flat_row(topic, schema, &large, rules, shared)?);
         }
         Ok(())
     }
