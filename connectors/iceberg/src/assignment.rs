@@ -1,7 +1,7 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
 use crate::kinds::UNTRACKED_TABLES;
-use levada_connector_api::{Committed, Diagnostic, SinkRecord, TopicPartition, Value, cluster::TRIMMED};
+use levada_connector_api::{Committed, Diagnostic, TopicPartition, Value, cluster::TRIMMED};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -118,10 +118,6 @@ impl Assignment {
         self.slots[slot as usize] = None;
         self.free.insert(slot);
         Some(slot)
-    }
-
-    pub(crate) fn of_record(&mut self, record: &SinkRecord) -> Option<Slot> {
-        self.find(record.original_topic(), record.partition)
     }
 
     pub(crate) fn find(&mut self, topic: &Arc<str>, partition: i32) -> Option<Slot> {

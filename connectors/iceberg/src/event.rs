@@ -1,7 +1,10 @@
 //! Interprets a record: a plain row, a Debezium event with or without a schema, or a row with an operation field.
 
 use crate::{config::Keys, datum::Datum, error::Rejection};
-use levada_connector_api::{SinkRecord, Value};
+use levada_connector_api::{
+    Header,
+    block::{RecordRef, ValueRef},
+};
 use levada_connector_mirror::format::announced_schema;
 use levada_connector_support::change_events::{is_about_capture, is_envelope};
 
@@ -29,7 +32,7 @@ pub(crate) enum Action {
 /// An interpreted record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Event<'a> {
-    pub record: &'a SinkRecord,
+    pub record: RecordRef<'a>,
     pub action: Action,
     /// The new row, or what is known of a deleted one.
     pub row: Datum<'a>,
@@ -41,11 +44,11 @@ pub(crate) struct Event<'a> {
 }
 
 impl<'a> Event<'a> {
-    pub(crate) fn of(record: &'a SinkRecord, keys: &Keys) -> Result<Self, Rejection> {
+    pub(crate) fn of(record: impl Into<RecordRef<'a>>, keys: &Keys) -> Result<Self, Rejection> {
         let plain = Self::plain(record);
         let value = plain.row;
         if value.value.is_null() {
-            let action = match announced_schema(&record.headers) {
+            let action = match announced_schema(&plain.record.unpack().headers) {
                 None => Action::Tombstone,
                 Some(_) if keys.is_mirror() => Action::Announce,
                 Some(_) => Action::Skip,
@@ -68,8 +71,8 @@ impl<'a> Event<'a> {
             "" if keys.upsert => Action::Upsert,
             "" => return Ok(plain),
             field => match value.path(field).map(|operation| operation.value) {
-                Some(Value::String(text)) if text.trim_start().starts_with(['D', 'd']) => Action::Delete,
-                Some(Value::String(text)) if text.trim_start().starts_with(['U', 'u']) => Action::Upsert,
+                Some(ValueRef::String(text)) if text.trim_start().starts_with(['D', 'd']) => Action::Delete,
+                Some(ValueRef::String(text)) if text.trim_start().starts_with(['U', 'u']) => Action::Upsert,
                 Some(_) if keys.upsert => Action::Upsert,
                 Some(_) => Action::Insert,
                 None => {
@@ -82,8 +85,9 @@ impl<'a> Event<'a> {
     }
 
     /// The record's value as a row to append, whatever it is.
-    pub(crate) fn plain(record: &'a SinkRecord) -> Self {
-        let row = Datum::new(&record.value, record.value_schema.as_deref());
+    pub(crate) fn plain(record: impl Into<RecordRef<'a>>) -> Self {
+        let record = record.into();
+        let row = Datum::new(record.value(), record.value_schema().map(AsRef::as_ref));
         Self {
             record,
             action: Action::Append,
@@ -96,11 +100,11 @@ impl<'a> Event<'a> {
 
     fn envelope(plain: Self) -> Result<Self, Rejection> {
         let part = |name| plain.row.member(name).unwrap_or_else(Datum::null);
-        let Value::String(operation) = part("op").value else {
+        let ValueRef::String(operation) = part("op").value else {
             return Err(Rejection::new("the change event has no `op`"));
         };
         let (before, after) = (part("before"), part("after"));
-        let (action, row) = match operation.as_str() {
+        let (action, row) = match operation {
             "c" | "r" | "u" if !after.is_object() => {
                 return Err(Rejection::new("the change event's `after` is missing or not a struct"));
             }
@@ -111,23 +115,23 @@ impl<'a> Event<'a> {
             "m" => (Action::Skip, Datum::null()),
             _ => return Err(Rejection::new("the change event's `op` is not one of c, r, u, d, t and m")),
         };
-        Ok(Self { action, row, before, is_envelope: true, may_be_incomplete: *operation != "r", ..plain })
+        Ok(Self { action, row, before, is_envelope: true, may_be_incomplete: operation != "r", ..plain })
     }
 
     /// The record's key.
     pub(crate) fn key(&self) -> Datum<'a> {
-        Datum::new(&self.record.key, self.record.key_schema.as_deref())
+        Datum::new(self.record.key(), self.record.key_schema().map(AsRef::as_ref))
     }
 
     /// For a key change, which Debezium sends as a delete and an insert, the key of the other event.
-    pub(crate) fn other_key(&self) -> Option<Datum<'a>> {
+    pub(crate) fn other_key<'h>(&self, headers: &'h [Header]) -> Option<Datum<'h>> {
         let name = if self.has_row() { "__debezium.oldkey" } else { "__debezium.newkey" };
-        let header = self.record.headers.iter().find(|header| header.key == name)?;
+        let header = headers.iter().find(|header| header.key == name)?;
         Some(Datum::new(&header.value, header.schema.as_deref()))
     }
 
     /// An envelope's position in the source database, or null.
-    pub(crate) fn source(&self) -> &'a Value {
+    pub(crate) fn source(&self) -> ValueRef<'a> {
         Self::plain(self.record).row.member("source").filter(|_| self.is_envelope).unwrap_or_else(Datum::null).value
     }
 
@@ -143,9 +147,9 @@ impl<'a> Event<'a> {
 }
 
 fn looks_like_envelope(value: Datum<'_>) -> bool {
-    let Some(Value::String(operation)) = value.member("op").map(|operation| operation.value) else { return false };
+    let Some(ValueRef::String(operation)) = value.member("op").map(|operation| operation.value) else { return false };
     value.member("source").is_some_and(Datum::is_object)
-        && (*operation == "t" || ["after", "before", "message"].iter().any(|name| value.member(name).is_some()))
+        && (operation == "t" || ["after", "before", "message"].iter().any(|name| value.member(name).is_some()))
         && operation.len() == 1
 }
 

@@ -12,7 +12,7 @@ use crate::{
     table::{Mirror, Services, TableSink, detached},
 };
 use levada_backoff::Backoff;
-use levada_connector_api::{ConnectorError, ErrorKind, SinkRecord};
+use levada_connector_api::{ConnectorError, ErrorKind, SinkRecord, block::RecordRef};
 use levada_connector_mirror::target::follower::{Stop, TableError, TableErrorKind};
 use std::{
     borrow::Cow,
@@ -105,7 +105,7 @@ impl Lane {
             Err(Failure::Record(reason))
                 if services.settings.keys.is_history() && !services.settings.tolerates_errors =>
             {
-                let offset = event.record.offset;
+                let offset = event.record.offset();
                 Err(ConnectorError::retriable(format!("the change at offset {offset} does not fit: {reason}")).into())
             }
             outcome => outcome,
@@ -113,8 +113,8 @@ impl Lane {
     }
 
     /// Whether the table takes a record now. If it skips the record, that is noted.
-    pub(crate) fn admits(&mut self, slot: Slot, record: &SinkRecord, is_replay: bool) -> bool {
-        let offset = record.offset;
+    pub(crate) fn admits(&mut self, slot: Slot, record: RecordRef<'_>, is_replay: bool) -> bool {
+        let offset = record.offset();
         if is_replay {
             match self.replays.get_mut(&slot).filter(|range| range.contains(&offset)) {
                 Some(range) => range.start = offset,
@@ -129,10 +129,10 @@ impl Lane {
     }
 
     /// Gives a skipped record to the search for a reload.
-    fn search(&mut self, slot: Slot, record: &SinkRecord) {
+    fn search(&mut self, slot: Slot, record: RecordRef<'_>) {
         let is_blocked = self.blocked.as_ref().is_some_and(|(own, _)| *own == slot);
         let Some(stop) = self.stop.as_mut().filter(|_| is_blocked) else { return };
-        stop.search(record);
+        stop.search(&record.unpack());
         self.skip_superseded();
     }
 
@@ -156,9 +156,9 @@ impl Lane {
     }
 
     /// Begins to skip records, with one that the table could not take.
-    pub(crate) fn block(&mut self, slot: Slot, record: &SinkRecord) {
-        self.miss(slot, record.offset);
-        self.blocked = Some((slot, detached(record)));
+    pub(crate) fn block(&mut self, slot: Slot, record: RecordRef<'_>) {
+        self.miss(slot, record.offset());
+        self.blocked = Some((slot, detached(&record.unpack())));
     }
 
     /// Records a failure of an attempt that began at `started`.

@@ -5,7 +5,7 @@ use crate::{
     error::Rejection,
     event::{Action, Event},
 };
-use levada_connector_api::Value;
+use levada_connector_api::block::ValueRef;
 use levada_iceberg::catalog::TableIdent;
 use std::{borrow::Cow, sync::Arc};
 
@@ -49,7 +49,7 @@ impl Router {
                 for part in parts {
                     match part {
                         TemplatePart::Text(text) => self.name.push_str(text),
-                        TemplatePart::Topic => self.name.push_str(&event.record.topic),
+                        TemplatePart::Topic => self.name.push_str(event.record.topic()),
                         TemplatePart::Field(field) => self.name.push_str(&text(event, field)?),
                     }
                 }
@@ -98,7 +98,7 @@ fn text<'a>(event: &Event<'a>, field: &str) -> Result<Cow<'a, str>, Rejection> {
         }));
     };
     Ok(match found.value {
-        Value::String(text) => Cow::Borrowed(text.as_str()),
-        other => Cow::Owned(other.to_text(found.schema)),
+        ValueRef::String(text) => Cow::Borrowed(text),
+        other => Cow::Owned(other.to_value().to_text(found.schema)),
     })
 }

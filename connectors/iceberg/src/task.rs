@@ -14,7 +14,7 @@ use crate::{
 use levada_connector_api::{
     Activity, Committed, Config, ConnectorError, Diagnostic, DiagnosticKind, Done, ErrorKind, Gauge, ItemProgress,
     Progress, Projection, Result, Severity, SinkRecord, SinkTask, SinkTaskContext, TaskState, TopicPartition,
-    block::{RecordRef, SinkBlock, Unpacker},
+    block::{RecordRef, SinkBlock},
 };
 use levada_connector_support::problems::Problems;
 use levada_iceberg::{catalog::Catalog, storage::Observer};
@@ -34,7 +34,7 @@ const MAX_MISSING_TABLES: usize = 1024;
 const SMALL_ROUND: usize = 10_000;
 const MAINTENANCE_WAIT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Within a topic, the clock is read only after this many rows, and for announcements.
+/// Within a partition, the clock is read only after this many rows, and for announcements.
 const RECORDS_PER_CLOCK_READ: usize = 64;
 
 /// A task that may not be started yet.
@@ -145,10 +145,12 @@ impl SinkTask for IcebergTask {
     }
 
     fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
-        self.put_all(&block.records().collect::<Vec<_>>())
+        let mut records = Vec::with_capacity(block.len());
+        records.extend(block.records());
+        self.put_all(&records)
     }
 
-    /// The events of a history become rows before any tree is built. Other tables read whole events.
+    /// No tree is built for the changes of a history. The other modes keep keys and whole records, and so take trees.
     fn reads_blocks(&self) -> bool {
         self.is_history()
     }
@@ -328,10 +330,10 @@ impl Running {
         }
         // A preset creates and alters its tables here, which can take long with many of them.
         let mut reported_at = self.services.settings.keys.has_preset().then(Instant::now);
-        let mut unpacker = Unpacker::default();
         for (done, record) in records.iter().enumerate() {
-            let begins_topic = done > 0 && records[done - 1].original_topic() != record.original_topic();
-            let reads_clock = begins_topic || record.value().is_null() || done.is_multiple_of(RECORDS_PER_CLOCK_READ);
+            let begins_partition = done > 0 && !records[done - 1].shares_partition(*record);
+            let reads_clock =
+                begins_partition || record.value().is_null() || done.is_multiple_of(RECORDS_PER_CLOCK_READ);
             if reads_clock && reported_at.is_some_and(|at| at.elapsed() >= PROGRESS_INTERVAL) {
                 self.services.report_step("writing", done, records.len());
                 reported_at = Some(Instant::now());
@@ -340,7 +342,7 @@ impl Running {
                 self.services.context.request_commit();
                 return Ok(());
             }
-            self.put_record(unpacker.unpack(*record))?;
+            self.put_record(*record)?;
         }
         self.check_stopped()?;
 
@@ -353,34 +355,34 @@ impl Running {
         Ok(())
     }
 
-    fn put_record(&mut self, record: &SinkRecord) -> Result<()> {
-        let partition = || TopicPartition { topic: Arc::clone(record.original_topic()), partition: record.partition };
-        let slot = match self.assignment.of_record(record) {
+    fn put_record(&mut self, record: RecordRef<'_>) -> Result<()> {
+        let partition = || TopicPartition { topic: Arc::clone(record.original_topic()), partition: record.partition() };
+        let slot = match self.assignment.find(record.original_topic(), record.partition()) {
             Some(slot) => slot,
             None => self.add(&Committed { partition: partition(), offset: None, metadata: String::new() }),
         };
         let Some(owned) = self.assignment.get_mut(slot) else { return Ok(()) };
-        if record.offset < owned.acknowledged {
+        if record.offset() < owned.acknowledged {
             return Err(restart(format!(
                 "partition {}-{} went back from offset {} to {}; its topic was recreated or truncated",
                 record.original_topic(),
-                record.partition,
+                record.partition(),
                 owned.acknowledged,
-                record.offset
+                record.offset()
             )));
         }
         // A failed `put` is retried from its first record, so skip the records that were already handled.
-        if record.offset < owned.next {
+        if record.offset() < owned.next {
             return Ok(());
         }
-        owned.first_buffered.get_or_insert(record.offset);
-        let is_replay = record.offset < owned.replay_end;
-        owned.max_timestamp = owned.max_timestamp.max(Some(record.timestamp));
+        owned.first_buffered.get_or_insert(record.offset());
+        let is_replay = record.offset() < owned.replay_end;
+        owned.max_timestamp = owned.max_timestamp.max(Some(record.timestamp()));
         self.schedule.buffered(Instant::now);
         let event = Event::of(record, &self.services.settings.keys);
         let action = event.as_ref().ok().map(|event| event.action);
         let repeats_delete = action == Some(Action::Tombstone)
-            && matches!(&owned.previous, Previous::Delete(Some(key)) if *key == record.key);
+            && matches!(&owned.previous, Previous::Delete(Some(key)) if *key == record.unpack().key);
         let may_repeat_delete = action == Some(Action::Tombstone) && owned.previous == Previous::Delete(None);
         let rejection = match event {
             Ok(event) if event.action == Action::Skip || repeats_delete => None,
@@ -390,12 +392,13 @@ impl Running {
             Err(reason) => (!is_replay).then(|| ConnectorError::data(reason.to_string())),
         };
         if let Some(error) = rejection {
-            self.services.context.report(record, error)?;
+            self.services.context.report(&record.unpack(), error)?;
         }
         if let Some(owned) = self.assignment.get_mut(slot) {
-            owned.next = record.offset + 1;
+            owned.next = record.offset() + 1;
             let is_delete = action == Some(Action::Delete);
-            owned.previous = if is_delete { Previous::Delete(Some(record.key.clone())) } else { Previous::Other };
+            owned.previous =
+                if is_delete { Previous::Delete(Some(record.unpack().key.clone())) } else { Previous::Other };
         }
         Ok(())
     }
@@ -415,7 +418,8 @@ impl Running {
         };
         let mut rejection = None;
         for name in names {
-            if !is_replay && !self.tables.contains_key(name) {
+            let mut lane = self.tables.get_mut(name);
+            if lane.is_none() && !is_replay {
                 let is_history = services.settings.keys.is_history();
                 if !is_history && self.tables.len().is_multiple_of(MAX_MISSING_TABLES) {
                     self.tables.retain(|_, lane| {
@@ -423,7 +427,7 @@ impl Running {
                     });
                 }
                 let table = if is_history {
-                    TableSink::history(name, &event.record.topic, services)
+                    TableSink::history(name, event.record.topic(), services)
                 } else {
                     TableSink::new(name, services)
                 };
@@ -431,8 +435,10 @@ impl Running {
                     Ok(table) => drop(self.tables.insert(Arc::clone(name), Lane::new(table))),
                     Err(reason) => rejection = rejection.or_else(|| Some(Failure::Record(reason).of_table(name))),
                 }
+                lane = self.tables.get_mut(name);
             }
-            let Some(lane) = self.tables.get_mut(name) else { continue };
+
+            let Some(lane) = lane else { continue };
             if !lane.admits(slot, event.record, is_replay) {
                 continue;
             }

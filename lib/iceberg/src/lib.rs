@@ -44,6 +44,7 @@ pub use clock::now_ms;
 pub use data::{Cell, DataWriter, RowReader, check_row};
 pub use data_file::{Content, DataFile, Metrics};
 pub use error::{Error, Result};
+pub use literal::{fits_precision, unscaled};
 pub use maintenance::{Erasure, Maintained, Maintenance};
 pub use metadata::{MAIN_BRANCH, MetadataLogEntry, RefKind, Snapshot, SnapshotLogEntry, SnapshotRef, TableMetadata};
 pub use partition::{Partition, PartitionField, PartitionSpec, Partitioner};

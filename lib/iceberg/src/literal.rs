@@ -5,8 +5,30 @@ use bytes::Bytes;
 use levada_connector_api::Value;
 use std::cmp::Ordering;
 
+/// All powers of ten that have at most 128 bits.
+static POWERS_OF_TEN: [u128; 39] = {
+    let mut powers = [1; 39];
+    let mut exponent = 1;
+    while exponent < powers.len() {
+        powers[exponent] = powers[exponent - 1] * 10;
+        exponent += 1;
+    }
+    powers
+};
+
 /// The number in big-endian two's complement, unless it needs more than 128 bits.
-pub(crate) fn unscaled(bytes: &[u8]) -> Option<i128> {
+#[inline]
+pub fn unscaled(bytes: &[u8]) -> Option<i128> {
+    // The usual lengths, which are those in a file with 38 digits and those of small numbers, need no checks.
+    if let Ok(wide) = bytes.try_into() {
+        return Some(i128::from_be_bytes(wide));
+    }
+    if let [first, rest @ ..] = bytes
+        && bytes.len() <= size_of::<i64>()
+    {
+        return Some(rest.iter().fold(i64::from(*first as i8), |high, byte| (high << 8) | i64::from(*byte)).into());
+    }
+
     let sign = if bytes.first().is_some_and(|byte| byte & 0x80 != 0) { 0xff } else { 0 };
     let (excess, digits) = bytes.split_at(bytes.len().saturating_sub(16));
     let mut wide = [sign; 16];
@@ -21,8 +43,10 @@ pub(crate) fn decimal_bytes(number: i128) -> Bytes {
     Bytes::copy_from_slice(&number.to_be_bytes()[redundant as usize / 8..])
 }
 
-pub(crate) fn fits_precision(number: i128, precision: u32) -> bool {
-    10_u128.checked_pow(precision).is_none_or(|limit| number.unsigned_abs() < limit)
+/// Whether the unscaled value of a decimal has at most `precision` digits.
+#[inline]
+pub fn fits_precision(number: i128, precision: u32) -> bool {
+    POWERS_OF_TEN.get(precision as usize).is_none_or(|limit| number.unsigned_abs() < *limit)
 }
 
 /// The fewest bytes that hold every decimal of this precision.

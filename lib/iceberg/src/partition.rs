@@ -156,22 +156,47 @@ impl Partitioner {
 
     /// The partition of a row.
     pub fn partition(&self, row: &[Value]) -> Result<Partition> {
-        let value = |source: &Source| {
-            let mut value = source.position.first().and_then(|index| row.get(*index));
-            for index in source.position.iter().skip(1) {
-                value = match value {
-                    Some(Value::Struct(inner)) => inner.values.get(*index),
-                    _ => None,
-                };
-            }
-            let Some(value) = value else { return Ok(Value::Null) };
-            source.transform.apply(&source.kind, value).ok_or_else(|| {
-                Error::Row(format!(
-                    "the value of column {:?} is out of range for the partition transform {} of type {}",
-                    source.name, source.transform, source.kind
-                ))
-            })
-        };
-        self.sources.iter().map(value).collect::<Result<_>>().map(Partition)
+        let mut partition = Partition::default();
+        self.partition_into(row, &mut partition).map(|()| partition)
+    }
+
+    /// Like [`Self::partition`], and reuses the memory of an earlier result.
+    pub fn partition_into(&self, row: &[Value], partition: &mut Partition) -> Result<()> {
+        partition.0.clear();
+        for source in &self.sources {
+            let column = source.position.first().and_then(|index| row.get(*index));
+            partition.0.push(source.apply(column)?);
+        }
+        Ok(())
+    }
+
+    /// Fails if a row has no partition. `column` returns the row's value at an index.
+    pub fn check(&self, column: impl Fn(usize) -> Value) -> Result<()> {
+        for source in &self.sources {
+            source.apply(source.position.first().map(|index| column(*index)).as_ref())?;
+        }
+        Ok(())
+    }
+}
+
+impl Source {
+    /// The partition value for a value of the top-level column that is or contains the source.
+    #[inline]
+    fn apply(&self, column: Option<&Value>) -> Result<Value> {
+        let mut value = column;
+        for index in self.position.iter().skip(1) {
+            value = match value {
+                Some(Value::Struct(inner)) => inner.values.get(*index),
+                _ => None,
+            };
+        }
+
+        let Some(value) = value else { return Ok(Value::Null) };
+        self.transform.apply(&self.kind, value).ok_or_else(|| {
+            Error::Row(format!(
+                "the value of column {:?} is out of range for the partition transform {} of type {}",
+                self.name, self.transform, self.kind
+            ))
+        })
     }
 }

@@ -1,6 +1,9 @@
-//! A compact encoding of rows for buffers and spill files. It never outlives the process.
+//! A compact encoding of rows for buffers and spill files.
+//!
+//! Encoded rows never outlive the process, but the ids of key changes are hashes of them, and snapshots store those ids.
 
-use levada_connector_api::{Bytes, Schema, SchemaType, Str, Value};
+use crate::datum::field_values;
+use levada_connector_api::{Bytes, Schema, SchemaType, Str, Value, block::ValueRef};
 use levada_iceberg::Cell;
 use std::sync::{Arc, LazyLock};
 
@@ -26,53 +29,143 @@ pub(super) fn structure(values: Vec<Value>) -> Value {
 
 /// Appends a row.
 pub(crate) fn encode(row: &[Value], out: &mut Vec<u8>) {
-    put_number(row.len() as u64, out);
+    begin_row(row.len(), out);
     for value in row {
-        encode_value(value, out);
+        put_value(value.into(), out);
     }
 }
 
-fn encode_value(value: &Value, out: &mut Vec<u8>) {
-    let mut tagged = |tag, number: u64| {
-        out.push(tag);
-        put_number(number, out);
-    };
-    let zigzag = |number: i64| ((number << 1) ^ (number >> 63)) as u64;
+/// Appends any value.
+pub(super) fn put_value(value: ValueRef<'_>, out: &mut Vec<u8>) {
     match value {
-        Value::Null => out.push(NULL),
-        Value::Boolean(value) => out.push(if *value { TRUE } else { FALSE }),
-        Value::Int8(number) => tagged(INT, zigzag((*number).into())),
-        Value::Int16(number) => tagged(INT, zigzag((*number).into())),
-        Value::Int32(number) => tagged(INT, zigzag((*number).into())),
-        Value::Int64(number) => tagged(LONG, zigzag(*number)),
-        Value::Float32(number) => tagged(FLOAT, number.to_bits().into()),
-        Value::Float64(number) => tagged(DOUBLE, number.to_bits()),
-        Value::String(text) => {
-            tagged(STRING, text.len() as u64);
-            out.extend_from_slice(text.as_bytes());
-        }
-        Value::Bytes(bytes) => {
-            tagged(BYTES, bytes.len() as u64);
-            out.extend_from_slice(bytes);
-        }
-        Value::Array(items) => {
-            out.push(LIST);
-            encode(items, out);
-        }
-        Value::Map(entries) => {
-            tagged(MAP, entries.len() as u64);
-            for (key, value) in entries {
-                encode_value(key, out);
-                encode_value(value, out);
+        ValueRef::Null => put_null(out),
+        ValueRef::Boolean(flag) => put_boolean(flag, out),
+        ValueRef::Int8(number) => put_int(number.into(), out),
+        ValueRef::Int16(number) => put_int(number.into(), out),
+        ValueRef::Int32(number) => put_int(number, out),
+        ValueRef::Int64(number) => put_long(number, out),
+        ValueRef::Float32(number) => put_float(number, out),
+        ValueRef::Float64(number) => put_double(number, out),
+        ValueRef::String(text) => put_string(text, out),
+        ValueRef::Bytes(bytes) => put_bytes(bytes, out),
+        ValueRef::Array(items) => {
+            begin_list(items.len(), out);
+            for item in items {
+                put_value(item.into(), out);
             }
         }
-        Value::Struct(structure) => {
-            out.push(STRUCT);
-            encode(&structure.values, out);
+        ValueRef::Map(entries) => {
+            begin_map(entries.len(), out);
+            for (key, value) in entries {
+                put_value(key.into(), out);
+                put_value(value.into(), out);
+            }
+        }
+        ValueRef::Struct(structure) => {
+            begin_struct(out);
+            begin_row(structure.len(), out);
+            field_values(structure).for_each(|value| put_value(value, out));
         }
     }
 }
 
+/// Begins a row. `count` values must follow.
+#[inline]
+pub(super) fn begin_row(count: usize, out: &mut Vec<u8>) {
+    put_number(count as u64, out);
+}
+
+/// Begins a struct. A row must follow.
+pub(super) fn begin_struct(out: &mut Vec<u8>) {
+    out.push(STRUCT);
+}
+
+/// Begins a list. `count` values must follow.
+pub(super) fn begin_list(count: usize, out: &mut Vec<u8>) {
+    put_tagged(LIST, count as u64, out);
+}
+
+/// Begins a map. `count` keys must follow, each with its value.
+pub(super) fn begin_map(count: usize, out: &mut Vec<u8>) {
+    put_tagged(MAP, count as u64, out);
+}
+
+#[inline]
+pub(super) fn put_null(out: &mut Vec<u8>) {
+    out.push(NULL);
+}
+
+#[inline]
+pub(super) fn put_boolean(flag: bool, out: &mut Vec<u8>) {
+    out.push(if flag { TRUE } else { FALSE });
+}
+
+#[inline]
+pub(super) fn put_int(number: i32, out: &mut Vec<u8>) {
+    put_tagged(INT, zigzag(number.into()), out);
+}
+
+#[inline]
+pub(super) fn put_long(number: i64, out: &mut Vec<u8>) {
+    put_tagged(LONG, zigzag(number), out);
+}
+
+#[inline]
+pub(super) fn put_float(number: f32, out: &mut Vec<u8>) {
+    put_tagged(FLOAT, number.to_bits().into(), out);
+}
+
+#[inline]
+pub(super) fn put_double(number: f64, out: &mut Vec<u8>) {
+    put_tagged(DOUBLE, number.to_bits(), out);
+}
+
+#[inline]
+pub(super) fn put_string(text: &str, out: &mut Vec<u8>) {
+    put_tagged(STRING, text.len() as u64, out);
+    out.extend_from_slice(text.as_bytes());
+}
+
+#[inline]
+pub(super) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    put_tagged(BYTES, bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}
+
+/// Appends the unscaled value of a decimal, as its shortest two's complement.
+#[inline]
+pub(super) fn put_decimal(unscaled: i128, out: &mut Vec<u8>) {
+    let sign_bits = (unscaled ^ (unscaled >> 127)).leading_zeros() as usize;
+    put_bytes(&unscaled.to_be_bytes()[(sign_bits - 1) / 8..], out);
+}
+
+/// Turns the last value of `out`, which begins at `start`, from an int into a long or from a float into a double.
+pub(super) fn widen(out: &mut Vec<u8>, start: usize) {
+    match Decoder::new(out, start).cell() {
+        Some(Cell::Int32(number)) => {
+            out.truncate(start);
+            put_long(number.into(), out);
+        }
+        Some(Cell::Float32(number)) => {
+            out.truncate(start);
+            put_double(number.into(), out);
+        }
+        _ => {}
+    }
+}
+
+#[inline]
+fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)) as u64
+}
+
+#[inline]
+fn put_tagged(tag: u8, number: u64, out: &mut Vec<u8>) {
+    out.push(tag);
+    put_number(number, out);
+}
+
+#[inline]
 fn put_number(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -81,14 +174,20 @@ fn put_number(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
+/// A copy of the value with which `bytes` begin. `None` if they are empty or damaged.
+pub(super) fn decode_value(bytes: &[u8]) -> Option<Value> {
+    Decoder::new(bytes, 0).value()
+}
+
 /// The row that starts at `start`; `None` if the bytes are damaged. Its strings share `bytes`.
 pub(crate) fn decode(bytes: &Bytes, start: usize) -> Option<Vec<Value>> {
-    Decoder { bytes, at: start }.values()
+    Decoder::sharing(bytes, start).values()
 }
 
 /// As [`decode`], for a row of primitive values. It ends early if the bytes are damaged.
+#[inline]
 pub(crate) fn cells(bytes: &Bytes, start: usize) -> Option<impl Iterator<Item = Cell<'_>>> {
-    let mut decoder = Decoder { bytes, at: start };
+    let mut decoder = Decoder::new(bytes, start);
     let length = decoder.length()?;
     Some((0..length).map_while(move |_| decoder.cell()))
 }
@@ -101,7 +200,7 @@ pub(crate) fn decode_columns(
     wanted: impl Fn(usize) -> bool,
     row: &mut Vec<Value>,
 ) -> Option<usize> {
-    let mut decoder = Decoder { bytes, at: start };
+    let mut decoder = Decoder::sharing(bytes, start);
     row.resize(decoder.length()?, Value::Null);
 
     for (column, value) in row.iter_mut().enumerate() {
@@ -115,16 +214,28 @@ pub(crate) fn decode_columns(
 }
 
 struct Decoder<'a> {
-    bytes: &'a Bytes,
+    bytes: &'a [u8],
     at: usize,
+    /// The owner of `bytes`, if decoded strings share it instead of being copied.
+    owner: Option<&'a Bytes>,
 }
 
 impl<'a> Decoder<'a> {
+    fn new(bytes: &'a [u8], at: usize) -> Self {
+        Self { bytes, at, owner: None }
+    }
+
+    fn sharing(bytes: &'a Bytes, at: usize) -> Self {
+        Self { bytes, at, owner: Some(bytes) }
+    }
+
+    #[inline]
     fn byte(&mut self) -> Option<u8> {
         self.at += 1;
         self.bytes.get(self.at - 1).copied()
     }
 
+    #[inline]
     fn number(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
@@ -137,11 +248,13 @@ impl<'a> Decoder<'a> {
         None
     }
 
+    #[inline]
     fn signed(&mut self) -> Option<i64> {
         self.number().map(|number| (number >> 1) as i64 ^ -((number & 1) as i64))
     }
 
     /// A count of bytes, or of values that take at least one byte each.
+    #[inline]
     fn length(&mut self) -> Option<usize> {
         let length = usize::try_from(self.number()?).ok()?;
         (length <= self.bytes.len() - self.at).then_some(length)
@@ -150,7 +263,12 @@ impl<'a> Decoder<'a> {
     fn slice(&mut self) -> Option<Bytes> {
         let length = self.length()?;
         self.at += length;
-        Some(self.bytes.slice(self.at - length..self.at))
+
+        let range = self.at - length..self.at;
+        Some(match self.owner {
+            Some(owner) => owner.slice(range),
+            None => Bytes::copy_from_slice(&self.bytes[range]),
+        })
     }
 
     #[inline]

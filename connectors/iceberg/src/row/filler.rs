@@ -3,8 +3,11 @@
 //! Without `REPLICA IDENTITY FULL`, PostgreSQL sends only the key of a deleted row. Debezium's `before` then has null in
 //! the other columns, or, if they are required, their default or the zero of their type. Nothing marks these values.
 
-use crate::{datum::Datum, event::Event};
-use levada_connector_api::Value;
+use crate::{
+    datum::{Datum, field_values},
+    event::Event,
+};
+use levada_connector_api::block::ValueRef;
 
 /// Whether `value`, a column of the event's old row that is not in the record key, is certainly the row's own.
 pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) -> bool {
@@ -22,7 +25,7 @@ pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) ->
         return old.members().any(has_default) && !may_be_filler(value);
     }
     let source = Datum::new(event.source(), None);
-    if matches!(source.member("connector").map(|it| it.value), Some(Value::String(name)) if *name == "postgresql") {
+    if matches!(source.member("connector").map(|it| it.value), Some(ValueRef::String("postgresql"))) {
         // Debezium gives `source.snapshot` a default. If that is missing, the converter has dropped those of the columns
         // too, as Protobuf and JSON without a schema do.
         let has_defaults = source.member("snapshot").and_then(|it| it.schema).is_some_and(|it| it.default.is_some());
@@ -35,27 +38,31 @@ pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) ->
 }
 
 fn may_be_filler(datum: Datum<'_>) -> bool {
-    datum.schema.is_some_and(|schema| schema.default.as_ref() == Some(datum.value)) || is_zero(datum.value)
+    let default = datum.schema.and_then(|schema| schema.default.as_ref());
+    default.is_some_and(|default| *default == datum.value.to_value()) || is_zero(datum.value)
 }
 
-fn is_zero(value: &Value) -> bool {
+fn is_zero(value: ValueRef<'_>) -> bool {
     match value {
-        Value::Null | Value::Boolean(false) | Value::Int8(0) | Value::Int16(0) | Value::Int32(0) | Value::Int64(0) => {
-            true
-        }
-        Value::Float32(number) => *number == 0.0,
-        Value::Float64(number) => *number == 0.0,
+        ValueRef::Null
+        | ValueRef::Boolean(false)
+        | ValueRef::Int8(0)
+        | ValueRef::Int16(0)
+        | ValueRef::Int32(0)
+        | ValueRef::Int64(0) => true,
+        ValueRef::Float32(number) => number == 0.0,
+        ValueRef::Float64(number) => number == 0.0,
         // An empty string or document, or a zero as a number, UUID, time, interval or base64.
-        Value::String(text) => {
-            let rest = text.strip_prefix("1970-01-01").unwrap_or(text.as_str());
+        ValueRef::String(text) => {
+            let rest = text.strip_prefix("1970-01-01").unwrap_or(text);
             rest.bytes().all(|byte| b"0:.+- {}[]".contains(&byte))
                 || matches!(rest, "AA==" | "PT0S")
                 || (rest.contains('0') && rest.bytes().all(|byte| b"0:.+-TZPYMDHS".contains(&byte)))
         }
-        Value::Bytes(bytes) => bytes.iter().all(|byte| *byte == 0),
-        Value::Array(items) => items.is_empty(),
-        Value::Map(entries) => entries.iter().all(|(_, value)| is_zero(value)),
-        Value::Struct(structure) => structure.values.iter().all(is_zero),
+        ValueRef::Bytes(bytes) => bytes.iter().all(|byte| *byte == 0),
+        ValueRef::Array(items) => items.is_empty(),
+        ValueRef::Map(entries) => entries.iter().all(|(_, value)| is_zero(value.into())),
+        ValueRef::Struct(structure) => field_values(structure).all(is_zero),
         _ => false,
     }
 }

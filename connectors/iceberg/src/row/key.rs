@@ -2,8 +2,8 @@
 //!
 //! Among ten billion keys, two collide with a probability below 10^-18. The seed comes from the table's UUID.
 
-use super::codec;
-use levada_connector_api::Value;
+use super::{Row, codec};
+use levada_connector_api::block::ValueRef;
 use std::{
     collections::HashMap,
     hash::{BuildHasherDefault, Hash, Hasher},
@@ -58,22 +58,66 @@ impl KeyHasher {
     }
 
     /// `source` is the event's position in the source database, which distinguishes repetitions of a change.
-    pub(crate) fn move_id(&mut self, from: Key, to: Key, source: &Value) -> MoveId {
-        let keys = [from.0, from.1, to.0, to.1].map(|half| Value::Int64(half as i64));
-        MoveId::new(self.key(keys.iter().chain([source])).0).unwrap_or(MoveId::MIN)
+    pub(crate) fn move_id(&mut self, from: Key, to: Key, source: ValueRef<'_>) -> MoveId {
+        let halves = [from.0, from.1, to.0, to.1].map(|half| ValueRef::Int64(half as i64));
+        MoveId::new(self.key(halves.into_iter().chain([source])).0).unwrap_or(MoveId::MIN)
     }
 
-    /// The key stays the same when a column is widened.
-    pub(crate) fn key<'a>(&mut self, values: impl IntoIterator<Item = &'a Value>) -> Key {
-        self.bytes.clear();
+    /// The key of the values of the id columns.
+    pub(crate) fn key<'a>(&mut self, values: impl IntoIterator<Item: Into<ValueRef<'a>>>) -> Key {
+        self.begin();
         for value in values {
-            match *value {
-                Value::Int32(number) => codec::encode(&[Value::Int64(number.into())], &mut self.bytes),
-                Value::Float32(number) => codec::encode(&[Value::Float64(number.into())], &mut self.bytes),
-                _ => codec::encode(std::slice::from_ref(value), &mut self.bytes),
-            }
+            self.add(|out| codec::put_value(value.into(), out));
         }
+        self.finish()
+    }
+
+    /// The key of a converted row.
+    pub(super) fn key_of_columns(&mut self, row: &Row, id_columns: &[usize]) -> Key {
+        self.begin();
+        for column in id_columns {
+            self.add(|out| row.encode_column(*column, out));
+        }
+        self.finish()
+    }
+
+    /// Begins a key whose values are [added](Self::add) one by one.
+    pub(super) fn begin(&mut self) {
+        self.bytes.clear();
+    }
+
+    /// Adds the value that `put` encodes. The key stays the same when its column is widened.
+    pub(super) fn add<T>(&mut self, put: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        codec::begin_row(1, &mut self.bytes);
+        let start = self.bytes.len();
+
+        let outcome = put(&mut self.bytes);
+        codec::widen(&mut self.bytes, start);
+        outcome
+    }
+
+    pub(super) fn finish(&self) -> Key {
         let hash = xxh3_128_with_seed(&self.bytes, self.seed);
         Key((hash >> 64) as u64, hash as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::Value;
+
+    /// Snapshots store the ids of key changes, so the hashed bytes must stay the same in all releases.
+    #[test]
+    fn a_key_hashes_the_same_bytes_for_values_and_for_a_row() {
+        let values = [Value::Int32(-2), Value::string("a"), Value::Float32(0.0), Value::Null];
+        let mut hasher = KeyHasher::new("table");
+        let key = hasher.key(&values);
+        assert_eq!(hasher.bytes, [1, 4, 3, 1, 7, 1, b'a', 1, 6, 0, 1, 0]);
+
+        let mut row = Row::default();
+        row.reset(values.len());
+        (0..3).rev().for_each(|column| row.set_value(column, &values[column]));
+        assert_eq!(hasher.key_of_columns(&row, &[0, 1, 2, 3]), key);
     }
 }

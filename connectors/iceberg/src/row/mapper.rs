@@ -1,10 +1,10 @@
 //! Turns events into rows and keys of one table.
 
 use super::{
-    Key, KeyHasher, MoveId,
+    Key, KeyHasher, MoveId, Row,
     columns::{ColumnError, Columns, Conversion, IsUnavailable, UnknownFields},
     filler,
-    scalar::{self, Logical, Misfit},
+    scalar::{self, Misfit, Plan},
     schema::id_column,
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     event::{Action, Event},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use levada_connector_api::Value;
+use levada_connector_api::{Value, block::ValueRef};
 use levada_connector_support::change_events::{Placeholder, has_placeholders, unsent};
 use levada_iceberg::{Field, Schema};
 use std::{collections::BTreeMap, sync::Arc};
@@ -69,8 +69,8 @@ pub(crate) struct Mapper {
     hasher: KeyHasher,
     placeholder: Placeholder,
     /// The placeholder of a binary column in JSON without a schema.
-    placeholder_base64: Value,
-    row: Vec<Value>,
+    placeholder_base64: String,
+    row: Row,
     unknown: Option<UnknownFields>,
 }
 
@@ -87,9 +87,9 @@ impl Mapper {
             configured_ids: configured_ids.to_vec(),
             id_columns: Vec::new(),
             hasher: KeyHasher::new(table_uuid),
-            placeholder_base64: Value::string(BASE64_STANDARD.encode(&placeholder.bytes)),
+            placeholder_base64: BASE64_STANDARD.encode(&placeholder.bytes),
             placeholder,
-            row: Vec::new(),
+            row: Row::default(),
             unknown: None,
         }
     }
@@ -144,14 +144,16 @@ impl Mapper {
     }
 
     /// The row of the last event.
-    pub(crate) fn row(&self) -> &[Value] {
+    pub(crate) fn row(&self) -> &Row {
         &self.row
     }
 
     /// Adds `amount` to a `long` column of the last event's row.
     pub(crate) fn shift(&mut self, field: &str, amount: i64, keys: &Keys) {
-        if let Some(Value::Int64(number)) = self.column_of(field, keys).and_then(|column| self.row.get_mut(column)) {
-            *number = number.saturating_add(amount);
+        if let Some(column) = self.column_of(field, keys)
+            && let Value::Int64(number) = self.row.value(column)
+        {
+            self.row.set_value(column, &Value::Int64(number.saturating_add(amount)));
         }
     }
 
@@ -178,7 +180,9 @@ impl Mapper {
         let object = candidates.into_iter().find(|object| self.has_id_columns(*object, keys));
         let value = |index: &usize| {
             let member = object.and_then(|object| self.id_member(object, *index, keys));
-            id_value(member.unwrap_or(event.key()), &self.schema.fields[*index], keys)
+            let field = &self.schema.fields[*index];
+            let converted = scalar::convert(member.unwrap_or(event.key()), &field.kind, keys.epoch_unit);
+            converted.map_err(|reason| ColumnError::new(reason, field).into())
         };
         self.id_columns.iter().map(value).collect()
     }
@@ -216,11 +220,11 @@ impl Mapper {
         if !is_keyed {
             return Ok(Effect::Append);
         }
-        if let Some(index) = self.id_columns.iter().find(|index| self.row[**index].is_null()) {
+        if let Some(index) = self.id_columns.iter().find(|index| self.row.is_null(**index)) {
             let name = &self.schema.fields[*index].name;
             return Err(Rejection::new(format!("id column `{name}` is missing or null")));
         }
-        let key = self.hasher.key(self.id_columns.iter().map(|index| &self.row[*index]));
+        let key = self.hasher.key_of_columns(&self.row, &self.id_columns);
         // A change of the record key arrives as a delete event, but other id columns can change in an update.
         let mut replaces = None;
         if event.before.is_object() && !self.has_id_columns(event.key(), keys) {
@@ -243,7 +247,7 @@ impl Mapper {
                 ));
             }
             self.convert(&Event { row: event.before, ..*event }, false, keys)?;
-            effect = Effect::DeleteOne(self.hasher.key(self.id_columns.iter().map(|index| &self.row[*index])));
+            effect = Effect::DeleteOne(self.hasher.key_of_columns(&self.row, &self.id_columns));
         }
         if event.has_row() {
             self.convert(event, false, keys)?;
@@ -252,19 +256,21 @@ impl Mapper {
     }
 
     fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
-        let header = event.other_key()?;
+        let record = event.record.unpack();
+        let header = event.other_key(&record.headers)?;
         // A header converter that infers types parses the base64 of a binary key as a string.
         let untyped = Datum::new(header.value, None);
         self.key_of_object(header, keys).or_else(|_| self.key_of_object(untyped, keys)).ok()?
     }
 
     fn convert(&mut self, event: &Event<'_>, may_be_incomplete: bool, keys: &Keys) -> Result<Vec<i32>, Rejection> {
-        let listed = if may_be_incomplete { unsent(event.record) } else { Vec::new() };
+        let record = may_be_incomplete.then(|| event.record.unpack());
+        let listed = record.as_deref().map(unsent).unwrap_or_default();
         let is_schemaless = event.row.schema.is_none();
         let (placeholder, base64) = (&self.placeholder, &self.placeholder_base64);
-        let is_unavailable = |name: &str, value: &Value| {
-            (placeholder.is(value) && has_placeholders(event.row.schema))
-                || (is_schemaless && value == base64)
+        let is_unavailable = |name: &str, value: ValueRef<'_>| {
+            (is_placeholder(placeholder, value) && has_placeholders(event.row.schema))
+                || (is_schemaless && matches!(value, ValueRef::String(text) if text == base64))
                 || listed.contains(&name)
         };
         let is_unavailable = may_be_incomplete.then_some(&is_unavailable as IsUnavailable<'_>);
@@ -349,8 +355,9 @@ impl Mapper {
 
     /// The key of the row whose only id column has the value of the record key.
     fn whole_key(&mut self, record_key: Datum<'_>, keys: &Keys) -> Result<Key, Rejection> {
-        let value = id_value(record_key, &self.schema.fields[self.id_columns[0]], keys)?;
-        Ok(self.hasher.key([&value]))
+        self.hasher.begin();
+        add_id(&mut self.hasher, record_key, &self.schema.fields[self.id_columns[0]], keys)?;
+        Ok(self.hasher.finish())
     }
 
     /// Rejects an old row whose value of an id column may be a filler, which would match no row or a wrong one.
@@ -389,7 +396,7 @@ impl Mapper {
         let inexact = || object.members().find(|(name, _)| find_column(fields, name, true) == Some(index));
         let member = object.member(&fields[index].name);
         let member = member.or_else(|| if keys.case_insensitive { inexact().map(|(_, member)| member) } else { None });
-        member.filter(|member| !member.value.is_null() && !self.placeholder.is(member.value))
+        member.filter(|member| !member.value.is_null() && !is_placeholder(&self.placeholder, member.value))
     }
 
     fn has_id_columns(&self, object: Datum<'_>, keys: &Keys) -> bool {
@@ -398,16 +405,28 @@ impl Mapper {
 
     /// `None` if the object lacks an id column.
     fn key_of_object(&mut self, object: Datum<'_>, keys: &Keys) -> Result<Option<Key>, Rejection> {
-        let mut values = Vec::with_capacity(self.id_columns.len());
+        self.hasher.begin();
         for &index in &self.id_columns {
             let Some(member) = self.id_member(object, index, keys) else { return Ok(None) };
-            values.push(id_value(member, &self.schema.fields[index], keys)?);
+            add_id(&mut self.hasher, member, &self.schema.fields[index], keys)?;
         }
-        Ok(Some(self.hasher.key(&values)))
+        Ok(Some(self.hasher.finish()))
     }
 }
 
-fn id_value(datum: Datum<'_>, field: &Field, keys: &Keys) -> Result<Value, Rejection> {
-    let converted = scalar::convert(datum.value, datum.schema, Logical::of(datum.schema), &field.kind, keys.epoch_unit);
-    converted.map_err(|reason: Misfit| ColumnError::new(reason, field).into())
+/// Converts a value to its id column, and adds it to the key that `hasher` has begun.
+fn add_id(hasher: &mut KeyHasher, datum: Datum<'_>, field: &Field, keys: &Keys) -> Result<(), Rejection> {
+    let plan = Plan::new(datum.schema, &field.kind, keys.epoch_unit);
+    hasher.add(|out| plan.put(datum, out)).map_err(|reason| ColumnError::new(reason, field).into())
+}
+
+/// [`Placeholder::is`] for a borrowed value, which is not copied.
+fn is_placeholder(placeholder: &Placeholder, value: ValueRef<'_>) -> bool {
+    match value {
+        ValueRef::String(text) => text == placeholder.text.as_str() || text == placeholder.object.as_str(),
+        ValueRef::Bytes(bytes) => *bytes == placeholder.bytes,
+        ValueRef::Array(items) => placeholder.is_list(items),
+        ValueRef::Map([(key, value)]) => placeholder.is(key) && placeholder.is(value),
+        _ => false,
+    }
 }

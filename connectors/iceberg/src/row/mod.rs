@@ -1,10 +1,12 @@
 //! From a record's values to a table's rows. Everything here is pure.
 //!
-//! A row is a `Vec<Value>` in the order of the table's columns and in the forms that `levada_iceberg` writes. A value is
-//! converted exactly, or its record is rejected.
+//! Values are read in place, from a tree or from the cells of a block, and are converted straight into an encoded [`Row`].
+//! It has the order of the table's columns, and the forms that `levada_iceberg` writes. A value is converted exactly, or
+//! its record is rejected.
 
 pub(crate) mod codec;
 mod columns;
+mod encoded;
 mod filler;
 pub(crate) mod hazards;
 mod key;
@@ -15,6 +17,7 @@ mod scalar;
 pub(crate) mod schema;
 
 pub(crate) use columns::UnknownFields;
+pub(crate) use encoded::Row;
 pub(crate) use key::{Key, KeyHasher, KeyMap, MoveId};
 pub(crate) use mapper::{Effect, Identity, Mapper};
 pub(crate) use project::project;

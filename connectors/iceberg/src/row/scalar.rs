@@ -1,12 +1,17 @@
-//! Converts one value to a primitive Iceberg type, exactly or not at all.
+//! Converts values to a primitive Iceberg type, exactly or not at all.
 
-use crate::config::EpochUnit;
+use super::codec;
+use crate::{
+    config::{EpochUnit, Keys},
+    datum::Datum,
+};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use levada_connector_api::{Bytes, Schema, Str, Value};
-use levada_connector_file_sink::native::{DecimalField, TimeField, Unfit};
+use levada_connector_api::{Schema, Value, block::ValueRef};
+use levada_connector_file_sink::native::{DecimalField, TimeField, Unfit, is_text_of_time, iso_timestamp};
 use levada_formats::{Clock, DecimalFormat, NativeType, TimeUnit, write_json};
-use levada_iceberg::Type;
+use levada_iceberg::{Type, fits_precision};
 use levada_java_compat::decimal;
+use std::borrow::Cow;
 
 /// Above this, a double does not distinguish neighbouring integers.
 const MAX_EXACT_DOUBLE: f64 = 9_007_199_254_740_992.0;
@@ -55,6 +60,7 @@ pub(super) enum Logical {
 }
 
 impl Logical {
+    #[inline]
     pub(super) fn of(schema: Option<&Schema>) -> Self {
         let Some(schema) = schema else { return Self::Schemaless };
         let special = TimeField::of(schema).map(Self::Time).or_else(|| DecimalField::of(schema).map(Self::Decimal));
@@ -62,51 +68,140 @@ impl Logical {
     }
 }
 
-/// Converts a value that is not null. `logical` belongs to `schema`.
-pub(super) fn convert(
-    value: &Value,
-    schema: Option<&Schema>,
+/// The conversion of the values of one schema to one column.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Plan {
+    form: Form,
     logical: Logical,
-    target: &Type,
-    unit: EpochUnit,
-) -> Result<Value, Misfit> {
-    if let Logical::Time(field) = logical
-        && matches!(target, Type::Int | Type::Long | Type::Float | Type::Double | Type::Decimal { .. })
-        && !counts_in(field, unit)
-    {
-        return Err(Misfit::Count);
+}
+
+/// The function that fills the column.
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Decimal {
+        precision: u32,
+        scale: u32,
+    },
+    Temporal(NativeType, EpochUnit),
+    Text,
+    /// Like `Text`, but a string is a timestamp of SQL, and is written in ISO 8601.
+    TimeText,
+    Uuid,
+    /// With the length that the values must have.
+    Binary(Option<usize>),
+    /// No value fits.
+    Rejected(Misfit),
+}
+
+impl Plan {
+    #[inline]
+    pub(super) fn new(schema: Option<&Schema>, target: &Type, unit: EpochUnit) -> Self {
+        let logical = Logical::of(schema);
+        let is_other_count = matches!(logical, Logical::Time(field) if !counts_in(field, unit));
+
+        let form = match *target {
+            Type::Int | Type::Long | Type::Float | Type::Double | Type::Decimal { .. } if is_other_count => {
+                Form::Rejected(Misfit::Count)
+            }
+            Type::Boolean => Form::Boolean,
+            Type::Int => Form::Int,
+            Type::Long => Form::Long,
+            Type::Float => Form::Float,
+            Type::Double => Form::Double,
+            Type::Decimal { precision, scale } => Form::Decimal { precision, scale },
+            Type::Date => Form::Temporal(NativeType::Date, unit),
+            Type::Time => Form::Temporal(NativeType::Time(TimeUnit::Micros, Clock::Local), unit),
+            Type::Timestamp | Type::Timestamptz => {
+                Form::Temporal(NativeType::Timestamp(TimeUnit::Micros, Clock::Utc), unit)
+            }
+            Type::String => Form::Text,
+            Type::Uuid => Form::Uuid,
+            Type::Fixed(length) => Form::Binary(Some(length)),
+            Type::Binary => Form::Binary(None),
+            _ => Form::Rejected(Misfit::Type),
+        };
+        Self { form, logical }
     }
-    match (target, value) {
-        (Type::Boolean, Value::Boolean(_))
-        | (Type::Int, Value::Int32(_))
-        | (Type::Long, Value::Int64(_))
-        | (Type::Float, Value::Float32(_))
-        | (Type::Double, Value::Float64(_))
-        | (Type::String, Value::String(_)) => Ok(value.clone()),
-        (Type::Boolean, Value::String(text)) if text.eq_ignore_ascii_case("true") => Ok(Value::Boolean(true)),
-        (Type::Boolean, Value::String(text)) if text.eq_ignore_ascii_case("false") => Ok(Value::Boolean(false)),
-        (Type::Int, _) => i32::try_from(whole(value, logical)?).map(Value::Int32).map_err(|_| Misfit::Inexact),
-        (Type::Long, _) => i64::try_from(whole(value, logical)?).map(Value::Int64).map_err(|_| Misfit::Inexact),
-        (Type::Double, _) => double(value, logical).map(Value::Float64),
-        (Type::Float, _) => float(value, logical).map(Value::Float32),
-        (Type::Decimal { precision, scale }, _) => {
-            let is_too_fine = || rounded(value, logical, target).is_ok();
-            let number = unscaled(value, logical, *scale as i32);
-            within(number.map_err(|reason| if is_too_fine() { Misfit::Scale } else { reason })?, *precision)
+
+    /// Like [`Self::new`], for a field of a row or a struct.
+    #[inline]
+    pub(super) fn of_field(schema: Option<&Schema>, target: &Type, keys: &Keys) -> Self {
+        let mut plan = Self::new(schema, target, keys.epoch_unit);
+
+        // The column also gets typed values, and a query compares both kinds, for example as keys.
+        if matches!(plan.form, Form::Text) && keys.is_history() && schema.is_some_and(is_text_of_time) {
+            plan.form = Form::TimeText;
         }
-        (Type::Date, _) => temporal(value, logical, NativeType::Date, unit),
-        (Type::Time, _) => temporal(value, logical, NativeType::Time(TimeUnit::Micros, Clock::Local), unit),
-        (Type::Timestamp | Type::Timestamptz, _) => {
-            temporal(value, logical, NativeType::Timestamp(TimeUnit::Micros, Clock::Utc), unit)
+        plan
+    }
+
+    /// Appends the encoding of a value that is not null. After an error, `out` is unchanged.
+    #[inline]
+    pub(super) fn put(&self, datum: Datum<'_>, out: &mut Vec<u8>) -> Result<(), Misfit> {
+        // Most values need no conversion.
+        match (&self.form, datum.value) {
+            (Form::Boolean, ValueRef::Boolean(flag)) => codec::put_boolean(flag, out),
+            (Form::Int, ValueRef::Int32(number)) => codec::put_int(number, out),
+            (Form::Long, ValueRef::Int64(number)) => codec::put_long(number, out),
+            (Form::Float, ValueRef::Float32(number)) => codec::put_float(number, out),
+            (Form::Double, ValueRef::Float64(number)) => codec::put_double(number, out),
+            (Form::Text, ValueRef::String(text)) => codec::put_string(text, out),
+            _ => return self.put_converted(datum, out),
         }
-        (Type::String, _) => text(value, schema, logical).map(Value::String),
-        (Type::Uuid, Value::String(text)) => {
-            let uuid = uuid::Uuid::try_parse(text).map_err(|_| Misfit::InvalidUuid)?;
-            Ok(Value::Bytes(Bytes::copy_from_slice(uuid.as_bytes())))
+        Ok(())
+    }
+
+    fn put_converted(&self, datum: Datum<'_>, out: &mut Vec<u8>) -> Result<(), Misfit> {
+        let (value, logical) = (datum.value, self.logical);
+        match (self.form, value) {
+            (Form::Boolean, _) => codec::put_boolean(boolean(value)?, out),
+            (Form::Int, _) => codec::put_int(whole(value, logical)?, out),
+            (Form::Long, _) => codec::put_long(whole(value, logical)?, out),
+            (Form::Float, _) => codec::put_float(float(value, logical)?, out),
+            (Form::Double, _) => codec::put_double(double(value, logical)?, out),
+            (Form::Decimal { precision, scale }, _) => {
+                codec::put_decimal(exact(value, logical, precision, scale)?, out);
+            }
+            (Form::Temporal(target, unit), _) => {
+                codec::put_value((&temporal(value, logical, target, unit)?).into(), out);
+            }
+            (Form::TimeText, ValueRef::String(text)) => codec::put_string(&iso_timestamp(text), out),
+            (Form::Text | Form::TimeText, _) => codec::put_string(&text(datum, logical)?, out),
+            (Form::Uuid, ValueRef::String(text)) => {
+                let uuid = uuid::Uuid::try_parse(text).map_err(|_| Misfit::InvalidUuid)?;
+                codec::put_bytes(uuid.as_bytes(), out);
+            }
+            (Form::Uuid, _) => codec::put_bytes(&binary(value, logical, Some(16))?, out),
+            (Form::Binary(length), _) => codec::put_bytes(&binary(value, logical, length)?, out),
+            (Form::Rejected(reason), _) => return Err(reason),
         }
-        (Type::Uuid, _) => binary(value, logical, Some(16)),
-        (Type::Fixed(length), _) => binary(value, logical, Some(*length)),
-        (Type::Binary, _) => binary(value, logical, None),
+        Ok(())
+    }
+
+    /// Like [`Self::put`], for a number that has more decimal places than its column.
+    pub(super) fn put_rounded(&self, value: ValueRef<'_>, out: &mut Vec<u8>) -> Result<(), Misfit> {
+        let Form::Decimal { precision, scale } = self.form else { return Err(Misfit::Type) };
+        codec::put_decimal(rounded(value, self.logical, precision, scale)?, out);
+        Ok(())
+    }
+}
+
+/// Converts a single value that is not null.
+pub(super) fn convert(datum: Datum<'_>, target: &Type, unit: EpochUnit) -> Result<Value, Misfit> {
+    let mut encoded = Vec::new();
+    Plan::new(datum.schema, target, unit).put(datum, &mut encoded)?;
+    codec::decode_value(&encoded).ok_or(Misfit::Type)
+}
+
+fn boolean(value: ValueRef<'_>) -> Result<bool, Misfit> {
+    match value {
+        ValueRef::String(text) if text.eq_ignore_ascii_case("true") => Ok(true),
+        ValueRef::String(text) if text.eq_ignore_ascii_case("false") => Ok(false),
         _ => Err(Misfit::Type),
     }
 }
@@ -128,16 +223,21 @@ fn counts_in(field: TimeField, unit: EpochUnit) -> bool {
     })
 }
 
-fn within(number: i128, precision: u32) -> Result<Value, Misfit> {
-    if 10_u128.checked_pow(precision).is_some_and(|limit| number.unsigned_abs() >= limit) {
-        return Err(Misfit::Inexact);
+fn within(number: i128, precision: u32) -> Result<i128, Misfit> {
+    if fits_precision(number, precision) { Ok(number) } else { Err(Misfit::Inexact) }
+}
+
+/// The unscaled value of a number in a decimal column.
+fn exact(value: ValueRef<'_>, logical: Logical, precision: u32, scale: u32) -> Result<i128, Misfit> {
+    match unscaled(value, logical, scale as i32) {
+        Ok(number) => within(number, precision),
+        Err(_) if rounded(value, logical, precision, scale).is_ok() => Err(Misfit::Scale),
+        Err(reason) => Err(reason),
     }
-    Ok(Value::Bytes(decimal::unscaled_from_i128(number).into()))
 }
 
 /// Rounds a number that has more decimal places than a decimal column, with halves away from zero.
-pub(super) fn rounded(value: &Value, logical: Logical, target: &Type) -> Result<Value, Misfit> {
-    let Type::Decimal { precision, scale } = *target else { return Err(Misfit::Type) };
+fn rounded(value: ValueRef<'_>, logical: Logical, precision: u32, scale: u32) -> Result<i128, Misfit> {
     let (bytes, own) = digits(value, logical)?;
     let dropped = usize::try_from(i64::from(own) - i64::from(scale)).map_err(|_| Misfit::Inexact)?;
     let text = levada_connector_api::java_text::integer(&bytes).ok_or(Misfit::Inexact)?;
@@ -148,62 +248,65 @@ pub(super) fn rounded(value: &Value, logical: Logical, target: &Type) -> Result<
     within(if text.starts_with('-') { -number } else { number }, precision)
 }
 
-fn integer(value: &Value) -> Option<i64> {
-    match *value {
-        Value::Int8(number) => Some(number.into()),
-        Value::Int16(number) => Some(number.into()),
-        Value::Int32(number) => Some(number.into()),
-        Value::Int64(number) => Some(number),
+fn integer(value: ValueRef<'_>) -> Option<i64> {
+    match value {
+        ValueRef::Int8(number) => Some(number.into()),
+        ValueRef::Int16(number) => Some(number.into()),
+        ValueRef::Int32(number) => Some(number.into()),
+        ValueRef::Int64(number) => Some(number),
         _ => None,
     }
 }
 
-fn whole(value: &Value, logical: Logical) -> Result<i128, Misfit> {
-    integer(value).map_or_else(|| unscaled(value, logical, 0), |number| Ok(number.into()))
+fn whole<T: TryFrom<i128>>(value: ValueRef<'_>, logical: Logical) -> Result<T, Misfit> {
+    let number = integer(value).map_or_else(|| unscaled(value, logical, 0), |number| Ok(number.into()))?;
+    T::try_from(number).map_err(|_| Misfit::Inexact)
 }
 
 /// The number multiplied by ten to the power of `scale`.
-fn unscaled(value: &Value, logical: Logical, scale: i32) -> Result<i128, Misfit> {
+fn unscaled(value: ValueRef<'_>, logical: Logical, scale: i32) -> Result<i128, Misfit> {
+    // A decimal that only gains zeros needs no allocation.
     if let Logical::Decimal(field) = logical
         && let Ok((bytes, own)) = field.read(value)
-        && own == scale
-        && let Some(number) = to_i128(bytes)
+        && let Ok(zeros) = u32::try_from(i64::from(scale) - i64::from(own))
+        && let Some(factor) = 10_i128.checked_pow(zeros)
+        && let Some(number) = to_i128(bytes).and_then(|number| number.checked_mul(factor))
     {
         return Ok(number);
     }
+
     let (bytes, own) = digits(value, logical)?;
     decimal::rescale(bytes, own, scale).and_then(|bytes| to_i128(&bytes)).ok_or(Misfit::Inexact)
 }
 
 fn to_i128(bytes: &[u8]) -> Option<i128> {
-    let sign = if *bytes.first()? >= 0x80 { -1 } else { 0 };
-    bytes.iter().try_fold(sign, |number: i128, byte| number.checked_mul(256)?.checked_add((*byte).into()))
+    if bytes.is_empty() { None } else { levada_iceberg::unscaled(bytes) }
 }
 
 /// Any number as unscaled bytes and a scale. A float counts as its shortest decimal form, which is what JSON had.
-fn digits(value: &Value, logical: Logical) -> Result<(Vec<u8>, i32), Misfit> {
+fn digits(value: ValueRef<'_>, logical: Logical) -> Result<(Vec<u8>, i32), Misfit> {
     match (logical, value) {
         (Logical::Decimal(field), _) => {
             field.read(value).map(|(bytes, scale)| (bytes.to_vec(), scale)).map_err(|_| Misfit::Inexact)
         }
-        (_, Value::Float64(number)) if number.abs() >= MAX_EXACT_DOUBLE => Err(Misfit::Inexact),
-        (_, Value::Float64(number)) => decimal::parse(&number.to_string()).ok_or(Misfit::Inexact),
-        (_, Value::Float32(number)) if number.fract() == 0.0 => digits(&Value::Float64((*number).into()), logical),
-        (_, Value::Float32(number)) => decimal::parse(&number.to_string()).ok_or(Misfit::Inexact),
-        (_, Value::String(text)) if text.contains(".-") || text.contains(".+") => Err(Misfit::Type),
-        (_, Value::String(text)) => decimal::parse(text).ok_or(Misfit::Type),
+        (_, ValueRef::Float64(number)) if number.abs() >= MAX_EXACT_DOUBLE => Err(Misfit::Inexact),
+        (_, ValueRef::Float64(number)) => decimal::parse(&number.to_string()).ok_or(Misfit::Inexact),
+        (_, ValueRef::Float32(number)) if number.fract() == 0.0 => digits(ValueRef::Float64(number.into()), logical),
+        (_, ValueRef::Float32(number)) => decimal::parse(&number.to_string()).ok_or(Misfit::Inexact),
+        (_, ValueRef::String(text)) if text.contains(".-") || text.contains(".+") => Err(Misfit::Type),
+        (_, ValueRef::String(text)) => decimal::parse(text).ok_or(Misfit::Type),
         _ => integer(value).map(|number| (decimal::unscaled_from_i128(number.into()), 0)).ok_or(Misfit::Type),
     }
 }
 
-fn double(value: &Value, logical: Logical) -> Result<f64, Misfit> {
+fn double(value: ValueRef<'_>, logical: Logical) -> Result<f64, Misfit> {
     if let Some(number) = integer(value) {
         return Some(number as f64).filter(|double| *double as i128 == i128::from(number)).ok_or(Misfit::Inexact);
     }
     match value {
-        Value::Float32(number) => return Ok((*number).into()),
-        Value::Float64(number) => return Ok(*number),
-        Value::String(text) if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") => {
+        ValueRef::Float32(number) => return Ok(number.into()),
+        ValueRef::Float64(number) => return Ok(number),
+        ValueRef::String(text @ ("NaN" | "Infinity" | "-Infinity")) => {
             return text.parse().map_err(|_| Misfit::Type);
         }
         _ => {}
@@ -218,7 +321,7 @@ fn double(value: &Value, logical: Logical) -> Result<f64, Misfit> {
     same.filter(|(given, printed)| given == printed).map(|_| number).ok_or(Misfit::Inexact)
 }
 
-fn float(value: &Value, logical: Logical) -> Result<f32, Misfit> {
+fn float(value: ValueRef<'_>, logical: Logical) -> Result<f32, Misfit> {
     let wide = double(value, logical)?;
     let narrow = wide as f32;
     let is_same = |other: f64| other.to_bits() == wide.to_bits();
@@ -226,12 +329,12 @@ fn float(value: &Value, logical: Logical) -> Result<f32, Misfit> {
     if wide.is_nan() || is_same(narrow.into()) || prints_same() { Ok(narrow) } else { Err(Misfit::Inexact) }
 }
 
-fn temporal(value: &Value, logical: Logical, target: NativeType, unit: EpochUnit) -> Result<Value, Misfit> {
+fn temporal(value: ValueRef<'_>, logical: Logical, target: NativeType, unit: EpochUnit) -> Result<Value, Misfit> {
     let is_time = |native| matches!(native, NativeType::Time(..));
     let (source, number) = match (logical, integer(value)) {
         (Logical::Time(field), _) if is_time(field.native) == is_time(target) => (field.native, None),
         (Logical::Time(_) | Logical::Decimal(_), _) => return Err(Misfit::Type),
-        (_, None) if matches!(value, Value::String(_)) => (target, None),
+        (_, None) if matches!(value, ValueRef::String(_)) => (target, None),
         (_, None) => return Err(Misfit::Type),
         // Connect and Debezium both count dates in days. A number that is too large for a date is in another unit, and
         // is rejected.
@@ -241,10 +344,10 @@ fn temporal(value: &Value, logical: Logical, target: NativeType, unit: EpochUnit
         (_, Some(number)) => {
             let unit = time_unit(unit).ok_or(Misfit::Unit)?;
             let kind = if is_time(target) { NativeType::Time } else { NativeType::Timestamp };
-            (kind(unit, Clock::Utc), Some(Value::Int64(number)))
+            (kind(unit, Clock::Utc), Some(ValueRef::Int64(number)))
         }
     };
-    let moment = TimeField { native: source }.read(number.as_ref().unwrap_or(value));
+    let moment = TimeField { native: source }.read(number.unwrap_or(value));
     moment.and_then(|moment| moment.number(target, true)).map_err(time_misfit)
 }
 
@@ -256,30 +359,33 @@ fn time_misfit(reason: Unfit) -> Misfit {
     }
 }
 
-fn text(value: &Value, schema: Option<&Schema>, logical: Logical) -> Result<Str, Misfit> {
-    match (logical, value) {
-        (Logical::Time(field), _) => field.text(value).map(Str::from).map_err(time_misfit),
-        (Logical::Decimal(field), _) => field.text(value).map(Str::from).map_err(|_| Misfit::Inexact),
-        (_, Value::Bytes(bytes)) => Str::from_utf8(bytes.clone()).map_err(|_| Misfit::Type),
-        (_, Value::Array(_) | Value::Map(_) | Value::Struct(_)) => {
+/// The text of a value that is not a string.
+fn text(datum: Datum<'_>, logical: Logical) -> Result<Cow<'_, str>, Misfit> {
+    let text = match (logical, datum.value) {
+        (Logical::Time(field), value) => field.text(value).map_err(time_misfit)?,
+        (Logical::Decimal(field), value) => field.text(value).map_err(|_| Misfit::Inexact)?,
+        (_, ValueRef::Bytes(bytes)) => return str::from_utf8(bytes).map(Cow::Borrowed).map_err(|_| Misfit::Type),
+        (_, value @ (ValueRef::Array(_) | ValueRef::Map(_) | ValueRef::Struct(_))) => {
             let mut json = Vec::new();
-            write_json(schema, value, DecimalFormat::Numeric, &mut json).map_err(|_| Misfit::Type)?;
-            Str::from_utf8(json.into()).map_err(|_| Misfit::Type)
+            write_json(datum.schema, &value.to_value(), DecimalFormat::Numeric, &mut json).map_err(|_| Misfit::Type)?;
+            String::from_utf8(json).map_err(|_| Misfit::Type)?
         }
-        _ => Ok(value.to_text(None).into()),
-    }
+        (_, value) => value.to_value().to_text(None),
+    };
+    Ok(Cow::Owned(text))
 }
 
-fn binary(value: &Value, logical: Logical, length: Option<usize>) -> Result<Value, Misfit> {
+fn binary(value: ValueRef<'_>, logical: Logical, length: Option<usize>) -> Result<Cow<'_, [u8]>, Misfit> {
     let bytes = match (logical, value) {
-        (Logical::Plain | Logical::Schemaless, Value::Bytes(bytes)) => bytes.clone(),
+        (Logical::Plain | Logical::Schemaless, ValueRef::Bytes(bytes)) => Cow::Borrowed(bytes),
         // How `JsonConverter` writes bytes.
-        (Logical::Schemaless, Value::String(text)) => {
-            BASE64_STANDARD.decode(text.as_str()).map_err(|_| Misfit::InvalidBytes)?.into()
+        (Logical::Schemaless, ValueRef::String(text)) => {
+            Cow::Owned(BASE64_STANDARD.decode(text).map_err(|_| Misfit::InvalidBytes)?)
         }
         _ => return Err(Misfit::Type),
     };
-    if length.is_some_and(|length| length != bytes.len()) { Err(Misfit::InvalidBytes) } else { Ok(Value::Bytes(bytes)) }
+
+    if length.is_some_and(|length| length != bytes.len()) { Err(Misfit::InvalidBytes) } else { Ok(bytes) }
 }
 
 #[cfg(test)]
@@ -289,7 +395,7 @@ mod tests {
     use levada_connector_api::{SchemaType, logical};
 
     fn to(target: &Type, value: Value, schema: Option<&Schema>) -> Result<Value, Misfit> {
-        convert(&value, schema, Logical::of(schema), target, EpochUnit::None)
+        convert(Datum::new(&value, schema), target, EpochUnit::None)
     }
 
     fn unscaled(number: i128) -> Value {
@@ -336,18 +442,31 @@ mod tests {
         for (target, value, expected) in cases {
             assert_eq!(to(&target, value.clone(), None), expected, "{value:?} to {target}");
         }
-        let millis = convert(&Int64(5), None, Logical::Schemaless, &Type::Timestamp, EpochUnit::Millis);
+        let millis = convert(Datum::new(&Int64(5), None), &Type::Timestamp, EpochUnit::Millis);
         assert_eq!(millis, Ok(Int64(5000)));
     }
 
     #[test]
     fn rounding_takes_halves_away_from_zero() {
-        let money = Type::Decimal { precision: 5, scale: 2 };
-        let round = |text: &str| rounded(&Value::string(text), Logical::Schemaless, &money);
+        let round = |text: &str| rounded(ValueRef::String(text), Logical::Schemaless, 5, 2);
         for (text, cents) in [("3.3333", 333), ("-0.005", -1), ("0.0049", 0), ("0.0009", 0), ("1.995", 200)] {
-            assert_eq!(round(text), Ok(unscaled(cents)), "{text}");
+            assert_eq!(round(text), Ok(cents), "{text}");
         }
         assert_eq!(round("999.995"), Err(Misfit::Inexact));
+    }
+
+    #[test]
+    fn decimals_gain_zeros_up_to_the_precision() {
+        let mut whole = Schema::new(SchemaType::Bytes).named(logical::DECIMAL);
+        whole.parameters.insert("scale".to_owned(), "0".to_owned());
+
+        for number in [0, 1, -1, 127, 128, -129, 10_i128.pow(37), i128::MAX, i128::MIN] {
+            for scale in 0..=38 {
+                let scaled = number.checked_mul(10_i128.pow(scale)).filter(|it| it.unsigned_abs() < 10_u128.pow(38));
+                let converted = to(&Type::Decimal { precision: 38, scale }, unscaled(number), Some(&whole));
+                assert_eq!(converted, scaled.map(unscaled).ok_or(Misfit::Inexact), "{number} at scale {scale}");
+            }
+        }
     }
 
     #[test]
@@ -371,8 +490,7 @@ mod tests {
     fn a_numeric_column_takes_a_timestamp_only_in_the_declared_unit() {
         let schema = Schema::new(levada_connector_api::SchemaType::Int64).named("io.debezium.time.MicroTimestamp");
         for target in [Type::Int, Type::Long, Type::Double, Type::Decimal { precision: 38, scale: 0 }] {
-            let misfit =
-                |unit| convert(&Value::Int64(7), Some(&schema), Logical::of(Some(&schema)), &target, unit).err();
+            let misfit = |unit| convert(Datum::new(&Int64(7), Some(&schema)), &target, unit).err();
             let units = [EpochUnit::None, EpochUnit::Millis, EpochUnit::Micros];
             assert_eq!(units.map(misfit), [Some(Misfit::Count), Some(Misfit::Count), None]);
         }

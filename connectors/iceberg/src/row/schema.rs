@@ -10,7 +10,7 @@ use crate::{
     error::{Failure, Rejection},
     event::{Action, Event},
 };
-use levada_connector_api::{self as connect, ConnectorError, SchemaType, Value};
+use levada_connector_api::{self as connect, ConnectorError, SchemaType, block::ValueRef};
 use levada_connector_file_sink::native::DecimalField;
 use levada_formats::{
     Clock, NativeType,
@@ -222,10 +222,7 @@ impl Builder<'_> {
                     Type::Decimal { scale, .. } => (Type::Decimal { precision: DIGITS, scale }, None),
                     _ => return Ok(()),
                 };
-                let logical = Logical::of(datum.schema);
-                let fits = |kind: &Type| {
-                    scalar::convert(datum.value, datum.schema, logical, kind, self.keys.epoch_unit).is_ok()
-                };
+                let fits = |kind: &Type| scalar::convert(datum, kind, self.keys.epoch_unit).is_ok();
                 if (declared.is_some() && declared == wider_source) || (!fits(kind) && fits(&wider)) {
                     *kind = wider;
                 }
@@ -251,15 +248,17 @@ impl Builder<'_> {
         }
         let kind = match (datum.schema, datum.value) {
             (Some(schema), _) => schema.kind,
-            (None, Value::Null) => return Ok(None),
-            (None, Value::Boolean(_)) => SchemaType::Boolean,
-            (None, Value::Int8(_) | Value::Int16(_) | Value::Int32(_) | Value::Int64(_)) => SchemaType::Int64,
-            (None, Value::Float32(_) | Value::Float64(_)) => SchemaType::Float64,
-            (None, Value::String(_)) => SchemaType::String,
-            (None, Value::Bytes(_)) => SchemaType::Bytes,
-            (None, Value::Array(_)) => SchemaType::Array,
-            (None, Value::Map(_) | Value::Struct(_)) if datum.is_object() => SchemaType::Struct,
-            (None, Value::Map(_) | Value::Struct(_)) => SchemaType::String,
+            (None, ValueRef::Null) => return Ok(None),
+            (None, ValueRef::Boolean(_)) => SchemaType::Boolean,
+            (None, ValueRef::Int8(_) | ValueRef::Int16(_) | ValueRef::Int32(_) | ValueRef::Int64(_)) => {
+                SchemaType::Int64
+            }
+            (None, ValueRef::Float32(_) | ValueRef::Float64(_)) => SchemaType::Float64,
+            (None, ValueRef::String(_)) => SchemaType::String,
+            (None, ValueRef::Bytes(_)) => SchemaType::Bytes,
+            (None, ValueRef::Array(_)) => SchemaType::Array,
+            (None, ValueRef::Map(_) | ValueRef::Struct(_)) if datum.is_object() => SchemaType::Struct,
+            (None, ValueRef::Map(_) | ValueRef::Struct(_)) => SchemaType::String,
         };
         Ok(match kind {
             SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 => Some(Type::Int),
@@ -292,7 +291,7 @@ impl Builder<'_> {
         for item in items(datum) {
             match &mut inner {
                 None => inner = self.new_field(name, item, depth + 1)?,
-                Some(field) if field.kind == Type::Long && matches!(item.value, Value::Float64(_)) => {
+                Some(field) if field.kind == Type::Long && matches!(item.value, ValueRef::Float64(_)) => {
                     field.kind = Type::Double;
                 }
                 Some(field) => self.extend(field, item, depth + 1)?,
@@ -304,9 +303,7 @@ impl Builder<'_> {
     fn with_spare_places(&self, kind: Type, datum: Datum<'_>) -> Type {
         let wide = Type::Decimal { precision: DIGITS, scale: WIDE_SCALE.into() };
         let is_narrow = matches!(kind, Type::Decimal { scale, .. } if scale < u32::from(WIDE_SCALE));
-        let fits = || {
-            scalar::convert(datum.value, datum.schema, Logical::of(datum.schema), &wide, self.keys.epoch_unit).is_ok()
-        };
+        let fits = || scalar::convert(datum, &wide, self.keys.epoch_unit).is_ok();
         if self.has_free_scales && is_narrow && (datum.value.is_null() || fits()) { wide } else { kind }
     }
 
@@ -351,8 +348,8 @@ fn items(datum: Datum<'_>) -> Vec<Datum<'_>> {
     let schema = datum.inner_schema();
     let mut items: Vec<_> = schema.map(Datum::of_type).into_iter().collect();
     match datum.value {
-        Value::Array(values) => items.extend(values.iter().map(|value| Datum::new(value, schema))),
-        Value::Map(entries) => items.extend(entries.iter().map(|(_, value)| Datum::new(value, schema))),
+        ValueRef::Array(values) => items.extend(values.iter().map(|value| Datum::new(value, schema))),
+        ValueRef::Map(entries) => items.extend(entries.iter().map(|(_, value)| Datum::new(value, schema))),
         _ => items.extend(datum.members().map(|(_, member)| member)),
     }
     items

@@ -2,7 +2,7 @@
 
 use crate::{
     assignment::Slot,
-    row::{Key, MoveId, codec, project},
+    row::{Key, MoveId, Row, codec, project},
 };
 use levada_connector_api::{Bytes, ConnectorError, Header, SinkRecord, Str, Value};
 use levada_formats::ValueSize;
@@ -91,7 +91,11 @@ impl Buffer {
         self.operations.push(operation);
     }
 
-    pub(super) fn push_row(&mut self, mut operation: Operation, row: &[Value], schema: &Arc<Schema>) {
+    pub(super) fn push_row(&mut self, operation: Operation, row: &Row, schema: &Arc<Schema>) {
+        self.push_encoded(operation, schema, |out| row.encode(out));
+    }
+
+    fn push_encoded(&mut self, mut operation: Operation, schema: &Arc<Schema>, encode: impl FnOnce(&mut Vec<u8>)) {
         if self.open.as_ref().is_some_and(|(bytes, own)| bytes.len() >= CHUNK_BYTES || !Arc::ptr_eq(own, schema)) {
             self.seal();
         }
@@ -101,7 +105,7 @@ impl Buffer {
             (Vec::with_capacity(if follows_full { CHUNK_CAPACITY } else { 0 }), Arc::clone(schema))
         });
         let start = bytes.len();
-        codec::encode(row, bytes);
+        encode(bytes);
         self.memory_bytes += bytes.len() - start;
         operation.row = (self.chunks.len() as u32, start as u32);
         self.push(operation);
@@ -127,7 +131,7 @@ impl Buffer {
             let chunk =
                 chunks.get(operation.row.0 as usize).filter(|_| matches!(operation.kind, Kind::Append | Kind::Upsert));
             match chunk.and_then(|(bytes, schema)| Some((codec::decode(bytes, operation.row.1 as usize)?, schema))) {
-                Some((row, schema)) => self.push_row(operation, &row, schema),
+                Some((row, schema)) => self.push_encoded(operation, schema, |out| codec::encode(&row, out)),
                 None => self.push(operation),
             }
         }

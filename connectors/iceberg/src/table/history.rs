@@ -11,7 +11,7 @@ use crate::{
     offsets::{self, Numbering, Offsets, Origin},
     row::replacement::replaced_column,
 };
-use levada_connector_api::{ConnectorError, Diagnostic, Remedy, Value, cluster::ACCEPT_KEY};
+use levada_connector_api::{ConnectorError, Diagnostic, Remedy, block::ValueRef, cluster::ACCEPT_KEY};
 use levada_iceberg::{TableMetadata, catalog::TableIdent};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -38,6 +38,8 @@ pub(super) struct History {
     pub base: i64,
     /// Whether the last change was a truncation, so that no earlier row is current.
     is_truncated: bool,
+    /// The index of the operation among the fields of the last change.
+    operation_field: usize,
     unreported: Option<Loss>,
 }
 
@@ -47,7 +49,7 @@ impl History {
 
         // The task that has replaced a column may have ended before it could report that.
         let unreported = replaced_since_last_write(metadata, branch).map(Loss::ReplacedColumn);
-        Self { topic, origin, base: 0, is_truncated: false, unreported }
+        Self { topic, origin, base: 0, is_truncated: false, operation_field: 0, unreported }
     }
 
     /// Reads the offsets of the table's last writer, so that a sink continues there under any name.
@@ -124,8 +126,8 @@ impl History {
         table: &TableIdent,
         settings: &Settings,
     ) -> Option<Diagnostic> {
-        let operation = event.row.member(&settings.operation_column).map(|operation| operation.value);
-        self.is_truncated = matches!(operation, Some(Value::String(operation)) if operation.as_str() == "t");
+        let operation = event.row.member_at(&settings.operation_column, &mut self.operation_field);
+        self.is_truncated = operation.is_some_and(|operation| matches!(operation.value, ValueRef::String("t")));
 
         let loss = self.unreported.take()?;
         if self.is_truncated {

@@ -105,7 +105,8 @@ impl Mirror {
             Err(Failure::Record(reason)) if !services.settings.tolerates_errors => {
                 Err(Failure::from(TableError::record(format!(
                     "the record at offset {} of topic {} does not fit: {reason}. To skip it, set errors.tolerance=all",
-                    event.record.offset, self.owner.topic
+                    event.record.offset(),
+                    self.owner.topic
                 ))))
             }
             outcome => outcome,
@@ -122,10 +123,10 @@ impl Mirror {
     ) -> Result<(), Failure> {
         let (record, keys) = (event.record, &services.settings.keys);
         // A tombstone only repeats its delete event.
-        if is_ignored(record) || event.action == Action::Tombstone {
+        if is_ignored(&record.unpack()) || event.action == Action::Tombstone {
             return Ok(());
         }
-        if record.partition != 0 {
+        if record.partition() != 0 {
             return Err(Failure::Task(ConnectorError::config(format!(
                 "topic {} has several partitions, so its changes have no order; preset=mirror needs a topic with one",
                 self.owner.topic
@@ -161,7 +162,7 @@ impl Mirror {
             self.settle(table, services, assignment)?;
             let Some(tracked) = tracked(table) else { return Ok(false) };
             let (step, generation) =
-                (Follower::of(&tracked.state).step(std::slice::from_ref(record)), tracked.generation);
+                (Follower::of(&tracked.state).step(std::slice::from_ref(&record.unpack())), tracked.generation);
             if matches!(step, Step::Skip) || table.has_record(record, slot, assignment)? {
                 return Ok(false);
             }
@@ -181,10 +182,10 @@ impl Mirror {
             let Some(tracked) = target.mirror.as_ref().filter(|it| it.generation == generation && !has_moved) else {
                 continue;
             };
-            match Current::new(target, &metadata, keys)?.next(step, (slot, record.offset), shape, services)? {
+            match Current::new(target, &metadata, keys)?.next(step, (slot, record.offset()), shape, services)? {
                 Some(_) if !target.buffer.operations.is_empty() => drop(table.commit(services, assignment)?),
                 Some(transition) => {
-                    transition.commit(target, &metadata, Some((slot, record.offset)), services, assignment)?;
+                    transition.commit(target, &metadata, Some((slot, record.offset())), services, assignment)?;
                 }
                 None => {
                     let names = tracked.state.active().map(|layout| layout.names(shape, target.mapper.schema(), keys));

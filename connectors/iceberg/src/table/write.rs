@@ -134,25 +134,10 @@ impl RowWriter<'_> {
         if spec.fields.is_empty() {
             return self.write_partition(spec.spec_id, &Partition::default(), &self.rows.operations, written);
         }
-        let mut partitions = HashMap::<Partition, (Vec<u32>, usize)>::new();
-        let mut row = Vec::new();
-        for &index in &self.rows.operations {
-            // Most rows need not be built to find their partition.
-            let size = match self.buffer.columns(index, self.schema, |column| partitioner.reads(column), &mut row) {
-                Some(bytes) => ValueSize { bytes, values: row.len() },
-                None => {
-                    row = self.row(index)?;
-                    row.iter().map(ValueSize::of).fold(ValueSize::default(), |sum, size| sum + size)
-                }
-            };
 
-            let (rows, bytes) = partitions.entry(partitioner.partition(&row)?).or_default();
-            rows.push(index);
-            *bytes += size.memory();
-        }
-
+        let partitions = self.partition_rows(&partitioner)?;
         let mut rounds = BTreeMap::<usize, Vec<_>>::new();
-        for (partition, (rows, bytes)) in &partitions {
+        for (partition, rows, bytes) in &partitions {
             rounds.entry(concurrency(*bytes)).or_default().push((partition, rows));
         }
         for (width, partitions) in rounds {
@@ -161,6 +146,43 @@ impl RowWriter<'_> {
             })?;
         }
         Ok(())
+    }
+
+    /// The rows of each partition, with the memory that they take.
+    fn partition_rows(&self, partitioner: &Partitioner) -> Result<Vec<(Partition, Vec<u32>, usize)>, Failure> {
+        let mut partitions: Vec<(Partition, Vec<u32>, usize)> = Vec::new();
+        let mut places = HashMap::<Partition, usize>::new();
+        let mut place = 0;
+
+        let is_read: Vec<_> = (0..self.schema.fields.len()).map(|column| partitioner.reads(column)).collect();
+        let mut row = Vec::new();
+        let mut partition = Partition::default();
+
+        for &index in &self.rows.operations {
+            // Most rows need not be built to find their partition.
+            let size = match self.buffer.columns(index, self.schema, |column| is_read[column], &mut row) {
+                Some(bytes) => ValueSize { bytes, values: row.len() },
+                None => {
+                    row = self.row(index)?;
+                    row.iter().map(ValueSize::of).fold(ValueSize::default(), |sum, size| sum + size)
+                }
+            };
+            partitioner.partition_into(&row, &mut partition)?;
+
+            // Most rows are in the partition of the previous one.
+            if partitions.get(place).is_none_or(|(previous, ..)| *previous != partition) {
+                place = places.get(&partition).copied().unwrap_or(partitions.len());
+            }
+            if place == partitions.len() {
+                places.insert(partition.clone(), place);
+                partitions.push((partition.clone(), Vec::new(), 0));
+            }
+
+            let (_, rows, bytes) = &mut partitions[place];
+            rows.push(index);
+            *bytes += size.memory();
+        }
+        Ok(partitions)
     }
 
     fn write_partition(

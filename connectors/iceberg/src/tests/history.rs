@@ -1,9 +1,10 @@
 //! With `preset=changes`, a table keeps every change in order, and reports when they do not give all rows.
 
-use super::fixture::{TABLE, TOPIC, Warehouse};
+use super::fixture::{TABLE, TOPIC, Warehouse, partition};
 use crate::connector::IcebergSink;
 use levada_connector_api::{
     Schema, SchemaType, SinkConnector, SinkRecord, Value,
+    block::{Builder, Cell, PackedRow, SinkBlock},
     testkit::{GroupOffsets, SinkRun, record},
 };
 use levada_connector_support::change_events::TEXT_OF;
@@ -203,5 +204,59 @@ fn an_acceptance_fits_one_takeover() {
         let token = asked(&warehouse, next, "").unwrap();
         assert_eq!(asked(&warehouse, next, &token), None);
         assert!(asked(&warehouse, "b", &from_a).is_some(), "after a takeover by {next}");
+    }
+}
+
+fn packed(records: &[SinkRecord]) -> SinkBlock {
+    let place = partition(0);
+    let mut block = SinkBlock::default();
+
+    for record in records {
+        let value = block.cells_mut().pack(record.value.clone());
+        let row = PackedRow { offset: record.offset, timestamp: record.timestamp, key: Cell::default(), value };
+        block.push_row(&place, record.timestamp_type, record.headers.clone(), row);
+    }
+    block
+}
+
+#[test]
+fn a_record_that_fails_halfway_leaves_nothing_in_cells_or_in_trees() {
+    let optional = |schema: Schema| Arc::new(schema.optional());
+    let text = optional(Schema::new(SchemaType::String));
+    let time = optional(Schema::new(SchemaType::String).named("io.debezium.time.ZonedTimestamp"));
+
+    let mut list = Schema::new(SchemaType::Array);
+    list.value_schema = Some(Arc::clone(&text));
+    let inner = optional(Schema::structure([("tags", optional(list)), ("at", time)]));
+    let offset = optional(Schema::new(SchemaType::Int64));
+    let schema = Arc::new(Schema::structure([("__offset", offset), ("__op", text), ("v", Arc::clone(&inner))]));
+
+    let change = |offset: i64, time: Option<&str>| {
+        let tags = Value::Array(vec![Value::string(format!("tag {offset}")), Value::Null]);
+        let v = time.map_or(Value::Null, |time| Value::structure(Arc::clone(&inner), vec![tags, Value::string(time)]));
+        let row = Value::structure(Arc::clone(&schema), vec![Value::Int64(offset), Value::string("c"), v]);
+        SinkRecord { value_schema: Some(Arc::clone(&schema)), ..record(TOPIC, 0, offset, row) }
+    };
+    let records = [
+        change(0, Some("1970-01-01T00:00:01Z")),
+        change(1, Some("not a time")),
+        change(2, None),
+        change(3, Some("1970-01-01T00:00:03Z")),
+    ];
+
+    let keys = [&KEYS[..], &[("errors.tolerance", "all"), ("iceberg.tables.default-partition-by", "v.at")]].concat();
+    for block in [packed(&records), records.to_vec().into()] {
+        let warehouse = Warehouse::new();
+        let mut run = warehouse.start(&keys, &GroupOffsets::new());
+        run.context.tolerate_errors();
+
+        run.task.put_block(&block).unwrap();
+        run.consumed.insert(partition(0), 4);
+        run.commit(&mut GroupOffsets::new()).unwrap();
+
+        let reported: Vec<_> =
+            run.context.reported().into_iter().map(|(record, _)| (record.offset, record.value)).collect();
+        assert_eq!(reported, [(1, records[1].value.clone())]);
+        assert_eq!(warehouse.rows(TABLE), ["0|c|([tag 0,null],1000000)", "2|c|null", "3|c|([tag 3,null],3000000)"]);
     }
 }

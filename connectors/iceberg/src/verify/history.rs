@@ -69,7 +69,7 @@ impl Known {
             }
         }
 
-        Ok(Binding { schema: event.record.value_schema.clone(), layout: Arc::new(layout), places })
+        Ok(Binding { schema: event.record.value_schema().cloned(), layout: Arc::new(layout), places })
     }
 }
 
@@ -135,7 +135,7 @@ impl HistoryVerifier {
 
         let picker = Picker { columns: &layout.columns, fields: &known.mapper.schema().fields, places };
         let mut row = Row::with_capacity(places.len(), 16 * places.len());
-        picker.pick(known.mapper.row(), &mut self.text, &mut row);
+        picker.pick(&known.mapper.row().values(), &mut self.text, &mut row);
         Ok(Some(effect(Arc::clone(layout), row)))
     }
 

@@ -173,10 +173,10 @@ impl RowVerifier {
             let find = |(name, _)| mapper.column_of(name, keys);
             columns.extend(event.row.members().filter_map(find).filter(|column| !ids.contains(column)));
         }
-        let deleted = if has_values { Vec::new() } else { mapper.deleted_ids(event, keys)? };
+        let values = if has_values { mapper.row().values() } else { mapper.deleted_ids(event, keys)? };
         let mut row = Row::with_capacity(columns.len(), 16 * columns.len());
         for (place, column) in columns.iter().enumerate() {
-            let value = if has_values { mapper.row().get(*column) } else { deleted.get(place) };
+            let value = values.get(if has_values { *column } else { place });
             if unavailable.contains(&fields[*column].id) {
                 row.push(Cell::Unchanged);
             } else {

@@ -190,7 +190,12 @@ impl Values {
 fn extremes<T: Copy>(mut values: impl Iterator<Item = T>, order: impl Fn(&T, &T) -> Ordering) -> Option<[T; 2]> {
     let first = values.next()?;
     Some(values.fold([first, first], |[least, greatest], value| {
-        [std::cmp::min_by(least, value, &order), std::cmp::max_by(greatest, value, &order)]
+        // Many columns ascend or repeat, and then one comparison is enough.
+        if order(&value, &greatest).is_ge() {
+            [least, value]
+        } else {
+            [std::cmp::min_by(least, value, &order), greatest]
+        }
     }))
 }
 

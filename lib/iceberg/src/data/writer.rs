@@ -143,6 +143,7 @@ impl DataWriter {
         self.end_row()
     }
 
+    #[inline]
     fn end_row(&mut self) -> Result<u64> {
         self.file.record_count += 1;
         if self.buffered_bytes >= self.row_group_bytes {
@@ -170,6 +171,7 @@ impl DataWriter {
     }
 
     /// An estimate of the file's size if it ended now.
+    #[inline]
     pub fn size_bytes(&self) -> u64 {
         let encoded = self.encoder.bytes_written() as u64;
         let ratio = if self.drained_bytes == 0 { 0.25 } else { encoded as f64 / self.drained_bytes as f64 };
@@ -197,6 +199,7 @@ impl DataWriter {
         Ok(self.file)
     }
 
+    #[inline]
     fn check_usable(&self) -> Result<()> {
         if self.failed {
             return Err(StorageError::Unavailable(format!("an earlier write to {} failed", self.file.path)).into());
