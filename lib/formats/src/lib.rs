@@ -27,6 +27,7 @@ pub mod picker;
 mod read;
 mod read_limits;
 pub mod row_program;
+mod shared;
 pub mod slot;
 pub mod text;
 pub mod time_type;
@@ -50,3 +51,4 @@ pub use parquet::{
 };
 pub use read::{ReadFormat, decompressed, detected, value_of};
 pub use read_limits::{MAX_COLUMNS, ReadLimits, ValueSize, XZ_MEMORY_KIB};
+pub use shared::shared_schema;

@@ -9,6 +9,7 @@ use crate::{
 };
 use levada_connector_api::{Config, Field, Schema, SchemaType};
 use levada_connector_debezium::{envelope::envelope_schema, mask::Mask, naming::Naming, redaction::Treatment};
+use levada_formats::shared_schema;
 use std::sync::Arc;
 
 /// Everything that a plan depends on besides its table.
@@ -92,7 +93,7 @@ impl Planner {
                 if is_needed { self.codec(name, &Column { nullable, ..column.clone() })? } else { Codec::skip(column) };
             if let Some(treatment) = treatment {
                 let (schema, mask) = self.field_schema(name, column, &treatment, codec.schema().clone());
-                value_schema.fields.push(Field { name: names[index].clone(), schema: Arc::new(schema) });
+                value_schema.fields.push(Field { name: names[index].clone(), schema: shared_schema(schema) });
                 fields.push((index, mask));
                 treatments.push(treatment);
             }
@@ -100,7 +101,7 @@ impl Planner {
         }
         let mut key_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Key")));
         for (field, codec) in key.iter().filter_map(|index| names.get(*index).zip(codecs.get(*index))) {
-            key_schema.fields.push(Field { name: field.clone(), schema: Arc::new(codec.schema().clone()) });
+            key_schema.fields.push(Field { name: field.clone(), schema: shared_schema(codec.schema().clone()) });
         }
         let is_unchanged = fields.len() == columns.len() && fields.iter().all(|(_, mask)| mask.is_none());
         let value_schema = Arc::new(value_schema);

@@ -13,6 +13,7 @@ use crate::{
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
 use levada_connector_debezium::{envelope::envelope_schema, logical::missing, redaction::Treatment};
 use levada_connector_mirror::format::Partition;
+use levada_formats::shared_schema;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -171,7 +172,7 @@ impl Builder {
                 let (parameter, text) = mask.parameter();
                 field.parameters.insert(parameter.to_owned(), text);
             }
-            value_schema.fields.push(Field { name: column.field.clone(), schema: Arc::new(field) });
+            value_schema.fields.push(Field { name: column.field.clone(), schema: shared_schema(field) });
         }
         describe(&mut value_schema);
         let value_schema = Arc::new(value_schema);
@@ -301,7 +302,7 @@ impl Builder {
                 if column.name == *name {
                     let part = if column.plan.extra { KeyPart::Extra(extra) } else { KeyPart::Value(value) };
                     let field = column.key_schema.as_ref().unwrap_or(&column.schema);
-                    let field = Field { name: column.field.clone(), schema: Arc::new(field.clone()) };
+                    let field = Field { name: column.field.clone(), schema: shared_schema(field.clone()) };
                     schema.fields.push(field);
                     parts.push(part);
                     break;

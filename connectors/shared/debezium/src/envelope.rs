@@ -2,16 +2,17 @@
 
 use crate::{naming::Naming, transaction::TransactionCount};
 use levada_connector_api::{Header, Headers, Schema, SchemaType, SourceRecord, Str, Value};
+use levada_formats::shared_schema;
 use std::sync::Arc;
 
 /// The schema of a required value.
 pub fn plain(kind: SchemaType) -> Arc<Schema> {
-    Arc::new(Schema::new(kind))
+    shared_schema(Schema::new(kind))
 }
 
 /// The schema of an optional value.
 pub fn optional(kind: SchemaType) -> Arc<Schema> {
-    Arc::new(Schema::new(kind).optional())
+    shared_schema(Schema::new(kind).optional())
 }
 
 /// Gives a schema its name and version 1.

@@ -70,7 +70,8 @@ impl<K: Ord, V> Cache<K, V> {
         }
         topics.insert(topic.into());
 
-        let of_key = entries.entry(key).or_default();
+        // Most schemas belong to one topic.
+        let of_key = entries.entry(key).or_insert_with(|| Vec::with_capacity(1));
         of_key.retain(|entry| *entry.topic != *topic);
         if of_key.len() >= capacity {
             of_key.clear();

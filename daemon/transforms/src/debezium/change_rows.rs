@@ -14,6 +14,7 @@ use levada_connector_api::{
 };
 use levada_connector_mirror::format::Description;
 use levada_connector_support::change_events::COLUMN_NAME;
+use levada_formats::shared_schema;
 use std::{collections::HashSet, iter, mem, sync::Arc};
 
 /// The added columns, without their prefix.
@@ -307,7 +308,9 @@ fn row_schema(envelope: &Schema, config: &Config, has_old_row: bool) -> Result<S
         if added.iter().any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_'))) {
             name.push('_');
         }
-        add_field(&mut schema, &name, Arc::new(Schema { optional: true, default: None, ..(*field.schema).clone() }))?;
+
+        let column = shared_schema(Schema { optional: true, default: None, ..(*field.schema).clone() });
+        add_field(&mut schema, &name, column)?;
     }
 
     let types = [
@@ -317,7 +320,7 @@ fn row_schema(envelope: &Schema, config: &Config, has_old_row: bool) -> Result<S
         schema.clone().optional(),
     ];
     for (name, column) in added.iter().zip(types) {
-        add_field(&mut schema, name, Arc::new(column))?;
+        add_field(&mut schema, name, shared_schema(column))?;
     }
     Ok(schema)
 }

@@ -18,6 +18,7 @@ mod reader;
 mod recursive;
 mod schema;
 mod schemaless;
+mod sharing;
 #[cfg(test)]
 mod tests;
 mod units;

@@ -43,7 +43,8 @@ pub(super) enum Form {
     /// A map whose keys are not strings, stored as a list of entries.
     Entries(Arc<Node>, Arc<Node>),
     Record(Vec<Arc<Node>>),
-    /// A nullable union: the index of the null branch, and the other branch. With -1, a union of one type.
+    /// A nullable union: the index of the null branch, and the other branch. With -1, a union of one type. Unless that
+    /// branch is a struct, it has the schema of the union.
     Optional(i64, Arc<Node>),
     /// A struct with a field for each branch that is not null.
     Union(Vec<Arc<Node>>),

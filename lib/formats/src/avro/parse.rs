@@ -6,8 +6,9 @@ use super::{
     node::{Form, Node, wrong},
     recursive::Recursive,
     schemaless::ANYTHING,
+    sharing::shared,
 };
-use crate::{Result, embedded_json, limits::Expansion, time_type::TimeType};
+use crate::{Result, embedded_json, limits::Expansion, shared_schema, time_type::TimeType};
 use levada_avro as avro;
 use levada_avro::{Attributes, Definition, Kind, Named, Type};
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value, logical};
@@ -22,7 +23,9 @@ pub(super) fn root(schema: avro::Schema, mapping: AvroMapping) -> Result<Arc<Nod
     let schema = Arc::new(schema);
     let mut mapper =
         Mapper { source: &schema, named: HashMap::new(), mapping, expansion: Expansion::default(), deepest: 0 };
-    mapper.node(&schema.root, 0)
+
+    // Callers tell schemas apart by the address of the root's Connect schema, even if only their encodings differ.
+    mapper.unshared_node(&schema.root, 0)
 }
 
 struct Mapper<'a> {
@@ -73,6 +76,10 @@ impl Mapper<'_> {
     }
 
     fn node(&mut self, of: &Type, depth: usize) -> Result<Arc<Node>> {
+        self.unshared_node(of, depth).map(shared)
+    }
+
+    fn unshared_node(&mut self, of: &Type, depth: usize) -> Result<Arc<Node>> {
         self.count(depth, 0)?;
         let plain = |kind, form| (Schema::new(kind), form);
         let (schema, form) = match &of.kind {
@@ -93,7 +100,7 @@ impl Mapper<'_> {
             Kind::Array(items) => self.array(items, depth)?,
             Kind::Map(values) => {
                 let values = self.node(values, depth + 1)?;
-                let key = Arc::new(Schema::new(SchemaType::String));
+                let key = shared_schema(Schema::new(SchemaType::String));
                 (Schema::map(key, Arc::clone(&values.schema)), Form::Map(values))
             }
         };
@@ -113,7 +120,13 @@ impl Mapper<'_> {
             ([one], None) if self.mapping.flatten_singleton_unions => ((*one.schema).clone(), -1, one),
             _ => return self.union_struct(nodes, null.is_some()),
         };
-        let form = Arc::new(Form::Optional(null, Arc::clone(inner)));
+
+        // Only a struct value carries its schema, so other types need no required copy of the optional one.
+        let branch = match &*inner.form {
+            Form::Record(_) | Form::Union(_) => Arc::clone(inner),
+            _ => shared(Arc::new(Node { schema: Arc::new(schema.clone()), ..(**inner).clone() })),
+        };
+        let form = Arc::new(Form::Optional(null, branch));
         Ok(Arc::new(Node { schema: Arc::new(schema), form, ..(**inner).clone() }))
     }
 
@@ -126,7 +139,7 @@ impl Mapper<'_> {
                 return Err(wrong(format!("a union has two types that Connect would name {name}")));
             }
             // Remove the default, because it would make the branch appear to be set.
-            let optional = Arc::new(Schema { optional: true, default: None, ..(*node.schema).clone() });
+            let optional = shared_schema(Schema { optional: true, default: None, ..(*node.schema).clone() });
             schema.fields.push(Field { name, schema: optional });
         }
         self.finish(schema, Form::Union(nodes), &Attributes::new())
@@ -215,7 +228,9 @@ impl Mapper<'_> {
     }
 
     fn record(&mut self, named: &Named, fields: &[avro::Field], depth: usize) -> Result<(Schema, Form)> {
-        let (mut schema, mut nodes, mut names) = (Schema::new(SchemaType::Struct), Vec::new(), HashSet::new());
+        let mut schema = Schema { fields: Vec::with_capacity(fields.len()), ..Schema::new(SchemaType::Struct) };
+        let mut nodes = Vec::with_capacity(fields.len());
+        let mut names = HashSet::new();
         let docs = self.mapping.connect_meta_data;
         schema.parameters.extend(named.doc.clone().filter(|_| docs).map(|doc| (RECORD_DOC.to_owned(), doc)));
         for avro::Field { name, aliases, doc, schema: of, default, .. } in fields {
@@ -223,12 +238,14 @@ impl Mapper<'_> {
                 return Err(wrong(format!("the record {} has two fields {name}", named.name)));
             }
             schema.parameters.extend(doc.clone().filter(|_| docs).map(|doc| (format!("{FIELD_DOC}{name}"), doc)));
-            let node = self.node(of, depth + 1)?;
+            let node = self.unshared_node(of, depth + 1)?;
             let mut node = self.with_field_default(node, default.as_ref())?;
             if !aliases.is_empty() {
                 self.expansion.add(aliases.iter().map(|alias| 32 + alias.len()).sum()).map_err(wrong)?;
                 Arc::make_mut(&mut node).aliases.clone_from(aliases);
             }
+
+            let node = shared(node);
             schema.fields.push(Field { name: name.clone(), schema: Arc::clone(&node.schema) });
             nodes.push(node);
         }

@@ -21,12 +21,12 @@ use std::{collections::HashMap, iter, mem, sync::Arc};
 #[derive(Debug)]
 pub struct AvroPlan(Step);
 
-/// What is written for a value.
+/// What is written for a value. Each table has dozens of steps, so their rare and large parts are behind pointers.
 #[derive(Clone, Debug)]
 struct Step {
     what: What,
     /// The value that replaces a null.
-    default: Option<Value>,
+    default: Option<Box<Value>>,
 }
 
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ enum What {
     Fixed(usize),
     /// A `fixed` that holds a number, which may come in fewer bytes.
     FixedDecimal(usize),
-    Enum(HashMap<Str, i64>),
+    Enum(Arc<HashMap<Str, i64>>),
     Array(Box<Step>),
     Map(Box<Step>),
     Entries(Box<Step>, Box<Step>),
@@ -53,7 +53,7 @@ enum What {
     /// The index of the null branch, and the other branch with its index.
     Optional(i64, i64, Box<Step>),
     /// The branch index for each field of the union's struct.
-    Union(Option<i64>, Vec<(i64, Step)>),
+    Union(Option<i64>, Box<[(i64, Step)]>),
     Anything,
     Null,
     /// With the Connect schema of the values.
@@ -64,7 +64,7 @@ enum What {
 #[derive(Clone, Debug)]
 enum Slot {
     /// The struct's field with this index and name.
-    Field(usize, Str, Step),
+    Field(usize, Box<str>, Step),
     /// The bytes of the Avro field's default.
     Constant(Vec<u8>),
 }
@@ -98,7 +98,7 @@ impl AvroPlan {
 
 impl Step {
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
-        let value = match (value, &self.default) {
+        let value = match (value, self.default.as_deref()) {
             (Value::Null, Some(default)) => default,
             _ => value,
         };
@@ -246,7 +246,7 @@ fn fixed(size: usize, raw: &[u8], out: &mut Vec<u8>) -> Result<()> {
 }
 
 fn step(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<Step> {
-    let default = schema.default.clone().filter(|_| !(mapping.keep_nulls && schema.optional));
+    let default = schema.default.clone().filter(|_| !(mapping.keep_nulls && schema.optional)).map(Box::new);
     let what = what(node, schema, mapping)?;
     Ok(Step { what, default })
 }
@@ -281,7 +281,7 @@ fn what(node: &Node, schema: &Schema, mapping: AvroMapping) -> Result<What> {
         (Form::Text, String) => What::Text,
         (Form::Fixed(size), Bytes) if units::is_decimal(schema) => What::FixedDecimal(*size),
         (Form::Fixed(size), Bytes) => What::Fixed(*size),
-        (Form::Enum(symbols), String) => What::Enum(symbols.iter().cloned().zip(0..).collect()),
+        (Form::Enum(symbols), String) => What::Enum(Arc::new(symbols.iter().cloned().zip(0..).collect())),
         (Form::Array(item), Array) => What::Array(boxed(item, schema.value_schema.as_ref())?),
         (Form::Map(item), Map) => What::Map(boxed(item, schema.value_schema.as_ref())?),
         (Form::Entries(key, item), Map) => {
@@ -381,7 +381,7 @@ fn record(node: &Node, fields: &[Arc<Node>], schema: &Schema, mapping: AvroMappi
             preferred.chain(iter::once(&field.name)).chain(&avro.aliases).find_map(|name| own_fields.get(name))
         {
             let step = step(avro, &own.schema, mapping).map_err(|error| error.in_path(&own.name))?;
-            slots.push(Slot::Field(index, Str::from(own.name.as_str()), step));
+            slots.push(Slot::Field(index, own.name.as_str().into(), step));
             continue;
         }
         let default = match &avro.default {
@@ -430,7 +430,7 @@ fn union(node: &Node, branches: &[Arc<Node>], schema: &Schema, mapping: AvroMapp
         let inner = Schema { optional: false, ..(*field.schema).clone() };
         steps.push((at as i64, step(branch, &inner, mapping).map_err(|error| error.in_path(&field.name))?));
     }
-    Ok(What::Union(null, steps))
+    Ok(What::Union(null, steps.into()))
 }
 
 #[cfg(test)]

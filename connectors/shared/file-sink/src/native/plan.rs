@@ -14,7 +14,7 @@ use levada_connector_api::{
 use levada_connector_support::change_events::TEXT_OF;
 use levada_formats::{
     CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, ParquetFields, TimeUnit, avro, is_json,
-    write_json,
+    shared_schema, write_json,
 };
 use std::sync::Arc;
 
@@ -119,7 +119,7 @@ impl Planner {
         };
         let Some((new, step)) = planned else { return Ok(None) };
         let new = Schema { optional: schema.optional, default: None, ..new };
-        let mut plan = Plan { schema: Arc::new(new), step };
+        let mut plan = Plan { schema: shared_schema(new), step };
         // Drop a default that the new type cannot hold. Readers do not need it, because the file stores every value.
         if let Some(default) = schema.default.as_ref().and_then(|default| plan.apply(default).ok()) {
             Arc::make_mut(&mut plan.schema).default = Some(default);
