@@ -25,7 +25,7 @@ pub(super) fn rows(sample: &str, whole: bool, dialect: Dialect) -> Vec<(u64, Vec
         lines.pop();
     }
     for (number, line) in (1..).zip(lines) {
-        match parser.line(line.strip_suffix('\r').unwrap_or(line).as_bytes(), b"\n", number, dialect) {
+        match parser.line(line.strip_suffix('\r').unwrap_or(line), "\n", number, dialect) {
             Ok(true) => {
                 let row = parser.row(first);
                 if !row.is_blank() {

@@ -4,6 +4,7 @@
 //! header, blank rows, and an empty, unnamed last column. Ambiguity is an error that names the line and the key to set.
 
 mod detect;
+mod lines;
 mod parser;
 #[cfg(test)]
 mod properties;
@@ -14,7 +15,7 @@ mod title;
 pub use crate::codec::EmptyRows;
 pub use parser::Dialect;
 pub(crate) use records::CsvRecords;
-pub use row::{Cell, Row};
+pub use row::{Cell, Row, Span};
 pub use title::{HeaderLine, header_row};
 
 use crate::{
@@ -22,10 +23,11 @@ use crate::{
     text::{Binary, NotText, TextReader},
 };
 use encoding_rs::Encoding;
+use lines::Lines;
 use parser::RowParser;
 use std::{
     collections::HashMap,
-    io::{BufRead, BufReader, Chain, Cursor, Read},
+    io::{Chain, Cursor, Read},
 };
 
 /// Bytes that are sampled to detect what the options do not specify.
@@ -62,23 +64,15 @@ pub struct CsvReadOptions {
     pub limits: ReadLimits,
 }
 
-type Input = BufReader<Chain<Cursor<Vec<u8>>, TextReader<Box<dyn Read + Send>>>>;
+type Input = Chain<Cursor<Vec<u8>>, TextReader<Box<dyn Read + Send>>>;
 
 /// The rows of one file.
 pub struct CsvReader {
-    input: Input,
+    lines: Lines<Input>,
     dialect: Dialect,
     parser: RowParser,
     columns: Vec<String>,
-    /// Lines read.
-    lines: u64,
-    line_end: u8,
-    keep_carriage_return: bool,
     normalize_line_ends: bool,
-    limits: ReadLimits,
-    line: Vec<u8>,
-    /// The line ending that was removed from `line`.
-    ending: &'static [u8],
     /// The line number of the first row in a file without a header. The parser still holds that row, which was read to
     /// count the columns.
     first: Option<u64>,
@@ -90,6 +84,10 @@ pub struct CsvReader {
 impl CsvReader {
     /// Starts reading a decompressed file from its beginning.
     pub fn new(input: Box<dyn Read + Send>, options: &CsvReadOptions) -> Result<Self> {
+        if !options.dialect.is_ascii() {
+            return Err(FormatError::file("the separator, the quote and the escape character must be ASCII"));
+        }
+
         let mut text = TextReader::new(input, options.encoding).map_err(|cause| failed(&cause, 1))?;
         let (sample, complete) = sample(&mut text)?;
         let mut dialect = options.dialect;
@@ -118,22 +116,16 @@ impl CsvReader {
         };
         drop(shown);
         let mut reader = Self {
-            input: BufReader::with_capacity(SAMPLE, Cursor::new(sample).chain(text)),
+            lines: Lines::new(Cursor::new(sample).chain(text), line_end, options.keep_carriage_return, options.limits),
             dialect,
             parser: RowParser::new(options.limits),
             columns: Vec::new(),
-            lines: 0,
-            line_end,
-            keep_carriage_return: options.keep_carriage_return,
             normalize_line_ends: options.normalize_line_ends,
-            limits: options.limits,
-            line: Vec::new(),
-            ending: b"",
             first: None,
             width: None,
             empty_rows: None,
         };
-        while reader.lines < title && reader.next_line()? {}
+        while reader.lines.count < title && reader.lines.next_line()?.is_some() {}
         if !options.returns_header {
             reader.read_columns(options)?;
         }
@@ -147,7 +139,7 @@ impl CsvReader {
 
     /// Lines read so far, those of the header and inside quotes too.
     pub fn lines(&self) -> u64 {
-        self.lines
+        self.lines.count
     }
 
     /// The configured or detected separator.
@@ -166,6 +158,7 @@ impl CsvReader {
     }
 
     /// With [`CsvReadOptions::returns_header`], the next row that is not blank, whatever its length.
+    #[inline]
     pub fn next_raw_row(&mut self) -> Result<Option<Row<'_>>> {
         Ok(self.any_row()?.map(|line| self.parser.row(line)))
     }
@@ -234,14 +227,14 @@ impl CsvReader {
     /// Parses the next row that is not blank, and returns its first line.
     fn any_row(&mut self) -> Result<Option<u64>> {
         loop {
-            let first = self.lines + 1;
+            let first = self.lines.count + 1;
             loop {
-                if !self.next_line()? {
+                let Some(line) = self.lines.next_line()? else {
                     self.parser.end(self.dialect)?;
                     return Ok(None);
-                }
-                let ending: &[u8] = if self.normalize_line_ends { b"\n" } else { self.ending };
-                if self.parser.line(&self.line, ending, self.lines, self.dialect)? {
+                };
+                let ending = if self.normalize_line_ends { "\n" } else { line.ending };
+                if self.parser.line(line.text, ending, line.number, self.dialect)? {
                     break;
                 }
             }
@@ -257,31 +250,6 @@ impl CsvReader {
                 self.empty_rows.get_or_insert(EmptyRows { count: 0, first_line: first }).count += 1;
             }
         }
-    }
-
-    /// Reads a line without its end. False at the end of the file.
-    fn next_line(&mut self) -> Result<bool> {
-        self.line.clear();
-        // Allow for CRLF, plus one byte to detect an oversized line.
-        let most = self.limits.record_bytes() + 3;
-        let read = (&mut self.input).take(most as u64).read_until(self.line_end, &mut self.line);
-        let read = read.map_err(|cause| failed(&cause, self.lines + 1))?;
-        if read == 0 {
-            return Ok(false);
-        }
-        self.lines += 1;
-        if read == most {
-            return Err(self.limits.too_large(format_args!("line {}", self.lines)));
-        }
-        self.ending = match self.line.as_slice() {
-            [.., b'\r'] if self.line_end == b'\r' => b"\r",
-            _ if self.line_end == b'\r' => b"",
-            [.., b'\r', b'\n'] if !self.keep_carriage_return => b"\r\n",
-            [.., b'\n'] => b"\n",
-            _ => b"",
-        };
-        self.line.truncate(read - self.ending.len());
-        Ok(true)
     }
 }
 

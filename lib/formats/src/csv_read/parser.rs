@@ -5,9 +5,12 @@
 
 use super::row::{Row, Span};
 use crate::{FormatError, MAX_COLUMNS, ReadLimits, Result};
-use memchr::{memchr, memchr2};
+use memchr::memchr2;
 
-/// How rows are written.
+/// The words of eight bytes that [`find`] searches itself.
+const NEAR_WORDS: usize = 4;
+
+/// How rows are written. Its characters must be ASCII.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialect {
     /// The field separator.
@@ -20,6 +23,13 @@ pub struct Dialect {
     pub strict_quotes: bool,
     /// Whether whitespace before an opening quote is ignored.
     pub ignore_leading_blanks: bool,
+}
+
+impl Dialect {
+    /// Whether text can be cut at each of its characters.
+    pub(super) fn is_ascii(self) -> bool {
+        [Some(self.separator), self.quote, self.escape].iter().flatten().all(u8::is_ascii)
+    }
 }
 
 impl Default for Dialect {
@@ -35,27 +45,19 @@ pub(super) struct CsvField {
     pub text: String,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Place {
-    #[default]
-    Start,
-    Plain,
-    Quoted,
-    /// After the closing quote.
-    AfterQuote,
-}
-
 /// Assembles lines into a row.
 #[derive(Debug, Default)]
 pub(super) struct RowParser {
-    /// The fields so far of the row in progress, without quotes and escapes.
-    bytes: Vec<u8>,
-    /// The fields of the row in progress, or else of the last complete row.
-    spans: Vec<Span>,
-    /// The fields of the last complete row.
+    /// The lines of the row in progress, or else of the last complete row, without their escape characters. Separators and
+    /// enclosing quotes stay between the fields, so that most lines are copied in one piece.
     text: String,
-    quoted: bool,
-    place: Place,
+    /// The complete fields in `text`.
+    spans: Vec<Span>,
+    /// How many bytes of the current line have been added to `text` or skipped.
+    copied: usize,
+    /// Where the field whose quote is still open begins in `text`.
+    open_field: Option<usize>,
+    /// The bytes of the row's lines.
     size: usize,
     /// Line in which the open quote began.
     opened: u64,
@@ -71,65 +73,43 @@ impl RowParser {
 
     /// Takes the next line; `line_end` is what it adds to a quoted field, and `number` is for errors. Returns whether
     /// [`Self::row`] is complete.
-    pub(super) fn line(&mut self, line: &[u8], line_end: &[u8], number: u64, dialect: Dialect) -> Result<bool> {
-        if self.place != Place::Quoted {
-            self.spans.clear();
-        }
-        let mut rest = line;
-        self.size += line.len();
-        if self.size > self.limits.record_bytes() {
-            return Err(match self.place {
-                Place::Quoted => {
-                    self.limits.too_large(format_args!("the row with the unclosed quote in line {}", self.opened))
-                }
-                _ => self.limits.too_large(format_args!("line {number}")),
-            });
-        }
+    pub(super) fn line(&mut self, line: &str, line_end: &str, number: u64, dialect: Dialect) -> Result<bool> {
+        self.begin_line(line.len(), number)?;
+
+        let bytes = line.as_bytes();
+        let mut at = 0;
         loop {
-            rest = match self.place {
-                Place::Start => self.start(rest, number, dialect),
-                Place::Plain => {
-                    let end = memchr(dialect.separator, rest).unwrap_or(rest.len());
-                    let (text, after) = rest.split_at(end);
-                    self.bytes.extend_from_slice(text);
-                    after
-                }
-                Place::Quoted => self.quoted(rest, dialect),
-                Place::AfterQuote => {
-                    let end = memchr(dialect.separator, rest).unwrap_or(rest.len());
-                    let (text, after) = rest.split_at(end);
-                    if !text.iter().all(u8::is_ascii_whitespace) {
-                        return Err(stray(text, number, dialect));
-                    }
-                    after
+            if self.open_field.is_none()
+                && let Some(quote) = opening_quote(bytes, at, dialect)
+            {
+                at = quote + 1;
+                self.open_field = Some(self.position(at));
+                self.opened = number;
+            }
+
+            let end = match self.open_field {
+                None => self.end_plain_field(bytes, at, dialect),
+                Some(start) => {
+                    let Some(quote) = self.closing_quote(line, at, dialect) else {
+                        self.text.push_str(&line[self.copied..]);
+                        self.text.push_str(line_end);
+                        self.size += line_end.len();
+                        return Ok(false);
+                    };
+                    self.open_field = None;
+                    self.spans.push(Span { start, end: self.position(quote), quoted: true });
+                    separator_after_quote(bytes, quote, number, dialect)?
                 }
             };
-            if self.place == Place::Quoted {
-                if !rest.is_empty() {
-                    continue;
-                }
-                self.bytes.extend_from_slice(line_end);
-                self.size += line_end.len();
-                return Ok(false);
+
+            if end == bytes.len() {
+                self.text.push_str(&line[self.copied..]);
+                return Ok(true);
             }
-            match rest.split_first() {
-                Some((byte, after)) if *byte == dialect.separator && self.place != Place::Start => {
-                    self.end_field(dialect);
-                    rest = after;
-                    if self.spans.len() >= MAX_COLUMNS {
-                        return Err(FormatError::record(format!("line {number} has more than {MAX_COLUMNS} fields")));
-                    }
-                    if rest.is_empty() {
-                        self.end_field(dialect);
-                        return self.end_row(number);
-                    }
-                }
-                Some(_) => {}
-                None => {
-                    self.end_field(dialect);
-                    return self.end_row(number);
-                }
+            if self.spans.len() >= MAX_COLUMNS {
+                return Err(FormatError::record(format!("line {number} has more than {MAX_COLUMNS} fields")));
             }
+            at = end + 1;
         }
     }
 
@@ -141,77 +121,78 @@ impl RowParser {
 
     /// Fails if the file ends in the middle of a row.
     pub(super) fn end(&self, dialect: Dialect) -> Result<()> {
-        if self.place == Place::Quoted { Err(self.unclosed(dialect)) } else { Ok(()) }
+        if self.open_field.is_some() { Err(self.unclosed(dialect)) } else { Ok(()) }
     }
 
-    fn start<'a>(&mut self, rest: &'a [u8], number: u64, dialect: Dialect) -> &'a [u8] {
-        let blanks = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t') && **byte != dialect.separator).count();
-        let skipped = if dialect.ignore_leading_blanks { blanks } else { 0 };
-        match (dialect.quote, rest.get(skipped..).and_then(<[u8]>::split_first)) {
-            (Some(quote), Some((first, after))) if *first == quote => {
-                (self.place, self.quoted, self.opened) = (Place::Quoted, true, number);
-                after
-            }
-            _ => {
-                self.place = Place::Plain;
-                rest
-            }
-        }
-    }
-
-    /// Consumes text up to the closing quote, or to the end of the line.
-    fn quoted<'a>(&mut self, mut rest: &'a [u8], dialect: Dialect) -> &'a [u8] {
-        let Some(quote) = dialect.quote else { return rest };
-        let escape = dialect.escape.unwrap_or(quote);
-        loop {
-            let Some(at) = memchr2(quote, escape, rest) else {
-                self.bytes.extend_from_slice(rest);
-                return &[];
-            };
-            let (text, tail) = rest.split_at(at);
-            self.bytes.extend_from_slice(text);
-            let (byte, next) = (tail.first().copied(), tail.get(1).copied());
-            let after = tail.get(1..).unwrap_or_default();
-            if byte == Some(quote) {
-                if next != Some(quote) {
-                    self.place = Place::AfterQuote;
-                    return after;
-                }
-                self.bytes.push(quote);
-                rest = after.get(1..).unwrap_or_default();
-                continue;
-            }
-            // An escape character directly before the closing quote is literal: `"C:\"`.
-            let ends = next == Some(quote) && tail.get(2).is_none_or(|byte| *byte == dialect.separator);
-            if (next == Some(quote) && !ends) || next == Some(escape) {
-                self.first_escape_line.get_or_insert(self.opened);
-                self.bytes.extend(next);
-                rest = after.get(1..).unwrap_or_default();
-            } else {
-                self.bytes.push(escape);
-                rest = after;
-            }
-        }
-    }
-
+    /// Begins a row unless the line continues one, and checks the row's size.
     #[inline]
-    fn end_field(&mut self, dialect: Dialect) {
-        let start = self.spans.last().map_or(0, |span| span.end);
-        if dialect.strict_quotes && !self.quoted {
-            self.bytes.truncate(start);
+    fn begin_line(&mut self, length: usize, number: u64) -> Result<()> {
+        if self.open_field.is_none() {
+            self.text.clear();
+            self.spans.clear();
+            self.size = 0;
         }
-        self.spans.push(Span { start, end: self.bytes.len(), quoted: std::mem::take(&mut self.quoted) });
-        self.place = Place::Start;
+
+        self.copied = 0;
+        self.size += length;
+        if self.size <= self.limits.record_bytes() {
+            return Ok(());
+        }
+        Err(match self.open_field {
+            Some(_) => self.limits.too_large(format_args!("the row with the unclosed quote in line {}", self.opened)),
+            None => self.limits.too_large(format_args!("line {number}")),
+        })
     }
 
-    /// Swaps the two buffers. Lines are UTF-8 and are cut at ASCII bytes only.
-    fn end_row(&mut self, number: u64) -> Result<bool> {
-        self.size = 0;
-        self.text.clear();
-        let row = std::mem::replace(&mut self.bytes, std::mem::take(&mut self.text).into_bytes());
-        self.text = String::from_utf8(row)
-            .map_err(|_| FormatError::record(format!("line {number} has a separator or quote that is not ASCII")))?;
-        Ok(true)
+    /// Where the byte of the current line with this index will be in `text`.
+    #[inline]
+    fn position(&self, index: usize) -> usize {
+        self.text.len() + index - self.copied
+    }
+
+    /// Adds the field without quotes that begins at `from`, and returns where it ends in the line.
+    #[inline]
+    fn end_plain_field(&mut self, line: &[u8], from: usize, dialect: Dialect) -> usize {
+        let end = find(line, from, [dialect.separator; 2]);
+        let length = if dialect.strict_quotes { 0 } else { end - from };
+
+        let start = self.position(from);
+        self.spans.push(Span { start, end: start + length, quoted: false });
+        end
+    }
+
+    /// Finds the quote that closes the open field, and removes the escape characters before it. `None` if the field
+    /// continues in the next line.
+    #[inline]
+    fn closing_quote(&mut self, line: &str, mut at: usize, dialect: Dialect) -> Option<usize> {
+        let quote = dialect.quote?;
+        let escape = dialect.escape.unwrap_or(quote);
+        let bytes = line.as_bytes();
+
+        loop {
+            at = find(bytes, at, [quote, escape]);
+            let next = bytes.get(at + 1).copied();
+
+            if *bytes.get(at)? == quote {
+                if next != Some(quote) {
+                    return Some(at);
+                }
+            } else {
+                // An escape character directly before the closing quote is literal: `"C:\"`.
+                let is_inner_quote =
+                    next == Some(quote) && bytes.get(at + 2).is_some_and(|byte| *byte != dialect.separator);
+                if !is_inner_quote && next != Some(escape) {
+                    at += 1;
+                    continue;
+                }
+                self.first_escape_line.get_or_insert(self.opened);
+            }
+
+            // This byte only makes the next one text.
+            self.text.push_str(&line[self.copied..at]);
+            self.copied = at + 1;
+            at += 2;
+        }
     }
 
     fn unclosed(&self, dialect: Dialect) -> FormatError {
@@ -221,6 +202,52 @@ impl RowParser {
             self.opened
         ))
     }
+}
+
+/// The index of the quote that opens the field at `from`, if that has quotes.
+#[inline]
+fn opening_quote(line: &[u8], from: usize, dialect: Dialect) -> Option<usize> {
+    let mut at = from;
+    loop {
+        let byte = *line.get(at)?;
+        let is_blank = matches!(byte, b' ' | b'\t') && byte != dialect.separator;
+        if !is_blank || !dialect.ignore_leading_blanks {
+            return (Some(byte) == dialect.quote).then_some(at);
+        }
+        at += 1;
+    }
+}
+
+/// The index of the separator after a closing quote, or the length of the line. Only white space may precede it.
+#[inline]
+fn separator_after_quote(line: &[u8], quote: usize, number: u64, dialect: Dialect) -> Result<usize> {
+    let rest = &line[quote + 1..];
+    let between = &rest[..rest.iter().take_while(|byte| **byte != dialect.separator).count()];
+    if !between.iter().all(u8::is_ascii_whitespace) {
+        return Err(stray(between, number, dialect));
+    }
+    Ok(quote + 1 + between.len())
+}
+
+/// The index of the first of the `wanted` bytes from `from` on, or else the length of the line.
+///
+/// Most fields are so short that a call of `memchr` costs more than the search. So their start is compared word by word.
+#[inline]
+fn find(line: &[u8], from: usize, wanted: [u8; 2]) -> usize {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    // The lowest bit that this sets is in the first byte that is zero.
+    let zeros = |word: u64| word.wrapping_sub(ONES) & !word & (ONES << 7);
+
+    let mut at = from;
+    for _ in 0..NEAR_WORDS {
+        let Some(word) = line[at..].first_chunk().copied().map(u64::from_le_bytes) else { break };
+        let found = zeros(word ^ (ONES * u64::from(wanted[0]))) | zeros(word ^ (ONES * u64::from(wanted[1])));
+        if found != 0 {
+            return at + found.trailing_zeros() as usize / 8;
+        }
+        at += 8;
+    }
+    memchr2(wanted[0], wanted[1], &line[at..]).map_or(line.len(), |distance| at + distance)
 }
 
 fn stray(text: &[u8], number: u64, dialect: Dialect) -> FormatError {
@@ -238,7 +265,7 @@ mod tests {
     fn rows(text: &str, dialect: Dialect) -> Result<Vec<Vec<String>>> {
         let (mut parser, mut rows) = (RowParser::default(), Vec::new());
         for (number, line) in text.lines().enumerate() {
-            if parser.line(line.as_bytes(), b"\n", number as u64 + 1, dialect)? {
+            if parser.line(line, "\n", number as u64 + 1, dialect)? {
                 rows.push(parser.row(0).cells().map(|field| field.text.to_owned()).collect());
             }
         }
@@ -252,6 +279,16 @@ mod tests {
         let expected: Vec<Vec<String>> =
             oracle.records().map(|row| row.unwrap().iter().map(str::to_owned).collect()).collect();
         assert_eq!(rows(text, Dialect::default()).unwrap(), expected);
+    }
+
+    #[test]
+    fn fields_of_every_length_end_at_their_separator() {
+        for length in 0..NEAR_WORDS * 8 + 10 {
+            // These differ from a comma and from a quote in the lowest bit only.
+            let text: String = "-#é".chars().cycle().take(length).collect();
+            let line = format!("{text},\"{text}\"\"{text}\",{text}");
+            assert_eq!(rows(&line, Dialect::default()).unwrap(), [[text.clone(), format!("{text}\"{text}"), text]]);
+        }
     }
 
     #[test]

@@ -11,9 +11,12 @@ pub struct Cell<'a> {
 
 /// Where a field is in the text of its row.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span {
+pub struct Span {
+    /// The index of its first byte.
     pub start: usize,
+    /// The index after its last byte.
     pub end: usize,
+    /// Whether it had quotes.
     pub quoted: bool,
 }
 
@@ -34,13 +37,21 @@ impl<'a> Row<'a> {
     }
 
     /// Its fields in order.
+    #[inline]
     pub fn cells(self) -> impl ExactSizeIterator<Item = Cell<'a>> {
         self.spans.iter().map(move |span| self.cell(span))
     }
 
+    /// A string that contains all its fields, and where they are in it. This lets a caller copy the row in one piece.
+    #[inline]
+    pub fn parts(self) -> (&'a str, &'a [Span]) {
+        (self.text, self.spans)
+    }
+
     /// Whether its fields hold only white space.
+    #[inline]
     pub(super) fn is_blank(self) -> bool {
-        self.text.trim_start().is_empty()
+        self.cells().all(|cell| cell.text.chars().all(char::is_whitespace))
     }
 
     #[inline]

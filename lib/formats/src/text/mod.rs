@@ -9,12 +9,12 @@ mod binary;
 pub use binary::Binary;
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use std::io::{self, Read};
+use std::io::{self, BufRead, Read};
 
 /// Bytes that are sampled to detect the encoding.
 const SAMPLE: usize = 4096;
 /// Bytes of one read.
-const CHUNK: usize = 64 * 1024;
+pub const CHUNK: usize = 64 * 1024;
 
 /// Bytes that are invalid in the file's encoding.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -156,20 +156,24 @@ fn read_some(input: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     }
 }
 
+impl<R: Read> BufRead for TextReader<R> {
+    #[inline]
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.given >= self.text.len() && self.fill()? {}
+        Ok(self.text.get(self.given..).unwrap_or_default())
+    }
+
+    #[inline]
+    fn consume(&mut self, amount: usize) {
+        self.given += amount;
+    }
+}
+
 impl<R: Read> Read for TextReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.given >= self.text.len() {
-            if !self.fill()? {
-                return Ok(0);
-            }
-        }
-        let rest = self.text.get(self.given..).unwrap_or_default();
-        let len = rest.len().min(out.len());
-        if let (Some(out), Some(rest)) = (out.get_mut(..len), rest.get(..len)) {
-            out.copy_from_slice(rest);
-        }
-        self.given += len;
-        Ok(len)
+        let length = self.fill_buf()?.read(out)?;
+        self.consume(length);
+        Ok(length)
     }
 }
 
