@@ -111,7 +111,7 @@ pub(super) enum Meaning {
 
 impl Meaning {
     #[inline]
-    pub(super) fn is_typed(self) -> bool {
+    pub(super) fn is_typed(&self) -> bool {
         matches!(self, Self::Boolean(_) | Self::Number(..) | Self::Time(..))
     }
 }
@@ -145,7 +145,8 @@ impl CellParser {
 
     /// The value of a cell; `None` if it is not of this type.
     pub fn value(&self, cell: Cell, column: ColumnType) -> Option<Value> {
-        let meaning = match self.read(cell) {
+        let readings = self.read(cell);
+        let meaning = match &readings {
             Readings::Two { european, .. } if column.notation == Some(Notation::European) => european,
             Readings::One(meaning) | Readings::Two { american: meaning, .. } => meaning,
         };
@@ -153,13 +154,13 @@ impl CellParser {
         Some(match (meaning, column.kind) {
             (_, Kind::Text) => self.text(cell).map_or(Value::Null, Value::string),
             (Meaning::Null, _) => Value::Null,
-            (Meaning::Boolean(yes), Kind::Boolean) => Value::Boolean(yes),
+            (&Meaning::Boolean(yes), Kind::Boolean) => Value::Boolean(yes),
             (Meaning::Number(number, _), Kind::Integer) => Value::Int64(number.integer()?),
             (Meaning::Number(number, _), Kind::Double) => Value::Float64(number.double),
             (Meaning::Number(number, _), Kind::Decimal(scale)) => decimal_value(number.at_scale(scale)?),
-            (Meaning::Time(Kind::Date, days), Kind::Date) => Value::Int32(i32::try_from(days).ok()?),
+            (&Meaning::Time(Kind::Date, days), Kind::Date) => Value::Int32(i32::try_from(days).ok()?),
             (Meaning::Time(Kind::Date, days), Kind::LocalTimestamp) => Value::Int64(days.checked_mul(DAY_MICROS)?),
-            (Meaning::Time(found, micros), kind) if found == kind => Value::Int64(micros),
+            (&Meaning::Time(found, micros), kind) if found == kind => Value::Int64(micros),
             _ => return None,
         })
     }
@@ -169,7 +170,8 @@ impl CellParser {
         self.null_values.iter().any(|null| null == text.trim_ascii())
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it has two callers, each of which needs only a part of the large result")]
     pub(super) fn read(&self, cell: Cell) -> Readings {
         let text = cell.text.trim_ascii();
         if text.is_empty() || self.is_null_value(text) {
@@ -187,12 +189,9 @@ impl CellParser {
         }
 
         let may_be_number = cell.origin != Origin::SheetText || self.amounts == Amounts::Declared;
-        if may_be_number && let Some(number) = Number::parse(text) {
+        if may_be_number && let Some((number, has_point)) = Number::parse(text) {
             let american = Meaning::Number(number, Style::Plain);
-            if self.decimal_mark == DecimalMark::Declared('.')
-                || cell.origin == Origin::SheetNumber
-                || !text.contains('.')
-            {
+            if !has_point || self.decimal_mark == DecimalMark::Declared('.') || cell.origin == Origin::SheetNumber {
                 return Readings::One(american);
             }
 
@@ -205,17 +204,20 @@ impl CellParser {
             };
         }
 
+        let is_true = text.eq_ignore_ascii_case("true");
+        if is_true || text.eq_ignore_ascii_case("false") {
+            return Readings::One(Meaning::Boolean(is_true));
+        }
+
         match iso_time(text) {
             Some((kind, time)) => Readings::One(Meaning::Time(kind, time)),
             None => self.read_other(text, may_be_number),
         }
     }
 
-    /// Reads a cell that is neither a plain number nor in ISO 8601.
+    /// Reads a cell that is not a plain number, a boolean or in ISO 8601.
+    #[inline(never)]
     fn read_other(&self, text: &str, may_be_number: bool) -> Readings {
-        if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") {
-            return Readings::One(Meaning::Boolean(text.eq_ignore_ascii_case("true")));
-        }
         if !text.bytes().any(|byte| byte.is_ascii_digit()) {
             return Readings::One(Meaning::Word);
         }
@@ -229,7 +231,7 @@ impl CellParser {
             // Beside declared formats, a detected one could swap days and months within a column.
             Some([one, other]) if one != other && self.dates.is_some() => [Meaning::UnreadDate; 2],
             Some(dates) => dates.map(date),
-            None if has_leading_zero(text) => [Meaning::Code; 2],
+            None if has_leading_zero(text.as_bytes()) => [Meaning::Code; 2],
             None => self.read_number(text, may_be_number),
         };
 

@@ -38,7 +38,7 @@ struct Evidence {
 
 impl Evidence {
     #[inline]
-    fn add(&mut self, american: Meaning, european: Meaning, cell: Cell, line: u64) {
+    fn add(&mut self, american: &Meaning, european: &Meaning, cell: Cell, line: u64) {
         self.first.get_or_insert_with(|| Example::new(cell, line));
         match (american.is_typed(), european.is_typed()) {
             (true, true) => _ = self.ambiguous.get_or_insert_with(|| Example::new(cell, line)),
@@ -80,12 +80,15 @@ pub struct ColumnProfile {
 
 impl ColumnProfile {
     /// Adds the next cell.
+    #[inline]
     pub fn add(&mut self, parser: &CellParser, cell: Cell, line: u64) {
-        if self.is_clearly_text() {
-            return;
+        if !self.is_clearly_text() {
+            self.parse_and_add(parser, cell, line);
         }
+    }
 
-        match parser.read(cell) {
+    fn parse_and_add(&mut self, parser: &CellParser, cell: Cell, line: u64) {
+        match &parser.read(cell) {
             Readings::One(meaning) => {
                 self.american.add(meaning, cell, line);
                 if let Some(second) = &mut self.second {

@@ -64,7 +64,7 @@ pub(super) struct Numbers {
 
 impl Numbers {
     #[inline]
-    fn add(&mut self, number: Number, style: Style, cell: Cell, line: u64) {
+    fn add(&mut self, number: &Number, style: Style, cell: Cell, line: u64) {
         self.exceeds_integer |= number.integer().is_none();
         self.exceeds_double = self.exceeds_double || !number.is_double();
         self.whole_digits = self.whole_digits.max(number.digits - number.scale);
@@ -148,19 +148,19 @@ pub(super) struct Tally {
 
 impl Tally {
     #[inline]
-    pub(super) fn add(&mut self, meaning: Meaning, cell: Cell, line: u64) {
+    pub(super) fn add(&mut self, meaning: &Meaning, cell: Cell, line: u64) {
         self.last_number = 0.0;
         let group = match meaning {
             Meaning::Null => return,
             Meaning::Number(number, style) => {
-                self.numbers.add(number, style, cell, line);
+                self.numbers.add(number, *style, cell, line);
                 self.sum += number.double;
                 self.last_number = number.double;
                 Group::Number
             }
             Meaning::Time(kind, _) => {
-                self.has_timestamp |= kind == Kind::LocalTimestamp;
-                Group::of_kind(kind).unwrap_or(Group::Text)
+                self.has_timestamp |= *kind == Kind::LocalTimestamp;
+                Group::of_kind(*kind).unwrap_or(Group::Text)
             }
             Meaning::Boolean(_) => Group::Boolean,
             Meaning::UnreadDate => Group::UnreadDate,

@@ -1,6 +1,9 @@
 //! Dates and times in cells, apart from those of ISO 8601.
 
-use crate::typing::{Kind, iso_time};
+use crate::typing::{
+    Kind,
+    time::{epoch_days, timestamp},
+};
 
 const MONTHS: [&str; 12] = [
     "january",
@@ -22,7 +25,7 @@ pub(super) fn time_of_day(text: &str) -> Option<i64> {
     if !matches!(text.as_bytes(), [_, _, b':', _, _, b':', ..]) {
         return None;
     }
-    let (kind, micros) = iso_time(&format!("1970-01-01T{text}"))?;
+    let (kind, micros) = timestamp(0, text.as_bytes())?;
     (kind == Kind::LocalTimestamp).then_some(micros)
 }
 
@@ -34,10 +37,13 @@ pub(super) fn date_readings(text: &str) -> Option<[Option<(Kind, i64)>; 2]> {
     let (third, clock) = rest.split_once([' ', 'T']).unwrap_or((rest, ""));
     let second = second.trim_end_matches(',');
 
-    let number = |part: &str| if part.len() <= 2 { part.parse::<usize>().ok() } else { None };
-    let read =
-        |year: &str, month: usize, day: usize| iso_time(&format!("{year}-{month:02}-{day:02}{}", iso_clock(clock)));
+    let number = |part: &str| if part.len() <= 2 { part.parse::<u8>().ok() } else { None };
     let is_year = |part: &str| matches!(part.len(), 2 | 4) && part.bytes().all(|byte| byte.is_ascii_digit());
+    let read = |year: &str, month: u8, day: u8| {
+        let year: u16 = year.parse().ok().filter(|_| year.len() == 4)?;
+        let days = epoch_days(year.into(), month.into(), day.into())?;
+        if clock.is_empty() { Some((Kind::Date, days)) } else { timestamp(days, iso_clock(clock).as_bytes()) }
+    };
 
     if let Some(month) = month_named(first) {
         return is_year(third).then_some([read(third, month, number(second)?); 2]);
@@ -57,17 +63,16 @@ pub(super) fn date_readings(text: &str) -> Option<[Option<(Kind, i64)>; 2]> {
 }
 
 /// The number of a month with this English name or abbreviation.
-fn month_named(name: &str) -> Option<usize> {
+fn month_named(name: &str) -> Option<u8> {
     let is_named = |month: &&str| name.eq_ignore_ascii_case(month) || name.eq_ignore_ascii_case(&month[..3]);
-    MONTHS.iter().position(is_named).map(|index| index + 1)
+    MONTHS.iter().position(is_named).map(|index| index as u8 + 1)
 }
 
-/// `T09:05:00` for `9:05`.
+/// `09:05:00` for `9:05`.
 fn iso_clock(clock: &str) -> String {
     match clock.split_once(':') {
-        Some((hour, minute)) if minute.len() == 2 => format!("T{hour:0>2}:{minute}:00"),
-        Some((hour, rest)) => format!("T{hour:0>2}:{rest}"),
-        None if clock.is_empty() => String::new(),
-        None => format!("T{clock}"),
+        Some((hour, minute)) if minute.len() == 2 => format!("{hour:0>2}:{minute}:00"),
+        Some((hour, rest)) => format!("{hour:0>2}:{rest}"),
+        None => clock.to_owned(),
     }
 }
