@@ -164,6 +164,7 @@ impl Reader {
             return Ok(Stage::More);
         }
 
+        batch.records.reserve(settings.batch_size.min(BATCH_BYTES / RECORD_OVERHEAD_BYTES));
         let mut done = false;
         let mut bytes = 0;
         while batch.records.len() < settings.batch_size && bytes < BATCH_BYTES {

@@ -1,7 +1,10 @@
 //! Opens an input file, and decompresses it by its extension or its content.
 
 use levada_connector_support::local_files;
-use levada_formats::{FormatError, ReadLimits, Result, XZ_MEMORY_KIB, text::Binary};
+use levada_formats::{
+    FormatError, ReadLimits, Result, XZ_MEMORY_KIB,
+    text::{self, Binary},
+};
 use std::{
     fs::{File, OpenOptions},
     io::{self, BufRead, BufReader, Cursor, Read, Seek},
@@ -92,7 +95,8 @@ pub(crate) fn open(raw: &RawFile) -> Result<File> {
 
 /// The decompressed bytes.
 pub(crate) fn open_decompressed(raw: &RawFile, limits: ReadLimits) -> Result<Input> {
-    let mut file = BufReader::with_capacity(128 * 1024, open(raw)?.take(raw.length));
+    // A buffer that is no larger than the reads of a `TextReader` is bypassed, which saves a copy.
+    let mut file = BufReader::with_capacity(text::CHUNK, open(raw)?.take(raw.length));
     Ok(match raw.codec.as_str() {
         "gz" => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
         "bz2" => Box::new(bzip2::bufread::MultiBzDecoder::new(file)),

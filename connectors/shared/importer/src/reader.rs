@@ -21,7 +21,7 @@ use levada_formats::{
 };
 use std::{
     collections::HashSet,
-    io::{self, BufRead, BufReader, Read},
+    io::{self, BufRead, Read},
     sync::Arc,
 };
 
@@ -64,8 +64,7 @@ impl FileFormat {
     /// Opens a file.
     pub(crate) fn open(&self, file: &RawFile, limits: ReadLimits) -> Result<Box<dyn FileReader>> {
         let text = |encoding| {
-            let reader = TextReader::new(input::open_text(file, limits)?, encoding);
-            reader.map(BufReader::new).map_err(|error| unreadable(&error, 1, None))
+            TextReader::new(input::open_text(file, limits)?, encoding).map_err(|error| unreadable(&error, 1, None))
         };
         Ok(match self {
             Self::Csv { read, nulls, table, reports_escapes } => {

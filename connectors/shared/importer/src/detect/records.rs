@@ -4,10 +4,10 @@ use super::{
     column::{Column, FILE_FIELD, odd_field},
     text_rows::{TableSource, TextRows},
 };
-use crate::{input::RawFile, item::Item};
+use crate::{input::RawFile, item::Item, versions::MAX_KEY_BYTES};
 use levada_connector_api::{
     Field, Schema, Value,
-    packed::{Part, PolledRecord, RecordTemplate, Row},
+    packed::{Part, PolledRecord, RecordTemplate, RowBuffer},
 };
 use levada_formats::{
     FormatError, Result, ValueSize,
@@ -40,6 +40,7 @@ pub(crate) struct TypedRows {
     /// The number of fields that come from cells.
     width: usize,
     template: Arc<RecordTemplate>,
+    buffer: RowBuffer,
 }
 
 impl TypedRows {
@@ -66,7 +67,8 @@ impl TypedRows {
         let parts = (0..width).map(Part::Cell).chain([Part::Constant(Value::string(file.name.as_str()))]);
         let template = RecordTemplate::new(Arc::clone(topic), Part::Struct(Arc::new(schema), parts.collect()));
 
-        Ok(Self { rows: TextRows::open(file, &plan.source)?, columns, width, template: Arc::new(template) })
+        let rows = TextRows::open(file, &plan.source)?;
+        Ok(Self { rows, columns, width, template: Arc::new(template), buffer: RowBuffer::default() })
     }
 
     /// The next record with its size; `None` at the end.
@@ -77,7 +79,9 @@ impl TypedRows {
 
         let TextRows { row, parsers, .. } = &self.rows;
         let size = ValueSize { values: self.width, ..row.size() };
-        let mut values = Row::with_capacity(size.values, size.bytes);
+
+        // With `preset=table`, the row gets one more cell for its key.
+        let mut values = self.buffer.row(size.values + 1, size.bytes + MAX_KEY_BYTES);
         for column in &self.columns {
             let cell = row.cell(column.index);
             let parser = parsers.of_column(column.is_declared_number);

@@ -36,6 +36,8 @@ pub(crate) struct Survey {
     profiles: Vec<ColumnProfile>,
     /// By index, whether `column.types` declares a column as a number.
     declared_numbers: Vec<bool>,
+    /// By index, what a column adds to the hashes of its cells.
+    column_hashes: Vec<u64>,
     first_row: Option<TextRow>,
     /// The last line that is labelled as a total.
     totals_line: Option<u64>,
@@ -67,9 +69,12 @@ impl Survey {
         let rows = TextRows::open(file, &source)?;
 
         let names = distinct_names(&header_of(&rows));
+        let header = rows.header.iter().flat_map(TextRow::cells).enumerate();
+        let column_hashes = header.map(|(index, cell)| RowHash::of_column(index, cell.text)).collect();
         Ok(Self {
             profiles: vec![ColumnProfile::default(); names.len()],
             declared_numbers: names.iter().map(|name| is_declared_number(detection, name)).collect(),
+            column_hashes,
             source,
             rows,
             first_row: None,
@@ -87,6 +92,7 @@ impl Survey {
         for index in self.profiles.len()..row.width() {
             self.profiles.push(ColumnProfile::default());
             self.declared_numbers.push(is_declared_number(&self.source.detection, &generated_name(index)));
+            self.column_hashes.push(RowHash::of_column(index, ""));
         }
         for ((profile, is_declared), cell) in self.profiles.iter_mut().zip(&self.declared_numbers).zip(row.cells()) {
             profile.add(self.rows.parsers.of_column(*is_declared), cell, row.line);
@@ -102,8 +108,7 @@ impl Survey {
 
     /// The hashes of the last row.
     pub(crate) fn row_hash(&self) -> RowHash {
-        let name = |index| self.rows.header.as_ref().map_or("", |header| header.cell(index).text);
-        RowHash::of_cells(self.rows.row.cells().enumerate().map(|(index, cell)| (name(index), cell)))
+        RowHash::of_cells(self.column_hashes.iter().copied().zip(self.rows.row.cells()))
     }
 
     /// The line of the last row.

@@ -18,6 +18,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 pub(super) struct TextRow {
     /// Its first line, or its number in a worksheet.
     pub line: u64,
+    /// Contains the cells, and may have separators between them.
     text: String,
     cells: Vec<(Range<usize>, Origin)>,
 }
@@ -39,14 +40,19 @@ impl TextRow {
     }
 
     pub(super) fn size(&self) -> ValueSize {
-        ValueSize { bytes: self.text.len(), values: self.width() }
+        ValueSize { bytes: self.cells.iter().map(|(range, _)| range.end - range.start).sum(), values: self.width() }
     }
 
     fn is_blank_from(&self, first: usize) -> bool {
         self.cells().skip(first).all(|cell| cell.text.trim().is_empty())
     }
 
-    #[inline]
+    fn begin(&mut self, line: u64) {
+        self.line = line;
+        self.text.clear();
+        self.cells.clear();
+    }
+
     fn push(&mut self, text: &str, origin: Origin) {
         let start = self.text.len();
         self.text.push_str(text);
@@ -61,23 +67,22 @@ enum Source {
 }
 
 impl Source {
-    /// Overwrites `row` with the next one. Returns false at the end.
+    /// Overwrites `row` with the next one. At the end, returns false and leaves it as it is.
     fn read(&mut self, row: &mut TextRow) -> Result<bool> {
-        row.text.clear();
-        row.cells.clear();
-
         match self {
             Self::Closed => return Ok(false),
             Self::Csv(reader) => {
                 let Some(found) = reader.next_raw_row()? else { return Ok(false) };
-                row.line = found.line;
-                for cell in found.cells() {
-                    row.push(cell.text, if cell.quoted { Origin::Quoted } else { Origin::Plain });
-                }
+                let (text, spans) = found.parts();
+                let origin = |quoted| if quoted { Origin::Quoted } else { Origin::Plain };
+
+                row.begin(found.line);
+                row.text.push_str(text);
+                row.cells.extend(spans.iter().map(|span| (span.start..span.end, origin(span.quoted))));
             }
             Self::Sheet(stream) => {
                 let Some(found) = stream.next_row()? else { return Ok(false) };
-                row.line = found.number.into();
+                row.begin(found.number.into());
                 for (index, cell) in found.cells {
                     row.cells.resize(index as usize, Default::default());
                     match cell {
@@ -200,18 +205,28 @@ impl TextRows {
 
     /// Moves to the next data row. Returns false at the end.
     pub(super) fn advance(&mut self) -> Result<bool> {
+        let has_row = if self.skip_last == 0 { self.source.read(&mut self.row)? } else { self.read_ahead()? };
+        if !has_row {
+            return Ok(false);
+        }
+
+        let width = *self.width.get_or_insert(self.row.width());
+        if self.row.width() != width {
+            self.check_width(width)?;
+        }
+        Ok(true)
+    }
+
+    /// Moves to the next row if `skip_last` rows follow it.
+    fn read_ahead(&mut self) -> Result<bool> {
         while self.ahead.len() <= self.skip_last {
             if !self.source.read(&mut self.spare)? {
                 return Ok(false);
             }
             self.ahead.push_back(std::mem::take(&mut self.spare));
         }
-        self.spare = std::mem::replace(&mut self.row, self.ahead.pop_front().unwrap_or_default());
 
-        let width = *self.width.get_or_insert(self.row.width());
-        if self.row.width() != width {
-            self.check_width(width)?;
-        }
+        self.spare = std::mem::replace(&mut self.row, self.ahead.pop_front().unwrap_or_default());
         Ok(true)
     }
 

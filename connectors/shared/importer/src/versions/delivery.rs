@@ -8,7 +8,12 @@ use levada_connector_api::{
     Headers, Schema, SchemaType, SourceRecord, Value,
     packed::{Part, PolledRecord, RecordTemplate},
 };
-use std::sync::Arc;
+use std::{fmt::Write as _, sync::Arc};
+
+/// A key begins with 16 hexadecimal digits and a hyphen.
+const KEY_PREFIX_BYTES: usize = 17;
+/// The row's number follows that prefix.
+pub(crate) const MAX_KEY_BYTES: usize = KEY_PREFIX_BYTES + 20;
 
 /// The progress of a version.
 pub(crate) struct Delivery {
@@ -17,13 +22,15 @@ pub(crate) struct Delivery {
     read: u64,
     headers: Headers,
     key_schema: Arc<Schema>,
+    keys: Keys,
     /// The last template of the reader, and the same with a key.
     templates: Option<(Arc<RecordTemplate>, Arc<RecordTemplate>)>,
 }
 
 impl Delivery {
     pub(crate) fn new(state: FileState, headers: Headers) -> Self {
-        Self { state, read: 0, headers, key_schema: Arc::new(Schema::new(SchemaType::String)), templates: None }
+        let key_schema = Arc::new(Schema::new(SchemaType::String));
+        Self { state, read: 0, headers, key_schema, keys: Keys::default(), templates: None }
     }
 
     pub(crate) fn has_rows(&self) -> bool {
@@ -40,13 +47,13 @@ impl Delivery {
     /// The next tombstone; `None` once all earlier rows are deleted.
     pub(crate) fn next_deletion(&mut self, topic: &Arc<str>) -> Option<PolledRecord> {
         let rows = self.state.stale.last_mut()?;
-        let key = last_key(*rows);
+        let before = *rows;
 
         rows.count = rows.count.saturating_sub(1);
         if rows.count == 0 {
             self.state.stale.pop();
         }
-        Some(self.with_key(SourceRecord::new(Arc::clone(topic), Value::Null).into(), &key))
+        Some(self.with_key(SourceRecord::new(Arc::clone(topic), Value::Null).into(), before))
     }
 
     /// Gives the next row its key.
@@ -61,10 +68,12 @@ impl Delivery {
             plain.value = Value::Map(Vec::new());
             plain.value_schema = None;
         }
-        self.with_key(record, &last_key(self.state.sent))
+        self.with_key(record, self.state.sent)
     }
 
-    fn with_key(&mut self, record: PolledRecord, key: &str) -> PolledRecord {
+    /// Gives a record the key of the last of these rows.
+    fn with_key(&mut self, record: PolledRecord, rows: Rows) -> PolledRecord {
+        let key = self.keys.of_last(rows);
         match record {
             PolledRecord::Plain(record) => PolledRecord::Plain(SourceRecord {
                 key_schema: Some(Arc::clone(&self.key_schema)),
@@ -87,7 +96,37 @@ impl Delivery {
     }
 }
 
-/// The key of the last of these rows.
-fn last_key(Rows { prefix, count }: Rows) -> String {
-    format!("{prefix:016x}-{count}")
+/// Writes keys into one buffer, and their prefix only when it changes.
+#[derive(Default)]
+struct Keys {
+    prefix: Option<u64>,
+    text: String,
+}
+
+impl Keys {
+    /// The key of the last of these rows.
+    fn of_last(&mut self, Rows { prefix, count }: Rows) -> &str {
+        if self.prefix.replace(prefix) != Some(prefix) {
+            self.text = format!("{prefix:016x}-");
+        }
+
+        self.text.truncate(KEY_PREFIX_BYTES);
+        // Writing to a string cannot fail.
+        let _ = write!(self.text, "{count}");
+        &self.text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_keeps_nothing_of_the_previous_one() {
+        let mut keys = Keys::default();
+
+        assert_eq!(keys.of_last(Rows { prefix: 0, count: 10 }), "0000000000000000-10");
+        assert_eq!(keys.of_last(Rows { prefix: 0, count: 9 }), "0000000000000000-9");
+        assert_eq!(keys.of_last(Rows { prefix: 0xab, count: 1 }), "00000000000000ab-1");
+    }
 }

@@ -23,11 +23,15 @@ pub(crate) struct RowHash {
 }
 
 impl RowHash {
-    /// The hashes of a table's row. Each cell comes with its header, which may be empty.
-    pub(crate) fn of_cells<'a>(cells: impl Iterator<Item = (&'a str, Cell<'a>)>) -> Self {
+    /// The hash of the column with this index and header, which may be empty.
+    pub(crate) fn of_column(index: usize, header: &str) -> u64 {
+        if header.is_empty() { index as u64 } else { hash(0, header.as_bytes()) }
+    }
+
+    /// The hashes of a table's row. Each cell comes with the [hash of its column](Self::of_column).
+    pub(crate) fn of_cells<'a>(cells: impl Iterator<Item = (u64, Cell<'a>)>) -> Self {
         let mut row = Self::default();
-        for (index, (name, cell)) in cells.enumerate() {
-            let column = if name.is_empty() { index as u64 } else { hash(0, name.as_bytes()) };
+        for (column, cell) in cells {
             let value = hash(column, cell.text.as_bytes());
             let origin = match cell.origin {
                 Origin::Plain => 0,
@@ -147,7 +151,8 @@ mod tests {
     use super::*;
 
     fn row(cells: &[(&'static str, &'static str)], origin: Origin) -> RowHash {
-        RowHash::of_cells(cells.iter().map(|(name, text)| (*name, Cell { text, origin })))
+        let cells = cells.iter().enumerate();
+        RowHash::of_cells(cells.map(|(index, (name, text))| (RowHash::of_column(index, name), Cell { text, origin })))
     }
 
     #[test]

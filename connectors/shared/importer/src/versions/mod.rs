@@ -11,7 +11,7 @@ mod keys;
 mod rhythm;
 mod state;
 
-pub(crate) use delivery::Delivery;
+pub(crate) use delivery::{Delivery, MAX_KEY_BYTES};
 pub(crate) use fingerprint::{Fingerprint, RowHash, SAMPLE_ROWS, hash};
 pub use keys::{OnChange, VersionKeys};
 pub(crate) use state::{Circumstances, Decision, FileState, decide};
