@@ -1,16 +1,30 @@
 """One CSV file -> typed Parquet: through a topic with `preset=import` and `preset=json`, and directly with DuckDB.
 
-A row has about 100 bytes, so `--lines 10000000` gives a file of 1 GB. Both results must have the same types and rows."""
+A row has about 100 bytes, so `--lines 10000000` gives a file of 1 GB. Both results must have the same types and rows.
+With LEVADA_EARLIER_BIN, that binary imports the file too."""
 import argparse
+import math
 import pathlib
 import shutil
 import time
 
 import duckdb
 
-from measure import connect, cpu_seconds, daemon, figure, fresh, median, memory_mb
+from measure import (
+    connect,
+    cpu_seconds,
+    daemon,
+    earlier_binary,
+    figure,
+    fresh,
+    levada,
+    median,
+    memory_mb,
+)
 
 LIMIT_SECONDS = 900
+# The preset closes a file at this many rows.
+FILE_ROWS = 1_000_000
 COLUMNS = "id, customer, zip, quantity, amount, paid, ordered, note"
 
 
@@ -42,14 +56,21 @@ def duckdb_cpu_seconds(source: pathlib.Path, target: pathlib.Path) -> float:
         return time.process_time() - before
 
 
-def levada_run(source: pathlib.Path, rows: int, expected: object, duckdb_cpu: float) -> None:
-    node = daemon("import")
+def file_keys(rows: int) -> dict[str, str]:
+    """Ends the last file with the last row if that is possible, so that the node's idle time is not measured."""
+    file_rows, rest = divmod(rows, math.ceil(rows / FILE_ROWS))
+    return {} if rest else {"flush.size": str(file_rows), "rotate.schedule.interval.ms": "-1"}
+
+
+def levada_run(binary: pathlib.Path, source: pathlib.Path, rows: int, expected: object) -> tuple[float, float]:
+    """Returns the node's CPU seconds and its peak memory."""
+    node = daemon("import", binary=binary)
     try:
         lake = node.directory / "lake"
         worker = connect.Connect(node.rest_url)
         connectors = {
             "in": {"connector.class": "DirectorySource", "preset": "import", "input.path": str(source.parent), "topic": "rows"},
-            "out": {"connector.class": "DirectorySink", "preset": "json", "path": str(lake), "topics": "rows"},
+            "out": {"connector.class": "DirectorySink", "preset": "json", "path": str(lake), "topics": "rows", **file_keys(rows)},
         }
 
         before = cpu_seconds(node.pid)
@@ -64,7 +85,7 @@ def levada_run(source: pathlib.Path, rows: int, expected: object, duckdb_cpu: fl
         cpu = cpu_seconds(node.pid) - before
 
         assert digest(lake / "rows") == expected
-        figure("import", who="Levada", rows=rows, cpu_s=cpu, times_duckdb=cpu / duckdb_cpu, peak_rss_mb=memory_mb("VmHWM", node.pid))
+        return cpu, memory_mb("VmHWM", node.pid)
     finally:
         node.kill9()
         shutil.rmtree(node.directory)
@@ -75,10 +96,25 @@ def main(options: argparse.Namespace) -> None:
     direct = fresh("import-duckdb")
     write(source, options.lines)
 
-    cpu = median([duckdb_cpu_seconds(source, direct) for _ in range(options.runs)])
-    figure("import", who="DuckDB, one thread", rows=options.lines, file_mb=source.stat().st_size / 1e6, cpu_s=cpu)
+    binaries = {"Levada": levada.BINARY}
+    if earlier := earlier_binary():
+        binaries = {"earlier binary": earlier, **binaries}
+
+    # The sides take turns, so that a slow phase of the machine affects all of them.
+    duckdb_cpu = []
+    runs: dict[str, list[tuple[float, float]]] = {who: [] for who in binaries}
     for _ in range(options.runs):
-        levada_run(source, options.lines, digest(direct), cpu)
+        duckdb_cpu.append(duckdb_cpu_seconds(source, direct))
+        expected = digest(direct)
+        for who, binary in binaries.items():
+            runs[who].append(levada_run(binary, source, options.lines, expected))
+
+    figure("import", who="DuckDB, one thread", rows=options.lines, file_mb=source.stat().st_size / 1e6, cpu_s=median(duckdb_cpu))
+    for who, measured in runs.items():
+        cpu, peaks = zip(*measured, strict=True)
+        ratios = [own / reference for own, reference in zip(cpu, duckdb_cpu, strict=True)]
+        figure("import", who=who, rows=options.lines, cpu_s=median(cpu), times_duckdb=median(ratios), peak_rss_mb=median(peaks),
+               cpu_of_runs=[round(seconds, 2) for seconds in cpu])
 
     shutil.rmtree(source.parent)
     shutil.rmtree(direct)

@@ -54,8 +54,8 @@ class IcebergTables:
 
     name = "Iceberg"
 
-    def __init__(self, _server: Any, tables: int) -> None:
-        self.warehouse, self.tables = pipeline.IcebergTables(), tables
+    def __init__(self, server: Any, tables: int) -> None:
+        self.warehouse, self.tables = pipeline.IcebergTables(server), tables
         self.url = f"iceberg:{self.warehouse.path}"
 
     def has(self, rows_per_table: int, more_rows: int) -> bool:

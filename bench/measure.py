@@ -61,6 +61,12 @@ def memory_mb(field, *pids):
     return total / 1e6
 
 
+def earlier_binary() -> pathlib.Path | None:
+    """The binary that LEVADA_EARLIER_BIN names, for a comparison in the same run."""
+    path = os.environ.get("LEVADA_EARLIER_BIN")
+    return pathlib.Path(path).resolve() if path else None
+
+
 def fresh(name):
     """An empty directory for one measurement."""
     path = WORK / name

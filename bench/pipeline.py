@@ -1,18 +1,20 @@
-"""The main job: a PostgreSQL table -> topic -> Parquet files, with preset=changes and with ExtractNewRecordState, and the mirror into Iceberg.
+"""The main job: a PostgreSQL table -> topic -> Parquet files, as the README configures it, and with other keys, shapes and targets.
 
 The references are a direct copy without a log, the same by dlt with connectorx, and Debezium on Apache Connect, which only fills a topic.
 The clock runs from the first POST until the target has every row. CPU is that of the node and its plugin processes, the two JVMs or the
 copying process; the database's is not included.
 
-With LEVADA_EARLIER_BIN, that binary also runs the job with preset=changes, in turns with the current one and with its libraries."""
+`--jobs` selects rows. With LEVADA_EARLIER_BIN, that binary runs the jobs too, in turns with the current one."""
 import argparse
 import dataclasses
+import functools
 import json
 import os
 import pathlib
+import re
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -22,10 +24,12 @@ import lake_costs
 import postgres_bench
 from measure import (
     PEER,
+    ROOT,
     Peer,
     connect,
     cpu_seconds,
     daemon,
+    earlier_binary,
     family_usage,
     figure,
     fresh,
@@ -33,75 +37,38 @@ from measure import (
     median,
     memory_mb,
 )
+from pipeline_targets import (
+    FILES,
+    NODE,
+    IcebergTables,
+    JsonFiles,
+    ParquetFiles,
+    PostgresTable,
+    ReadmeFiles,
+    Shape,
+    Target,
+)
 
 LIMIT = 900.0
 LATENCY_SAMPLES = 20
-FILES = 4
 COLUMN_KINDS = [("text", "'item name ' || g"), ("int", "g % 1000"), ("numeric(12,2)", "(g % 100000) / 100.0"), ("timestamptz", "now()"),
                 ("jsonb", "jsonb_build_object('a', g, 'b', 'text ' || g)"), ("bool", "g % 2 = 0"), ("uuid", "gen_random_uuid()")]
 AVRO = dict.fromkeys(["key.converter", "value.converter"], "io.confluent.connect.avro.AvroConverter")
-EACH_SECOND = {"flush.size": "1000000", "rotate.schedule.interval.ms": "1000", "timezone": "UTC"}
-
-
-@dataclasses.dataclass(frozen=True)
-class Shape:
-    """The size of a job. The rows are spread over the tables."""
-
-    rows: int
-    columns: int = 8
-    tables: int = 1
-    partitions: int = 1
-
-
-class ParquetFiles:
-    """The target of a `DirectorySink`."""
-
-    def __init__(self) -> None:
-        self.path = fresh("pipeline-target")
-        self.rows: dict[pathlib.Path, int] = {}
-
-    def sink(self, shape: Shape) -> dict[str, str]:
-        """The last file ends with the last row, so that no schedule delays it."""
-        return {"connector.class": "DirectorySink", "path": str(self.path), "format.class": "ParquetFormat", "parquet.codec": "zstd",
-                "flush.size": str(shape.rows // FILES), "transforms": "unwrap",
-                "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState"}
-
-    def count(self) -> int:
-        for file in set(self.path.glob("**/*.parquet")) - self.rows.keys():
-            self.rows[file] = pyarrow.parquet.read_metadata(file).num_rows
-        return sum(self.rows.values())
-
-
-class ChangeFiles(ParquetFiles):
-    """The target of a `DirectorySink` with `preset=changes`."""
-
-    def sink(self, shape: Shape) -> dict[str, str]:
-        """Keeps the codec of the direct copy, and the size that ends the last file. The preset's timer would shift that end."""
-        own = {key: value for key, value in super().sink(shape).items() if not key.startswith("transforms")}
-        return own | {"rotate.schedule.interval.ms": "-1"}
-
-
-class IcebergTables:
-    """The target of a mirror."""
-
-    def __init__(self) -> None:
-        self.path = fresh("pipeline-target")
-
-    def sink(self, _: Shape) -> dict[str, str]:
-        """The commit interval is short, so that the clock does not run on while the sink is idle."""
-        return {"connector.class": "IcebergSink", "iceberg.catalog.type": "hadoop", "iceberg.catalog.warehouse": str(self.path),
-                "iceberg.control.commit.interval-ms": "500"}
-
-    def count(self) -> int:
-        rows = 0
-        for hint in self.path.glob("*/*/metadata/version-hint.text"):
-            table = json.loads(hint.with_name(f"v{hint.read_text().strip()}.metadata.json").read_text())
-            current = [snapshot for snapshot in table.get("snapshots", []) if snapshot["snapshot-id"] == table.get("current-snapshot-id")]
-            rows += sum(int(snapshot["summary"]["total-records"]) for snapshot in current)
-        return rows
-
-
-Target = ParquetFiles | IcebergTables
+PLAIN_JSON = {"value.converter": connect.JSON, "value.converter.schemas.enable": "false"}
+CHANGES = {"preset": "changes"}
+MIRROR = {"preset": "mirror"}
+UNWRAP = {"transforms": "unwrap", "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState"}
+ADD_FIELD = {"transforms": "changes,add", "transforms.add.type": "org.apache.kafka.connect.transforms.InsertField$Value",
+             "transforms.add.partition.field": "partition"}
+EACH_SECOND = UNWRAP | {"flush.size": "1000000", "rotate.schedule.interval.ms": "1000", "timezone": "UTC"}
+# With these, a sink gets the rows of all tables in turns, as it does from a busy database.
+SMALL_BATCHES = {"producer.override.batch.size": "65536"}
+SMALL_FETCHES = {"consumer.override.max.partition.fetch.bytes": "32768"}
+# The preset closes its files at each multiple of this time, and at 1,000,000 rows.
+FILE_SECONDS = 30
+DIRECT = "ADBC and pyarrow, no log"
+EARLIER = "earlier binary"
+CURRENT = "Levada"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -113,17 +80,66 @@ class Job:
     source: dict[str, str] = dataclasses.field(default_factory=dict)
     sink: dict[str, str] = dataclasses.field(default_factory=dict)
     target: type[Target] = ParquetFiles
+    columns: int = 8
+    tables: int = 1
     binary: pathlib.Path = levada.BINARY
     # With `process` or `dylib`, the node has no built-in connectors, and runs the libraries that lie beside its binary.
     placement: str | None = None
+    # The source fills the topics before the measurement, so that its gain cannot hide a loss of the sink.
+    is_sink_alone: bool = False
+    has_dlt: bool = False
+
+    def shape(self, rows: int) -> Shape:
+        """A wider table has fewer rows, so that it has about as many values. Each file is full."""
+        files = max(FILES, self.tables)
+        return Shape(rows * 8 // self.columns // files * files, self.columns, self.tables)
+
+    def configs(self, server: Any, shape: Shape, target: Target) -> tuple[dict[str, str], dict[str, str]]:
+        source = new_source(server) | {"topic.creation.default.partitions": str(shape.partitions)}
+        sink = {"topics": ",".join(topics(shape))} | target.sink(shape)
+        return source | self.both | self.source, sink | self.both | self.sink
+
+    def wait_for_start(self) -> None:
+        """Returns when the measurement may begin."""
 
 
-JOBS = [Job("Levada, preset=changes", {"preset": "changes"}, target=ChangeFiles),
-        Job("Levada, preset=changes, libraries", {"preset": "changes"}, target=ChangeFiles, placement="process"),
-        Job("Levada, preset=changes, libraries as dylib", {"preset": "changes"}, target=ChangeFiles, placement="dylib"),
-        Job("Levada, defaults"), Job("Levada, Avro", AVRO), Job("Levada, mirror into Iceberg", {"preset": "mirror"}, target=IcebergTables),
-        Job("Levada, lz4", source={"producer.override.compression.type": "lz4"}),
-        Job("Levada, not compressed", source={"producer.override.compression.type": "none"})]
+class ReadmeJob(Job):
+    """The README's two configurations, with only the database's address replaced.
+
+    Unless the rows are a multiple of 1,000,000, the last file waits for the preset's timer, and so lowers the rate."""
+
+    def configs(self, server: Any, shape: Shape, target: Target) -> tuple[dict[str, str], dict[str, str]]:
+        bodies = re.findall(r"--json '(.*?)'", (ROOT / "README.md").read_text(), re.DOTALL)
+        source, sink = (json.loads(body)["config"] for body in bodies[:2])
+
+        address = {key: value for key, value in new_source(server).items() if key in ("database.port", "database.dbname")}
+        return source | address, sink
+
+    def wait_for_start(self) -> None:
+        """A file that the timer closes during the read would leave the last one incomplete, until the timer's next tick."""
+        time.sleep(FILE_SECONDS - time.time() % FILE_SECONDS)
+
+
+JOBS = {
+    "readme": ReadmeJob("the README's pipeline", target=ReadmeFiles, has_dlt=True),
+    "changes": Job("preset=changes", CHANGES, has_dlt=True),
+    "history": Job("Iceberg history", CHANGES, target=IcebergTables),
+    "process": Job("preset=changes, in plugin processes", CHANGES | {"plugin.placement": "process"}),
+    "libraries": Job("preset=changes, libraries", CHANGES, placement="process"),
+    "dylib": Job("preset=changes, libraries as dylib", CHANGES, placement="dylib"),
+    "defaults": Job("defaults, so JSON with schemas", sink=UNWRAP),
+    "avro": Job("Avro", AVRO, sink=UNWRAP),
+    "lz4": Job("lz4", source={"producer.override.compression.type": "lz4"}, sink=UNWRAP),
+    "uncompressed": Job("not compressed", source={"producer.override.compression.type": "none"}, sink=UNWRAP),
+    "mirror-iceberg": Job("mirror into Iceberg", MIRROR, target=IcebergTables),
+    "mirror-postgres": Job("mirror into PostgreSQL", MIRROR, target=PostgresTable),
+    "transform": Job("sink with a transform", CHANGES, sink=ADD_FIELD, is_sink_alone=True),
+    "json-files": Job("sink of JSON files", CHANGES, target=JsonFiles, is_sink_alone=True),
+    "inferred": Job("sink of inferred Parquet", PLAIN_JSON, UNWRAP, {"schemaless.schema.infer": "true"}, is_sink_alone=True),
+    "wide": Job("preset=changes, 40 columns", CHANGES, columns=40, has_dlt=True),
+    "busy-tables": Job("sink of 40 busy tables", CHANGES, SMALL_BATCHES, SMALL_FETCHES, tables=40, is_sink_alone=True),
+}
+PARTS = [*JOBS, "debezium", "latency", "lake"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -132,6 +148,9 @@ class Result:
     cpu_s_per_million: float
     log_bytes_per_row: float = 0
     peak_rss_mb: float = 0
+    # What a sink alone writes, including its spill files, and what stays in the target.
+    written_bytes_per_row: float = 0
+    kept_bytes_per_row: float = 0
 
 
 def fill(server: Any, shape: Shape) -> None:
@@ -150,7 +169,9 @@ def new_source(server: Any) -> dict[str, str]:
     """Removes what an earlier source left on the server, and returns the keys of the next."""
     levada.wait_for(lambda: server.sql("SELECT count(*) FROM pg_replication_slots WHERE active") == "0", 60, "the slot is free")
     server.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
-    server.sql("DROP PUBLICATION IF EXISTS bench")
+    for publication in server.sql("SELECT pubname FROM pg_publication").split():
+        server.sql(f"DROP PUBLICATION {publication}")
+
     keys = {key: value for key, value in postgres_bench.source(server).items() if ".converter" not in key}
     return keys | {"table.include.list": r"shop\..*", "topic.creation.default.partitions": "1", "topic.creation.default.replication.factor": "1"}
 
@@ -160,42 +181,76 @@ def wait(target: Target, rows: int, worker: Any) -> None:
     while (found := target.count()) < rows:
         if time.monotonic() > deadline:
             raise SystemExit(f"{found} of {rows} rows after {LIMIT} s: {worker.get('/v1/connectors')}")
-        time.sleep(0.02)
+        time.sleep(target.poll_seconds)
     if found != rows:
         raise SystemExit(f"the target has {found} rows instead of {rows}")
 
 
+def topics(shape: Shape) -> list[str]:
+    return [f"bench.shop.t{table}" for table in range(shape.tables)]
+
+
+def wait_for_topics(node: Any, shape: Shape) -> None:
+    for topic in topics(shape):
+        end = postgres_bench.End(node.bootstrap, topic)
+        end.wait(shape.rows // shape.tables, node.log_tail)
+        end.consumer.close()
+
+    # An end offset also counts transaction markers, so the last rows may still be on their way.
+    time.sleep(1)
+
+
 def log_bytes(directory: pathlib.Path) -> int:
-    return sum(segment.stat().st_size for segment in directory.glob("bench.shop.*/*.log"))
+    return sum(segment.stat().st_size for segment in directory.glob("*.shop.t*/*.log"))
+
+
+def written_bytes(pid: int) -> int:
+    """Includes what is deleted before it reaches the disk."""
+    counters = dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())
+    return int(counters["wchar"])
 
 
 def start_node(job: Job) -> Any:
     if job.placement is None:
-        return daemon("pipeline-levada", binary=job.binary)
+        return daemon(NODE, binary=job.binary)
 
     libraries = fresh("pipeline-libraries")
     for name in ("file", "postgres"):
         shutil.copy(job.binary.with_name(f"liblevada_connector_{name}.so"), libraries)
     settings = ["connector.builtin.enable=false", f"plugin.placement={job.placement}"]
-    return daemon("pipeline-levada", *settings, binary=job.binary, plugin_path=libraries)
+    return daemon(NODE, *settings, binary=job.binary, plugin_path=libraries)
 
 
 @contextmanager
 def running(server: Any, job: Job, shape: Shape) -> Iterator[tuple[Result, Target, Any]]:
     """Copies the tables on a new node, and leaves the connectors running."""
-    rows, target = shape.rows // shape.tables * shape.tables, job.target()
-    source = new_source(server) | {"topic.creation.default.partitions": str(shape.partitions)} | job.both | job.source
-    sink = {"topics": ",".join(f"bench.shop.t{table}" for table in range(shape.tables))} | target.sink(shape) | job.both | job.sink
+    rows = shape.rows // shape.tables * shape.tables
+    target = job.target(server)
+    source, sink = job.configs(server, shape, target)
+    connectors = {"source": source, "sink": sink}
+
     node = start_node(job)
     try:
         worker = connect.Connect(node.rest_url)
-        (before, _), start = family_usage(node.pid), time.monotonic()
-        for name, config in (("source", source), ("sink", sink)):
+        if job.is_sink_alone:
+            postgres_bench.expect(worker.create("source", connectors.pop("source")), 201)
+            wait_for_topics(node, shape)
+        job.wait_for_start()
+
+        cpu_before, _ = family_usage(node.pid)
+        written_before = written_bytes(node.pid)
+        start = time.monotonic()
+        for name, config in connectors.items():
             postgres_bench.expect(worker.create(name, config), 201)
         wait(target, rows, worker)
         seconds = time.monotonic() - start
         cpu, memory = family_usage(node.pid)
-        yield Result(rows / seconds, (cpu - before) / rows * 1e6, log_bytes(node.data_dir / "log") / rows, memory), target, worker
+
+        result = Result(rows / seconds, (cpu - cpu_before) / rows * 1e6, log_bytes(node.data_dir / "log") / rows, memory)
+        if job.is_sink_alone:
+            written = written_bytes(node.pid) - written_before
+            result = dataclasses.replace(result, written_bytes_per_row=written / rows, kept_bytes_per_row=target.file_bytes() / rows)
+        yield result, target, worker
     finally:
         node.stop()
 
@@ -205,7 +260,14 @@ def on_levada(server: Any, job: Job, shape: Shape) -> Result:
         return result
 
 
-def direct_copy(server: Any, rows: int) -> Result:
+def check_copy(files: list[pathlib.Path], rows: int, codec: str) -> None:
+    """A peer must do the same work as the sink."""
+    footers = [pyarrow.parquet.read_metadata(file) for file in files]
+    assert sum(footer.num_rows for footer in footers) == rows
+    assert {footer.row_group(0).column(0).compression.lower() for footer in footers} == {codec}
+
+
+def direct_copy(server: Any, rows: int, codec: str) -> Result:
     from adbc_driver_postgresql import dbapi
 
     file = fresh("pipeline-target") / "t0.parquet"
@@ -213,18 +275,19 @@ def direct_copy(server: Any, rows: int) -> Result:
     with dbapi.connect(f"postgresql://postgres@127.0.0.1:{server.port}/postgres") as connection, connection.cursor() as cursor:
         cursor.execute("SELECT * FROM shop.t0")
         batches = cursor.fetch_record_batch()
-        with pyarrow.parquet.ParquetWriter(file, batches.schema, compression="zstd") as writer:
+        with pyarrow.parquet.ParquetWriter(file, batches.schema, compression=codec) as writer:
             for batch in batches:
                 writer.write_batch(batch)
     result = Result(rows / (time.monotonic() - start), (time.process_time() - before) / rows * 1e6)
-    assert pyarrow.parquet.read_metadata(file).num_rows == rows
+
+    check_copy([file], rows, codec)
     return result
 
 
-def dlt_copy(server: Any, rows: int) -> Result:
+def dlt_copy(server: Any, rows: int, codec: str) -> Result:
     """Copies the table with dlt's fastest backend. Its imports are not measured."""
     os.environ["RUNTIME__DLTHUB_TELEMETRY"] = "false"
-    os.environ["DATA_WRITER__COMPRESSION"] = "zstd"
+    os.environ["DATA_WRITER__COMPRESSION"] = codec
     import dlt
     from dlt.sources.sql_database import sql_table
 
@@ -237,7 +300,7 @@ def dlt_copy(server: Any, rows: int) -> Result:
     dlt.pipeline("bench", destination=lake, pipelines_dir=str(home / "state")).run(table, loader_file_format="parquet")
     result = Result(rows / (time.monotonic() - start), (time.process_time() - before) / rows * 1e6)
 
-    assert sum(pyarrow.parquet.read_metadata(file).num_rows for file in home.glob("lake/*/t0/*.parquet")) == rows
+    check_copy(list(home.glob("lake/*/t0/*.parquet")), rows, codec)
     return result
 
 
@@ -269,27 +332,36 @@ def latency(server: Any) -> None:
     figure("pipeline", what="commit to file", samples=len(waits), p50_ms=median(waits), max_ms=max(waits))
 
 
-def report(who: str, rows: int, results: list[Result], direct: list[Result]) -> None:
-    """Prints the medians of the runs."""
-    medians = {field.name: median([getattr(result, field.name) for result in results]) for field in dataclasses.fields(Result)}
-    cpu = medians.pop("cpu_s_per_million")
-    figure("pipeline", who=who, rows=rows, runs=len(results), cpu_s_per_million=cpu,
-           times_direct_cpu=cpu / median([result.cpu_s_per_million for result in direct]),
-           **{name: round(value) for name, value in medians.items() if value})
+def compare(job: str, rows: int, sides: dict[str, Callable[[], Result]], runs: int) -> None:
+    """Prints the medians of each side. The sides take turns, so that a slow phase of the machine affects all of them."""
+    rounds = [{who: run() for who, run in sides.items()} for _ in range(runs)]
+
+    for who in sides:
+        medians = {field.name: median([getattr(results[who], field.name) for results in rounds]) for field in dataclasses.fields(Result)}
+        cpu = [round(results[who].cpu_s_per_million, 2) for results in rounds]
+        ratios = {name: median([results[who].cpu_s_per_million / results[other].cpu_s_per_million for results in rounds])
+                  for name, other in (("times_direct_cpu", DIRECT), ("times_earlier_cpu", EARLIER)) if other in sides}
+        if who != CURRENT:
+            ratios.pop("times_earlier_cpu", None)
+
+        figure("pipeline", job=job, who=who, rows=rows, cpu_s_per_million=medians.pop("cpu_s_per_million"), **ratios,
+               **{name: round(value) for name, value in medians.items() if value}, cpu_of_runs=cpu)
 
 
-def compare_with_earlier(server: Any, binary: pathlib.Path, shape: Shape, direct: list[Result]) -> None:
-    """The binaries alternate, so that a slow phase of the machine affects both."""
-    jobs = [dataclasses.replace(JOBS[0], name="earlier binary, preset=changes", binary=binary),
-            dataclasses.replace(JOBS[0], name="current binary, preset=changes"),
-            dataclasses.replace(JOBS[1], name="current libraries, preset=changes")]
-    rounds = [[on_levada(server, job, shape) for job in jobs] for _ in direct]
+def sides_of(server: Any, job: Job, shape: Shape, with_peers: bool) -> dict[str, Callable[[], Result]]:
+    sides: dict[str, Callable[[], Result]] = {}
+    if not job.is_sink_alone:
+        sides[DIRECT] = functools.partial(direct_copy, server, shape.rows, job.target.codec)
+    if job.has_dlt and with_peers:
+        sides["dlt with connectorx, no log"] = functools.partial(dlt_copy, server, shape.rows, job.target.codec)
 
-    for index, job in enumerate(jobs):
-        report(job.name, shape.rows, [results[index] for results in rounds], direct)
-    for index, what in ((1, "CPU against the earlier binary"), (2, "CPU of the libraries against the earlier binary")):
-        ratios = [results[index].cpu_s_per_million / results[0].cpu_s_per_million for results in rounds]
-        figure("pipeline", what=what, ratio=median(ratios))
+    # The last release has neither the libraries nor all keys of the README.
+    earlier = earlier_binary()
+    if earlier and job.placement is None and not isinstance(job, ReadmeJob):
+        sides[EARLIER] = functools.partial(on_levada, server, dataclasses.replace(job, binary=earlier), shape)
+
+    sides[CURRENT] = functools.partial(on_levada, server, job, shape)
+    return sides
 
 
 def lake(server: Any, tables: int, commits: int) -> None:
@@ -313,18 +385,20 @@ def database() -> Iterator[Any]:
 
 
 def main(options: argparse.Namespace) -> None:
-    shape, runs = Shape(options.rows // FILES * FILES), range(options.runs)
     with database() as server:
-        fill(server, shape)
-        direct = [direct_copy(server, shape.rows) for _ in runs]
-        report("ADBC and pyarrow, no log", shape.rows, direct, direct)
-        if earlier := os.environ.get("LEVADA_EARLIER_BIN"):
-            compare_with_earlier(server, pathlib.Path(earlier).resolve(), shape, direct)
-        for job in JOBS:
-            report(job.name, shape.rows, [on_levada(server, job, shape) for _ in runs], direct)
-        if options.peer:
-            report("dlt with connectorx, no log", shape.rows, [dlt_copy(server, shape.rows) for _ in runs], direct)
-            report("Debezium into a topic", shape.rows, [debezium(server, shape.rows)], direct)
-        latency(server)
-        if options.history_commits:
+        filled = None
+        for job in (JOBS[name] for name in options.jobs if name in JOBS):
+            shape = job.shape(options.rows)
+            if shape != filled:
+                fill(server, shape)
+                filled = shape
+            compare(job.name, shape.rows, sides_of(server, job, shape, options.peer), options.runs)
+
+        if "debezium" in options.jobs and options.peer:
+            fill(server, Shape(options.rows))
+            sides = {DIRECT: lambda: direct_copy(server, options.rows, Target.codec), "Debezium": lambda: debezium(server, options.rows)}
+            compare("only into a topic", options.rows, sides, runs=1)
+        if "latency" in options.jobs:
+            latency(server)
+        if "lake" in options.jobs and options.history_commits:
             lake(server, options.lake_tables, options.history_commits)

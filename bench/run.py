@@ -76,6 +76,7 @@ def main():
     parser.add_argument("--s3-baseline", metavar="BINARY", help="another levada, whose S3 sink the s3 section also runs")
     parser.add_argument("--keys", type=int, default=10_000_000, help="rows of the Iceberg table that is upserted")
     parser.add_argument("--commits", type=int, default=1000, help="commits before the Iceberg section's scan")
+    parser.add_argument("--jobs", nargs="+", choices=pipeline.PARTS, default=pipeline.PARTS, help="rows of the pipeline section")
     parser.add_argument("--history-commits", type=int, default=2000, help="commits before the pipeline section's query; 0 skips its lake")
     parser.add_argument("--lake-tables", type=int, default=100, help="tables whose requests the pipeline section counts")
     parser.add_argument("--table-partitions", type=int, default=1000, help="partitions of the Iceberg commit to a slow store")
@@ -85,7 +86,8 @@ def main():
                         help="rows of the tables that the verify section compares, comma-separated")
     parser.add_argument("--shapes", nargs="+", choices=list(shapes.SHAPES), default=list(shapes.SHAPES), help="rows of the shapes section")
     parser.add_argument("--shape-size", type=float, default=1.0, help="factor for its numbers of tables, rows and seconds")
-    parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave Apache Kafka and Connect out")
+    parser.add_argument("--shape-databases", nargs="+", choices=shapes.DATABASES, default=shapes.DATABASES, help="its databases")
+    parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave out the peers, and the last release in the shapes section")
     options = parser.parse_args()
     profile = levada.BINARY.parent.name
     print(f"{os.cpu_count()} cores, {platform.platform()}, Cargo profile {profile}; MB and GB are 1e6 and 1e9 bytes", flush=True)

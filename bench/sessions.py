@@ -2,7 +2,7 @@
 import argparse
 
 from measure import figure, median
-from pipeline import FILES, Job, Shape, database, fill, on_levada
+from pipeline import FILES, UNWRAP, Job, Shape, database, fill, on_levada
 from relay import WINDOW_BYTES, window_relay
 
 THREADS = (1, 4)
@@ -16,7 +16,7 @@ def main(options: argparse.Namespace) -> None:
         fill(server, shape)
         for connection, port in (("local", server.port), (remote, remote_port)):
             for threads in THREADS:
-                job = Job("defaults", source={"snapshot.max.threads": str(threads), "database.port": str(port)})
+                job = Job("defaults", source={"snapshot.max.threads": str(threads), "database.port": str(port)}, sink=UNWRAP)
                 results = [on_levada(server, job, shape) for _ in range(options.runs)]
                 figure("sessions", connection=connection, threads=threads, rows=shape.rows, runs=options.runs,
                        rows_per_s=round(median([result.rows_per_s for result in results])),

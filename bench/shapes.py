@@ -5,12 +5,10 @@ LEVADA_EARLIER_BIN names its binary. A table at the end has the figures of both.
 import argparse
 import concurrent.futures
 import dataclasses
-import os
-import pathlib
 import time
 from collections.abc import Callable, Iterator
 
-from measure import figure, levada, memory_mb
+from measure import earlier_binary, figure, levada, memory_mb
 from relay import delaying_relay
 from shape_parts import Database, Node, database, node
 
@@ -24,6 +22,8 @@ TRICKLE_RATE = 20
 FILE_SECONDS = 30
 # The last release needs several minutes for the new tables.
 NEW_TABLES_SECONDS = 60
+# The node gets this long to free its buffers, before its resting memory is read.
+REST_SECONDS = 15
 COLUMNS = "(id bigint PRIMARY KEY, name text, quantity int, price numeric(12, 2), note text)"
 Figures = dict[str, object]
 
@@ -208,6 +208,36 @@ def new_tables(run: Run) -> Iterator[Figures]:
     yield {"longest_delay_s": max(delays, default=0.0), "tables_read": tables_read(), "seconds": time.monotonic() - began}
 
 
+def many_tables(run: Run) -> Iterator[Figures]:
+    """The memory for 3,000 new tables with one row each, until all have a file. The last release would take too long."""
+    if run.is_release:
+        return
+
+    tables = run.scaled(3000)
+    pid = run.node.daemon.pid
+    run.database.run([f"CREATE TABLE shop.live {COLUMNS}", insert(0, "shop.live")])
+    run.start_source()
+    run.node.write_files(1)
+    run.node.wait_for_rows(1)
+
+    def have_files() -> bool:
+        # Listing thousands of folders takes CPU from the node.
+        time.sleep(1)
+        return len(list(run.node.daemon.directory.glob("lake/bench.shop.t*/*.parquet"))) >= tables
+
+    # With the preset's timer, many files are open at once.
+    run.node.write_files()
+    before_mb = memory_mb("RssAnon", pid)
+    began = time.monotonic()
+    run.create_tables(tables, insert(1))
+    run.node.wait(have_files, "each table has a file")
+    seconds = time.monotonic() - began
+
+    time.sleep(REST_SECONDS)
+    yield {"tables": tables, "seconds": seconds, "resting_mb": round(memory_mb("VmRSS", pid)),
+           "kb_per_table": round((memory_mb("RssAnon", pid) - before_mb) * 1000 / tables)}
+
+
 def sessions(run: Run) -> Iterator[Figures]:
     """The first read of one table that is 20 ms away, by two sessions and by eight."""
     rows = run.scaled(1_000_000)
@@ -226,7 +256,8 @@ def sessions(run: Run) -> Iterator[Figures]:
 
 
 SHAPES: dict[str, Callable[[Run], Iterator[Figures]]] = {
-    shape.__name__: shape for shape in (trickle, internal, toast, backlog, idle, pages, new_tables, sessions)}
+    shape.__name__: shape for shape in (trickle, internal, toast, backlog, idle, pages, new_tables, many_tables, sessions)}
+DATABASES = ["postgres", "mariadb"]
 ALSO_FOR_MARIADB = ("trickle", "backlog")
 
 
@@ -240,16 +271,18 @@ def print_side_by_side(results: dict[tuple[str, ...], dict[str, object]]) -> Non
 
 
 def main(options: argparse.Namespace) -> None:
-    earlier = os.environ.get("LEVADA_EARLIER_BIN")
-    release = pathlib.Path(earlier).resolve() if earlier else releases.binary(LAST_RELEASE, optimized=True)
+    builds = {"this": levada.BINARY}
+    if options.peer:
+        builds = {"release": earlier_binary() or releases.binary(LAST_RELEASE, optimized=True), **builds}
 
     results: dict[tuple[str, ...], dict[str, object]] = {}
     for name in options.shapes:
-        for kind in ["postgres", "mariadb"] if name in ALSO_FOR_MARIADB else ["postgres"]:
-            for build, binary in (("release", release), ("this", levada.BINARY)):
+        for kind in options.shape_databases if name in ALSO_FOR_MARIADB else ["postgres"]:
+            for build, binary in builds.items():
                 with database(kind) as server, node(binary) as started:
                     for figures in SHAPES[name](Run(server, started, build == "release", options.shape_size)):
                         figures["peak_mb"] = round(memory_mb("VmHWM", started.daemon.pid))
+                        figures["of_which_code_mb"] = round(memory_mb("RssFile", started.daemon.pid))
                         figure("shapes", shape=name, database=kind, build=build, **figures)
 
                         variant = str(figures.pop("variant", ""))
