@@ -47,16 +47,24 @@ pub(super) fn check_owner(disk: &dyn Disk, data_dir: &Path, log_dir: &Path) -> R
         return Ok(());
     };
 
-    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
+    Err(NodeError::Environment(format!(
+        "{} belongs to another user, and the node may not write to it. {}",
+        absolute(&path),
+        ownership_fix(data_dir)
+    )))
+}
+
+/// A sentence with the command that gives the data directory to the node's user.
+pub(super) fn ownership_fix(data_dir: &Path) -> String {
     let user = geteuid().as_raw().to_string();
     // The slash follows a link to another disk.
     let chown = ["sudo", "chown", "-R", &user, &format!("{}/", absolute(data_dir))].map(str::to_owned);
-    Err(NodeError::Environment(format!(
-        "{} belongs to another user, and the node's user {user} may not write to it. If that is the right user for the \
-         node, run: {}",
-        absolute(&path),
-        Action::Command(chown.to_vec())
-    )))
+
+    format!("If the node should run as the user {user}, run: {}", Action::Command(chown.to_vec()))
+}
+
+fn absolute(path: &Path) -> String {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
 fn entries(disk: &dyn Disk, directory: &Path) -> Vec<PathBuf> {

@@ -351,7 +351,7 @@ async fn start_broker(
     {
         Box::pin(provenance::wait_for_restore(env, &config, storage, &progress))
             .await
-            .map_err(|error| start_failed(&error, &log_dir))?;
+            .map_err(|error| start_failed(&error, &data_dir))?;
     }
 
     data_dir::check_restore(&log_dir)?;
@@ -372,22 +372,19 @@ async fn start_broker(
     let location = Box::pin(provenance::check(env, settings, &config)).await;
     let broker = Broker::start_with_progress(env.clone(), config, progress, opened)
         .await
-        .map_err(|error| start_failed(&error, &log_dir))?;
+        .map_err(|error| start_failed(&error, &data_dir))?;
     provenance::settle(env, &broker, &log_dir, location).await;
     Ok(broker)
 }
 
-fn start_failed(error: &StartError, log_dir: &std::path::Path) -> NodeError {
+fn start_failed(error: &StartError, data_dir: &std::path::Path) -> NodeError {
     match error {
         StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) | StartError::Join(JoinError::NoSecret) => {
             NodeError::Config(one_line(&error.to_string()))
         }
         // The secret is the first file that a start reads.
         StartError::Secret(SecretError::Io(cause)) if cause.kind() == std::io::ErrorKind::PermissionDenied => {
-            NodeError::Environment(format!(
-                "{error}; the node's user must own {} and all files in it",
-                log_dir.display()
-            ))
+            NodeError::Environment(format!("{error}. {}", data_dir::ownership_fix(data_dir)))
         }
         _ => NodeError::Environment(one_line(&error.to_string())),
     }
