@@ -64,6 +64,12 @@ impl Format {
     }
 }
 
+#[cfg(feature = "parquet")]
+fn as_parquet(writer: &mut dyn FormatWriter) -> Result<&mut crate::parquet::ParquetWriter> {
+    let parquet = (writer as &mut dyn std::any::Any).downcast_mut();
+    parquet.ok_or_else(|| crate::FormatError::file("only Parquet files have columns"))
+}
+
 /// Bytes of a format that are gathered before they are compressed.
 const BLOCK: usize = 64 * 1024;
 
@@ -91,10 +97,13 @@ impl FileEncoder {
     /// As [`Self::write`], for the next values of a Parquet file.
     #[cfg(feature = "parquet")]
     pub fn write_rows(&mut self, rows: crate::ParquetRows, out: &mut Vec<u8>) -> Result<()> {
-        self.encode(rows.count() as u64, out, |writer, out| {
-            let parquet = (writer as &mut dyn std::any::Any).downcast_mut::<crate::parquet::ParquetWriter>();
-            parquet.ok_or_else(|| crate::FormatError::file("only Parquet files have columns"))?.write_rows(rows, out)
-        })
+        self.encode(rows.count() as u64, out, |writer, out| as_parquet(writer)?.write_rows(rows, out))
+    }
+
+    /// Ends the current row group of a Parquet file, and frees its memory.
+    #[cfg(feature = "parquet")]
+    pub fn end_row_group(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        self.encode(0, out, |writer, out| as_parquet(writer)?.end_row_group(out))
     }
 
     fn encode(

@@ -23,8 +23,8 @@ const TOPIC: &str = "user.levada.topic";
 /// The extended attributes with the sink that has written a file, and with its end. Earlier releases wrote neither.
 const AUTHOR: &str = "user.levada.author";
 const RANGE: &str = "user.levada.range";
-/// Bytes that are buffered before a write.
-const CHUNK: usize = 1024 * 1024;
+/// Bytes that are buffered before a write. Many files may be open at once.
+const CHUNK: usize = 32 * 1024;
 
 /// A file that is being written.
 pub(super) struct OpenFile {
@@ -169,6 +169,16 @@ impl OpenFile {
             let _ = fs::remove_file(path);
         }
     }
+}
+
+/// Whether files in the directory `parts` keep their [`Range`]. Not all file systems have extended attributes.
+pub(super) fn stores_ranges(parts: &Path) -> bool {
+    let Ok((path, file)) = part(parts) else { return false };
+    let stored = rustix::fs::fsetxattr(&file, RANGE, Range::default().encode().as_bytes(), XattrFlags::empty());
+
+    // If this fails, the next task start removes the file.
+    let _ = fs::remove_file(path);
+    stored.is_ok()
 }
 
 /// What is stored with the file at `path`; `None` if there is none.

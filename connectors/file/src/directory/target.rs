@@ -1,6 +1,6 @@
 //! The output directory, and its subdirectory for incomplete files.
 
-use super::file::{OpenFile, create_directory};
+use super::file::{OpenFile, create_directory, stores_ranges};
 use crate::hash::hash;
 use levada_connector_api::Rejection;
 use levada_connector_file_sink::sink::{Catalog, ColumnStore, NameRange, Origin, Output, Target};
@@ -13,6 +13,7 @@ use std::{
     io,
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::OnceLock,
     time::SystemTime,
 };
 
@@ -26,6 +27,8 @@ pub(super) struct Directory {
     pub(super) root: PathBuf,
     /// When this task created [`PARTS`], unless that existed.
     pub(super) first_used: Option<SystemTime>,
+    /// Tested when it is first needed.
+    stores_ranges: OnceLock<bool>,
 }
 
 /// Why files cannot be written below a directory.
@@ -106,7 +109,7 @@ fn check(root: &Path) -> Result<(), DirectoryError> {
 impl Directory {
     /// The directory as it is, for use outside of a task.
     pub(super) fn at(root: PathBuf) -> Self {
-        Self { root, first_used: None }
+        Self { root, first_used: None, stores_ranges: OnceLock::new() }
     }
 
     /// Checks `root` and creates the directory for incomplete files in it.
@@ -119,13 +122,17 @@ impl Directory {
 
         let first_used = (!parts.exists()).then(SystemTime::now);
         create_directory(&parts).map_err(DirectoryError::CreateParts)?;
-        Ok(Self { root: root.path.clone(), first_used })
+        Ok(Self { root: root.path.clone(), first_used, stores_ranges: OnceLock::new() })
     }
 }
 
 impl Target for Directory {
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output> {
         Box::new(OpenFile::new(self.root.join(PARTS), self.root.join(relative(&name)), origin))
+    }
+
+    fn takes_early_row_groups(&self) -> bool {
+        *self.stores_ranges.get_or_init(|| stores_ranges(&self.root.join(PARTS)))
     }
 
     fn catalog(&self) -> Option<&dyn Catalog> {

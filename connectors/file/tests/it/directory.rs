@@ -444,8 +444,8 @@ fn packed(records: &[SinkRecord]) -> SinkBlock {
     block
 }
 
-/// Twelve open files exceed the least memory, so their columns are spilled. With a file of headers beside it, a file is
-/// buffered as records.
+/// Sixty open files exceed the least memory, and are too small for early row groups, so their columns are spilled. With a
+/// file of headers beside it, a file is buffered as records.
 #[test]
 fn spilled_columns_of_packed_records_give_the_same_files_and_errors_as_plain_records() {
     const RECORDS: i64 = 18_000;
@@ -459,7 +459,7 @@ fn spilled_columns_of_packed_records_give_the_same_files_and_errors_as_plain_rec
             _ if offset % 5 == 0 => Value::Null,
             _ => Value::string(format!("00000000-0000-0000-0000-{offset:012}")),
         };
-        let values = vec![Value::Int64(offset % 12), Value::string(format!("{offset:<500}")), id];
+        let values = vec![Value::Int64(offset % 60), Value::string(format!("{offset:<500}")), id];
         let value = Value::structure(Arc::clone(&schema), values);
         SinkRecord { value_schema: Some(Arc::clone(&schema)), ..record("t", 0, offset, value) }
     };
@@ -499,7 +499,7 @@ fn spilled_columns_of_packed_records_give_the_same_files_and_errors_as_plain_rec
     let (files, reported) = written(&[("buffer.memory.bytes", "16777216")], true);
     let (expected_files, expected_reports) = written(&[("store.kafka.headers", "true")], false);
 
-    assert_eq!((files.len(), reported.len()), (12, 3));
+    assert_eq!((files.len(), reported.len()), (60, 3));
     assert_eq!(reported, expected_reports);
     assert!(files == expected_files);
 }

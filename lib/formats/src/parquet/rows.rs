@@ -131,6 +131,11 @@ impl ParquetColumns {
         mem::take(&mut self.parts)
     }
 
+    /// Notes that the encoder [ends its row group](crate::FileEncoder::end_row_group) after the rows that were taken.
+    pub fn start_row_group(&mut self) {
+        self.group = (0, 0);
+    }
+
     /// With `reserves`, the next part gets the memory for as many rows at once.
     fn end_part(&mut self, reserves: bool) {
         let Some((columns, layout)) = self.open.take().filter(|open| open.rows > 0).zip(self.layout.as_ref()) else {
@@ -157,6 +162,11 @@ impl ParquetRows {
 }
 
 impl ParquetLayout {
+    /// The number of columns, counting each field of a nested value.
+    pub fn column_count(&self) -> usize {
+        self.tree.1.len()
+    }
+
     /// Reads rows of this layout from the start of `input`. `None` if the bytes end early.
     pub fn decode(&self, input: &mut &[u8]) -> Option<ParquetRows> {
         Some(ParquetRows { schema: Arc::clone(&self.schema), columns: Columns::decode(&self.tree.1, input)? })

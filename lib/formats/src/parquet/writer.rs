@@ -128,6 +128,14 @@ impl ParquetWriter {
         })
     }
 
+    /// Ends the row group before it is full. Until the next rows, the writer holds only the file's footer.
+    pub(crate) fn end_row_group(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        let Some(begun) = &mut self.begun else { return Ok(()) };
+        begun.end_row_group(out).map_err(failed)?;
+        begun.file.inner_mut().shrink_to_fit();
+        Ok(())
+    }
+
     /// Adds rows of `schema` through `push`, and encodes what is due. Rejected rows do not define the file's schema.
     fn add(
         &mut self,

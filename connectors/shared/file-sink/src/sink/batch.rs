@@ -114,6 +114,20 @@ impl Batch {
         taken
     }
 
+    /// Like [`Self::take`], for records that end a row group.
+    pub(super) fn take_row_group(&mut self) -> Self {
+        let taken = self.take();
+        if let Some(columns) = &mut self.columns {
+            columns.start_row_group();
+        }
+        taken
+    }
+
+    /// The number of columns into which records are split.
+    pub(super) fn column_count(&self) -> Option<usize> {
+        self.columns.as_ref()?.layout().map(ParquetLayout::column_count)
+    }
+
     /// Bytes in memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes + self.columns.as_ref().map_or(0, |columns| columns.memory())

@@ -22,6 +22,8 @@
 //! A Parquet file is buffered as columns instead ([`columnar`]), and a large one is streamed to its writer thread. A file
 //! of schemaless records is never streamed, because its columns are known only at its end ([`inference`]).
 //!
+//! If memory is short, a Parquet file that cannot be streamed may end a row group instead of being spilled ([`early_groups`]).
+//!
 //! Invariants: an offset is committed only after all files before it are complete (invariant 7); memory and disk are bounded
 //! whatever the number of open files (invariant 9).
 
@@ -32,6 +34,7 @@ mod columnar;
 mod compatibility;
 mod confine;
 mod content;
+mod early_groups;
 mod existing;
 mod headers;
 mod inference;

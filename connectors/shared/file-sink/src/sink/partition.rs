@@ -56,8 +56,10 @@ pub(super) struct OpenFile {
     pub count: u64,
     /// The buffered records.
     pub batch: Batch,
-    /// Whether part of it was already passed to a writer thread.
+    /// Whether it is passed to a writer thread as it grows.
     pub streaming: bool,
+    /// What a writer thread holds for its [early row groups](super::early_groups). Zero if it has none.
+    pub footer_bytes: usize,
     /// Whether its columns are inferred when it closes.
     pub is_inferred: bool,
     /// Those columns, once it is closed.
@@ -463,6 +465,7 @@ impl Partition {
                 count: 0,
                 batch: if has_columns { Batch::of_columns() } else { Batch::default() },
                 streaming: false,
+                footer_bytes: 0,
                 is_inferred: false,
                 columns: None,
                 nullable_keys: admits_null_keys(record),

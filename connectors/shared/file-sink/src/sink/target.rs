@@ -22,6 +22,12 @@ pub trait Target: Send + Sync {
         None
     }
 
+    /// Whether Parquet files may end their row groups whenever memory is short. A file that is written again then has other
+    /// bytes, so the target must store its [`Range`]. It must also consume small pieces of many files at once.
+    fn takes_early_row_groups(&self) -> bool {
+        false
+    }
+
     /// What it holds. `None` if it keeps no files, as in a preview.
     fn catalog(&self) -> Option<&dyn Catalog> {
         None

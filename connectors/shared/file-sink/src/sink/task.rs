@@ -4,6 +4,7 @@ pub(super) mod preview;
 
 use super::{
     Nulls, Settings, Target,
+    early_groups::FooterBudget,
     ledger::Ledger,
     partition::{Arrival, OpenFile, Partition},
     spill::Spill,
@@ -470,6 +471,16 @@ impl Running {
         MAX_STREAMS.saturating_sub(streams.map(|file| streams_of(file)).sum())
     }
 
+    /// The footers of early row groups share a quarter of the memory.
+    fn footer_budget(&mut self) -> FooterBudget {
+        let mut used = 0;
+        for partition in self.partitions.values_mut() {
+            used += partition.open_files().map(|file| file.footer_bytes).sum::<usize>();
+            used += partition.closed_files().map(|file| file.footer_bytes).sum::<usize>();
+        }
+        FooterBudget { free_bytes: (self.settings.memory / 4).saturating_sub(used) }
+    }
+
     /// Passes the columns of large Parquet files to their encoders.
     fn stream_columns(&mut self) {
         let large = self.settings.stream_bytes();
@@ -516,6 +527,7 @@ impl Running {
             return Ok(());
         }
         let mut free = self.free_streams();
+        let mut footers = self.footer_budget();
         let mut files: Vec<_> = Vec::new();
         for partition in self.partitions.values_mut() {
             // `open_files` and `closed_files` both borrow the partition mutably, so they cannot be chained.
@@ -531,13 +543,20 @@ impl Running {
             let Some(partition) = self.partitions.get_mut(&place) else { continue };
             let latest_only = self.settings.latest_only;
             let Some(file) = partition.file(id) else { continue };
-            // Stream a large file to its encoder. Spill small files instead, because each streamed file needs its own
-            // encoder.
+            // Stream a large file to its encoder. Only a few files can be streamed, because each holds a whole row group
+            // there. The others end their row group early, or are spilled.
             let is_large = bytes >= self.settings.stream_bytes();
             let needed = if file.streaming { 0 } else { streams_of(file) };
             if !file.is_inferred && (file.streaming || (needed <= free && is_large && !latest_only)) {
                 free -= needed;
                 self.writers.stream(file);
+                self.held = self.held.saturating_sub(bytes);
+            } else if let Some(columns) = file.batch.column_count()
+                && let Some(footer_bytes) = footers.admit(bytes, columns, file.footer_bytes)
+                && self.shared.target.takes_early_row_groups()
+            {
+                file.footer_bytes = footer_bytes;
+                self.writers.write_row_group(file);
                 self.held = self.held.saturating_sub(bytes);
             } else if let Some(freed) = file.batch.spill(&mut self.spill)? {
                 self.held = self.held.saturating_sub(freed);

@@ -99,7 +99,15 @@ struct Job {
     is_wide: bool,
     /// The topic and the columns of a schemaless file.
     inferred: Option<(Arc<str>, FileColumns)>,
-    end: Option<(Range, Arc<AtomicUsize>)>,
+    end: End,
+}
+
+/// What ends with a job's records.
+enum End {
+    Nothing,
+    RowGroup,
+    /// The file. The counter is decremented once it is complete.
+    File(Range, Arc<AtomicUsize>),
 }
 
 enum Message {
@@ -256,7 +264,13 @@ impl Writers {
     pub(super) fn stream(&self, file: &mut OpenFile) {
         file.streaming = true;
         let batch = file.batch.take();
-        self.send(file, batch, None);
+        self.send(file, batch, End::Nothing);
+    }
+
+    /// Writes the records that a Parquet file has buffered so far as a row group.
+    pub(super) fn write_row_group(&self, file: &mut OpenFile) {
+        let batch = file.batch.take_row_group();
+        self.send(file, batch, End::RowGroup);
     }
 
     /// Writes the rest of a file, completes it, and decrements `left`.
@@ -269,7 +283,7 @@ impl Writers {
     ) {
         let range = Range { last: file.last, count: file.count, complete_below, repeatable_from };
         let batch = file.batch.take();
-        self.send(&file, batch, Some((range, left)));
+        self.send(&file, batch, End::File(range, left));
     }
 
     /// Aborts the unfinished files of earlier tasks that have these names.
@@ -290,12 +304,12 @@ impl Writers {
 
     /// Aborts a file.
     pub(crate) fn abandon(&self, file: &OpenFile) {
-        if file.streaming {
+        if file.streaming || file.footer_bytes > 0 {
             self.post(file.sequence.route, Message::Drop(file.id));
         }
     }
 
-    fn send(&self, file: &OpenFile, batch: Batch, end: Option<(Range, Arc<AtomicUsize>)>) {
+    fn send(&self, file: &OpenFile, batch: Batch, end: End) {
         self.shared.pool.take(batch.bytes());
         let job = Job {
             id: file.id,
@@ -365,6 +379,12 @@ impl Written {
             Some(keys) => keys.write(content, &mut self.encoder, &mut self.bytes),
             None => self.encoder.write(content.0.as_ref(), &content.1, &mut self.bytes),
         }
+    }
+
+    fn end_row_group(&mut self, turn: &mut Turn<'_>, retry_policy: &RetryPolicy<'_>) -> Result<()> {
+        self.encoder.end_row_group(&mut self.bytes)?;
+        turn.end();
+        self.output.write(&mut self.bytes, retry_policy)
     }
 
     /// A file without records is not created.
@@ -462,7 +482,7 @@ impl Worker {
         let mut files = files.inspect_err(|_| shared.pool.give(bytes))?;
         let retry_policy = RetryPolicy { shared: &shared, thread: self.number };
         let mut turn = shared.turns.take(job.is_wide);
-        let written = job.batch.each(|chunk| {
+        let mut written = job.batch.each(|chunk| {
             let unsent_before = unsent_bytes(&files);
             match chunk {
                 Chunk::Records(records) => {
@@ -488,12 +508,15 @@ impl Worker {
             let mut send = || files.iter_mut().try_for_each(|file| file.output.write(&mut file.bytes, &retry_policy));
             if has_new_bytes { turn.pause(send) } else { send() }
         });
+        if written.is_ok() && matches!(job.end, End::RowGroup) {
+            written = files.iter_mut().try_for_each(|file| file.end_row_group(&mut turn, &retry_policy));
+        }
         shared.pool.give(bytes);
         if let Err(error) = written {
             self.files.insert(job.id, files);
             return Err(error);
         }
-        let Some((range, left)) = job.end else {
+        let End::File(range, left) = job.end else {
             self.files.insert(job.id, files);
             return Ok(());
         };
