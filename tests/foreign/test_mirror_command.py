@@ -333,7 +333,7 @@ def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: 
     expect(page.locator("main h1")).to_have_text(shop.name)
     expect(page.locator("tbody td.name")).to_have_text(["audit.log", odd, "public.orders"])
     orders = page.locator("tbody tr", has_text="public.orders")
-    expect(orders.locator("td")).to_have_text(["public.orders", "Streaming", "3", "0", re.compile("."), "–", "", "Resync…"])
+    expect(orders.locator("td")).to_have_text(["public.orders", "Streaming", "3", "0", re.compile("."), "–", "", "Resynchronize…"])
     page.get_by_role("button", name="Verify").click()
     expect(orders).to_contain_text("Equal")
     expect(page.locator(".figures")).to_contain_text(re.compile(r"WAL in the slot[\d.,]+ .?B"))

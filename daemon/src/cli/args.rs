@@ -90,7 +90,7 @@ pub(super) enum Command {
     Why(WhyArgs),
     /// Compare a sink's target with its source while writes continue, and repair it
     Verify(super::verify::VerifyArgs),
-    /// Send a CDC source's tables again and repair their copies, as after a migration
+    /// Resynchronize a CDC source's tables: read them again, and replace their rows in the targets
     Resync(super::resync::ResyncArgs),
     /// Show the time up to which each table of a sink is complete, or wait for a time
     Freshness(super::freshness::FreshnessArgs),

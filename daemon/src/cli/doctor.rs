@@ -1,4 +1,4 @@
-//! `levada doctor`: validates a connector file without a node, and prints errors and warnings.
+//! `levada doctor`: validates a connector file without a node, and prints errors and findings.
 
 use super::{
     CliError,
@@ -45,7 +45,7 @@ fn print(found: &FindingList, output: Output) -> Result<(), CliError> {
             for finding in &found.findings {
                 let key = finding.key.as_deref().unwrap_or("-");
                 // Writing to a String cannot fail.
-                let _ = writeln!(text, "{:7}  {key}  {}", finding.severity, finding.message);
+                let _ = writeln!(text, "{:7}  {key}  {}", output::severity_label(finding), finding.message);
             }
             if text.is_empty() {
                 text.push_str("no findings\n");

@@ -1,4 +1,4 @@
-//! `levada resync`: sends a source's tables again and repairs their copies, or dismisses the reports of their changes.
+//! `levada resync`: resynchronizes a source's tables, or dismisses the reports of their changes.
 
 use super::{
     CliError, complete,
@@ -43,7 +43,7 @@ pub(super) struct ResyncArgs {
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
-    /// Close the tables' reports, and send nothing
+    /// Dismiss the tables' reports, and read nothing
     #[arg(long, conflicts_with_all = ["max_deletes", "dry_run"])]
     pub dismiss: bool,
     /// Cancel the running resynchronization
@@ -117,7 +117,7 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
             Err(CliError::drift(format!("a copy still differs from its source; `{verify}` lists the rows")))
         }
         _ => Err(CliError::runtime(
-            "not every copy could be repaired; fix the cause and try again, or correct the copy and close the report \
+            "not every copy could be repaired; fix the cause and try again, or correct the copy and dismiss the report \
              with --dismiss",
         )),
     }
@@ -127,7 +127,7 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
 fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
     let mut lines = Vec::new();
     for ResyncTable { table, has_lost_rows, sinks, other_sinks, reloaded_sinks, .. } in &plan.tables {
-        lines.push(format!("{table}: all rows are sent again"));
+        lines.push(format!("{table}: all rows are read again"));
         let limit = match max_deletes {
             Some(rows) => format!("up to {rows}; if there are more, none is"),
             None if *has_lost_rows => "any number of them".to_owned(),

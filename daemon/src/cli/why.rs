@@ -4,7 +4,7 @@ use super::{
     CliError, complete,
     connectors::{Overview, overview, overview_of},
     leftovers,
-    output::{Format, Output, Tone, clean, painted, print, say},
+    output::{Format, Output, Tone, clean, painted, print, say, severity_label},
     remote::{Access, Rest, block_on, connectors_of, decode},
 };
 use clap::Args;
@@ -368,9 +368,9 @@ impl Diagnosis {
         part("Findings:", &mut found.findings.iter().cloned().chain(found.unsent_note()));
         part(
             "Configuration:",
-            &mut check.iter().map(|Finding { severity, key, message, .. }| match key {
-                None => format!(" {severity}: {message}"),
-                Some(key) => format!(" {severity} in {key}: {message}"),
+            &mut check.iter().map(|finding| match &finding.key {
+                None => format!(" {}: {}", severity_label(finding), finding.message),
+                Some(key) => format!(" {} in {key}: {}", severity_label(finding), finding.message),
             }),
         );
         part("What to do:", &mut advice.iter().cloned());

@@ -43,7 +43,7 @@ pub(super) async fn warn(rest: &Rest, names: Vec<&str>) {
         for Problem { text, diagnostic, .. } in problems.iter().filter(|problem| needs_attention(&problem.diagnostic)) {
             if diagnostic.occurrence.iter().chain([&name]).any(|related| names.contains(&related.as_str())) {
                 let owner = if names == [name.as_str()] { String::new() } else { format!("{name}: ") };
-                say(&clean(&format!("{owner}warning: {text}")));
+                say(&clean(&format!("{owner}finding: {text}")));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::cli::{
     CliError,
-    output::{Cell, Table, Tone, painted, print, say},
+    output::{Cell, Table, Tone, painted, print, say, severity_label},
     remote::{Rest, RestFailure, decode},
 };
 use levada_connect::validate::RawConfig;
@@ -43,9 +43,9 @@ async fn with_notice<T>(name: &str, validation: impl Future<Output = T>) -> T {
     validation.await
 }
 
-/// As [`all`], for a dry run: prints the errors and the warnings as a table.
+/// As [`all`], for a dry run: prints the errors and the findings as a table.
 pub(super) async fn all_with_warnings(rest: &Rest, configs: &[(&str, &RawConfig)]) -> Result<(), CliError> {
-    let (mut table, mut has_rows, mut errors) = (Table::new(["CONNECTOR", "FINDING", "KEY", "MESSAGE"]), false, 0);
+    let (mut table, mut has_rows, mut errors) = (Table::new(["CONNECTOR", "SEVERITY", "KEY", "MESSAGE"]), false, 0);
     for (name, config) in configs {
         let path = ["v1", "connector-plugins", class(name, config)?, "config", "validate"];
         let FindingList { findings, error_count, .. } = match rest.put(&path, Some(&json!(config))).await {
@@ -58,7 +58,7 @@ pub(super) async fn all_with_warnings(rest: &Rest, configs: &[(&str, &RawConfig)
             let key = finding.key.as_deref().unwrap_or("-");
             table.row([
                 (*name).into(),
-                Cell::toned(&finding.severity, tone),
+                Cell::toned(severity_label(finding), tone),
                 key.into(),
                 finding.message.as_str().into(),
             ]);

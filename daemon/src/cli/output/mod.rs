@@ -13,8 +13,14 @@ pub(crate) use yaml::render as yaml;
 
 use super::CliError;
 use clap::ValueEnum;
+use levada_connect::validate::Finding;
 use serde_json::Value as Json;
 use std::io::{self, ErrorKind, IsTerminal, Write};
+
+/// The word that users see for the severity of a check's result. The REST API keeps its value `warning`.
+pub(super) fn severity_label(finding: &Finding) -> &'static str {
+    if finding.severity == "error" { "error" } else { "finding" }
+}
 
 /// Output formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]

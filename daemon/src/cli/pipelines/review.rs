@@ -26,14 +26,14 @@ pub(in crate::cli) enum Review {
     Report(String),
 }
 
-/// Fails with the errors, or prints the warnings.
+/// Fails with the errors, or prints the other findings.
 pub(in crate::cli) fn findings(findings: &[MirrorFinding]) -> Result<(), CliError> {
     if let Some(errors) = MirrorFinding::errors(findings) {
         return Err(CliError::config(errors));
     }
 
     for finding in findings {
-        say(&format!("warning: {finding}"));
+        say(&format!("finding: {finding}"));
     }
     Ok(())
 }

@@ -96,10 +96,10 @@ function overview(place, context) {
     if (text !== shown) {
       shown = text;
       const findings = now.problems.slice(now.causes.length);
-      fill(trouble, now.causes.length > 0 && h(isUnhealthy(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "Problems" },
-        h("h2", {}, now.causes.length === 1 ? "Problem" : `${now.causes.length} problems`), h("ul", {}, problemItems(now.problems.slice(0, now.causes.length), context)),
+      fill(trouble, now.causes.length > 0 && h(isUnhealthy(now.health) && now.health !== "DEGRADED" ? "section.trouble" : "section.trouble.warn", { "aria-label": "Causes" },
+        h("h2", {}, now.causes.length === 1 ? "Cause" : `${now.causes.length} causes`), h("ul", {}, problemItems(now.problems.slice(0, now.causes.length), context)),
         h("div.row", {}, remedies(now, status.tasks, context))),
-      now.findings.length > 0 && h(firstRisk({ problems: findings }) ? "section.trouble.warn" : "section.trouble.note", { "aria-label": "Warnings" }, h("h2", {}, "Warnings"), h("ul", {}, problemItems(findings, context)),
+      now.findings.length > 0 && h(firstRisk({ problems: findings }) ? "section.trouble.warn" : "section.trouble.note", { "aria-label": "Findings" }, h("h2", {}, "Findings"), h("ul", {}, problemItems(findings, context)),
         !now.causes.length && h("div.row", {}, toLetters(now, context))));
     }
     const figure = (name, value, unit) => h("div", {}, h("dt", {}, name), h("dd", {}, value, unit && h("small", {}, ` ${unit}`)));

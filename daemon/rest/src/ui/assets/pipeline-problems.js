@@ -66,7 +66,7 @@ export function notesSection(refresh) {
 
     shown = JSON.stringify(all);
     element.hidden = !all.length;
-    say(summary, counted(all.flatMap(({ notes }) => notes).length, "note"));
+    say(summary, counted(all.flatMap(({ notes }) => notes).length, "minor finding"));
     fill(lists, all.map(({ name, notes }) => [h("h2", {}, name), h("ul", {}, problemItems(notes, { name, refresh }))]));
   }
   return { element, update };

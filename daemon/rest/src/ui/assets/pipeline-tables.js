@@ -17,7 +17,7 @@ const columnsOf = ({ hasTables, estimateOf }) => [
 
 function tableRow(name, { button, resync, hasTables, estimateOf }) {
   const shown = h("td.near"), size = h("td.num"), lag = h("td.num"), age = h("td.num"), verdict = h("td.near"), details = h("span.clip");
-  const action = button("link", "Resync…", () => resync(name));
+  const action = button("link", "Resynchronize…", () => resync(name));
   const element = h("tr", {}, h("td.name", {}, name), shown, estimateOf && size, lag,
     hasTables && [age, verdict], h("td.soft.remarks", {}, details), hasTables && h("td.admin", {}, action));
   return { element, update(now) {

@@ -137,7 +137,7 @@ function reviewStep(wizard) {
   const ends = [wizard.source, wizard.sink];
   const content = h("div.stack");
 
-  function warningsOf(end) {
+  function findingsOf(end) {
     // The sink's topics appear only once the source runs.
     const findings = end.findings.filter(({ key }) => !["topics", "topics.regex"].includes(key));
     return findings.map(finding => end.render(finding, () => wizard.run(() => end.test().then(load))));
@@ -145,10 +145,10 @@ function reviewStep(wizard) {
 
   async function load() {
     await Promise.all(ends.map(end => end.draft.describe()));
-    const warnings = ends.flatMap(warningsOf);
+    const findings = ends.flatMap(findingsOf);
     fill(content,
-      warnings.length > 0 && h("section.trouble.warn.reports", { "aria-label": "Warnings" },
-        h("h2", {}, counted(warnings.length, "warning")), warnings),
+      findings.length > 0 && h("section.trouble.warn.reports", { "aria-label": "Findings" },
+        h("h2", {}, counted(findings.length, "finding")), findings),
       h("section.card", {},
         h("header", {}, h("h2", {}, ends.map(end => end.system.title).join(" → ")),
           h("span.soft", {}, "Two ordinary connectors. These commands would create the same ones.")),
