@@ -17,7 +17,12 @@ pub(super) const COPY_BELOW: usize = 4096;
 const OVERHEAD: usize = 192;
 
 /// Seconds without a new batch after which the cache is emptied.
-const IDLE_SECONDS: u32 = 10;
+const IDLE_SECONDS: u64 = 10;
+
+/// The age at which consumers that keep up have read a batch.
+const STALE_SECONDS: u64 = 4;
+/// Stale batches may fill the budget divided by this. A slow but steady load would otherwise fill all of it.
+const STALE_DIVISOR: usize = 4;
 
 /// The process-wide budget.
 #[derive(Debug)]
@@ -28,10 +33,23 @@ pub(crate) struct TailCache {
 
 #[derive(Debug, Default)]
 struct Order {
-    /// Calls of [`TailCache::release_if_idle`] since the last batch came.
-    quiet: u32,
+    /// The cache's clock: the number of calls of [`TailCache::release_if_idle`].
+    second: u64,
+    /// When the last batch came, unless the cache has been emptied since.
+    last_added: Option<u64>,
     used: usize,
-    queue: VecDeque<(Weak<PartitionTail>, u64, usize)>,
+    queue: VecDeque<Entry>,
+}
+
+/// The place of a batch in the order of eviction.
+#[derive(Debug)]
+struct Entry {
+    tail: Weak<PartitionTail>,
+    /// Its sequence number in that partition.
+    number: u64,
+    size: usize,
+    /// When it was added.
+    second: u64,
 }
 
 /// A cached batch. Its header and records may be in separate buffers.
@@ -88,45 +106,60 @@ impl TailCache {
                 inner.queue.push_back(batch);
             }
         }
-        let mut evicted = Vec::new();
+
         let mut order = self.order.lock();
-        order.quiet = 0;
+        let second = order.second;
+        order.last_added = Some(second);
         for (number, size) in added {
             order.used += size;
-            order.queue.push_back((Arc::downgrade(tail), number, size));
+            order.queue.push_back(Entry { tail: Arc::downgrade(tail), number, size, second });
         }
-        while order.used > self.budget {
-            let Some((tail, number, size)) = order.queue.pop_front() else { break };
-            order.used -= size;
-            evicted.push((tail, number));
-        }
+        let evicted = order.take_oldest(self.budget, 0);
         drop(order);
-        for (tail, number) in evicted {
-            if let Some(tail) = tail.upgrade() {
-                tail.evict_through(number);
-            }
-        }
+
+        evict(evicted);
+    }
+
+    /// Called once a second. Evicts the batches that consumers have had time to read, and empties the cache after a period
+    /// without appends, so that an idle node frees memory. Returns whether it has emptied the cache.
+    pub(super) fn release_if_idle(&self) -> bool {
+        let mut order = self.order.lock();
+        order.second += 1;
+
+        let now = order.second;
+        let is_idle = order.last_added.take_if(|added| now - *added >= IDLE_SECONDS).is_some();
+        let evicted = if is_idle {
+            order.used = 0;
+            std::mem::take(&mut order.queue).into()
+        } else {
+            order.take_oldest(self.budget / STALE_DIVISOR, STALE_SECONDS)
+        };
+        drop(order);
+
+        evict(evicted);
+        is_idle
     }
 }
 
-impl TailCache {
-    /// Called once a second. Empties the cache after a period without appends, so that an idle node frees memory.
-    /// Returns whether it did.
-    pub(super) fn release_if_idle(&self) -> bool {
-        let mut order = self.order.lock();
-        order.quiet = order.quiet.saturating_add(1);
-        if order.quiet < IDLE_SECONDS || order.queue.is_empty() {
-            return false;
+impl Order {
+    /// Takes the oldest entries until at most `kept_bytes` are used, but none that is younger than `min_age_seconds`.
+    fn take_oldest(&mut self, kept_bytes: usize, min_age_seconds: u64) -> Vec<Entry> {
+        let now = self.second;
+        let mut taken = Vec::new();
+        while self.used > kept_bytes {
+            let Some(entry) = self.queue.pop_front_if(|oldest| now - oldest.second >= min_age_seconds) else { break };
+            self.used -= entry.size;
+            taken.push(entry);
         }
-        let all = std::mem::take(&mut order.queue);
-        order.used = 0;
-        drop(order);
-        for (tail, number, _) in all {
-            if let Some(tail) = tail.upgrade() {
-                tail.evict_through(number);
-            }
+        taken
+    }
+}
+
+fn evict(entries: Vec<Entry>) {
+    for entry in entries {
+        if let Some(tail) = entry.tail.upgrade() {
+            tail.evict_through(entry.number);
         }
-        true
     }
 }
 
@@ -135,6 +168,10 @@ impl PartitionTail {
         let mut inner = self.batches.lock();
         while inner.first <= number && inner.queue.pop_front().is_some() {
             inner.first += 1;
+        }
+
+        if inner.queue.is_empty() {
+            inner.queue = VecDeque::new();
         }
     }
 
@@ -237,6 +274,20 @@ mod tests {
         );
         assert_eq!(offsets(b.read(1, 9, 1000, true)), Some(vec![1]));
         assert!(cache.used() <= 350 + 3 * OVERHEAD);
+    }
+
+    #[test]
+    fn a_steady_load_keeps_only_its_recent_batches() {
+        let cache = TailCache::new(100_000);
+        let tail = Arc::new(PartitionTail::default());
+        for offset in 0..10 {
+            cache.insert(&tail, vec![batch(offset, 1, 10_000)]);
+            assert!(!cache.release_if_idle());
+        }
+
+        assert_eq!(offsets(tail.read(6, 10, usize::MAX, true)), None);
+        assert_eq!(offsets(tail.read(7, 10, usize::MAX, true)), Some(vec![7, 8, 9]));
+        assert_eq!(cache.used(), 3 * (10_000 + OVERHEAD));
     }
 
     #[test]
