@@ -192,22 +192,6 @@ impl Cells {
         Value::structure(Arc::clone(self.schema_of(cell)), values.collect())
     }
 
-    /// Like [`Self::unpack`], and reuses the structs in `target` that nothing else refers to.
-    pub(super) fn unpack_into(&self, cell: Cell, target: &mut Value) {
-        if let (Stored::Struct(cell), Value::Struct(tree)) = (cell.0, &mut *target)
-            && let Some(tree) = Arc::get_mut(tree)
-            && Arc::ptr_eq(&tree.schema, self.schema_of(cell))
-            && tree.values.len() == cell.len()
-        {
-            for (field, value) in self.fields_of(cell).iter().zip(&mut tree.values) {
-                self.unpack_into(*field, value);
-            }
-            return;
-        }
-
-        *target = self.unpack(cell);
-    }
-
     #[inline]
     pub(super) fn schema_of(&self, cell: StructCell) -> &Arc<Schema> {
         &self.schemas[cell.schema as usize]

@@ -34,6 +34,6 @@ mod view;
 
 pub use builder::{Builder, Trees};
 pub use cells::{Cell, Cells, OpenStruct};
-pub use record::{PackedRow, RecordRef, Unpacker};
+pub use record::{PackedRow, RecordRef};
 pub use sink_block::SinkBlock;
 pub use view::{StructRef, ValueRef};

@@ -111,33 +111,10 @@ impl<'a> RecordRef<'a> {
         let Some((row, cells)) = self.packed else { return Cow::Borrowed(self.head) };
 
         let mut record = self.head.clone();
-        fill(&mut record, row, cells);
+        record.offset = row.offset;
+        record.timestamp = row.timestamp;
+        record.key = cells.unpack(row.key);
+        record.value = cells.unpack(row.value);
         Cow::Owned(record)
-    }
-}
-
-fn fill(record: &mut SinkRecord, row: &PackedRow, cells: &Cells) {
-    record.offset = row.offset;
-    record.timestamp = row.timestamp;
-    cells.unpack_into(row.key, &mut record.key);
-    cells.unpack_into(row.value, &mut record.value);
-}
-
-/// Unpacks one record at a time into the memory of the previous one.
-#[derive(Debug, Default)]
-pub struct Unpacker<'a> {
-    /// A template, and the last record of its run.
-    last: Option<(&'a SinkRecord, SinkRecord)>,
-}
-
-impl<'a> Unpacker<'a> {
-    /// Like [`RecordRef::unpack`].
-    pub fn unpack(&mut self, record: RecordRef<'a>) -> &SinkRecord {
-        let Some((row, cells)) = record.packed else { return record.head };
-
-        self.last.take_if(|(template, _)| !std::ptr::eq(*template, record.head));
-        let (_, unpacked) = self.last.get_or_insert_with(|| (record.head, record.head.clone()));
-        fill(unpacked, row, cells);
-        unpacked
     }
 }

@@ -106,13 +106,8 @@ fn a_block_keeps_the_order_and_all_parts_of_mixed_records() {
         block.push_row(&place, record.timestamp_type, record.headers, row);
     }
 
-    // A clone must not change when the next record is unpacked.
-    let mut unpacker = Unpacker::default();
-    let clones: Vec<_> = block.records().map(|record| unpacker.unpack(record).clone()).collect();
-    assert_eq!(format!("{clones:?}"), format!("{records:?}"));
-
     for (record, expected) in block.records().zip(&records) {
-        assert_eq!(format!("{:?}", unpacker.unpack(record)), format!("{expected:?}"));
+        assert_eq!(format!("{:?}", record.unpack()), format!("{expected:?}"));
     }
     assert_eq!(format!("{:?}", block.to_mut()), format!("{records:?}"));
 }
