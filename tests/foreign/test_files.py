@@ -1,12 +1,14 @@
 """CSV files that are moved into a directory -> topic -> Parquet files below another, while the daemon is killed with SIGKILL: the examples as they are."""
 import contextlib
 import json
+import os
 import pathlib
 import random
 import time
 
 import confluent_kafka
 import duckdb
+import pyarrow.parquet
 import pytest
 
 import admin
@@ -90,3 +92,44 @@ def test_records_that_do_not_fit_into_memory_wait_in_the_data_directory(daemons)
 
     found = levada.wait_for(spill_files, 60, lambda: f"records wait on disk: {worker.get('/connectors/out/status')}")
     assert {path.parent for path in found} == {daemon.data_dir.resolve()}
+
+
+def test_busy_parquet_files_end_their_row_groups_early_instead_of_spilling(daemons):
+    partitions, rows = 6, 3000
+    daemon = daemons()
+    lake = daemon.directory / "lake"
+    lake.mkdir()
+    try:
+        os.setxattr(lake, "user.test", b"")
+    except OSError:
+        pytest.skip("the file system has no extended attributes")
+
+    admin.create_topic(daemon.bootstrap, "rows", partitions)
+    producer = confluent_kafka.Producer({"bootstrap.servers": daemon.bootstrap})
+    schema = {"type": "struct", "fields": [{"field": "id", "type": "int64"}, {"field": "text", "type": "string"}]}
+    source = random.Random(1)
+    expected = [{"id": number, "text": source.randbytes(500).hex()} for number in range(partitions * rows)]
+
+    def produce(payloads):
+        for payload in payloads:
+            producer.produce("rows", json.dumps({"schema": schema, "payload": payload}), partition=payload["id"] % partitions)
+        assert producer.flush(60) == 0
+
+    # Each file is smaller than one full row group, and only four can be streamed. A spill would stall the task.
+    produce(expected[:-partitions])
+    worker = connect.Connect(daemon.rest_url)
+    sink = {"connector.class": "DirectorySink", "path": str(lake), "topics": "rows", "format.class": "ParquetFormat", "flush.size": str(rows),
+            "buffer.memory.bytes": "16777216", "buffer.spill.directory": str(daemon.directory / "missing"),
+            "key.converter": connect.STRING, "value.converter": connect.JSON, "value.converter.schemas.enable": "true"}
+    assert worker.create("out", sink).status == 201
+
+    def status():
+        return str(worker.get("/connectors/out/status"))
+
+    levada.wait_for(lambda: list(lake.glob(".levada-parts/*.part")), 120, status)
+    produce(expected[-partitions:])
+    levada.wait_for(lambda: len(list(lake.glob("topics/**/*.parquet"))) == partitions, 120, status)
+
+    files = [pyarrow.parquet.ParquetFile(path) for path in sorted(lake.glob("topics/**/*.parquet"))]
+    assert [file.read().to_pylist() for file in files] == [expected[partition::partitions] for partition in range(partitions)]
+    assert max(file.num_row_groups for file in files) > 1
