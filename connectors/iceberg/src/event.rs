@@ -1,10 +1,7 @@
 //! Interprets a record: a plain row, a Debezium event with or without a schema, or a row with an operation field.
 
 use crate::{config::Keys, datum::Datum, error::Rejection};
-use levada_connector_api::{
-    Header,
-    block::{RecordRef, ValueRef},
-};
+use levada_connector_api::block::{RecordRef, ValueRef};
 use levada_connector_mirror::format::announced_schema;
 use levada_connector_support::change_events::{is_about_capture, is_envelope};
 
@@ -48,7 +45,7 @@ impl<'a> Event<'a> {
         let plain = Self::plain(record);
         let value = plain.row;
         if value.value.is_null() {
-            let action = match announced_schema(&plain.record.unpack().headers) {
+            let action = match announced_schema(plain.record.headers()) {
                 None => Action::Tombstone,
                 Some(_) if keys.is_mirror() => Action::Announce,
                 Some(_) => Action::Skip,
@@ -124,9 +121,9 @@ impl<'a> Event<'a> {
     }
 
     /// For a key change, which Debezium sends as a delete and an insert, the key of the other event.
-    pub(crate) fn other_key<'h>(&self, headers: &'h [Header]) -> Option<Datum<'h>> {
+    pub(crate) fn other_key(&self) -> Option<Datum<'a>> {
         let name = if self.has_row() { "__debezium.oldkey" } else { "__debezium.newkey" };
-        let header = headers.iter().find(|header| header.key == name)?;
+        let header = self.record.headers().iter().find(|header| header.key == name)?;
         Some(Datum::new(&header.value, header.schema.as_deref()))
     }
 

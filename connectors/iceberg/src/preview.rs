@@ -79,7 +79,7 @@ fn skipped() -> (String, String) {
 }
 
 fn describe_mirrored(settings: &Settings, event: &Event<'_>) -> Result<(String, String), Rejection> {
-    let (keys, mark) = (&settings.keys, Reload::of(&event.record.unpack().headers));
+    let (keys, mark) = (&settings.keys, Reload::of(event.record.headers()));
     if matches!(event.action, Action::Skip | Action::Tombstone) || mark == Some(Reload::Skip) {
         return Ok(skipped());
     }

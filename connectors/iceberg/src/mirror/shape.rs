@@ -37,7 +37,7 @@ impl Shapes {
             |error| ConnectorError::fatal(format!("a record's description of its table is not valid: {error}"));
         let announced;
         let row = if event.action == Action::Announce {
-            announced = announced_schema(&event.record.unpack().headers).ok_or_else(undescribed)?.map_err(invalid)?;
+            announced = announced_schema(event.record.headers()).ok_or_else(undescribed)?.map_err(invalid)?;
             &announced
         } else {
             let envelope = Event::plain(event.record).row.schema.filter(|_| event.is_envelope);

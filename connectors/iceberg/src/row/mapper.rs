@@ -256,8 +256,7 @@ impl Mapper {
     }
 
     fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
-        let record = event.record.unpack();
-        let header = event.other_key(&record.headers)?;
+        let header = event.other_key()?;
         // A header converter that infers types parses the base64 of a binary key as a string.
         let untyped = Datum::new(header.value, None);
         self.key_of_object(header, keys).or_else(|_| self.key_of_object(untyped, keys)).ok()?
@@ -269,7 +268,7 @@ impl Mapper {
         let is_schemaless = event.row.schema.is_none();
         let (placeholder, base64) = (&self.placeholder, &self.placeholder_base64);
         let is_unavailable = |name: &str, value: ValueRef<'_>| {
-            (is_placeholder(placeholder, value) && has_placeholders(event.row.schema))
+            (placeholder.is_ref(value) && has_placeholders(event.row.schema))
                 || (is_schemaless && matches!(value, ValueRef::String(text) if text == base64))
                 || listed.contains(&name)
         };
@@ -396,7 +395,7 @@ impl Mapper {
         let inexact = || object.members().find(|(name, _)| find_column(fields, name, true) == Some(index));
         let member = object.member(&fields[index].name);
         let member = member.or_else(|| if keys.case_insensitive { inexact().map(|(_, member)| member) } else { None });
-        member.filter(|member| !member.value.is_null() && !is_placeholder(&self.placeholder, member.value))
+        member.filter(|member| !member.value.is_null() && !self.placeholder.is_ref(member.value))
     }
 
     fn has_id_columns(&self, object: Datum<'_>, keys: &Keys) -> bool {
@@ -418,15 +417,4 @@ impl Mapper {
 fn add_id(hasher: &mut KeyHasher, datum: Datum<'_>, field: &Field, keys: &Keys) -> Result<(), Rejection> {
     let plan = Plan::new(datum.schema, &field.kind, keys.epoch_unit);
     hasher.add(|out| plan.put(datum, out)).map_err(|reason| ColumnError::new(reason, field).into())
-}
-
-/// [`Placeholder::is`] for a borrowed value, which is not copied.
-fn is_placeholder(placeholder: &Placeholder, value: ValueRef<'_>) -> bool {
-    match value {
-        ValueRef::String(text) => text == placeholder.text.as_str() || text == placeholder.object.as_str(),
-        ValueRef::Bytes(bytes) => *bytes == placeholder.bytes,
-        ValueRef::Array(items) => placeholder.is_list(items),
-        ValueRef::Map([(key, value)]) => placeholder.is(key) && placeholder.is(value),
-        _ => false,
-    }
 }
