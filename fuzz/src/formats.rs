@@ -99,11 +99,18 @@ fn avro_blocks(input: &[u8]) {
     let Ok(schema) = AvroSchema::parse(text, &[], AvroMapping::default()) else { return };
     let decoder = AvroDecoder::new(&schema);
 
-    let (all, keyless) = (Projection::ALL, Projection::ALL.without_key());
+    let all = Projection::ALL;
     let mut tree_picker = Picker::values(&all);
     let mut cell_picker = tree_picker.for_cells();
-    let mut skipper = Picker::keys(&keyless);
     let mut cells = Cells::default();
+
+    // These skip a whole key, the fields of a key, and some fields of a change event.
+    let after_only = Projection::ALL.with_event_fields(["after", "op"]);
+    let mut skippers = [
+        Picker::keys(&Projection::ALL.without_key()),
+        Picker::keys(&Projection::ALL.without_key_fields()),
+        Picker::values(&after_only),
+    ];
 
     // A few bytes may hold thousands of nulls, so only the first values are read.
     let mut rest = parts.next().unwrap_or_default();
@@ -118,7 +125,9 @@ fn avro_blocks(input: &[u8]) {
             // NaN does not equal itself.
             assert!(*found == expected || format!("{found:?}") == format!("{expected:?}"));
         }
-        assert!(decoder.decode(bytes, &mut skipper, &mut Trees).is_none() || expected.is_some());
+        for skipper in &mut skippers {
+            assert!(decoder.decode(bytes.clone(), skipper, &mut Trees).is_none() || expected.is_some());
+        }
     }
 }
 
