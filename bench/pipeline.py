@@ -151,6 +151,7 @@ class Result:
     # What a sink alone writes, including its spill files, and what stays in the target.
     written_bytes_per_row: float = 0
     kept_bytes_per_row: float = 0
+    row_groups_per_file: float = 0
 
 
 def fill(server: Any, shape: Shape) -> None:
@@ -249,7 +250,8 @@ def running(server: Any, job: Job, shape: Shape) -> Iterator[tuple[Result, Targe
         result = Result(rows / seconds, (cpu - cpu_before) / rows * 1e6, log_bytes(node.data_dir / "log") / rows, memory)
         if job.is_sink_alone:
             written = written_bytes(node.pid) - written_before
-            result = dataclasses.replace(result, written_bytes_per_row=written / rows, kept_bytes_per_row=target.file_bytes() / rows)
+            result = dataclasses.replace(result, written_bytes_per_row=written / rows, kept_bytes_per_row=target.file_bytes() / rows,
+                                         row_groups_per_file=target.row_groups_per_file())
         yield result, target, worker
     finally:
         node.stop()

@@ -41,6 +41,11 @@ class Target:
     def file_bytes(self) -> int:
         return sum(file.stat().st_size for file in self.path.glob("**/*") if file.is_file())
 
+    def row_groups_per_file(self) -> float:
+        """The mean of the Parquet files, or 0 without any. Small row groups compress worse."""
+        counts = [int(pyarrow.parquet.read_metadata(file).num_row_groups) for file in self.path.glob("**/*.parquet")]
+        return sum(counts) / max(1, len(counts))
+
 
 class ParquetFiles(Target):
     """The target of a `DirectorySink`."""
