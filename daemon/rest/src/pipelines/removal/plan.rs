@@ -16,8 +16,8 @@ use levada_connector_mirror::setup::database::{Ownership, ServerObject, ServerOb
 use levada_telemetry::plural::counted;
 
 const DEAD_LETTERS_KEY: &str = "errors.deadletterqueue.topic.name";
-const UNSEEN_CLIENTS: &str = "Consumers that commit no offsets cannot be seen, and neither can every other producer. Check that no \
-                              application uses these topics.";
+const UNSEEN_CLIENTS: &str = "Levada cannot detect consumers that commit no offsets, and it detects only some producers. Check that \
+                              no application uses these topics.";
 const OLD_DATA: &str = "A new pipeline with the same configuration reads its source from the beginning. If its sink cannot continue \
                         beside the old data, `levada why` names the choice.";
 
@@ -146,7 +146,8 @@ impl Plan {
         let is_cdc = matches!(members.kind, PipelineKind::Database | PipelineKind::Mirror);
         if is_cdc && source.config.keys().any(|key| settings::hides(key)) {
             let text = format!(
-                "the former names of masked and excluded data stay, so that a new source named {name} still hides it"
+                "the former names of masked and excluded data stay, but the rules do not. A new source named {name} \
+                 hides that data only if you give it the same rules"
             );
             self.keeps.push(Item::new(ObjectKind::MaskHistory, name, text));
         }
