@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 RELEASES=(7b58d8b 525a1e41 6b7ba231 794efb8f abbb2864)
 for release in "${RELEASES[@]}"; do
-  # Without --release-type, the step from 0.1 to 0.2 would count as a major release, which may break anything.
+  # Without --release-type, a step such as that from 0.2 to 0.3 would count as a major release, which may break anything.
   cargo semver-checks --baseline-rev "$release" --release-type minor --all-features \
     --package levada-connector-api --package levada-client --package levada-streams
 done

@@ -138,6 +138,7 @@ def test_a_volume_of_the_last_release_keeps_its_connectors_and_its_slot(guest, l
 
     # Mounting the earlier binary saves the minutes of a second build.
     project.check_out(last)
+    project.run("docker tag $(docker images --quiet levada | head -1) levada:0.2.0")
     override = {"services": {"levada": {"volumes": ["../last-levada:/usr/local/bin/levada:ro"]}}}
     project.run(f"cp {last.shared}/levada ../last-levada; echo '{json.dumps(override)}' >docker-compose.override.yml")
     project.run("docker compose up --wait")
