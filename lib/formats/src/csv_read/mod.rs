@@ -256,9 +256,16 @@ impl CsvReader {
 /// The error for a row with the wrong number of fields.
 pub fn uneven_row(line: u64, found: usize, expected: usize, separator: u8) -> FormatError {
     let separator = char::from(separator);
+    let fields = if found == 1 { "field" } else { "fields" };
+    let remedy = if found < expected {
+        "add the missing fields, put quotes around fields that hold a line break".to_owned()
+    } else {
+        format!("put quotes around fields that hold a {separator:?}")
+    };
+
     FormatError::record(format!(
-        "line {line} has {found} fields, but there are {expected} columns; put quotes around fields that hold a \
-         {separator:?}, or set `csv.separator.char` to the code of another separator"
+        "line {line} has {found} {fields}, but there are {expected} columns; {remedy}, or set `csv.separator.char` to the \
+         code of another separator"
     ))
 }
 
@@ -372,13 +379,13 @@ mod tests {
     #[test]
     fn ambiguous_input_is_rejected_with_its_line() {
         for (text, part) in [
-            ("a,b\n1,2\n3\n", "line 3 has 1 fields"),
-            ("a,b\n1,2\n3,4,5\n", "line 3 has 3 fields"),
-            ("a;b\n1;2\n3\n4;5\n", "line 3 has 1 fields"),
+            ("a,b\n1,2\n3\n", "line 3 has 1 field, but there are 2 columns; add the missing fields"),
+            ("a,b\n1,2\n3,4,5\n", "line 3 has 3 fields, but there are 2 columns; put quotes around"),
+            ("a;b\n1;2\n3\n4;5\n", "line 3 has 1 field,"),
             ("a\tb\n1\t2\t3\n4\t5\n", "line 2 has 3 fields"),
             ("Sales\na;b\n1;2;3\n4;5\n", "`csv.separator.char` to 44 or 59"),
             ("price\n1,5\n2,5\n", "line 2 has 2 fields"),
-            ("a;b\n1,5;2\n3,5\n", "line 3 has 1 fields"),
+            ("a;b\n1,5;2\n3,5\n", "line 3 has 1 field,"),
             ("comment\nfine\nlate, but ok\n", "may be line 1, or line 3"),
             ("a,a\n1,2\n", "both named \"a\""),
             ("a,,c\n1,2,3\n", "column 2 has no name"),
