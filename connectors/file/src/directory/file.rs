@@ -172,13 +172,18 @@ impl OpenFile {
 }
 
 /// Whether files in the directory `parts` keep their [`Range`]. Not all file systems have extended attributes.
-pub(super) fn stores_ranges(parts: &Path) -> bool {
-    let Ok((path, file)) = part(parts) else { return false };
+/// An error means that the test has no result, for example because the disk is full.
+pub(super) fn stores_ranges(parts: &Path) -> io::Result<bool> {
+    let (path, file) = part(parts)?;
     let stored = rustix::fs::fsetxattr(&file, RANGE, Range::default().encode().as_bytes(), XattrFlags::empty());
 
     // If this fails, the next task start removes the file.
     let _ = fs::remove_file(path);
-    stored.is_ok()
+
+    match stored.map_err(io::Error::from) {
+        Err(error) if is_transient(&error) => Err(error),
+        stored => Ok(stored.is_ok()),
+    }
 }
 
 /// What is stored with the file at `path`; `None` if there is none.

@@ -132,7 +132,12 @@ impl Target for Directory {
     }
 
     fn takes_early_row_groups(&self) -> bool {
-        *self.stores_ranges.get_or_init(|| stores_ranges(&self.root.join(PARTS)))
+        if let Some(known) = self.stores_ranges.get() {
+            return *known;
+        }
+
+        // A test without a result is repeated at the next call.
+        stores_ranges(&self.root.join(PARTS)).is_ok_and(|stores| *self.stores_ranges.get_or_init(|| stores))
     }
 
     fn catalog(&self) -> Option<&dyn Catalog> {
@@ -203,5 +208,19 @@ mod tests {
         let long = relative(&format!("a/{}.json", "ü".repeat(300)));
         let last = long.file_name().unwrap().to_str().unwrap();
         assert!(last.len() <= 255 && last.starts_with('ü') && last.ends_with("ü.json"), "{last}");
+    }
+
+    #[test]
+    fn a_failed_test_of_extended_attributes_is_repeated() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::at(root.path().to_owned());
+        assert!(!directory.takes_early_row_groups());
+        assert_eq!(directory.stores_ranges.get(), None);
+
+        let parts = root.path().join(PARTS);
+        create_directory(&parts).unwrap();
+        let stores = stores_ranges(&parts).unwrap();
+        assert_eq!(directory.takes_early_row_groups(), stores);
+        assert_eq!(directory.stores_ranges.get(), Some(&stores));
     }
 }
