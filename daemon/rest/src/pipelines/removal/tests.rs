@@ -79,6 +79,7 @@ fn removes_what_only_the_pipeline_uses_and_keeps_the_target_and_the_masks() {
         plan.keeps.iter().map(|item| item.kind).collect::<Vec<_>>(),
         [ObjectKind::Target, ObjectKind::MaskHistory]
     );
+    assert!(reason(&plan, "shop").contains("only if you give it the same rules"));
     assert_eq!(plan.confirmation(), None);
 }
 
