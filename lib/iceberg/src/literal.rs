@@ -3,6 +3,7 @@
 use crate::Type;
 use bytes::Bytes;
 use levada_connector_api::Value;
+use levada_java_compat::decimal::unscaled_from_i128;
 use std::cmp::Ordering;
 
 /// All powers of ten that have at most 128 bits.
@@ -39,8 +40,7 @@ pub fn unscaled(bytes: &[u8]) -> Option<i128> {
 
 /// The shortest two's complement.
 pub(crate) fn decimal_bytes(number: i128) -> Bytes {
-    let redundant = if number < 0 { number.leading_ones() } else { number.leading_zeros() } - 1;
-    Bytes::copy_from_slice(&number.to_be_bytes()[redundant as usize / 8..])
+    unscaled_from_i128(number).into()
 }
 
 /// Whether the unscaled value of a decimal has at most `precision` digits.

@@ -1,7 +1,7 @@
 //! One column of a Parquet file: its Connect schema, and a cursor over its levels and values.
 
 use super::bounds::damaged;
-use crate::{FormatError, Result};
+use crate::{FormatError, Result, exact_number::decimal_value};
 use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
 use parquet::{
     basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical},
@@ -238,11 +238,7 @@ fn value(schema: &Schema, field: Field) -> Result<Value> {
         Field::UByte(number) => Value::Int16(i16::from(number)),
         Field::UShort(number) => Value::Int32(i32::from(number)),
         Field::UInt(number) => Value::Int64(i64::from(number)),
-        Field::ULong(number) if schema.kind == SchemaType::Bytes => {
-            // The shortest two's complement needs an extra sign bit.
-            let length = (u64::BITS - number.leading_zeros()) as usize / 8 + 1;
-            Value::Bytes(Bytes::copy_from_slice(&u128::from(number).to_be_bytes()[16 - length..]))
-        }
+        Field::ULong(number) if schema.kind == SchemaType::Bytes => decimal_value(number.into()),
         Field::ULong(number) => {
             let fits =
                 i64::try_from(number).map_err(|_| FormatError::record(format!("{number} is too large for a long")));

@@ -2,6 +2,7 @@
 
 use super::error::Unfit;
 use levada_connector_api::{Schema, SchemaType, Value, block::ValueRef, java_text, logical};
+use levada_formats::typing::decimal_value;
 use levada_java_compat::decimal::{rescale, write_plain};
 
 /// The logical type of a decimal whose scale is in each value.
@@ -85,7 +86,7 @@ impl DecimalField {
         if own < scale
             && let Some(number) = self.widened(value, scale, DIGITS)
         {
-            return Ok(shortest_bytes(number));
+            return Ok(decimal_value(number));
         }
         let failed = if own > scale { Unfit::DecimalScale(scale) } else { Unfit::DecimalSize };
         let unscaled = rescale(unscaled.to_vec(), own, scale).ok_or(failed)?;
@@ -105,12 +106,6 @@ pub(super) fn has_precision(unscaled: &[u8], digits: i32) -> bool {
     // A byte holds less than 2.5 digits, so most values need not be read.
     let is_short = unscaled.len() * 5 <= digits.clamp(0, DIGITS) as usize * 2;
     is_short || integer(unscaled).is_some_and(|number| has_digits(number, digits))
-}
-
-/// An unscaled value as Connect has it.
-pub(super) fn shortest_bytes(number: i128) -> Value {
-    let sign_bytes = ((number ^ (number >> 127)).leading_zeros() as usize - 1) / 8;
-    Value::Bytes(number.to_be_bytes()[sign_bytes..].to_vec().into())
 }
 
 fn integer(unscaled: &[u8]) -> Option<i128> {

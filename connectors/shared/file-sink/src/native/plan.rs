@@ -1,7 +1,7 @@
 //! Determines once for each schema its form in a file format, and how its values are converted.
 
 use super::{
-    decimal::{DIGITS, DecimalField, VARIABLE_SCALE, has_precision, shortest_bytes},
+    decimal::{DIGITS, DecimalField, VARIABLE_SCALE, has_precision},
     error::{FieldError, Unfit},
     source_text,
     time::TimeField,
@@ -12,6 +12,7 @@ use levada_connector_api::{
     logical,
 };
 use levada_connector_support::change_events::TEXT_OF;
+use levada_formats::typing::decimal_value;
 use levada_formats::{
     CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, ParquetFields, TimeUnit, avro, is_json,
     shared_schema, write_json,
@@ -281,7 +282,7 @@ impl Plan {
     pub(super) fn apply(&self, value: &Value) -> Result<Value, FieldError> {
         Ok(match self.convert(&value.into())? {
             Converted::Same => value.clone(),
-            Converted::Decimal(unscaled) => shortest_bytes(unscaled),
+            Converted::Decimal(unscaled) => decimal_value(unscaled),
             Converted::Other(value) => value,
         })
     }
