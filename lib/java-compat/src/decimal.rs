@@ -9,11 +9,17 @@ const MAX_DIGITS: usize = 10_000;
 /// Any number of this many digits fits an `i128`.
 const I128_DIGITS: usize = 38;
 
+/// How many of a number's 16 big-endian bytes only repeat its sign. The others are its shortest two's complement.
+#[inline]
+pub fn sign_bytes(number: i128) -> usize {
+    let sign_bits = (number ^ (number >> 127)).leading_zeros() as usize;
+    (sign_bits - 1) / 8
+}
+
 /// The shortest two's complement of a number, as `BigInteger.toByteArray` returns it.
 #[inline]
 pub fn unscaled_from_i128(number: i128) -> Vec<u8> {
-    let sign_bits = (number ^ (number >> 127)).leading_zeros() as usize;
-    number.to_be_bytes()[(sign_bits - 1) / 8..].to_vec()
+    number.to_be_bytes()[sign_bytes(number)..].to_vec()
 }
 
 /// The shortest two's complement of the ASCII digits `whole` and `fraction`, followed by `zeros` zeros. The caller checks that

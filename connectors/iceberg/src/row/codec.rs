@@ -5,6 +5,7 @@
 use crate::datum::field_values;
 use levada_connector_api::{Bytes, Schema, SchemaType, Str, Value, block::ValueRef};
 use levada_iceberg::Cell;
+use levada_java_compat::decimal::sign_bytes;
 use std::sync::{Arc, LazyLock};
 
 static UNTYPED: LazyLock<Arc<Schema>> = LazyLock::new(|| Arc::new(Schema::new(SchemaType::Struct)));
@@ -135,8 +136,7 @@ pub(super) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 /// Appends the unscaled value of a decimal, as its shortest two's complement.
 #[inline]
 pub(super) fn put_decimal(unscaled: i128, out: &mut Vec<u8>) {
-    let sign_bits = (unscaled ^ (unscaled >> 127)).leading_zeros() as usize;
-    put_bytes(&unscaled.to_be_bytes()[(sign_bits - 1) / 8..], out);
+    put_bytes(&unscaled.to_be_bytes()[sign_bytes(unscaled)..], out);
 }
 
 /// Turns the last value of `out`, which begins at `start`, from an int into a long or from a float into a double.

@@ -12,10 +12,9 @@ use levada_connector_api::{
     logical,
 };
 use levada_connector_support::change_events::TEXT_OF;
-use levada_formats::typing::decimal_value;
 use levada_formats::{
     CHECKED_PRECISION, DecimalFormat, Format, NESTED_JSON, NativeType, ParquetFields, TimeUnit, avro, is_json,
-    shared_schema, write_json,
+    shared_schema, typing::decimal_value, write_json,
 };
 use std::sync::Arc;
 
