@@ -4,9 +4,9 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Clippy's driver compiles the workspace's own crates, so that one pass both lints and builds them.
-RUSTC_WORKSPACE_WRAPPER=$(rustc --print sysroot)/bin/clippy-driver
-export RUSTC_WORKSPACE_WRAPPER
+LEVADA_CLIPPY_DRIVER=$(rustc --print sysroot)/bin/clippy-driver
+export LEVADA_CLIPPY_DRIVER
+export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/lint-and-compile.sh
 export CLIPPY_ARGS=-Dwarnings
 
 subcommand=("$1")
