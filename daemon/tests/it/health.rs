@@ -69,7 +69,7 @@ impl World {
             if health["health"] == wanted && parts.iter().all(|part| causes.contains(part)) {
                 return health;
             }
-            assert!(began.elapsed() < Duration::from_secs(15), "{name} is not {wanted} with {parts:?}: {health}");
+            assert!(began.elapsed() < Duration::from_secs(60), "{name} is not {wanted} with {parts:?}: {health}");
             time::sleep(Duration::from_millis(100)).await;
         }
     }

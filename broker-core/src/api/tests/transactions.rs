@@ -474,7 +474,7 @@ fn a_transaction_is_visible_whole_or_not_at_all() {
 }
 
 #[test]
-#[ignore = "long: for make test-long"]
+#[ignore = "slow"]
 fn a_transaction_is_visible_whole_or_not_at_all_over_many_seeds() {
     for seed in 100..1100 {
         println!("seed {seed}");

@@ -3,7 +3,7 @@
 use crate::world::World;
 use levada_connector_api::{ConnectorError, ErrorKind, Severity, testkit::SourceRun};
 use levada_connector_file::{FileSource, FileStreamSource};
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{env, fs, os::unix::fs::PermissionsExt, process::Command};
 
 fn first_error(mut run: SourceRun) -> ConnectorError {
     run.take_error()
@@ -47,15 +47,30 @@ fn a_pipe_is_rejected_without_hanging() {
     assert!(error.message.contains("pipe or a device"), "{error}");
 }
 
+/// Runs a test in a process that lacks the capabilities with which root ignores a file's permissions.
+fn run_without_reading_every_file(test: &str) {
+    const IS_CHILD: &str = "LEVADA_TEST_WITHOUT_CAPABILITIES";
+    assert!(env::var_os(IS_CHILD).is_none(), "the file system ignores permissions");
+
+    let output = Command::new("setpriv")
+        .args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"])
+        .arg(env::current_exe().unwrap())
+        .args(["--exact", test])
+        .env(IS_CHILD, "1")
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+}
+
 #[test]
 fn an_unreadable_file_fails_the_task_until_it_is_readable() {
     let world = World::new();
     world.write("secret.log", "line\n");
     fs::set_permissions(world.path("secret.log"), fs::Permissions::from_mode(0o000)).unwrap();
     if fs::read(world.path("secret.log")).is_ok() {
-        // Root can read every file, so the test does not apply.
-        return;
+        return run_without_reading_every_file("errors::an_unreadable_file_fails_the_task_until_it_is_readable");
     }
+
     let mut run = world.stream("secret.log", &[]);
     let error = run.take_error();
     assert_eq!(error.kind, ErrorKind::Retriable);

@@ -363,6 +363,7 @@ fn a_full_disk_leaves_whole_lines_and_writing_resumes() {
         // The test does not apply without the program or the permission to mount.
         Err(_) | Ok(Some(77 | 1)) if Path::new("/proc/self/ns/user").exists() => {
             assert!(!can_mount(), "the small disk could be mounted, and the test on it failed");
+            assert!(std::env::var_os("LEVADA_STRICT_SKIPS").is_none(), "the test needs the permission to mount");
         }
         Ok(code) => assert_eq!(code, Some(0), "the test on the small disk failed"),
         Err(error) => panic!("{error}"),

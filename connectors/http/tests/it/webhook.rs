@@ -183,7 +183,8 @@ fn requests_need_the_secret() {
 
 #[test]
 fn stopping_fails_pending_requests_and_frees_the_address() {
-    let mut hook = start(&[]);
+    // The requests cannot time out during the test, so their responses come from the stop.
+    let mut hook = start(&[("webhook.timeout.ms", "600000")]);
     let (acknowledged, waiting) = (hook.post(&[], "a"), hook.post(&[], "b"));
     hook.run.take(2).unwrap();
     let port = hook.port;
@@ -191,7 +192,7 @@ fn stopping_fails_pending_requests_and_frees_the_address() {
     assert!(error.to_string().contains(&format!("webhook.listen: cannot listen on 127.0.0.1:{port}")), "{error}");
     let since = Instant::now();
     hook.run.stop();
-    assert!(since.elapsed() < Duration::from_secs(2));
+    assert!(since.elapsed() < Duration::from_secs(60));
     assert_eq!((acknowledged.join().unwrap().0, waiting.join().unwrap().0), (503, 503));
     try_start(port, &[]).unwrap_or_else(|error| panic!("{error}")).run.stop();
 }

@@ -34,7 +34,7 @@ fn has_progress(offsets: &Offsets) -> bool {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn changes_come_between_the_rows_and_a_restart_resumes_after_the_last_chunk() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 3000) i");

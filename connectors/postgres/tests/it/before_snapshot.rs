@@ -71,7 +71,7 @@ fn a_snapshot_on_an_old_slot_waits_for_a_streamed_commit_that_a_standby_holds_ba
 
 /// A crash before the first offset is stored leaves rows in the topic, although the next start sees no offset.
 #[test]
-#[ignore = "repeats the machine's snapshot::a_snapshot_that_begins_again on a server; part of make test-long"]
+#[ignore = "repeats the machine's snapshot::a_snapshot_that_begins_again on a server"]
 fn a_snapshot_that_begins_again_hides_no_deletion() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, 1 FROM generate_series(1, 4) g");
@@ -101,7 +101,7 @@ fn a_snapshot_that_begins_again_hides_no_deletion() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_later_snapshot_hides_no_deletion() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)");

@@ -154,7 +154,7 @@ fn signals_of_any_channel_take_queries_and_a_bad_one_harms_nothing() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_restart_midway_resumes_the_rows_and_then_the_stream() {
     let server = Server::start();
     // Some 150 MB of pages, so that there are several ranges.
@@ -225,7 +225,7 @@ fn a_restart_midway_resumes_the_rows_and_then_the_stream() {
 
 /// A commit waits for a standby after its WAL record is written: the stream has it, but no other session sees it.
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn rows_are_not_older_than_what_was_streamed() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)"));
@@ -253,7 +253,7 @@ fn rows_are_not_older_than_what_was_streamed() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_blocking_snapshot_comes_in_between_the_chunks_of_an_incremental_one() {
     let server = Server::start();
     server.sql(&format!(

@@ -265,7 +265,7 @@ fn unknown_array_elements_are_sent_individually_and_types_are_propagated_by_name
 }
 
 #[test]
-#[ignore = "repeats the machine's events::skipped_operations_go_by_what_is_sent on a server; part of make test-long"]
+#[ignore = "repeats the machine's events::skipped_operations_go_by_what_is_sent on a server"]
 fn skipped_operations_apply_to_the_emitted_events() {
     let server = Server::start();
     server.sql(TABLE);

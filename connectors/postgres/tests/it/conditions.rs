@@ -79,7 +79,7 @@ fn a_query_of_the_configuration_is_one_query() {
 }
 
 #[test]
-#[ignore = "repeats the machine's incremental::a_signal_that_no_offset_has_room_for on a server; part of make test-long"]
+#[ignore = "repeats the machine's incremental::a_signal_that_no_offset_has_room_for on a server"]
 fn rejects_more_tables_than_fit_an_offset() {
     let server = Server::start();
     server.sql(TABLES);

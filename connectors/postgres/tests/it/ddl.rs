@@ -127,7 +127,7 @@ fn each_change_is_announced_before_the_first_row_of_the_new_schema() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn changes_while_the_task_is_stopped_are_announced_once() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 1)");
@@ -166,7 +166,7 @@ fn changes_while_the_task_is_stopped_are_announced_once() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_schema_stored_before_its_rows_is_not_announced_in_reverse() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");
@@ -199,7 +199,7 @@ fn accept(text: &str) -> &str {
 }
 
 #[test]
-#[ignore = "repeats the machine's shapes::a_refused_change_stops_the_stream on a server; part of make test-long"]
+#[ignore = "repeats the machine's shapes::a_refused_change_stops_the_stream on a server"]
 fn a_failed_task_resumes_when_the_change_is_accepted() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");
@@ -235,7 +235,7 @@ fn a_failed_task_resumes_when_the_change_is_accepted() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_paused_task_emits_nothing_and_lets_harmless_changes_pass() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, a int)");

@@ -214,7 +214,7 @@ fn a_first_snapshot_of_a_standby_skips_no_change() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_slot_that_timed_out_is_reported_with_the_setting() {
     let server = Server::newer(&["idle_replication_slot_timeout=1s"]);
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");

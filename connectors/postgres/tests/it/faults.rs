@@ -72,7 +72,7 @@ fn reconnects_when_a_snapshot_connection_falls_silent_or_breaks() {
 }
 
 #[test]
-#[ignore = "waits for a minute and a half; part of make test-long"]
+#[ignore = "waits for a minute and a half"]
 fn reconnects_when_the_stream_falls_silent() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -237,7 +237,7 @@ fn a_table_renamed_out_of_the_filters_is_reported_and_its_successor_is_captured(
 }
 
 #[test]
-#[ignore = "repeats cases of the machine on many tables; part of make test-long"]
+#[ignore = "repeats cases of the machine on many tables"]
 fn a_thousand_tables_are_read_and_streamed() {
     let server = Server::with(&["max_locks_per_transaction=2000", "log_statement=all"]);
     server.sql(

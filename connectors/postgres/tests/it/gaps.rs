@@ -12,7 +12,7 @@ use serde_json::json;
 const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_missing_or_recreated_slot_fails_with_the_gap_and_the_fix() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -53,7 +53,7 @@ fn a_missing_or_recreated_slot_fails_with_the_gap_and_the_fix() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn another_server_behind_the_address_is_noticed() {
     let first = Server::start();
     first.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
@@ -185,7 +185,7 @@ fn a_publication_dropped_or_recreated_meanwhile_is_a_gap() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn schemas_and_rows_of_another_server_are_announced_and_read_again() {
     let table = |columns: &str| {
         format!("CREATE TABLE t (id int PRIMARY KEY{columns}); INSERT INTO t (id) VALUES (1), (2), (3)")

@@ -91,7 +91,7 @@ fn a_half_stored_large_transaction_resumes_at_its_next_event() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_half_stored_transaction_resumes_although_another_committed_meanwhile() {
     for streaming in ["on", "off"] {
         let server = Server::with(&["logical_decoding_work_mem=64kB"]);
@@ -187,7 +187,7 @@ fn a_value_above_the_limit_is_rejected_with_its_location() {
 }
 
 #[test]
-#[ignore = "values of a gigabyte; part of make test-long"]
+#[ignore = "values of a gigabyte"]
 fn a_value_as_large_as_the_server_can_send_is_rejected_with_its_location() {
     rejected_by_policy(1_073_000_000, 67_108_864);
 }
@@ -216,7 +216,7 @@ pub(crate) fn alone(name: &str) -> bool {
 }
 
 #[test]
-#[ignore = "writes some GB; part of make test-long"]
+#[ignore = "writes some GB"]
 fn half_a_gigabyte_in_one_transaction_takes_little_memory() {
     if !alone("large::half_a_gigabyte_in_one_transaction_takes_little_memory") {
         return;

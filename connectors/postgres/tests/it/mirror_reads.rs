@@ -101,7 +101,7 @@ fn a_row_that_exceeds_its_topic_stops_only_its_table() {
 }
 
 #[test]
-#[ignore = "waits for the release; part of make test-long"]
+#[ignore = "waits for the release"]
 fn a_read_outlasts_the_transaction_timeout_and_is_released_while_the_task_is_not_polled() {
     let table = "CREATE TABLE t AS SELECT n, repeat('x', 100000) AS v FROM generate_series(1, 800) n";
     let mut mirror = Mirror::new(Server::newer(&[]), table);
@@ -117,7 +117,7 @@ fn a_read_outlasts_the_transaction_timeout_and_is_released_while_the_task_is_not
 }
 
 #[test]
-#[ignore = "streams 80 MB; part of make test-long"]
+#[ignore = "streams 80 MB"]
 fn the_stream_waits_for_a_table_without_a_key_once_too_many_changes_do() {
     let table = "CREATE TABLE t AS SELECT n, CASE WHEN n <= 8 THEN repeat('x', 10000000) END AS v FROM generate_series(1, 1000) n";
     let mut mirror = Mirror::with(Server::start(), table, &[("snapshot.max.rows.per.second", "100")]);

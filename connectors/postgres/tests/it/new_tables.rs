@@ -28,7 +28,7 @@ fn rows(table: &str, operation: &str, count: usize) -> Vec<(String, String)> {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_longer_list_has_the_new_table_read_and_no_other() {
     let server = Server::start();
     for table in ["a", "b", "c"] {

@@ -62,7 +62,7 @@ fn reports_snapshot_progress_and_stream_lag() {
 }
 
 #[test]
-#[ignore = "repeats the monitor's an_alert_comes_once_for_each_crossing on a server; part of make test-long"]
+#[ignore = "repeats the monitor's an_alert_comes_once_for_each_crossing on a server"]
 fn a_slot_that_retains_too_much_is_reported_once_and_kept_by_default() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, pad text)");

@@ -16,7 +16,7 @@ pub(crate) fn is_restartable(error: &ConnectorError) -> bool {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_half_committed_transaction_resumes_at_its_next_event() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -100,7 +100,7 @@ fn a_server_that_dies_is_waited_for() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn exhausted_retries_defer_to_the_restart_policy() {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY)");
@@ -115,7 +115,7 @@ fn exhausted_retries_defer_to_the_restart_policy() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn the_slot_follows_while_captured_tables_are_idle() {
     for publication in ["filtered", "all_tables"] {
         let mut server = Server::start();
@@ -149,7 +149,7 @@ fn the_slot_follows_while_captured_tables_are_idle() {
 }
 
 #[test]
-#[ignore = "repeats the machine's restart::heartbeats_come_by_time on a server; part of make test-long"]
+#[ignore = "repeats the machine's restart::heartbeats_come_by_time on a server"]
 fn heartbeats_come_by_time() {
     let server = Server::start();
     server.sql("CREATE TABLE beats (id serial PRIMARY KEY)");

@@ -40,7 +40,7 @@ pub(crate) fn apply(state: &mut BTreeMap<i64, i64>, records: &[SourceRecord]) {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_table_is_read_again_while_it_changes_and_across_a_restart() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int)"));
@@ -164,7 +164,7 @@ fn signals_filter_pause_resume_and_stop() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE SEQUENCE gate"));
@@ -203,7 +203,7 @@ fn what_changes_while_a_chunk_is_read_is_newer_than_the_chunk() {
 
 /// A commit waits for a standby after its WAL record is written: the stream has it, but no other session sees it.
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn a_chunk_waits_for_commits_that_were_streamed_and_are_not_visible_yet() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int)"));
@@ -357,7 +357,7 @@ fn signals_come_from_the_worker_a_topic_and_a_file() {
 }
 
 #[test]
-#[ignore = "repeats the machine's incremental::what_cannot_be_read_is_left_out on a server; part of make test-long"]
+#[ignore = "repeats the machine's incremental::what_cannot_be_read_is_left_out on a server"]
 fn unreadable_tables_are_reported_and_the_stream_continues() {
     let server = Server::start();
     server.sql(&format!("{SIGNALS} CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE pair (a int PRIMARY KEY)"));
@@ -434,7 +434,7 @@ fn the_slot_is_dropped_on_a_stop_during_a_chunk() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn conditions_are_found_by_patterns_in_any_case_and_in_their_older_form() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 9)");

@@ -62,7 +62,7 @@ fn a_snapshot_comes_first_and_the_stream_follows_it() {
 }
 
 #[test]
-#[ignore = "repeats a case of the machine on a server; part of make test-long"]
+#[ignore = "repeats a case of the machine on a server"]
 fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
     let server = Server::start();
     // Some 150 MB of pages, so that there are several ranges.

@@ -33,7 +33,7 @@ fn the_newer_version_does_the_same() {
 }
 
 #[test]
-#[ignore = "all the others once more; part of make test-long"]
+#[ignore = "all the others once more"]
 fn the_newer_version_does_everything_else_too() {
     // That build of the server has no PostGIS.
     let skipped: Vec<_> =

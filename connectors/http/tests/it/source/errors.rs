@@ -3,7 +3,10 @@
 use super::world::*;
 use crate::server::{Reply, Server};
 use levada_connector_api::{ErrorKind, Value, testkit::Offsets};
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
 
 #[test]
 fn waits_as_long_as_a_busy_server_requests() {
@@ -52,11 +55,21 @@ fn an_expired_page_is_reported_with_the_fix() {
 
 #[test]
 fn a_slow_response_does_not_block_poll() {
-    let server = Server::start(|_, _| Reply::new(200, "1").after(Duration::from_millis(700)));
+    let released = Arc::new(OnceLock::new());
+    let awaited = Arc::clone(&released);
+    let server = Server::start(move |_, _| {
+        awaited.wait();
+        Reply::new(200, "1")
+    });
     let mut run = run(OWN, &server.url, &[], &Offsets::default()).unwrap();
-    let since = Instant::now();
+
+    // The server responds only after a poll has returned during the request.
+    while server.received().is_empty() {
+        assert!(run.poll().unwrap().is_empty());
+    }
     assert!(run.poll().unwrap().is_empty());
-    assert!(since.elapsed() < Duration::from_millis(600), "{:?}", since.elapsed());
+
+    released.set(()).unwrap();
     assert_eq!(run.take_texts(1), ["1"]);
     assert_eq!(server.received().len(), 1, "the request was not begun anew");
 }

@@ -8,7 +8,7 @@ use levada_connector_api::testkit::Offsets;
 use std::time::{Duration, Instant};
 
 #[test]
-#[ignore = "writes some 100 MB; part of make test-long"]
+#[ignore = "writes some 100 MB"]
 fn a_million_rows_take_little_memory_however_slow_the_log_is() {
     if !alone("query::large::a_million_rows_take_little_memory_however_slow_the_log_is") {
         return;

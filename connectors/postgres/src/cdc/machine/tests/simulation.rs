@@ -286,7 +286,7 @@ fn the_last_event_of_each_row_is_its_last_state() {
 }
 
 #[test]
-#[ignore = "many more seeds; part of make test-long"]
+#[ignore = "many more seeds"]
 fn the_last_event_of_each_row_is_its_last_state_in_many_more_histories() {
     run(80..2000);
 }
@@ -305,7 +305,7 @@ fn a_change_log_has_each_change_and_gives_the_last_state() {
 }
 
 #[test]
-#[ignore = "many more seeds; part of make test-long"]
+#[ignore = "many more seeds"]
 fn a_change_log_has_each_change_and_gives_the_last_state_in_many_more_histories() {
     run_change_logs(40..1000);
 }
