@@ -10,8 +10,8 @@ DENY = cargo deny --locked check --hide-inclusion-graph bans licenses sources
 .DEFAULT_GOAL := help
 LONG_PARTS = $(addprefix test-long-,api seeds rust mysql s3 foreign soak placements platforms)
 # Most foreign tests often wait for a server. The limit leaves each worker enough ports.
-WORKERS = --numprocesses $$((2 * $$(nproc))) --maxprocesses 8 --dist loadfile
-.PHONY: help build plugins java-host demo demo-all check test test-full test-long $(LONG_PARTS) long-inputs test-placements test-deploy test-rust test-foreign fuzz bench package package-libraries docs advisories lint lint-workflows fmt clean-tools
+WORKERS = --numprocesses $$((2 * $$(nproc))) --maxprocesses 8 --dist loadfile --no-loadscope-reorder
+.PHONY: help build plugins java-host demo demo-all check test test-full test-slow test-long $(LONG_PARTS) long-inputs test-placements test-deploy test-rust test-foreign fuzz bench package package-libraries docs advisories lint lint-workflows fmt clean-tools
 .NOTPARALLEL:
 
 # No test may contact a cloud's instance metadata service.
@@ -71,6 +71,8 @@ INSTALL_full = scripts/setup-test-tools.sh test && scripts/java-host.sh
 
 # The same histories at each run; `make test-long` tries others. A comment after the value would add a space to it.
 test test-full: export PROPTEST_RNG_SEED ?= 1
+# A first build keeps no incremental state, which would double its size.
+test: export LEVADA_INCREMENTAL ?= $(if $(wildcard target/debug/levada),1,0)
 
 # The two commands share one build, and each selects the tests that the other does not.
 test: ## clippy, the Rust tests that need no server, three simulation seeds and six end-to-end tests
@@ -79,7 +81,7 @@ test: ## clippy, the Rust tests that need no server, three simulation seeds and 
 	@$(PART) "clippy and build, beside the installation of the test tools" \
 		$(BESIDE) "$(INSTALL_$(TOOLS))" scripts/rust-tests.sh workspace --no-run
 	@$(PART) "Rust tests without servers" scripts/rust-tests.sh workspace -E "$$(scripts/quick-tests.sh)"
-	@$(PART) "end-to-end tests" $(PYTEST) tests/foreign -m "quick and not long" $(WORKERS)
+	@$(PART) "end-to-end tests" $(PYTEST) tests/foreign -m "quick and not slow and not long" $(WORKERS)
 	@$(PART) --end
 
 test-full: ## the rest of CI: linters, the other seeds, and the tests with servers, Java, Go, Node and a browser
@@ -87,12 +89,25 @@ test-full: ## the rest of CI: linters, the other seeds, and the tests with serve
 	@$(PART) "test tools" bash -c "$(INSTALL_full)"
 	@$(PART) formatting cargo fmt --all --check
 	@$(PART) "clippy and build" scripts/rust-tests.sh workspace --no-run
-	@$(PART) "documentation tests, beside the other linters" \
-		$(BESIDE) "scripts/lint-scripts.sh && $(DENY)" scripts/cargo-dev.sh test --workspace --doc --quiet
 	@$(PART) "Rust tests with servers, and the other seeds" scripts/rust-tests.sh workspace -E "not ($$(scripts/quick-tests.sh))"
 	@$(PART) "portable system calls" scripts/rust-tests.sh levada-env --lib --features levada-env/portable -E "not test(/^sim::/)"
-	@$(PART) "foreign clients" $(PYTEST) tests/foreign -m "not quick and not long" --durations 15 $(WORKERS)
+	@$(PART) "foreign clients, beside the other linters and the documentation tests" \
+		$(BESIDE) "nice sh -c 'scripts/lint-scripts.sh && $(DENY) && scripts/doc-tests.sh'" \
+		$(PYTEST) tests/foreign -m "not quick and not slow and not long" --durations 10 $(WORKERS)
 	@$(PART) --end
+
+# The ignored Rust tests, by the command that runs them.
+LONG_RUST = test(/beyond_4_gib|half_a_gigabyte|as_large_as_the_server_can_send|^random_seeds|does_everything_else_too/)
+ON_MARIADB = test(/while_the_stream_is_behind|releases_its_view_and_its_lock|a_long_wait_for_a_lock/)
+ON_MYSQL = (package(levada-connector-mysql) | package(levada-connector-sql)) - $(ON_MARIADB) - $(LONG_RUST)
+# These do nothing unless another test or a person gives them a directory.
+SUBPROGRAMS = test(/::on_a_small_disk|a_directory_for_kafka_dump_log/)
+SLOW_RUST = not (($(ON_MYSQL)) | $(LONG_RUST) | $(SUBPROGRAMS))
+
+test-slow: ## the tests that are too slow for CI, on the same build: make test-slow [AREA=mirror] [ARGS=for pytest]
+	@$(INSTALL_full)
+	scripts/rust-tests.sh workspace --no-run
+	scripts/slow-tests.sh "$(AREA)" '$(SLOW_RUST)' $(WORKERS) $(ARGS)
 
 test-long: $(LONG_PARTS) ## all of the following parts, for hours; ARGS of a part go to nextest or pytest
 
@@ -103,10 +118,9 @@ test-long-api: ## the public crates against each release
 test-long-seeds: test-rust ## the default Rust tests with random seeds
 
 IGNORED = scripts/rust-tests.sh workspace --profile long --run-ignored only
-ON_MYSQL = (package(levada-connector-mysql) | package(levada-connector-sql)) - test(beyond_4_gib)
-test-long-rust: ## the ignored Rust tests, except those of the next part
+test-long-rust: ## the Rust tests that write gigabytes, search for seeds, or repeat a suite on PostgreSQL 18
 	@scripts/setup-test-tools.sh mysql
-	$(IGNORED) -E 'not ($(ON_MYSQL))' $(ARGS)
+	$(IGNORED) -E '$(LONG_RUST)' $(ARGS)
 
 test-long-mysql: ## the Rust scenarios on MySQL itself, which `make test-full` runs on MariaDB
 	@scripts/setup-test-tools.sh mysql
@@ -130,8 +144,8 @@ long-inputs: build
 
 ROUNDS = 10
 test-long-foreign test-long-soak test-placements: export LEVADA_BIN ?= $(CURDIR)/target/release/levada
-test-long-foreign: long-inputs ## all foreign suites on the release build, with more records and ROUNDS (10) times the kill -9 rounds
-	$(PYTEST) tests/foreign --ignore tests/foreign/test_soak.py --rounds $(ROUNDS) $(ARGS)
+test-long-foreign: long-inputs ## the foreign tests that are long or in CI, on the release build, with more records and ROUNDS (10) times the kill -9 rounds
+	$(PYTEST) tests/foreign --ignore tests/foreign/test_soak.py -m "long or not slow" --rounds $(ROUNDS) $(WORKERS) $(ARGS)
 
 test-long-soak: long-inputs ## the soak test, for LEVADA_SOAK_SECONDS (3600)
 	$(PYTEST) tests/foreign/test_soak.py $(ARGS)
@@ -141,8 +155,8 @@ test-long-placements: test-placements ## the same as `make test-placements`
 PLACEMENT_SUITES = placements changes files http http_runtime postgres s3 preview connect_kill9
 test-placements: plugins ## the connector suites again, with the libraries of `make plugins` in a process and in the daemon
 	@scripts/setup-test-tools.sh test
-	LEVADA_TEST_PLACEMENT=process $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
-	LEVADA_TEST_PLACEMENT=dylib $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not long" $(ARGS)
+	LEVADA_TEST_PLACEMENT=process $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not slow and not long" $(ARGS)
+	LEVADA_TEST_PLACEMENT=dylib $(PYTEST) $(PLACEMENT_SUITES:%=tests/foreign/test_%.py) -m "not slow and not long" $(ARGS)
 
 test-deploy: $(if $(LEVADA_BIN),,build) ## as root: the package and the Compose files in a QEMU guest, and the chart on an API server; ARGS go to pytest
 	@scripts/setup-test-tools.sh deploy
@@ -152,18 +166,18 @@ test-rust: ## only clippy and the Rust tests; ARGS go to nextest
 	@scripts/setup-test-tools.sh test
 	scripts/rust-tests.sh workspace $(ARGS)
 
-test-foreign: ## only the foreign-client suites; ARGS go to pytest
+test-foreign: ## only the foreign-client suites, with their slow tests; ARGS go to pytest
 	@scripts/setup-test-tools.sh test
 	@scripts/java-host.sh
 	$(FOREIGN_BUILD)
-	$(PYTEST) tests/foreign $(ARGS)
+	$(PYTEST) tests/foreign -m "not long" $(WORKERS) $(ARGS)
 
 fuzz: ## coverage-guided fuzzing of the parsers, two minutes each: make fuzz [ARGS='TARGET|all SECONDS']
 	@scripts/setup-test-tools.sh build
 	scripts/fuzz.sh $(ARGS)
 
 bench: PROFILE ?= release
-bench: ## speed and memory, side by side with Apache Kafka and Connect; PROFILE=dist as packaged, or profiling
+bench: ## speed and memory, side by side with Apache Kafka and Connect; PROFILE=dist as packaged, profiling or tuning
 	@scripts/setup-test-tools.sh bench
 	@scripts/java-host.sh
 	cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench -p levada-records-bench -p levada-connector-file-plugin -p levada-connector-postgres-plugin

@@ -1,5 +1,7 @@
 """Fixtures of the cross-process suites. `broker` is shared by a whole run; `daemons` makes fresh ones for tests
 that kill, fill or misuse theirs."""
+import collections
+import gc
 import itertools
 import os
 import pathlib
@@ -8,6 +10,7 @@ import time
 import pytest
 
 import levada
+import skips
 from cluster import Cluster
 from drivers.registry import DRIVERS
 from workers import ApacheKafka, Worker
@@ -21,6 +24,29 @@ def pytest_report_header():
     if os.environ.get("LEVADA_TEST_BOOTSTRAP"):
         return f"broker under test: external, {os.environ['LEVADA_TEST_BOOTSTRAP']}"
     return f"broker under test: {levada.BINARY}"
+
+
+def pytest_configure(config):
+    if "LEVADA_STRICT_SKIPS" in os.environ:
+        config.pluginmanager.register(skips)
+
+
+def pytest_itemcollected(item):
+    # Debian has no package of MySQL, so only `make test-long` installs it.
+    if item.get_closest_marker("slow") and hasattr(item, "callspec") and "mysql" in item.callspec.params.values():
+        item.add_marker(pytest.mark.long)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items):
+    """Starts the slowest files first, so that no worker runs alone at the end: those of random tests, and then the largest."""
+    sizes = collections.Counter(item.path for item in items)
+    items.sort(key=lambda item: ("random" not in item.path.name, -sizes[item.path], item.path))
+
+
+def pytest_collection_finish():
+    # The imported libraries have millions of objects, which each full garbage collection would visit again.
+    gc.freeze()
 
 
 def pytest_addoption(parser):
@@ -92,7 +118,7 @@ def cluster(external, tmp_path):
 
 @pytest.fixture(scope="module")
 def apache_kafka(tmp_path_factory):
-    """A broker of Apache Kafka, for long tests."""
+    """A broker of Apache Kafka, for slow tests."""
     kafka = ApacheKafka(tmp_path_factory.mktemp("apache-kafka"))
     try:
         kafka.run("start", "broker")
@@ -101,7 +127,7 @@ def apache_kafka(tmp_path_factory):
         kafka.run("stop")
 
 
-@pytest.fixture(params=["levada", pytest.param("apache-kafka", marks=pytest.mark.long)])
+@pytest.fixture(params=["levada", pytest.param("apache-kafka", marks=pytest.mark.slow)])
 def servers(request):
     """The address of a cluster for workers without a broker."""
     return request.getfixturevalue("broker" if request.param == "levada" else "apache_kafka").bootstrap

@@ -54,12 +54,15 @@ def wait_for(condition, timeout, what):
     """Polls until `condition()` is truthy and returns its value; fails with `what` after `timeout` seconds."""
     end = time.monotonic() + timeout
     while True:
+        began = time.monotonic()
         value = condition()
         if value:
             return value
         if time.monotonic() > end:
             raise AssertionError(f"after {timeout} s still not so: {what() if callable(what) else what}")
-        time.sleep(0.05)
+
+        # A costly probe would otherwise take the CPU from the servers that it waits for.
+        time.sleep(min(max(0.05, 2 * (time.monotonic() - began)), 0.5))
 
 
 def extract(archive, directory):

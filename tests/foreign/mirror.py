@@ -52,7 +52,8 @@ class Database:
 
     def connect(self):
         options = {"host": "127.0.0.1", "port": self.server.port, "database": self.name, "startup_params": postgres.SESSION}
-        return contextlib.closing(pg8000.native.Connection(self.owner, **options))
+        # With TLS, the driver would load all CA certificates for each connection.
+        return contextlib.closing(pg8000.native.Connection(self.owner, ssl_context=False, **options))
 
     def sql(self, *transactions):
         """Runs each text as one transaction, and returns the rows of the last."""

@@ -1,13 +1,16 @@
 """A PostgreSQL server of one's own, from Debian's package, on a free loopback port; ended by its pid."""
 import contextlib
 import copy
+import functools
 import glob
 import os
 import pwd
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
+import time
 
 
 import levada
@@ -27,6 +30,36 @@ def _as_postgres():
     return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
 
 
+def _run(*command):
+    done = subprocess.run(command, check=False, capture_output=True, text=True, cwd="/", **_as_postgres())
+    assert done.returncode == 0, done.stderr
+
+
+def _initdb(programs, data):
+    _run(f"{programs}/initdb", "-D", data, "-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8", "-A", "trust")
+
+
+@functools.cache
+def _template():
+    """A new data directory, which is removed when this process ends."""
+    template = tempfile.TemporaryDirectory(prefix="levada-pg-template-")
+    if os.geteuid() == 0:
+        shutil.chown(template.name, "postgres")
+    _initdb(BIN, template.name)
+    return template
+
+
+def _copy_template(data):
+    """Does what initdb does, in a fraction of its time."""
+    _run("cp", "-a", "--sparse=always", "-T", _template().name, data)
+
+    # Levada distinguishes servers by the system identifier, with which the control file begins.
+    # pg_resetwal then corrects that file's checksum, and writes WAL with the new identifier.
+    with open(os.path.join(data, "global/pg_control"), "r+b") as control:
+        control.write(time.time_ns().to_bytes(8, sys.byteorder))
+    _run(f"{BIN}/pg_resetwal", "--force", data)
+
+
 class Server:
     """`home` must be empty; every directory above it must be open to the user postgres when this runs as root."""
 
@@ -36,8 +69,11 @@ class Server:
         if os.geteuid() == 0:
             shutil.chown(self.home, "postgres")
         self.data = os.path.join(self.home, "data")
-        init = [f"{programs}/initdb", "-D", self.data, "-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8", "-A", "trust"]
-        subprocess.run(init, check=True, stdout=subprocess.DEVNULL, cwd="/", **_as_postgres())
+        # The second version of PostgreSQL comes without pg_resetwal.
+        if programs == BIN:
+            _copy_template(self.data)
+        else:
+            _initdb(programs, self.data)
         self.settings = {"listen_addresses": "127.0.0.1", "unix_socket_directories": "", "wal_level": "logical", **settings}
         self.start()
 

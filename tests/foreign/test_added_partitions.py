@@ -8,7 +8,7 @@ from cluster import end_offset
 from workers import Worker
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("has_own_broker", [True, False], ids=["own broker", "external"])
 def test_a_source_writes_to_a_partition_that_is_added_later(daemons, request, tmp_path, has_own_broker):
     node = worker = daemons([])

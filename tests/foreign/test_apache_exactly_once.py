@@ -14,7 +14,7 @@ import lines
 from drivers.registry import JAVA_OPTIONS
 from workers import ApacheKafka
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 STREAMS = levada.TOOLS / "kafka-streams"
 
 

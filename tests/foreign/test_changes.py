@@ -109,7 +109,7 @@ def test_files_and_objects_equal_the_tables_through_kill9(daemons, database, sto
         eventually(lambda name=name: worker.get(f"/v1/connectors/{name}/health").body["findings"], [], worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_resync_corrects_the_files_after_migrations_without_events(daemons, database):
     def cli(*arguments):
         return subprocess.run([levada.BINARY, *arguments, "--url", daemon.rest_url], capture_output=True, text=True, check=False, timeout=120)

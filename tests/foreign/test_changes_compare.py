@@ -33,7 +33,7 @@ def waiting_tables(pipe: Pipeline) -> dict[str, Any]:
     return {one["diagnostic"].get("table"): one for one in problems(pipe.worker, "lake", "needs_resync")}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_only_differences_are_written_unless_files_are_gone(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(f"{PARTITIONS}; INSERT INTO copy.t VALUES {VALUES}")
     create_tables(pg, "widened", "retyped", "moved")
@@ -56,7 +56,7 @@ def test_only_differences_are_written_unless_files_are_gone(daemons: Any, pg: po
     expect_health(pipe.worker, "lake", "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_floats_of_another_precision_are_compared_as_readers_see_them(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     for name, kind in (("cast", "real"), ("printed", "real"), ("narrowed", "float8")):
@@ -75,7 +75,7 @@ def test_floats_of_another_precision_are_compared_as_readers_see_them(daemons: A
     assert current_rows(pipe.directory("narrowed"), "n") == [(0.10000000149011612,), (0.5,)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_lost_slot_needs_a_command_only_where_no_comparison_is_safe(
     daemons: Any, pg: postgres.Server,  # noqa: F811
 ) -> None:
@@ -103,7 +103,7 @@ def test_a_lost_slot_needs_a_command_only_where_no_comparison_is_safe(
     assert len(problems(pipe.worker, "lake", "lost_history")) == 1
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_no_repair_hides_an_archive(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(f"{PARTITIONS}; INSERT INTO copy.t VALUES {VALUES}")
     pipe = Pipeline(daemons(), pg, **{"archive.dropped.partitions": "true"})
@@ -126,7 +126,7 @@ def test_no_repair_hides_an_archive(daemons: Any, pg: postgres.Server) -> None: 
     assert len(current_rows(pipe.directory("t"), "id")) == ROWS - 50
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_a_wider_mariadb_column_writes_no_row(daemons: Any, database: Any) -> None:  # noqa: F811
     create_tables(database, "t")
@@ -138,7 +138,7 @@ def test_a_wider_mariadb_column_writes_no_row(daemons: Any, database: Any) -> No
     assert later_changes(pipe, "t") == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_iceberg_history_gets_only_the_differences(daemons: Any, shop: postgres.Server) -> None:  # noqa: F811
     history = History(daemons(), shop)
     history.wait_until_complete()

@@ -217,7 +217,7 @@ def sampled_memory(pid):
         sampler.join()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_large_rows_of_many_tables_take_bounded_memory(daemons, pg):
     def written_rows():
         return sum(pyarrow.parquet.read_metadata(file).num_rows for file in daemon.directory.glob("lake/shop.*/*.parquet"))

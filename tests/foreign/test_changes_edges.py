@@ -130,7 +130,7 @@ def test_a_new_snapshot_removes_the_rows_that_were_deleted_meanwhile(daemons, da
     pipe.expect("t", "id", [(3,)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_rows_that_change_without_events_are_reported_and_resynchronized(daemons, database):  # noqa: F811
     for table in ("fine", "converted", "retyped"):
         database.sql(f"CREATE TABLE copy.{table} (id int PRIMARY KEY, v float4); INSERT INTO copy.{table} VALUES (1, NULL)")
@@ -162,7 +162,7 @@ def test_rows_that_change_without_events_are_reported_and_resynchronized(daemons
     eventually(pipe.changed_tables, set(), pipe.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_another_key_and_an_unreadable_large_value_are_reported(daemons, pg):  # noqa: F811
     pg.sql("""CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY, code int NOT NULL UNIQUE, big text);
               ALTER TABLE copy.t REPLICA IDENTITY USING INDEX t_code_key, ALTER big SET STORAGE EXTERNAL; INSERT INTO copy.t VALUES (1, 1, repeat('x', 9000))""")
@@ -173,7 +173,7 @@ def test_another_key_and_an_unreadable_large_value_are_reported(daemons, pg):  #
     eventually(lambda: "could not be read" in cli(pipe.daemon, "why").stdout, True, pipe.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_equal_database_copy_does_not_hide_outdated_files(daemons, pg):  # noqa: F811
     def remarks():
         return [one["remarks"] for one in pipe.worker.get("/v1/connectors/shop/table-changes").body]

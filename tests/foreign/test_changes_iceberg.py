@@ -118,7 +118,7 @@ def test_a_history_is_verified_and_repaired_like_files(daemons: Any, pg: postgre
     history.expect('id, "the code"', [(2, "b"), (4, "a"), (6, "a")])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_column_that_became_text_is_refilled_and_stays_text(daemons: Any, shop: postgres.Server) -> None:
     history = History(daemons(), shop)
     history.expect("price", [(decimal.Decimal("1.5"),), (decimal.Decimal("2.5"),)])
@@ -134,7 +134,7 @@ def test_a_column_that_became_text_is_refilled_and_stays_text(daemons: Any, shop
     assert counts(verify(history.daemon, EQUAL)) == {"t": 3}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_history_continues_under_a_new_name_and_with_a_new_topic(daemons: Any, shop: postgres.Server) -> None:
     history = History(daemons(), shop)
     history.expect("id", [(1,), (2,)])
@@ -152,7 +152,7 @@ def test_a_history_continues_under_a_new_name_and_with_a_new_topic(daemons: Any,
     history.assert_unique_offsets()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_late_history_gets_all_rows(daemons: Any, shop: postgres.Server) -> None:
     history = History(daemons([RETENTION]), shop)
     history.wait_until_complete()
@@ -165,7 +165,7 @@ def test_a_late_history_gets_all_rows(daemons: Any, shop: postgres.Server) -> No
     history.wait_until_complete("late")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_new_warehouse_gets_the_rows_of_an_idle_table(daemons: Any, shop: postgres.Server) -> None:
     history = History(daemons(), shop)
     history.wait_until_complete()
@@ -177,7 +177,7 @@ def test_a_new_warehouse_gets_the_rows_of_an_idle_table(daemons: Any, shop: post
     history.wait_until_complete()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_another_cluster_continues_a_history_only_after_a_command(daemons: Any, shop: postgres.Server) -> None:
     history = History(daemons(), shop)
     history.expect("id", [(1,), (2,)])
@@ -255,7 +255,7 @@ def test_requests_grow_with_the_changes(daemons: Any, shop: postgres.Server, rec
     assert hint_requests == ["PUT"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_in_a_bucket_is_merged_once_it_is_idle_without_a_download(
         daemons: Any, shop: postgres.Server, recorded_store: tuple[str, list[str]]) -> None:
     url, requests = recorded_store

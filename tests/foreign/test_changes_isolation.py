@@ -102,7 +102,7 @@ def test_names_that_differ_only_outside_ascii_keep_their_own_folders(daemons, da
     assert problems(pipe.worker, "shop", "shared_topic") == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_sinks_only_table_stops_alone_and_resumes_by_itself(daemons, database):  # noqa: F811
     database.sql("CREATE TABLE copy.blocked (id int PRIMARY KEY); INSERT INTO copy.blocked VALUES (1)")
     daemon = daemons()
@@ -122,7 +122,7 @@ def test_a_sinks_only_table_stops_alone_and_resumes_by_itself(daemons, database)
     waiting.wait_for_health(pipe.worker, "lake")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_folder_with_foreign_files_holds_up_no_other(daemons, pg):  # noqa: F811
     pg.sql(f"CREATE SCHEMA copy; {OTHER}")
     pipe = Pipeline(daemons(), pg)
@@ -142,7 +142,7 @@ def test_a_folder_with_foreign_files_holds_up_no_other(daemons, pg):  # noqa: F8
     waiting.wait_for_health(pipe.worker, "lake")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_changes_that_the_binlog_lacks_are_repaired(daemons, database):  # noqa: F811
     database.sql(f"{OTHER} CREATE TABLE copy.t (id int PRIMARY KEY, a int, b int); INSERT INTO copy.t VALUES (1, 1, 1)")
@@ -157,7 +157,7 @@ def test_changes_that_the_binlog_lacks_are_repaired(daemons, database):  # noqa:
     pipe.expect("t", "a, b", [(2, 2)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_tables_that_are_locked_at_the_first_start_hold_up_no_other(daemons, database):  # noqa: F811
     database.sql(f"""CREATE TABLE copy.a (id int PRIMARY KEY); CREATE TABLE copy.bag (id int); {OTHER}
@@ -175,7 +175,7 @@ def test_tables_that_are_locked_at_the_first_start_hold_up_no_other(daemons, dat
     assert set(verdicts(verify(daemon, EQUAL))) == {"a", "bag", "late", "other"}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_table_that_is_locked_during_a_backlog_holds_up_no_other(daemons, database):  # noqa: F811
     large = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 900) n)" if is_postgres(database) else "repeat('x', 28800)"
     database.sql(f"""{OTHER} CREATE TABLE copy.t (id int PRIMARY KEY, n int DEFAULT 1, body text, twice int GENERATED ALWAYS AS (n * 2) STORED);

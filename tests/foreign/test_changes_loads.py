@@ -132,7 +132,7 @@ def test_changes_without_a_key_follow_their_rows(daemons: Callable[[], Any], pg:
     assert pipeline.ids("bag", "c") == [5, 6]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [{"snapshot.mode": "initial"}, {"snapshot.new.tables": "off"}])
 def test_a_read_is_completed_after_a_switch_to_snapshots(
     daemons: Callable[[], Any], database: Server, keys: dict[str, str],  # noqa: F811
@@ -145,7 +145,7 @@ def test_a_read_is_completed_after_a_switch_to_snapshots(
     pipeline.wait_until_equal("large")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_explicit_mode_sends_all_rows_before_any_change(daemons: Callable[[], Any], database: Server) -> None:  # noqa: F811
     fill(database, "large", ROWS)
     pipeline = Pipeline(daemons, database, {"snapshot.mode": "initial"})
@@ -233,7 +233,7 @@ def test_large_tables_without_a_key_leave_a_session(daemons: Callable[[], Any], 
     pipeline.wait(lambda: pipeline.ids("b", "r"))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_small_tables_that_share_offsets_arrive_once(daemons: Callable[[], Any], database: Server) -> None:  # noqa: F811
     tables = [f"t{number:02}" for number in range(20)]
     for table in tables:

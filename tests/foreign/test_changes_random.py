@@ -422,14 +422,13 @@ ALL: list[Step] = [
     Run.truncate_partition, Run.rotate_partitions, Run.switch_over, Run.reject_source,
 ]
 SHORT: list[Step] = [Run.convert_column, Run.pause_beyond_retention]
-LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
+SLOW = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("kind", "steps", "seed"), [
     pytest.param("directory", SHORT, 0, id="short"),
-    pytest.param("directory", ALL, SEED, id="directory", marks=LONG),
-    pytest.param("bucket", ALL, SEED + 1, id="bucket", marks=LONG),
+    pytest.param("directory", ALL, SEED, id="directory", marks=SLOW),
+    pytest.param("bucket", ALL, SEED + 1, id="bucket", marks=SLOW),
 ])
 def test_complete_files_give_the_rows_and_keep_their_history(
     request: Any, site: Site, pg: postgres.Server, workers: Any, kind: str, steps: list[Step], seed: int,  # noqa: F811

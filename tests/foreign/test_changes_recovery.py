@@ -48,7 +48,7 @@ def lose_position(pipe, server, statements):
     eventually(lambda: server.sql(f"PURGE BINARY LOGS TO '{last}'; SHOW BINARY LOGS").split()[0], last, pipe.worker)
 
 
-@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.slow)], indirect=True)
 def test_a_lost_position_needs_no_command_and_no_reload(daemons, database):  # noqa: F811
     database.sql(TABLE)
     pipe = Pipeline(daemons(), database)
@@ -65,7 +65,7 @@ def test_a_lost_position_needs_no_command_and_no_reload(daemons, database):  # n
     expect_health(pipe.worker, "shop", "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_source_with_a_manual_consumer_waits_for_an_action_that_leaves_no_setting(daemons, database):  # noqa: F811
     database.sql(TABLE)
     pipe = Pipeline(daemons(), database, MANUAL_FILES)
@@ -85,7 +85,7 @@ def test_a_source_with_a_manual_consumer_waits_for_an_action_that_leaves_no_sett
     assert pipe.worker.get("/connectors/shop/config").body == config
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_gap_during_a_load_reloads_only_that_table(daemons, database):  # noqa: F811
     database.sql(f"{TABLE}; CREATE TABLE copy.big (id int PRIMARY KEY)")
     database.sql("INSERT INTO copy.big SELECT t.id + 300 * (u.id - 1) FROM copy.t t, copy.t u WHERE u.id <= 40")
@@ -117,7 +117,7 @@ def wait_until_synchronized(pipe, primary, standby):
     eventually(lambda: primary.sql("SELECT pg_log_standby_snapshot()") and standby.sql(synchronized), "t", pipe.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_switchover_needs_no_command_and_leaves_no_slot(daemons, servers):  # noqa: F811
     first, second = servers
     first.sql(f"CREATE SCHEMA copy; {TABLE}")
@@ -140,7 +140,7 @@ def test_a_switchover_needs_no_command_and_leaves_no_slot(daemons, servers):  # 
     expect_health(pipe.worker, "shop", "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_older_slot_gets_the_command_that_makes_it_a_failover_slot(daemons, servers):  # noqa: F811
     first, second = servers
     first.sql(f"CREATE SCHEMA copy; {TABLE}")
@@ -154,7 +154,7 @@ def test_an_older_slot_gets_the_command_that_makes_it_a_failover_slot(daemons, s
     eventually(lambda: problems(pipe.worker, "shop", "slot_not_synchronized"), [], pipe.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["initial", "when_needed"])
 def test_a_former_primary_that_returns_replaces_no_row(daemons, servers, mode):  # noqa: F811
     first, second = servers
@@ -191,7 +191,7 @@ def test_a_former_primary_that_returns_replaces_no_row(daemons, servers, mode): 
     pipe.expect("t", "id", ROWS)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["stop", "pause"])
 def test_an_unread_slot_is_reported_before_and_after_its_loss(daemons, action):
     with postgres.temporary_server(fsync="off", max_slot_wal_keep_size="32MB", checkpoint_timeout="1h") as server:
@@ -254,7 +254,7 @@ def test_a_rejected_source_recovers_unless_its_password_is_wrong(daemons, pg):  
     assert problems(pipe.worker, "shop", "retrying_rejection") == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_a_source_recovers_once_its_account_is_unlocked(daemons, database):  # noqa: F811
     database.sql(f"{TABLE}; CREATE USER app@'127.0.0.1'; GRANT ALL ON *.* TO app@'127.0.0.1'")
@@ -268,7 +268,7 @@ def test_a_source_recovers_once_its_account_is_unlocked(daemons, database):  # n
     pipe.expect("t", "id", [*ROWS, (301,)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_sinks_recover_from_a_store_that_denies_every_request(daemons, pg, tmp_path):  # noqa: F811
     is_denied = [False]
 

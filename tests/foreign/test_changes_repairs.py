@@ -40,7 +40,7 @@ def changes(pipe: Pipeline, table: str, columns: str) -> list[Any]:
     return files.order("__offset").select(columns).fetchall()
 
 
-@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.slow)], indirect=True)
 def test_a_job_that_waits_for_the_present_gets_a_new_default(daemons: Any, database: Any) -> None:  # noqa: F811
     database.sql(f"{TABLE}; CREATE TABLE copy.unused (id int PRIMARY KEY)")
     pipe = Pipeline(daemons(), database)
@@ -59,7 +59,7 @@ def test_a_job_that_waits_for_the_present_gets_a_new_default(daemons: Any, datab
     assert cli(pipe.daemon, "resync", "shop", "--all", "--dry-run", "-o", "name").stdout == "copy.t\ncopy.unused\n"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_changed_rules_reach_old_rows_and_an_idle_restart_keeps_the_time(
     daemons: Any, database: Any,  # noqa: F811
 ) -> None:
@@ -79,7 +79,7 @@ def test_changed_rules_reach_old_rows_and_an_idle_restart_keeps_the_time(
     wait_until_complete(pipe)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_unknown_consumer_leaves_a_gap_to_the_user(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(f"CREATE SCHEMA copy; {TABLE}")
     pipe = Pipeline(daemons([RETENTION]), pg)
@@ -110,7 +110,7 @@ def test_an_unknown_consumer_leaves_a_gap_to_the_user(daemons: Any, pg: postgres
     assert problems(pipe.worker, "lake", "lost_history")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_late_sink_gets_idle_tables_whose_topics_are_empty_or_gone(
     daemons: Any, pg: postgres.Server,  # noqa: F811
 ) -> None:
@@ -133,7 +133,7 @@ def test_a_late_sink_gets_idle_tables_whose_topics_are_empty_or_gone(
     wait_until_complete(pipe, "late")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_only_a_table_whose_large_value_was_overtaken_is_reported(
     daemons: Any, pg: postgres.Server,  # noqa: F811
 ) -> None:
@@ -156,7 +156,7 @@ def test_only_a_table_whose_large_value_was_overtaken_is_reported(
     eventually(reported, ["copy.overtaken"], pipe.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_mariadb_has_commit_times_and_cascaded_deletes(daemons: Any, database: Any) -> None:  # noqa: F811
     database.sql(f"""{TABLE}; CREATE TABLE copy.child (id int PRIMARY KEY, t int NOT NULL,

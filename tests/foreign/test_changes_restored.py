@@ -46,7 +46,7 @@ def restore(data, backup):
     shutil.move(backup, data)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_server_that_was_behind_is_not_trusted_once_it_has_passed_the_position(daemons, database):  # noqa: F811
     database.sql(f"{TABLE}; {FILLER}")
     pipe = Pipeline(daemons(), database, **ONLY_COPY)
@@ -72,7 +72,7 @@ def test_a_server_that_was_behind_is_not_trusted_once_it_has_passed_the_position
     expect_wait_until_resynchronized(pipe, "has grown past it", [(1, 1), (3, 3)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("has_slot", [True, False])
 def test_a_disk_snapshot_is_recognized_although_its_log_has_passed_the_position(daemons, pg, has_slot):  # noqa: F811
     pg.sql(f"CREATE SCHEMA copy; {TABLE}; {FILLER}")

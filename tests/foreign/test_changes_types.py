@@ -89,7 +89,7 @@ class Table:
                     yield self.sql, name, kind, row[name], result
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 6))])
 def test_every_value_of_generated_tables_arrives(daemons, database, seed):  # noqa: F811
     def compare(table, read):
         directory = daemon.directory / "lake" / table.topic

@@ -70,7 +70,7 @@ def started(daemons, server, **more):
     return pipe
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_only_a_definition_that_may_alter_values_is_repaired(daemons, database):  # noqa: F811
     harmless = {
@@ -101,7 +101,7 @@ def test_only_a_definition_that_may_alter_values_is_repaired(daemons, database):
     assert current_rows(pipe.directory("filled"), "n") == [(0,)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_new_or_compacted_partition_is_not_read_and_an_attached_one_alone(daemons, pg):  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     create_partitioned(pg)
@@ -118,7 +118,7 @@ def test_a_new_or_compacted_partition_is_not_read_and_an_attached_one_alone(daem
     assert operations(pipe) == {"r": 32, "c": 1}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_rows_of_dropped_and_truncated_partitions_are_deleted(daemons, database):  # noqa: F811
     create_partitioned(database)
     pipe = started(daemons, database)
@@ -135,7 +135,7 @@ def test_the_rows_of_dropped_and_truncated_partitions_are_deleted(daemons, datab
     assert operations(pipe) == {"r": 32, "c": 1, "d": 19}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_archive_keeps_dropped_partitions_until_the_user_gives_it_up(daemons, database):  # noqa: F811
     create_partitioned(database)
     pipe = started(daemons, database, **ARCHIVE)
@@ -159,7 +159,7 @@ def test_an_archive_keeps_dropped_partitions_until_the_user_gives_it_up(daemons,
     eventually(lambda: ids(pipe), list(range(20, 32)), pipe.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_swapped_table_hides_no_archive_until_the_user_resynchronizes(daemons, database):  # noqa: F811
     create_partitioned(database)
     pipe = started(daemons, database, **ARCHIVE)
@@ -181,7 +181,7 @@ def test_a_swapped_table_hides_no_archive_until_the_user_resynchronizes(daemons,
     assert "levada_archived" not in pipe.worker.get("/connectors/shop/offsets").text
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_follows_longer_strings_and_new_partitions_without_a_read(daemons, pg):  # noqa: F811
     pipe = mirror.Mirror(pg, daemons(), "shop", mirror.PostgresTarget(pg, "shop_copy"))
     pipe.source.sql("CREATE TABLE keyed (id varchar(5) PRIMARY KEY, a varchar(5), b varchar(5))",
@@ -206,7 +206,7 @@ def test_a_mirror_follows_longer_strings_and_new_partitions_without_a_read(daemo
     assert "TO STDOUT" not in Path(pg.home, "log").read_text()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("database", ["mariadb"], indirect=True)
 def test_changes_without_events_are_repaired_although_no_scan_lay_between_them(daemons, database):  # noqa: F811
     database.sql("""CREATE TABLE copy.recoded (id int PRIMARY KEY, note varchar(50) CHARACTER SET utf8mb4);
@@ -227,7 +227,7 @@ def test_changes_without_events_are_repaired_although_no_scan_lay_between_them(d
     pipe.expect("t", "id", [(key,) for key in range(10, 30)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_no_command_with_a_limit_on_deletes_hides_a_new_archive(daemons, pg):  # noqa: F811
     pg.sql("CREATE SCHEMA copy")
     create_partitioned(pg)

@@ -150,8 +150,8 @@ def warehouse(server, name):
 
 @pytest.mark.parametrize(("subcommand", "connector"), [
     ("verify", "lake"),
-    pytest.param("resync", "lake", marks=pytest.mark.long),
-    pytest.param("resync", "shop", marks=pytest.mark.long),
+    pytest.param("resync", "lake", marks=pytest.mark.slow),
+    pytest.param("resync", "shop", marks=pytest.mark.slow),
 ])
 def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcommand, connector):  # noqa: F811
     def printed():
@@ -182,7 +182,7 @@ def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcomma
     eventually(lambda: worker.get("/v1/connectors/lake/health").body["health"], "HEALTHY", worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_large_table_is_equal_under_writes_and_a_dropped_one_is_left_out(daemons, pg):  # noqa: F811
     pg.sql("""CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT n, 0 FROM generate_series(1, 150000) n;
               CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)""")

@@ -144,7 +144,7 @@ def test_an_empty_node_waits_only_for_checkpoints_that_its_key_opens(site):
     assert "levada restore" not in why(node)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_identical_nodes_wait_for_the_restore_of_one_and_join_it(site):
     cluster = Cluster.of_identical(site.directory, site.settings, [WAIT, "--tiered-storage", site.url])
     site.nodes += cluster.nodes.values()
@@ -219,7 +219,7 @@ def test_a_rollback_during_an_outage_is_found_although_its_offsets_were_used_aga
     assert "sink" in cli(node, "backup", "resume")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_restarts_during_an_outage_do_not_hide_a_rollback(site, s3):
     node = with_orders(site.node())
     node.stop()
@@ -239,7 +239,7 @@ def test_restarts_during_an_outage_do_not_hide_a_rollback(site, s3):
     assert f"behind checkpoint {number}" in checked(node.start())
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_start_waits_for_the_slow_download_of_a_later_checkpoint(site, s3):
     node = with_orders(site.node())
     node.stop()
@@ -254,7 +254,7 @@ def test_a_start_waits_for_the_slow_download_of_a_later_checkpoint(site, s3):
     assert "ids are skipped" in node.log_path.read_text()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("rolled_back", [1, 3])
 def test_a_cluster_is_behind_only_if_no_replica_has_the_records(site, rolled_back):
     first = site.node().start()
@@ -305,7 +305,7 @@ def test_a_moved_node_uploads_and_writes_checkpoints(site, follows_guide):
     assert read(rehearsal.start(), "orders") == ["first", "second"]
 
 
-@pytest.mark.parametrize("fault", ["behind", pytest.param("damaged", marks=pytest.mark.long)])
+@pytest.mark.parametrize("fault", ["behind", pytest.param("damaged", marks=pytest.mark.slow)])
 def test_a_copy_that_was_not_moved_whole_leaves_the_store_alone(site, fault):
     node = with_orders(site.node())
     node.stop()
@@ -336,7 +336,7 @@ def test_a_checkpoint_syncs_its_records_so_that_a_power_cut_is_no_rollback(site)
     assert int.from_bytes(before[-28:-20], "big") == 1
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_archived_objects_are_reported_until_they_can_be_read(site, s3):
     node = with_orders(site.node())
     admin.create_topic(node.bootstrap, "tiered", 1, **TIERED)

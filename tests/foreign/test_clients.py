@@ -112,7 +112,7 @@ def test_group_of_two_with_a_join_and_a_leave(broker, unique, tmp_path, driver):
     records.assert_exactly_once(third.rows(), 3 * step, 4 * step)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_seek_by_time_finds_the_first_record_not_older(broker, unique, tmp_path, driver):
     topic, half = unique(f"seek-{driver.name}"), 3_000
@@ -132,7 +132,7 @@ def test_seek_by_time_finds_the_first_record_not_older(broker, unique, tmp_path,
         assert driver.run("seek", bootstrap=broker.bootstrap, topic=topic, ts=ts) == expected, f"timestamp {ts}"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_idempotent_producer_across_kill9_of_the_broker(daemons, unique, tmp_path, driver):
     daemon, topic, count = daemons(), unique("idempotent"), 100_000

@@ -39,7 +39,7 @@ BYTES = {f"{part}.converter": "org.apache.kafka.connect.converters.ByteArrayConv
 WRONG_KEY = base64.b64encode(b"not the key of this account").decode()
 # Other suites run these routes on S3 in every build.
 ALL_STORES = pytest.mark.parametrize(
-    "object_store", ["azurite", "gcs", pytest.param("moto", marks=pytest.mark.long), pytest.param("minio", marks=pytest.mark.long)], indirect=True)
+    "object_store", ["azurite", "gcs", pytest.param("moto", marks=pytest.mark.slow), pytest.param("minio", marks=pytest.mark.slow)], indirect=True)
 
 
 def table_rows(database):
@@ -113,7 +113,7 @@ def test_a_tiered_topic_is_restored_from_a_checkpoint(site, object_store):
     wait_until_offloaded(restored, "lines")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_import_reads_new_and_changed_objects_once(daemons, cloud_store):
     def rows(count):
         values = [json.loads(record.value()) for record in first_records(node, "orders", count)]
@@ -156,7 +156,7 @@ def test_a_wrong_bucket_key_or_endpoint_is_named(cloud_store, scratch):
         assert WRONG_KEY not in output
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_iceberg_history_equals_its_table(daemons, pg, cloud_store, scratch):
     def rows():
         table = download(cloud_store, scratch) / "tables/shop/public/orders"
@@ -179,7 +179,7 @@ def test_an_iceberg_history_equals_its_table(daemons, pg, cloud_store, scratch):
     assert rows() == table_rows(pg)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_verify_finds_a_removed_object_and_the_pipeline_shows_its_files(daemons, pg, cloud_store):
     pg.sql(ORDERS)
     node = daemons()
@@ -205,7 +205,7 @@ def test_verify_finds_a_removed_object_and_the_pipeline_shows_its_files(daemons,
     assert set(cloud_store.keys(f"{FOLDER}/")) == earlier, "a removal keeps the files"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_rewind_keeps_a_large_object_that_has_later_records(daemons, cloud_store):
     """Invariant 20 for an upload in parts, whose condition Google Cloud Storage fixes at its beginning."""
     node = daemons()
@@ -232,7 +232,7 @@ def test_a_rewind_keeps_a_large_object_that_has_later_records(daemons, cloud_sto
     assert cloud_store.get(name).split() == values
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_aivens_and_confluents_classes_write_and_read_back(daemons, cloud_store):
     store, node = cloud_store, daemons()
     admin.create_topic(node.bootstrap, "t", 1)
@@ -279,7 +279,7 @@ def test_aivens_and_confluents_classes_write_and_read_back(daemons, cloud_store)
         assert store.account_key not in node.log_path.read_text() + cli(node, "connectors", "export").stdout
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_examples_follow_a_delete(daemons, shop, cloud_store, scratch, monkeypatch):
     store = cloud_store
     replacements = {"5544": shop.port, '.name": "shop"': f'.name": "{store.bucket}"'}
@@ -293,7 +293,7 @@ def test_the_examples_follow_a_delete(daemons, shop, cloud_store, scratch, monke
     follows_a_delete(lambda: current_rows(download(store, scratch) / FOLDER, COLUMNS), lambda: shop.sql(DELETE, "shop"), worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_azure_guides_signatures_have_exactly_the_permissions_that_are_needed(daemons, pg, emulators, scratch):
     store = emulators.bucket("azurite")
     guide = (levada.ROOT / "docs/guides/azure.md").read_text()
@@ -320,7 +320,7 @@ def test_the_azure_guides_signatures_have_exactly_the_permissions_that_are_neede
     assert counts(verify(node, EQUAL)) == {"orders": 100}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_catalogs_tokens_are_used_and_renewed(daemons, cloud_store, scratch):
     """The connector has no credentials. The catalog's tokens expire within two seconds, and a proxy of the store rejects others."""
     store, expiries, used = cloud_store, {}, set()

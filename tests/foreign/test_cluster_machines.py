@@ -42,7 +42,7 @@ def lead_alone(cluster, number, topic):
     return produce
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_nodes_on_other_machines_join_are_cut_off_and_leave(network, cluster, tmp_path):
     def node(number, *options, **more):

@@ -99,7 +99,7 @@ def recover(node, *options):
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_survivor_is_recovered_and_runs_the_connectors(cluster):
     start_three(cluster)
     pipelines = Pipelines(cluster, 1)
@@ -126,7 +126,7 @@ def test_a_survivor_is_recovered_and_runs_the_connectors(cluster):
     assert old.process.wait(60) != 0 and "cluster recover" in old.log_tail(), old.log_tail()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_connectors_resume_during_a_rolling_restart(cluster):
     """Run it with -s to see the pauses. A departure that the group's coordinator forgets would cost a session timeout."""
@@ -189,7 +189,7 @@ def test_a_rolling_upgrade_under_load_loses_nothing(previous_release, cluster):
     load.check(cluster.bootstrap)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_the_join_secret_is_rotated_under_load(cluster):
     old, new = "the-old-secret-0123456789", "the-new-secret-0123456789"
@@ -207,7 +207,7 @@ def test_the_join_secret_is_rotated_under_load(cluster):
     assert cluster.command("--join-secret", new) and not cluster.command("--join-secret", old)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_reassignments_finish_and_each_record_is_written_once_while_nodes_stall(cluster):
     """Short stalls let leaders change between a producer's pipelined requests."""

@@ -23,6 +23,7 @@ import levada
 from cluster import Group, Load
 
 SECONDS = int(os.environ.get("LEVADA_FAULT_SECONDS", "600"))
+SEED = int(os.environ.get("LEVADA_FAULT_SEED", random.randrange(1 << 32)))
 PARTITIONS = 3
 KEYS = 10
 
@@ -160,10 +161,9 @@ def stable_ends(bootstrap, isolation):
         consumer.close()
 
 
-@pytest.mark.long
 @pytest.mark.timeout(SECONDS + 900)
-def test_random_faults_lose_duplicate_and_reorder_nothing(cluster, tmp_path):
-    seed = int(os.environ.get("LEVADA_FAULT_SEED", random.randrange(1 << 32)))
+@pytest.mark.parametrize(("seed", "seconds"), [pytest.param(1, 15, id="short"), pytest.param(SEED, SECONDS, id="full", marks=pytest.mark.slow)])
+def test_random_faults_lose_duplicate_and_reorder_nothing(cluster, tmp_path, seed, seconds):
     print(f"LEVADA_FAULT_SEED={seed}")
     rng = random.Random(seed)
     cluster.wait_until_whole()
@@ -175,7 +175,7 @@ def test_random_faults_lose_duplicate_and_reorder_nothing(cluster, tmp_path):
     load, transactions = Load(cluster.bootstrap, "events", PARTITIONS, pause=0.1), Transactions(cluster.bootstrap)
     group = Group("confluent-kafka", cluster.bootstrap, "events", tmp_path)
 
-    end = time.monotonic() + SECONDS
+    end = time.monotonic() + seconds
     while time.monotonic() < end:
         if rng.random() < 0.5:
             reassign(cluster, rng)

@@ -22,7 +22,7 @@ def commit_with_one_retry(producer, value):
     pytest.fail("the transaction failed twice")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_reused_sequence_number_fails_one_transaction_and_loses_no_record(cluster):
     cluster.wait_until_whole()
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap})

@@ -82,7 +82,7 @@ def test_one_of_several_saves_through_different_workers_wins(broker, workers, sc
     levada.wait_for(lambda: {tag_of(it.rest) for it in group} == {winner.headers["ETag"]}, 60, "all have the new tag")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_cli_saves_once_a_lost_owner_is_replaced(broker, workers, scratch, tmp_path):
     owner = workers(broker.bootstrap).start()
     create(owner.rest, scratch)

@@ -46,7 +46,7 @@ def test_every_plugin_has_a_schema_that_accepts_the_examples_and_rejects_mistake
         assert not validator.is_valid(valid | mistake), mistake
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_sink_behind_an_open_transaction_is_stalled_until_it_ends(broker, rest, unique, scratch):
     worker, name = connect.Connect(rest), unique("behind")
     assert worker.call("POST", "/v1/topics", {"name": name, "partitions": 1}).status == 201

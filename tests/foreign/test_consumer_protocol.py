@@ -136,7 +136,7 @@ def test_java_shares_a_group_with_librdkafka(group, settings):
     assert admin.committed(bootstrap, "g", "orders") == dict.fromkeys(range(6), 1)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_apache_tools_read_the_group_and_its_records(group):
     group.join(NEW, "^ord.*")
     group.settle("CONSUMER", [6])
@@ -159,7 +159,7 @@ def test_a_member_commits_offsets_in_a_transaction(group):
     group.poll_until(lambda: admin.committed(group.node.bootstrap, "g", "orders") == dict.fromkeys(range(6), 1))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_members_keep_their_partitions_when_the_coordinator_is_killed(external, tmp_path):
     if external:

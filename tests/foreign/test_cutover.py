@@ -19,7 +19,7 @@ from test_mirror_indexes import database, maria, mysql, pg  # noqa: F401
 from test_openapi import Recorder
 
 # ruff: noqa: F811
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 SHOP = """
     CREATE TABLE people (id serial PRIMARY KEY, name varchar(9) NOT NULL DEFAULT 'x' CHECK (name IN ('x', 'y')), mail text UNIQUE);
     CREATE TABLE "Or'ders" (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, who int REFERENCES people ON DELETE CASCADE);
@@ -77,7 +77,7 @@ def test_only_the_column_options_of_users_are_compared(prepared):
     assert findings(mirror) == {("storage", "public.people.name (n_distinct)")}
 
 
-@LONG
+@SLOW
 def test_nothing_makes_a_retired_sink_write(prepared):
     mirror, source, target = prepared
     name, sink = mirror.name, f"{mirror.name}-sink"
@@ -116,7 +116,7 @@ def repeated(source, statement):
         yield
 
 
-@LONG
+@SLOW
 def test_a_failed_cutover_leaves_the_mirror_running(prepared):
     mirror, source, target = prepared
     target.sql("UPDATE people SET name = 'y' WHERE id = 1")
@@ -138,15 +138,18 @@ def test_a_failed_cutover_leaves_the_mirror_running(prepared):
     assert "out of step" in mirror.cutover(code=1)
     mirror.levada("mirrors", "resume", mirror.name)
     # The check outlasts a crash during the cutover.
-    with subprocess.Popen([levada.BINARY, "cutover", mirror.name, "--url", mirror.node.rest_url]):
-        time.sleep(0.7)
-        mirror.node.kill9()
+    mirror.wait_in_step()
+    with target.session() as session:
+        session.run("BEGIN; ALTER SEQUENCE tickets RESTART")
+        with subprocess.Popen([levada.BINARY, "cutover", mirror.name, "--url", mirror.node.rest_url]):
+            mirror.wait(lambda: target.sql("SELECT count(*) > 0 FROM pg_locks WHERE relation = 'tickets'::regclass AND NOT granted"), "t")
+            mirror.node.kill9()
     mirror.node.start()
     mirror.wait_in_step()
     mirror.cutover()
 
 
-@LONG
+@SLOW
 def test_the_statements_complete_a_bare_target_and_only_listed_objects_are_accepted(daemons, database):
     source, target = database(), database()
     source.sql(f"{SHOP}; SELECT lo_create(0); CREATE TABLE other (id serial); CREATE UNLOGGED TABLE cache (id int); ALTER TABLE people ADD secret text")
@@ -167,7 +170,7 @@ def test_the_statements_complete_a_bare_target_and_only_listed_objects_are_accep
     assert target.sql(NEXT_VALUES).split() == ["3", "2", "-5", "70"]
 
 
-@LONG
+@SLOW
 def test_what_has_changed_since_the_dump_is_listed_or_carried_over(daemons, database):
     source, target = database(), database()
     source.sql("""CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
@@ -192,7 +195,7 @@ def test_what_has_changed_since_the_dump_is_listed_or_carried_over(daemons, data
     assert target.sql("SELECT nextval('c_id_seq'), nextval('vs')") == "-99|2"
 
 
-@LONG
+@SLOW
 def test_the_statements_follow_migrations_and_a_restored_target_stays_retired(daemons, database):
     source, target = database(), database()
     target.server.sql(f"DROP DATABASE {target.name}")
@@ -221,7 +224,7 @@ def test_the_statements_follow_migrations_and_a_restored_target_stays_retired(da
     assert target.sql("SELECT count(*) FROM c") == "1"
 
 
-@LONG
+@SLOW
 def test_the_advised_grant_lets_an_ordinary_owner_cut_over(prepared, database):
     mirror, source, _ = prepared
     target = database()
@@ -237,7 +240,7 @@ def test_the_advised_grant_lets_an_ordinary_owner_cut_over(prepared, database):
     mirror.levada("cutover", target.name)
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("origin", ["maria", "mysql"])
 def test_auto_increment_becomes_an_identity(daemons, database, origin):
     source, target = database(origin), database()
@@ -265,7 +268,7 @@ def test_auto_increment_becomes_an_identity(daemons, database, origin):
     assert [target.sql(f"INSERT INTO {name}.{table} DEFAULT VALUES RETURNING id") for table in ("t", "u", "empty_one")] == ["42", "9", "1"]
 
 
-@LONG
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_a_thousand_tables(daemons, database):
     source, target = database(), database()
@@ -311,7 +314,7 @@ def application(database, acknowledged):
         acknowledged += log.read().split()
 
 
-@LONG
+@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_a_django_application_migrates_under_a_mirror_and_moves_to_postgresql_18(daemons, database, pg18):
     source, target, acknowledged = database(), Postgres(pg18, "shop"), []

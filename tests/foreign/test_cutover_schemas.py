@@ -89,8 +89,7 @@ def settle(mirror, source):
     mirror.wait_until_equal()
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
 def test_every_difference_of_the_dumps_is_listed(daemons, database, seed):
     source, target = database(), database()
     before, after = history(seed)
@@ -202,7 +201,7 @@ def test_the_statement_for_another_type_changes_no_value(daemons, database):
     assert target.sql("SELECT at = '2020-01-01', pg_typeof(at), code FROM t") == "t|timestamp without time zone|long"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_copy_can_be_created_again_with_partitions_and_its_order_of_columns(daemons, database):
     source, target = database(), database()
     table = """CREATE TABLE t (id int PRIMARY KEY, g int GENERATED ALWAYS AS (id * 2) STORED, v int) PARTITION BY LIST (id);
@@ -218,7 +217,7 @@ def test_a_copy_can_be_created_again_with_partitions_and_its_order_of_columns(da
     assert plan_of(mirror)["findings"] == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_tablespaces_and_security_labels_are_listed(daemons, database):
     source, target = database(), database()
     # The server has no provider of labels.

@@ -292,7 +292,7 @@ def test_a_dismissed_gap_hides_no_later_one(daemons: Any, pg: postgres.Server) -
     assert lose_slot(3)[0]["id"] != first[0]["id"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_dismissed_deletion_of_a_topic_hides_no_later_one(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
     def reports(text: str) -> list[Any]:
         return [one for one in problems(pipe.worker, "lake", "incomplete_files") if text in one["diagnostic"]["message"]]

@@ -32,7 +32,7 @@ def wait_for_unsent(worker, name, count):
     levada.wait_for(lambda: worker.get(path).body.get("unsent_dead_letters") == count, 60, lambda: f"{count} are unsent: {worker.get(path)}")
 
 
-@pytest.mark.parametrize("converter", [connect.JSON, pytest.param(AVRO, marks=pytest.mark.long)])
+@pytest.mark.parametrize("converter", [connect.JSON, pytest.param(AVRO, marks=pytest.mark.slow)])
 def test_old_change_events_are_skipped_and_their_rows_can_be_read_again(daemons, server, converter):
     daemon = daemons()
     worker = connect.Connect(daemon.rest_url)

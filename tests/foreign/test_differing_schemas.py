@@ -106,7 +106,7 @@ def test_a_nested_value_after_none_keeps_its_type(daemons, plugins, scratch):
     assert table.order("id").select("item, items").fetchall() == [(item, [item]) for item in items]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_dictionaries_arrive_exactly_in_mariadb(daemons, plugins, scratch, tmp_path):
     database = mariadb.Server(tmp_path / "mariadb")
     try:

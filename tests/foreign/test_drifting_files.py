@@ -143,7 +143,7 @@ def test_a_column_with_a_large_integer_is_not_widened(daemons: Any) -> None:
     widens_only_exactly(pipe, queries(pipe, pipe.sqlite()))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_mariadb_widens_a_column_without_a_large_integer(daemons: Any, tmp_path: Path) -> None:
     database = mariadb.Server(tmp_path / "mariadb")
     try:

@@ -86,7 +86,7 @@ def test_a_single_node_has_transactions_with_the_settings_of_a_cluster(daemons, 
     assert guarantees(daemon, "in") == ["exactly_once"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_snapshot_without_offsets_reaches_its_readers_unless_exactly_once_is_required(daemons, server):  # noqa: F811
     daemon = daemons()
     worker = connect.Connect(daemon.rest_url)
@@ -146,7 +146,7 @@ def test_a_worker_without_a_broker_is_at_least_once_unless_it_is_enabled(broker,
         assert worker.stop() == 0
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_node_runs_its_tasks_of_a_connector_whose_owner_has_no_transactions(daemons, workers, scratch):
     node = daemons(["group.initial.rebalance.delay.ms=1500"])
     worker = workers(node.bootstrap, ["exactly.once.source.support=disabled"], group=[]).start()

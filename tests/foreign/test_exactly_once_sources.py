@@ -101,7 +101,7 @@ class ExactlyOnceCluster(Cluster):
         return super().add(number, [*options, "--set", *ENABLED])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(1800)
 def test_a_source_on_three_nodes_sends_each_line_once_while_nodes_are_killed_and_frozen(external, tmp_path, scratch, rounds):
     if external:

@@ -102,7 +102,7 @@ def test_database_to_s3(daemons, shop, addresses, store, bucket, scratch):  # no
                      lambda: shop.sql(DELETE, "shop"), worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_mysql(daemons, tmp_path):
     daemon, server = daemons(), mariadb.Server(tmp_path / "mariadb", *BINLOG, "--binlog-format=ROW")
     try:

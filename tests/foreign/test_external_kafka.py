@@ -80,7 +80,7 @@ def test_a_node_that_holds_a_log_keeps_its_broker(daemons, broker):
     assert "worker.bootstrap.servers has no effect" in node.log_tail()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_tasks_outlive_a_dead_broker_and_a_topic_that_is_made_again(daemons, workers, scratch):
     node = daemons()
     worker = workers(node.bootstrap).start()

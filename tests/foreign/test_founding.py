@@ -29,8 +29,7 @@ def cluster_ids(cluster):
     return {requests.get(node.rest_url, timeout=90).json()["kafka_cluster_id"] for node in cluster.nodes.values()}
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
 def test_kills_during_the_founding_leave_one_cluster(cluster, seed):
     rng, nodes = random.Random(seed), list(cluster.nodes.values())
     for node in rng.sample(nodes, 3):
@@ -43,7 +42,7 @@ def test_kills_during_the_founding_leave_one_cluster(cluster, seed):
     assert len(cluster_ids(cluster)) == 1
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_two_wiped_nodes_found_nothing_while_the_third_is_unreachable_or_has_data(cluster):
     for node in cluster.nodes.values():
         node.spawn()
@@ -65,7 +64,7 @@ def test_two_wiped_nodes_found_nothing_while_the_third_is_unreachable_or_has_dat
     assert not (first.data_dir / "log/meta.properties").exists() and not (second.data_dir / "log/meta.properties").exists()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_one_dns_name_founds_a_cluster_that_survives_new_addresses(external, tmp_path):
     network = Network(tmp_path / "network")
     command = ["levada", "serve", "--data-dir", "/data", "--kafka-listen", "0.0.0.0:9092", "--rest-listen", "0.0.0.0:8083",
@@ -85,7 +84,7 @@ def test_one_dns_name_founds_a_cluster_that_survives_new_addresses(external, tmp
     assert len(ids) == 1
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_machines_that_listen_on_all_interfaces_need_a_secret_and_advertise_their_addresses(external, tmp_path):
     network, cluster = machines.Network(), Cluster(tmp_path)
     addresses = [f"10.99.0.{number}:9092" for number in (1, 2, 3)]

@@ -73,7 +73,7 @@ def test_rejects_values_that_cannot_work(values, message):
     assert done.returncode != 0 and message in done.stderr, done.stderr
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_upgrade_moves_every_pod_without_a_client_error(network):
     release = helm.Release(network, VALUES | ZONES, SECRETS).start()
     before = release.status()
@@ -102,7 +102,7 @@ def test_tiered_storage_uses_the_store_the_region_and_the_secret_of_the_values(n
     assert set(requests) == {("POD-KEY-ID", True)}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_first_pod_with_a_new_volume_waits_for_the_others(network):
     release = helm.Release(network, {}, {}).start()
     before = release.status()
@@ -121,7 +121,7 @@ def test_first_pod_with_a_new_volume_waits_for_the_others(network):
     assert [(node["id"], node["address"]) for node in after["nodes"]] == [(node["id"], node["address"]) for node in before["nodes"]]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_grows_from_one_pod_and_while_a_pod_has_no_name(network):
     release = helm.Release(network, VALUES | {"replicas": 1}, SECRETS).start()
     before = release.status()
@@ -133,7 +133,7 @@ def test_grows_from_one_pod_and_while_a_pod_has_no_name(network):
     assert after["cluster_id"] == before["cluster_id"] and len(after["nodes"]) == 4
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_tls_sasl_and_rest_users(network, tmp_path):
     authority(tmp_path)
     names = f"subjectAltName=DNS:*.levada-headless.{helm.NAMESPACE}.svc.cluster.local,DNS:{SERVICE}"
@@ -161,7 +161,7 @@ def test_tls_sasl_and_rest_users(network, tmp_path):
     assert len(release.status()["nodes"]) == 3
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_workers_run_connectors_on_another_cluster(network):
     helm.Release(network, VALUES, SECRETS).start()
     values = with_sink("/tmp/out", mode="workers", replicas=2, workers={"bootstrapServers": f"{SERVICE}:9092"}, settings={})

@@ -230,7 +230,7 @@ class Glue:
         return Response(503)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_glue_commits_are_conditional_and_survive_faults(sinks, on_s3):
     glue, model = Glue(), Model()
     warehouse = Warehouse(f"s3://{BUCKET}/glue", s3=on_s3.s3, glue=on_s3.s3)

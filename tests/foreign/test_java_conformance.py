@@ -67,7 +67,7 @@ def apache(node, tmp_path_factory):
         process.wait()
 
 
-@pytest.fixture(params=["levada", pytest.param("apache", marks=pytest.mark.long)])
+@pytest.fixture(params=["levada", pytest.param("apache", marks=pytest.mark.slow)])
 def recording(request, node, unique, scratch):
     """A connector on either worker."""
     worker = connect.Connect(node.rest_url if request.param == "levada" else request.getfixturevalue("apache"))
@@ -101,7 +101,7 @@ def values(node, topic):
 
 @pytest.mark.parametrize(("more", "version", "batches"), [
     ({}, "1.10", [500, 500, 200]),
-    pytest.param({"consumer.override.max.poll.records": "700", "connector.plugin.version": "[1,1.10)"}, "1.9", [700, 500], marks=pytest.mark.long)])
+    pytest.param({"consumer.override.max.poll.records": "700", "connector.plugin.version": "[1,1.10)"}, "1.9", [700, 500], marks=pytest.mark.slow)])
 def test_a_sink_of_the_chosen_version_gets_batches_of_max_poll_records(node, recording, more, version, batches):
     produce(node, recording.name, [(None, "x")] * 1200)
     recording.create("Sink", "", more)
@@ -148,7 +148,7 @@ def test_a_source_skips_a_bad_value_deletes_an_offset_and_writes_its_last_poll(n
     recording.wait_for_offsets({"at": 3})
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_poll_that_ends_late_in_the_graceful_timeout_is_written(node, recording):
     recording.create("Source", "late", {})
     recording.wait_for("take ")
@@ -157,7 +157,7 @@ def test_a_poll_that_ends_late_in_the_graceful_timeout_is_written(node, recordin
     assert values(node, recording.name) == ["x"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_record_without_a_partition_keeps_the_offset_of_the_empty_one(recording):
     recording.create("Source", "heartbeat", {})
     recording.wait_for("commitRecord ", 2)
@@ -185,7 +185,7 @@ def test_a_task_can_report_a_record_that_it_has_changed_or_rebuilt(node, recordi
     assert values(node, f"{recording.name}-dead") == ['{"id": 0}', '{"id":1}']
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_slow_stop_ends_and_spares_the_other_task(node, recording):
     produce(node, recording.name, [], partitions=2)
     recording.create("Sink", "slow-stop", {"tasks.max": "2"})
@@ -199,7 +199,7 @@ def test_a_slow_stop_ends_and_spares_the_other_task(node, recording):
     recording.worker.wait_for_states(recording.name, "RUNNING", "RUNNING", "RUNNING")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_stop_does_not_make_a_slow_transform_skip_its_record(own):
     own.create("Source", "hang", {**FILTER, "transforms": "filter"})
     own.wait_for("take ")
@@ -208,7 +208,7 @@ def test_a_stop_does_not_make_a_slow_transform_skip_its_record(own):
     own.wait_for_offsets()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_plugin_with_its_own_jackson_gets_none_of_the_hosts_modules(node, own):
     produce(node, own.name, [])
     own.create("Sink", "services", {})
@@ -226,7 +226,7 @@ def test_a_version_or_a_jar_that_is_not_installed_is_rejected(own):
         assert response.status == 400 and reason in response.body["message"], response.text
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "more", "fix"), [
     ("Source", {}, "value.converter.plugin.placement=java"),
     ("Source", {**SCHEMALESS, "script": "own-key"}, "key.converter.plugin.placement=java"),
@@ -248,7 +248,7 @@ def test_wait_fails_for_a_task_that_fails_late_in_its_start(node, own, cli):
     assert "the target is read-only" in cli.run("connectors", "apply", "-", "--yes", "--wait", stdin=definition, code=1).stderr
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_why_names_an_exhausted_heap_and_its_key(node, daemons, tmp_path):
     daemon = daemons([*java_recorder.SETTINGS, "restart.policy=none"], plugin_path=node.plugin_path)
     leak = Recording(connect.Connect(daemon.rest_url), "leak", tmp_path)
@@ -259,7 +259,7 @@ def test_why_names_an_exhausted_heap_and_its_key(node, daemons, tmp_path):
     assert "ran out of heap memory (OutOfMemoryError); raise plugin.process.memory.bytes" in why
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_max_poll_interval_extends_the_deadline_and_shutdown_hooks_run(node, daemons, scratch):
     short = daemons([*java_recorder.SETTINGS, "task.call.timeout.ms=4000"], plugin_path=node.plugin_path)
     slow, hook = (Recording(connect.Connect(short.rest_url), name, scratch) for name in ("slow", "hook"))

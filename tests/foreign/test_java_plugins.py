@@ -181,7 +181,7 @@ def test_a_source_commits_and_aborts_its_own_transactions(node, probe, topic):
     assert values(node, topic) == [f"value {n}" for n in range(20) if n % 10 >= 5]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_records_that_await_their_commit_do_not_exhaust_the_heap(worker, probe, topic):
     # 200 MB of records, and 128 MiB of heap.
     large = {"count": "2000", "padding": "100000", "plugin.process.memory.bytes": str(256 << 20), "restart.policy": "none"}
@@ -194,7 +194,7 @@ def test_records_that_await_their_commit_do_not_exhaust_the_heap(worker, probe, 
 @pytest.mark.parametrize(("fault", "texts"), [
     ("poll", ["ConnectException: cannot read", "at probe.Source$Task.poll(Source.java:", "Caused by: java.io.IOException: the disk is on fire"]),
     ("raise", ["IllegalStateException: the monitor died", "at probe.Source.lambda"]),
-    pytest.param("heap", ["OutOfMemoryError"], marks=pytest.mark.long)])
+    pytest.param("heap", ["OutOfMemoryError"], marks=pytest.mark.slow)])
 def test_the_status_of_a_failure_has_its_cause(worker, probe, topic, fault, texts):
     source = probe("Source", topic, fault=fault, **{"restart.policy": "none", "plugin.process.memory.bytes": str(300 << 20)})
     trace = worker.wait_for_failure(source.name)

@@ -43,7 +43,7 @@ def libraries(tmp_path_factory: pytest.TempPathFactory) -> Any:
     shutil.rmtree(directory)
 
 
-@pytest.fixture(params=["process", pytest.param("dylib", marks=pytest.mark.long)])
+@pytest.fixture(params=["process", pytest.param("dylib", marks=pytest.mark.slow)])
 def node(request: pytest.FixtureRequest, daemons: Any, libraries: pathlib.Path) -> levada.Daemon:
     settings = ["connector.builtin.enable=false", f"plugin.placement={request.param}"]
     started: levada.Daemon = daemons(settings, plugin_path=libraries)
@@ -128,7 +128,7 @@ def test_the_libraries_run_the_whole_job(node: levada.Daemon, pg: postgres.Serve
     assert (on_server(pg), worker.get("/connectors").body, worker.get("/v1/leftovers").body) == ([], [], [])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_library_finds_and_repairs_the_rows_of_a_removed_file(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(TABLES)
     folder = node.directory / "lake" / ORDERS
@@ -149,7 +149,7 @@ def test_a_library_finds_and_repairs_the_rows_of_a_removed_file(node: levada.Dae
     assert current_rows(folder, "id, item")[:2] == [(1, "new"), (3, "item 3")]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_library_verifies_a_copy_in_a_database(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(TABLES)
     pg.sql("CREATE DATABASE copy")
@@ -169,7 +169,7 @@ def test_a_library_verifies_a_copy_in_a_database(node: levada.Daemon, pg: postgr
     assert pg.sql("SELECT item FROM shop_public_orders WHERE id = 7", "copy") == "item 7"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_library_lists_tables_and_has_its_slot_watched(node: levada.Daemon, pg: postgres.Server) -> None:  # noqa: F811
     pg.sql(TABLES)
     worker = create(node, shop=source(pg))
@@ -184,7 +184,7 @@ def test_a_library_lists_tables_and_has_its_slot_watched(node: levada.Daemon, pg
     eventually(lambda: "levada_changes_shop" in json.dumps(worker.get("/v1/connectors/shop/health").body["problems"]), True, worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_node_without_the_library_does_not_remove_its_pipeline(node: levada.Daemon, pg: postgres.Server,  # noqa: F811
                                                                  libraries: pathlib.Path, tmp_path: pathlib.Path) -> None:
     pg.sql("CREATE TABLE orders (id int PRIMARY KEY)")
@@ -247,7 +247,7 @@ def test_a_source_that_is_deleted_without_its_plugin_has_its_slot_reported(daemo
     assert slot_reports() == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_health_is_true_after_a_node_without_the_plugin_takes_over(tmp_path: pathlib.Path) -> None:
     def healths() -> dict[str, str]:
         return {row["name"]: row["health"] for row in survivor.get("/v1/connectors").body}
@@ -274,7 +274,7 @@ def test_the_health_is_true_after_a_node_without_the_plugin_takes_over(tmp_path:
         cluster.end()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_sink_that_would_feed_its_source_is_rejected(node: levada.Daemon, scratch: pathlib.Path) -> None:
     worker = create(node, inbox={"connector.class": "DirectorySource", "preset": "import", "input.path": str(scratch), "topic": "rows"})
     sink = {"connector.class": "DirectorySink", "preset": "json", "topics": "rows"}
@@ -283,7 +283,7 @@ def test_a_sink_that_would_feed_its_source_is_rejected(node: levada.Daemon, scra
     assert worker.create("apart", sink | {"path": "lake"}).status == 201
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_draft_is_offered_the_preset_of_its_library(node: levada.Daemon) -> None:
     draft = connect.Connect(node.rest_url).call("POST", "/v1/drafts/describe", {"connector.class": "PostgresSource"})
 

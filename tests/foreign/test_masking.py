@@ -48,7 +48,7 @@ def test_a_reset_of_the_source_is_remembered_for_a_sink_without_keys(pipe, tmp_p
     levada.wait_for(lambda: "were reset" in str(pipe.health("log")["findings"]), 60, "the reset is reported")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_uncertain_tables_are_withheld_until_the_rules_change(pipe):
     pipe.source.sql("""CREATE TABLE staff (id int PRIMARY KEY, contact text); INSERT INTO staff TABLE people;
                        DROP TABLE people, items; ALTER TABLE secret RENAME TO items""")
@@ -62,7 +62,7 @@ def test_uncertain_tables_are_withheld_until_the_rules_change(pipe):
     assert "***" in copy(pipe, "staff") and "private" in copy(pipe, "items")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_table_whose_columns_were_all_withheld_recovers_by_the_remedy(pipe):
     pipe.source.sql("CREATE TABLE staff (n int PRIMARY KEY, contact text); INSERT INTO staff TABLE people; DROP TABLE people")
     wait_for_cause(pipe, SOURCE, "public.staff.n is left out", f"`levada resync {SOURCE} public.staff`")

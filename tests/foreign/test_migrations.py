@@ -94,7 +94,7 @@ def test_migrations_are_reported_across_a_crash_until_they_are_resynchronized(pi
     assert "levada_table" not in pipe.rest.get("/connectors/source/offsets").body["offsets"][0]["partition"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_sink_on_another_worker_reports_its_outdated_copy(server, cluster, unique):
     cluster.wait_until_whole()
     pipe = Pipeline(server, cluster.nodes[1], unique("db").replace("-", "_").lower())

@@ -117,7 +117,7 @@ def verified(output):
     return {table: int(rows) for table, rows in re.findall(r"^(\S+) +equal +(\d+)", output, re.MULTILINE)}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_in_sqlite_is_created_repeated_removed_and_created_again(shop):
     output = shop.mirror("sqlite:copy.db", "--wait")
     assert verified(output) == {"orders": 3, "audit_log": 2, "empty": 0}, output
@@ -147,7 +147,7 @@ def test_a_mirror_in_sqlite_is_created_repeated_removed_and_created_again(shop):
     assert shop.sqlite("SELECT line FROM audit_log ORDER BY 1") == [("a",), ("a",), ("b",)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_printed_sql_is_all_that_is_missing_and_leftovers_do_no_harm(shop, server, keys):
     copy = f"{shop.name}_copy"
     server.sql(f"CREATE DATABASE {copy}")
@@ -260,7 +260,7 @@ def in_iceberg(warehouse):
     return sorted((row["id"], row["item"]) for row in warehouse.load("public.orders").scan().to_arrow().to_pylist())
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_in_mariadb(shop, tmp_path):
     target = mariadb.Server(tmp_path / "mariadb")
     try:
@@ -276,7 +276,7 @@ def test_a_mirror_in_mariadb(shop, tmp_path):
     assert shop.objects() == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_mirrors_on_s3_and_in_a_rest_catalog(shop, tmp_path):
     with iceberg_servers.servers(tmp_path) as (catalog, on_s3):
         store = f"s3.endpoint={on_s3.s3}&s3.path-style-access=true&s3.access-key-id={iceberg_readers.S3_KEY}"
@@ -291,7 +291,7 @@ def test_mirrors_on_s3_and_in_a_rest_catalog(shop, tmp_path):
             assert "already have rows" in shop.mirror(url, code=2, LEVADA_TARGET_PASSWORD=secret)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_any_node_of_a_cluster_creates_and_removes_a_mirror(shop, cluster):
     first, second, third = (node.rest_url for node in cluster.nodes.values())
     assert verified(shop.mirror("sqlite:copy.db", "--wait", LEVADA_URL=second))["orders"] == 3
@@ -300,7 +300,7 @@ def test_any_node_of_a_cluster_creates_and_removes_a_mirror(shop, cluster):
     assert shop.objects() == connect.Connect(second).get("/connectors").body == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_only_an_admin_creates_and_removes_a_mirror(shop, daemons):
     url = rights.start_node(daemons, "group").rest_url
     admin, operator = ({"LEVADA_URL": url, "LEVADA_USER": user, "LEVADA_PASSWORD": rights.PASSWORD} for user in ("boss", "operator"))
@@ -311,7 +311,7 @@ def test_only_an_admin_creates_and_removes_a_mirror(shop, daemons):
     assert shop.objects() == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: F811
     odd = "public.<b>a,(b"
     shop.sql('CREATE TABLE "<b>a,(b" (id int PRIMARY KEY); ANALYZE orders')
@@ -350,7 +350,7 @@ def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: 
     assert shop.sqlite("SELECT * FROM orders ORDER BY id") == ORDERS
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_table_that_a_view_blocks_stops_alone_and_ends_the_wait(server, node, scratch, browser):  # noqa: F811
     shop, target = Shop(server, node, "store", scratch), f"postgres://writer:{ESCAPED}@127.0.0.1:{server.port}/reports"
     server.sql("CREATE DATABASE reports OWNER writer")
@@ -379,7 +379,7 @@ def test_a_table_that_a_view_blocks_stops_alone_and_ends_the_wait(server, node, 
     shop.levada("mirror", "--remove", "store")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_new_mirror_applies_whole_transactions_and_can_switch(shop):
     def wait_for_in_step(value):
         levada.wait_for(lambda: {table["in_step"] for table in shop.rest.get(f"/v1/mirrors/{shop.name}").body["tables"]} == {value}, 90, f"in_step is {value}")

@@ -28,7 +28,7 @@ from test_mirror_safety import pipe, server  # noqa: F401
 from test_mirror_stops import check_slow_table
 
 # ruff: noqa: F811
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 WHOLE = {"mirror.consistency": "transaction"}
 CUTS = f"__levada-cuts.{mirror.PREFIX}"
 OTHER_TARGETS = ["sqlite", "mariadb", "mysql"]
@@ -63,7 +63,7 @@ def watching(pipe, text, last):
         levada.wait_for(lambda: last in seen, 900, lambda: pipe.describe({"seen": seen}))
 
 
-@pytest.mark.parametrize("pipe", ["postgres", *(pytest.param(kind, marks=LONG) for kind in OTHER_TARGETS)], indirect=True)
+@pytest.mark.parametrize("pipe", ["postgres", *(pytest.param(kind, marks=SLOW) for kind in OTHER_TARGETS)], indirect=True)
 def test_no_read_has_a_wrong_total_even_through_a_crash(pipe):
     started(pipe, *bank.SETUP, KEYED.format(t="idle"))
     with Bank(pipe).busy() as busy:
@@ -72,7 +72,7 @@ def test_no_read_has_a_wrong_total_even_through_a_crash(pipe):
     pipe.verify()
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize(("source", "target"), [("mariadb", "postgres"), ("mariadb", "sqlite"), ("mysql", "mariadb"), ("mysql", "mysql")])
 def test_the_bank_in_mysql(server, daemons, unique, tmp_path, source, target):
     name = unique("db").replace("-", "_")
@@ -86,7 +86,7 @@ def test_the_bank_in_mysql(server, daemons, unique, tmp_path, source, target):
             pipe.crash()
 
 
-@LONG
+@SLOW
 def test_a_mirror_splits_transactions_until_it_is_switched_and_needs_no_new_copy(pipe):
     pipe.source.sql(*bank.SETUP, KEYED.format(t="idle"))
     pipe.start()
@@ -117,7 +117,7 @@ class Relay(socketserver.BaseRequestHandler):
                 (self.request if ready is database else database).sendall(data)
 
 
-@LONG
+@SLOW
 def test_a_lost_reply_to_a_commit_repeats_nothing(pipe, server):
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
         relay.port, relay.losses, relay.daemon_threads = server.port, 0, True
@@ -130,7 +130,7 @@ def test_a_lost_reply_to_a_commit_repeats_nothing(pipe, server):
         relay.shutdown()
 
 
-@LONG
+@SLOW
 def test_the_bank_survives_a_new_leader_and_a_frozen_task(server, unique, tmp_path):
     name, nodes = unique("db").replace("-", "_"), cluster.Cluster.of_three(tmp_path)
     try:
@@ -159,7 +159,7 @@ def test_the_bank_survives_a_new_leader_and_a_frozen_task(server, unique, tmp_pa
         nodes.end()
 
 
-@LONG
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_a_huge_transaction_appears_at_once_through_restarts_and_in_bounded_memory(pipe):
     def crash_when(condition, what):
@@ -178,7 +178,7 @@ def test_a_huge_transaction_appears_at_once_through_restarts_and_in_bounded_memo
     assert pipe.node.peak_memory_mb() < 300
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("pipe", ["postgres", "mariadb"], indirect=True)
 def test_a_truncation_and_its_refill_are_one_step(pipe):
     fill = "INSERT INTO items SELECT g, {} FROM generate_series(1, 10000) g"
@@ -190,7 +190,7 @@ def test_a_truncation_and_its_refill_are_one_step(pipe):
     wait_for_reasons(pipe)
 
 
-@LONG
+@SLOW
 @pytest.mark.timeout(900)
 def test_every_migration_is_followed_and_its_table_rejoins(pipe):
     def out_of_step():
@@ -200,7 +200,7 @@ def test_every_migration_is_followed_and_its_table_rejoins(pipe):
     levada.wait_for(lambda: not out_of_step(), 180, lambda: pipe.describe(out_of_step()))
 
 
-@LONG
+@SLOW
 def test_tables_leave_and_rejoin_under_load(pipe):
     started(pipe, *bank.SETUP)
     with Bank(pipe).busy() as busy:
@@ -226,7 +226,7 @@ def test_tables_leave_and_rejoin_under_load(pipe):
     wait_for_reasons(pipe)
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("pipe", ["postgres", "mariadb"], indirect=True)
 def test_a_slow_table_leaves_and_rejoins(pipe):
     check_slow_table(pipe, WHOLE)
@@ -251,7 +251,7 @@ def test_a_large_value_never_appears_early_and_unique_values_can_swap(pipe):
     assert query(pipe.target, "SELECT state FROM seen ORDER BY 1") == [["1old"], ["2new"]]
 
 
-@LONG
+@SLOW
 def test_a_row_that_enters_a_filter_or_is_gone_keeps_the_copy_right(pipe):
     started(pipe, """CREATE TABLE pages (id int PRIMARY KEY, body text);
         INSERT INTO pages SELECT n, string_agg(md5(g::text), '') FROM generate_series(1, 300) g, generate_series(-1, 1) n GROUP BY n;
@@ -263,7 +263,7 @@ def test_a_row_that_enters_a_filter_or_is_gone_keeps_the_copy_right(pipe):
     wait_for_reasons(pipe)
 
 
-@LONG
+@SLOW
 def test_the_sink_recovers_from_expired_cuts_a_restored_target_and_a_reset(pipe, server):
     def change():
         pipe.source.sql("UPDATE a SET n = n + 1; UPDATE b SET n = n - 1")
@@ -292,7 +292,7 @@ def test_the_sink_recovers_from_expired_cuts_a_restored_target_and_a_reset(pipe,
     recovered()
 
 
-@LONG
+@SLOW
 def test_a_table_is_out_of_step_during_its_resynchronization(pipe):
     started(pipe, KEYED.format(t="items"), KEYED.format(t="other"))
     with pipe.source.connect() as locker, concurrent.futures.ThreadPoolExecutor() as pool:
@@ -306,7 +306,7 @@ def test_a_table_is_out_of_step_during_its_resynchronization(pipe):
     wait_for_reasons(pipe)
 
 
-@LONG
+@SLOW
 def test_a_table_whose_replay_lacks_values_is_not_in_step_for_a_single_commit(pipe):
     started(pipe, KEYED.format(t="items"))
     pipe.source.sql("ALTER TABLE items ALTER a TYPE int USING length(a)")
@@ -338,7 +338,7 @@ def test_cuts_continue_their_numbers_after_the_clock_steps_back_and_follow_a_rec
     wait_for_reasons(pipe)
 
 
-@LONG
+@SLOW
 def test_a_mirror_of_single_tables_needs_no_access_to_the_states_of_another_mirror(pipe, server):
     server.sql("CREATE TABLE levada_consistency (connector text)", pipe.target.database.name)
     pipe.source.sql(KEYED.format(t="items"))
@@ -347,7 +347,7 @@ def test_a_mirror_of_single_tables_needs_no_access_to_the_states_of_another_mirr
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_a_cut_that_keeps_losing_its_connection_is_reported(pipe):
     started(pipe, KEYED.format(t="items"))
     pipe.target.database.sql("""CREATE FUNCTION quit() RETURNS trigger LANGUAGE plpgsql AS
@@ -361,7 +361,7 @@ def test_a_cut_that_keeps_losing_its_connection_is_reported(pipe):
     pipe.wait_until_equal()
 
 
-@LONG
+@SLOW
 def test_a_table_that_fails_in_every_cut_stays_out_and_is_named(pipe):
     def is_named():
         key = next(keys)
@@ -376,7 +376,7 @@ def test_a_table_that_fails_in_every_cut_stays_out_and_is_named(pipe):
     wait_for_reasons(pipe, child="catching_up")
 
 
-@LONG
+@SLOW
 def test_a_transaction_across_many_tables_waits_in_the_log(pipe):
     names = [f"t{number}" for number in range(40)]
     started(pipe, *(f"CREATE TABLE {name} (id int PRIMARY KEY, body text)" for name in names))
@@ -385,7 +385,7 @@ def test_a_transaction_across_many_tables_waits_in_the_log(pipe):
     assert seen == {(0,), (4000,)} and pipe.node.peak_memory_mb() < 300
 
 
-@pytest.mark.parametrize("column", ["n", pytest.param("id", marks=LONG)])
+@pytest.mark.parametrize("column", ["n", pytest.param("id", marks=SLOW)])
 def test_a_change_of_type_empties_no_table_for_a_snapshot_that_has_it_in_step(pipe, column):
     started(pipe, KEYED.format(t="items"), KEYED.format(t="other"))
     with pipe.target.database.connect() as reader:

@@ -18,7 +18,7 @@ from test_mirror_safety import pipe, server  # noqa: F401
 from test_mirror_stops import RELEASES, SLOW_TRIGGERS
 
 # ruff: noqa: F811
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 TABLES = [f"t{number}" for number in range(32)]
 SETUP = [KEYED.format(t=name) for name in TABLES]
 
@@ -70,7 +70,7 @@ def longest_series(round_trips):
     return max(map(round_trips.count, set(round_trips)))
 
 
-@pytest.mark.parametrize(("pipe", "per_table"), [("postgres", 32), *(pytest.param(kind, 50, marks=LONG) for kind in ("mariadb", "mysql"))], indirect=["pipe"])
+@pytest.mark.parametrize(("pipe", "per_table"), [("postgres", 32), *(pytest.param(kind, 50, marks=SLOW) for kind in ("mariadb", "mysql"))], indirect=["pipe"])
 def test_many_tables_share_their_round_trips(pipe, per_table):
     with relayed(pipe) as (keys, round_trips):
         started(pipe, KEYED.format(t="first"), sink=keys)
@@ -95,7 +95,7 @@ def test_many_tables_share_their_round_trips(pipe, per_table):
         pipe.wait_until_equal()
 
 
-@LONG
+@SLOW
 def test_a_target_with_few_connections_gets_all_tables(pipe):
     with relayed(pipe, connections=3) as (keys, _):
         started(pipe, *SETUP, sink=keys)
@@ -103,7 +103,7 @@ def test_a_target_with_few_connections_gets_all_tables(pipe):
         pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_connections_that_a_pooler_queues_hold_up_no_table(pipe):
     started(pipe, *SETUP)
     with relayed(pipe, connections=4, queues=True) as (keys, _):
@@ -116,7 +116,7 @@ def test_connections_that_a_pooler_queues_hold_up_no_table(pipe):
         assert "the pool shrinks" in pipe.node.log_tail(1000)
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("keys", [{}, WHOLE], ids=["table", "transaction"])
 def test_a_slow_and_a_failing_table_among_many_hold_up_no_other(pipe, keys):
     pipe.source.sql(*SETUP, KEYED.format(t="items"), KEYED.format(t="checked"))
@@ -133,7 +133,7 @@ def test_a_slow_and_a_failing_table_among_many_hold_up_no_other(pipe, keys):
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("keys", [{}, WHOLE], ids=["table", "transaction"])
 def test_lost_connections_of_the_pool_duplicate_no_row(pipe, keys):
     others = "FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'levada'"

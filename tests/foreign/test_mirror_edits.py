@@ -52,7 +52,7 @@ def test_an_edit_reveals_nothing_unannounced(shop):
     assert piped.returncode == 2 and "pass --yes" in piped.stderr
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_edit_checks_addresses_and_unpublishes_what_it_leaves_out(shop):
     shop.mirror("sqlite:copy.db", "--wait")
     assert "would ignore sslrootcert" in edit(shop, "--source-set", "database.sslrootcert=/ca.pem", code=2)
@@ -87,7 +87,7 @@ def test_a_publication_that_existed_is_neither_pruned_nor_dropped(shop):
     assert published(shop) == ["empty", "log", "orders"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_masked_key_does_what_the_plan_says(shop):
     shop.sql("CREATE TABLE people (email text PRIMARY KEY); INSERT INTO people VALUES ('a'), ('b')")
     shop.mirror("sqlite:copy.db", "--wait")
@@ -98,7 +98,7 @@ def test_a_masked_key_does_what_the_plan_says(shop):
     assert shop.name in shop.levada("mirrors")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_tables_that_wait_for_the_dba_stop_no_other_after_a_lost_slot(shop, server):
     name = f"levada_{shop.name}"
     server.sql(f"CREATE PUBLICATION {name} FOR TABLE orders, empty, audit.log", shop.name)
@@ -114,7 +114,7 @@ def test_tables_that_wait_for_the_dba_stop_no_other_after_a_lost_slot(shop, serv
     until(shop, lambda: status(shop)["health"] == "HEALTHY" and shop.sqlite("SELECT 1 FROM sqlite_schema WHERE name = 'events'") and shop.sqlite("SELECT id FROM events"))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_a_restored_target_catches_up_without_a_further_write(shop, server, kind):
     url, copy = postgres_target(shop) if kind == "postgres" else ("sqlite:copy.db", shop.sqlite)
@@ -134,7 +134,7 @@ def test_a_restored_target_catches_up_without_a_further_write(shop, server, kind
     until(shop, lambda: copy("SELECT id FROM empty") and status(shop)["health"] == "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mariadb_table_that_is_selected_again_is_reloaded(shop, tmp_path):
     source = mariadb.Server(tmp_path / "mariadb", *BINLOG, "--binlog-format=ROW")
     try:
@@ -151,7 +151,7 @@ def test_a_mariadb_table_that_is_selected_again_is_reloaded(shop, tmp_path):
         source.stop()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_what_a_dba_s_publication_omits_is_corrected_or_reported(shop, server):
     alter = f"ALTER PUBLICATION levada_{shop.name}"
     server.sql(f"CREATE PUBLICATION levada_{shop.name} FOR TABLE orders, empty, audit.log WITH (publish_via_partition_root)", shop.name)

@@ -69,7 +69,7 @@ def writing(servers):
         writer.result()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_fails_over_and_back_and_reads_no_table_again(servers, rest, scratch):
     (first, second), node = servers, connect.Connect(rest)
 
@@ -126,7 +126,7 @@ def test_a_mirror_fails_over_and_back_and_reads_no_table_again(servers, rest, sc
     assert f"levada_pair may remain on 127.0.0.1:{second.port}" in leftover
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_checks_and_removal_find_the_primary_and_leave_no_slot(servers, rest):
     (first, second), node, path = servers, connect.Connect(rest), "/v1/mirrors/hosts"
 

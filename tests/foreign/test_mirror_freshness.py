@@ -12,7 +12,7 @@ from test_mirror_preset import run, started, wait_for_cause
 from test_mirror_safety import pipe, server  # noqa: F401
 from test_workers import wait_until_spread
 
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 LIMIT = "freshness.max.age.ms"
 
 
@@ -33,7 +33,7 @@ def set_limit(pipeline, limit_ms):
     assert pipeline.rest.call("PATCH", f"/connectors/{SINK}/config", {LIMIT: str(limit_ms)}).status == 200
 
 
-@pytest.mark.parametrize("pipe", ["postgres", pytest.param("iceberg", marks=LONG), pytest.param("sqlite", marks=LONG)], indirect=True)
+@pytest.mark.parametrize("pipe", ["postgres", pytest.param("iceberg", marks=SLOW), pytest.param("sqlite", marks=SLOW)], indirect=True)
 def test_an_idle_copy_stays_current_until_its_source_stops(pipe):  # noqa: F811
     started(pipe, KEYED, "items")
     pipe.source.sql("DELETE FROM items WHERE id = 1")
@@ -47,7 +47,7 @@ def test_an_idle_copy_stays_current_until_its_source_stops(pipe):  # noqa: F811
         assert 'levada_mirror_table_age_seconds{connector="sink",source="source",table="public.items"}' in metrics
 
 
-@LONG
+@SLOW
 def test_an_overdue_copy_is_reported_through_a_restart_until_there_is_evidence(pipe):  # noqa: F811
     started(pipe, KEYED, "items", sink={LIMIT: "30000"})
     with pipe.stopped(SOURCE):
@@ -59,7 +59,7 @@ def test_an_overdue_copy_is_reported_through_a_restart_until_there_is_evidence(p
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_a_table_that_has_stopped_on_another_worker_is_seen_and_resynchronized(server, daemons, unique, workers):  # noqa: F811
     broker, name = daemons(), unique("db").replace("-", "_")
     node, other = (workers(broker.bootstrap, ["exactly.once.source.support=enabled"]) for _ in range(2))

@@ -70,14 +70,14 @@ def check_other_readers(pipe, readers, *tables):
             assert sorted(rows, key=str) == sorted(expected.rows, key=str), (table, reader.__name__)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_columns_keys_and_names_are_followed(mirrors):
     pipe = mirrors()
     mirror.follow_all(pipe, [one for one in mirror.MIGRATIONS if one.table in QUICK] + [RETYPED[0], RETYPED[3], WITHOUT_KEY[0]])
     check_other_readers(pipe, [iceberg_readers.with_duckdb], "swap_columns", "text_to_int", "change_key", "renamed_table")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("catalog", "backlog"), [("hadoop", None), ("hadoop", mirror.SINK), ("rest", mirror.SOURCE), ("glue", None)])
 def test_every_migration_is_followed(mirrors, request, catalog, backlog):
@@ -87,7 +87,7 @@ def test_every_migration_is_followed(mirrors, request, catalog, backlog):
     check_other_readers(pipe, readers[catalog], "swap_columns", "text_to_int", "change_key", "no_key_default", "renamed_table")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("version", ["2", "3"])
 def test_a_large_reload_appears_at_once_despite_a_crash(mirrors, version):
@@ -140,7 +140,7 @@ def create_foreign_table(pipe, name, rows):
     pipe.source.sql(f"DROP SCHEMA foreign_{name} CASCADE")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_foreign_rows_stop_their_table_and_foreign_columns_stay(mirrors):
     pipe = mirrors()
@@ -175,7 +175,7 @@ def test_foreign_rows_stop_their_table_and_foreign_columns_stay(mirrors):
     pipe.verify()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_colliding_names_are_reported_and_never_share_a_table(mirrors):
     pipe = mirrors()
     pipe.source.sql(KEYED.format(t="items"))

@@ -5,7 +5,7 @@ import mariadb
 import postgres
 from mirrored import BINLOG, NODE, Mirror, MySql, Postgres, Sqlite
 
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 LONG_VALUE = "(SELECT string_agg(md5(g::text), '') FROM generate_series(1, 500) g)"
 
 
@@ -39,7 +39,7 @@ def database(request, unique, tmp_path):
 
 
 @pytest.mark.parametrize(("origin", "kind"), [
-    ("pg", "pg"), *(pytest.param(*pair, marks=LONG) for pair in [("pg", "sqlite"), ("pg", "maria"), ("maria", "pg"), ("maria", "sqlite"), ("mysql", "mysql")])])
+    ("pg", "pg"), *(pytest.param(*pair, marks=SLOW) for pair in [("pg", "sqlite"), ("pg", "maria"), ("maria", "pg"), ("maria", "sqlite"), ("mysql", "mysql")])])
 def test_a_copy_follows_the_plain_indexes_and_keeps_those_of_its_users(daemons, database, origin, kind):
     source, target = database(origin), database(kind)
     source.sql("""CREATE TABLE t (id int PRIMARY KEY, a int, b varchar(20), c int, d text); INSERT INTO t VALUES (1, 1, 'x', 1, 'x');
@@ -57,7 +57,7 @@ def test_a_copy_follows_the_plain_indexes_and_keeps_those_of_its_users(daemons, 
     mirror.levada("verify", mirror.name)
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("kind", ["pg", "maria", "sqlite"])
 def test_indexes_survive_a_new_type_a_rename_a_swap_and_a_crash(daemons, database, kind):
     source, target = database(), database(kind)
@@ -73,7 +73,7 @@ def test_indexes_survive_a_new_type_a_rename_a_swap_and_a_crash(daemons, databas
     mirror.wait(lambda: target.indexes("u"), ["b"])
 
 
-@LONG
+@SLOW
 def test_a_waiting_build_stops_neither_rows_nor_migrations(daemons, database):
     source, target = database(), database()
     source.sql("CREATE TABLE t (id int PRIMARY KEY, a text)")
@@ -91,7 +91,7 @@ def test_a_waiting_build_stops_neither_rows_nor_migrations(daemons, database):
     mirror.wait(lambda: target.sql("SELECT count(*) FROM t"), "3")
 
 
-@LONG
+@SLOW
 def test_the_key_turns_indexes_on_and_a_table_without_a_key_is_updated_through_them(daemons, database):
     source, target = database(), database()
     source.sql("CREATE TABLE t (k text UNIQUE, n int, j json); INSERT INTO t SELECT 'k' || g, 0 FROM generate_series(1, 20000) g")
@@ -105,7 +105,7 @@ def test_the_key_turns_indexes_on_and_a_table_without_a_key_is_updated_through_t
     mirror.wait(lambda: target.sql("SELECT idx_scan > 0, n_tup_ins < 50000 FROM pg_stat_user_tables WHERE relname = 't'"), "t|t")
 
 
-@LONG
+@SLOW
 def test_an_index_is_built_through_a_pooler(daemons, database, pg):
     source, target = database(), database()
     source.sql("CREATE TABLE t (id int PRIMARY KEY, a int UNIQUE)")

@@ -43,7 +43,7 @@ def test_the_end_of_a_large_reload_holds_up_no_table_and_outlasts_a_rebalance(pi
     wait_for_reasons(pipe)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(("pipe", "others"), [("postgres", []), ("sqlite", ["other"]), ("mariadb", ["other"])], indirect=["pipe"])
 def test_a_large_reload_ends_as_the_only_table_and_in_other_targets(pipe, others):
     tables = ["big", *others]

@@ -3,7 +3,7 @@ import pytest
 
 import levada
 from bank import query
-from test_mirror_consistency import LONG, WHOLE
+from test_mirror_consistency import SLOW, WHOLE
 from test_mirror_safety import pipe, server  # noqa: F401
 
 # ruff: noqa: F811
@@ -44,7 +44,7 @@ def test_a_crash_during_the_build_repeats_it(pipe, server):
     assert rows_at_the_only_build(pipe) > 0
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("event", ["crash", "VACUUM FULL big", "UPDATE big SET doc = 'y' WHERE id IN (1, 2400)"])
 def test_the_key_precedes_repeated_and_changed_rows(pipe, server, event):
     pipe.source.sql(TABLE)

@@ -14,7 +14,7 @@ import postgres
 from mirror import SINK, SOURCE
 from mirror_mysql import CHILD, KEYED, MIGRATIONS, MORE_MIGRATIONS, MySqlMirror
 
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 TYPES = """CREATE TABLE types (id int PRIMARY KEY, a tinyint(1), b smallint unsigned, c mediumint, d bigint unsigned, e float, f double,
            g decimal(30, 5), h bit(1), i bit(12), j year, k date, l time(3), m datetime, n timestamp(6) NULL, o char(5) CHARACTER SET latin1,
            p text, q binary(4), r blob, s enum('x', 'y'), t set('x', 'y'), u json, v point, w time)"""
@@ -25,7 +25,7 @@ ODD_KEYS = """CREATE TABLE odd (a varchar(9) CHARACTER SET latin1, b varbinary(4
               INSERT INTO odd VALUES ('größe', X'00ff', '2024-01-02 03:04:05.6', 1.5, 1), ('é', '', '2024-01-01', 2, 2)"""
 
 
-@pytest.fixture(scope="module", params=["mariadb", pytest.param("mysql", marks=LONG)])
+@pytest.fixture(scope="module", params=["mariadb", pytest.param("mysql", marks=SLOW)])
 def server(request, tmp_path_factory):
     with mirror_mysql.running_server(request.param, tmp_path_factory.mktemp(request.param)) as server:
         yield server
@@ -42,8 +42,8 @@ def unlogged(pipe, text):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("migrations", "backlog"), [(MIGRATIONS, None), pytest.param(MORE_MIGRATIONS, None, marks=LONG),
-                                                     pytest.param(MIGRATIONS + MORE_MIGRATIONS, SOURCE, marks=LONG)], ids=["live", "more", "backlog"])
+@pytest.mark.parametrize(("migrations", "backlog"), [(MIGRATIONS, None), pytest.param(MORE_MIGRATIONS, None, marks=SLOW),
+                                                     pytest.param(MIGRATIONS + MORE_MIGRATIONS, SOURCE, marks=SLOW)], ids=["live", "more", "backlog"])
 def test_a_mirror_follows_migrations(pipe, migrations, backlog):
     mirror.follow_all(pipe, migrations, backlog)
     assert any("cascaded: the binlog omits" in finding for finding in pipe.health(SOURCE)["findings"])
@@ -51,7 +51,7 @@ def test_a_mirror_follows_migrations(pipe, migrations, backlog):
     assert topics and not [topic for topic in topics if "._" in topic], "the tables of migration tools are not mirrored"
 
 
-@LONG
+@SLOW
 def test_an_at_least_once_source_that_lost_its_first_offsets_leaves_no_deleted_row(pipe):
     mirror.follow_lost_offsets(pipe)
 
@@ -194,7 +194,7 @@ def test_doctor_names_settings_privileges_and_cascades(server, tmp_path):
     assert code == 2 and "database.password" in text, text
 
 
-@LONG
+@SLOW
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", ["postgres", "mariadb"])
 def test_every_type_arrives_unchanged(pipe, tmp_path, kind):
@@ -211,7 +211,7 @@ def test_every_type_arrives_unchanged(pipe, tmp_path, kind):
         assert pipe.differences() == {} and not [report for report in pipe.reports().values() if report["causes"]]
 
 
-@LONG
+@SLOW
 @pytest.mark.timeout(600)
 def test_a_purged_binlog_is_repaired_and_a_recreated_table_is_held(pipe):
     pipe.source.sql(KEYED.format(t="kept"), KEYED.format(t="again"))
@@ -231,7 +231,7 @@ def test_a_purged_binlog_is_repaired_and_a_recreated_table_is_held(pipe):
     assert pipe.differences() == {}
 
 
-@LONG
+@SLOW
 def test_a_table_that_is_renamed_while_its_rows_are_requested_gets_them(pipe):
     pipe.source.sql(KEYED.format(t="t_0"))
     pipe.start()

@@ -100,9 +100,8 @@ def migrate(database, dice, new):
             return text
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(("source", "kind", "seed"), CASES)
+@pytest.mark.parametrize(("source", "kind", "seed"), [CASES[0], *(pytest.param(*case, marks=pytest.mark.slow) for case in CASES[1:])])
 def test_a_mirror_ends_up_equal(daemons, tmp_path, source, kind, seed):
     with mirror_mysql.running_server(source, tmp_path / "source") as server, TARGETS[kind](None, "copy", tmp_path) as target:
         pipe, dice = mirror_mysql.MySqlMirror(server, daemons(), "shop", target), random.Random(seed)

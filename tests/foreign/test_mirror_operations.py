@@ -81,7 +81,7 @@ def test_a_mirror_is_listed_paused_edited_and_removed(shop):
     assert shop.objects() == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_each_edit_does_what_it_has_said(shop):
     shop.sql("ALTER TABLE orders ADD card text DEFAULT '4111'; INSERT INTO empty VALUES (1)")
     shop.mirror("sqlite:copy.db", "--wait")
@@ -193,7 +193,7 @@ def test_the_page_leads_from_one_stopped_table_to_its_remedy(server, node, scrat
     shop.levada("mirrors", "remove", name, "--yes")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_forms_show_checks_and_consequences(shop, server, browser):
     server.sql("ALTER TABLE empty OWNER TO postgres", shop.name)
     shop.sqlite("CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)")

@@ -5,7 +5,7 @@ from mirrored import NODE, Mirror
 from test_mirror_indexes import database, maria, pg  # noqa: F401
 
 # ruff: noqa: F811
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 TABLES = """CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1); CREATE TABLE other (id int PRIMARY KEY);"""
 TRIGGER = """CREATE FUNCTION negate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.v = -NEW.v; RETURN NEW; END';
              CREATE TRIGGER negate BEFORE UPDATE OF id, v ON t FOR EACH ROW EXECUTE FUNCTION negate();"""
@@ -56,7 +56,7 @@ def test_foreign_keys_triggers_and_policies_follow_a_wider_key(daemons, database
     assert target.sql("SELECT conname FROM pg_constraint WHERE contype = 'f'") == "child_t_fkey"
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize(("dependent", "word"), [
     ("ALTER TABLE t ADD twice int GENERATED ALWAYS AS (v * 2) STORED", "DROP EXPRESSION"),
     ("ALTER TABLE t ADD CHECK (v > 0); CREATE INDEX ON t (abs(v))", "DROP INDEX"),
@@ -91,7 +91,7 @@ def test_a_generated_column_is_verified_and_follows_when_it_becomes_ordinary(dae
     mirror.wait(lambda: target.sql("SELECT g FROM t"), "7")
 
 
-@LONG
+@SLOW
 def test_a_publication_and_a_role_without_temporary_tables_stop_nothing(daemons, database):
     source, target = database(), with_ordinary_owner(database())
     source.sql(TABLES + "INSERT INTO t SELECT n, 1 FROM generate_series(2, 5000) n; CREATE TABLE bag AS SELECT 1 AS n")
@@ -102,7 +102,7 @@ def test_a_publication_and_a_role_without_temporary_tables_stop_nothing(daemons,
     mirror.wait(lambda: target.sql("SELECT sum(v * n) FROM t, bag"), "20000")
 
 
-@LONG
+@SLOW
 def test_the_checks_name_obstacles_and_spare_the_slot_of_a_stopped_mirror(daemons, database):
     source, target = database(), with_ordinary_owner(database())
     source.sql(TABLES)
@@ -124,7 +124,7 @@ def test_the_checks_name_obstacles_and_spare_the_slot_of_a_stopped_mirror(daemon
     assert f"pg_drop_replication_slot('levada_{mirror.name}')" not in text
 
 
-@LONG
+@SLOW
 def test_a_cutover_waits_for_the_rows_of_a_cascade(daemons, database):
     source, target = database("maria"), database()
     source.sql(TABLES + """CREATE TABLE child (id int PRIMARY KEY, t int, FOREIGN KEY (t) REFERENCES t (id) ON DELETE CASCADE);
@@ -141,7 +141,7 @@ def test_a_cutover_waits_for_the_rows_of_a_cascade(daemons, database):
     assert target.sql(children) == "1"
 
 
-@LONG
+@SLOW
 def test_no_remedy_of_a_running_mirror_publishes_a_new_table_of_supabase(daemons, database):
     source = with_ordinary_owner(database())
     source.sql(f"ALTER ROLE {source.name} REPLICATION")
@@ -156,7 +156,7 @@ def test_no_remedy_of_a_running_mirror_publishes_a_new_table_of_supabase(daemons
         source.sql("DROP ROLE supabase_admin")
 
 
-@LONG
+@SLOW
 def test_without_the_replica_role_a_trigger_returns_after_the_writers_have_stopped(daemons, database):
     source, target = database(), with_ordinary_owner(database())
     tables = """CREATE TABLE p (id int PRIMARY KEY, v int) PARTITION BY LIST (id); CREATE TABLE t PARTITION OF p DEFAULT;

@@ -62,7 +62,7 @@ def copied(pipe, table):
     return pipe.target.database.sql(f"SELECT count(*) FROM {table}")[0][0]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("backlog", [None, SOURCE, SINK])
 def test_every_migration_is_followed(mirrors, backlog):
     pipe = mirrors()
@@ -73,7 +73,7 @@ def test_every_migration_is_followed(mirrors, backlog):
     assert pipe.rest.get("/registry/config").body["compatibilityLevel"] == "BACKWARD"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("converter", [None, "JsonSchemaConverter"])
 def test_other_converters_carry_the_descriptions(mirrors, converter):
     """Without a registry, the preset uses JSON with schemas."""
@@ -82,7 +82,7 @@ def test_other_converters_carry_the_descriptions(mirrors, converter):
     mirror.follow_all(pipe, source=keys, sink=keys)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("flattened_in", [SOURCE, SINK])
 def test_identities_survive_flattening_and_a_replay(mirrors, flattened_in):
     """The converters reach the registry over HTTP, as they reach an external one."""
@@ -106,7 +106,7 @@ def test_identities_survive_flattening_and_a_replay(mirrors, flattened_in):
     pipe.verify()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_subject_with_a_level_of_its_own_is_not_relaxed(mirrors):
     pipe = mirrors()
     assert pipe.rest.put("/registry/config/shop.public.strict-value", {"compatibility": "FULL"}).status == 200
@@ -116,7 +116,7 @@ def test_a_subject_with_a_level_of_its_own_is_not_relaxed(mirrors):
     assert pipe.rest.get("/registry/config/shop.public.strict-value").body == {"compatibilityLevel": "FULL"}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_maintenance_and_renames_read_no_rows(mirrors, server):
     pipe = mirrors()
     server.sql(f"ALTER DATABASE {pipe.source.name} SET log_statement = 'all'")
@@ -161,7 +161,7 @@ def test_an_at_least_once_source_that_lost_its_first_offsets_leaves_no_deleted_r
     mirror.follow_lost_offsets(mirrors())
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation(mirrors):
     pipe = started(mirrors(), KEYED, "reborn", "other")
     pipe.source.sql("DROP TABLE reborn")
@@ -192,7 +192,7 @@ def assert_held_until_a_confirmation(pipe):
     pipe.wait_until_settled()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_another_server_changes_nothing_until_a_confirmation(mirrors):
     pipe = started(mirrors(), LARGE + "; INSERT INTO {t} VALUES (301)", "items")
     with postgres.temporary_server(fsync="off") as other:
@@ -202,7 +202,7 @@ def test_another_server_changes_nothing_until_a_confirmation(mirrors):
         assert_held_until_a_confirmation(pipe)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_restored_server_changes_nothing_until_a_confirmation(mirrors):
     pipe = mirrors()
     with postgres.temporary_server(fsync="off") as own:
@@ -231,7 +231,7 @@ def test_only_the_rows_of_the_source_are_deleted_without_a_confirmation(mirrors)
     assert not pipe.differences()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_stopped_table_does_not_hold_up_the_repair_of_another(mirrors):
     pipe = started(mirrors(), mirror.PARTITIONED, "viewed", "other")
     pipe.target.database.sql("CREATE VIEW blocker AS SELECT a FROM viewed")
@@ -242,7 +242,7 @@ def test_a_stopped_table_does_not_hold_up_the_repair_of_another(mirrors):
     pipe.wait_until_settled()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_automatic_comparison_keeps_to_the_rate_and_to_the_limit_of_runs(mirrors, server, tmp_path):
     pipe, others = mirrors(), [f"plain{number}" for number in range(4)]
     server.sql(f"ALTER DATABASE {pipe.source.name} SET log_statement = 'all'")
@@ -277,7 +277,7 @@ def test_an_automatic_comparison_keeps_to_the_rate_and_to_the_limit_of_runs(mirr
     assert rejected.status == 409 and "4 verifications are running" in rejected.text, rejected
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_view_stops_only_its_table_and_a_reload_keeps_the_table(mirrors):
     pipe = started(mirrors(), KEYED, "viewed", "rekeyed", "other")
     target = pipe.target.database
@@ -301,7 +301,7 @@ def test_a_view_stops_only_its_table_and_a_reload_keeps_the_table(mirrors):
     pipe.wait_until_settled()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_rows_that_a_policy_hides_are_never_deleted(mirrors):
     pipe = started(mirrors(), mirror.PARTITIONED, "guarded")
     pipe.source.sql("""ALTER TABLE guarded ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY few ON guarded USING (id = 5);
@@ -337,7 +337,7 @@ def test_the_effective_values_are_shown_and_broken_guarantees_are_rejected(mirro
     assert "exactly.once.support=requested overrides preset=mirror" in shown
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_first_read_in_ranges_resumes_after_kill_9(mirrors):
     """The target's `doc` is NOT NULL, so it cannot take the update of a row that was deleted before it was read."""
     pipe = mirrors()
@@ -363,7 +363,7 @@ def test_a_first_read_in_ranges_resumes_after_kill_9(mirrors):
     assert "resumed_until" in copy()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_rows_that_move_into_a_new_partition_during_an_interrupted_first_read_are_kept(mirrors):
     """The stream has their deletes from the default partition, but not their inserts into the table that is then attached."""
     pipe = mirrors()

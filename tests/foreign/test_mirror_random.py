@@ -60,7 +60,7 @@ def postgres_target(server, name, _directory):
 
 TARGETS = {"postgres": postgres_target, "iceberg": mirror_iceberg.iceberg_target, **mirror_targets.TARGETS}
 QUICK = [("postgres", 1), ("sqlite", 2), ("iceberg", 3)]
-CASES = [pytest.param(*case, marks=[] if case in QUICK else [pytest.mark.long]) for case in itertools.product(TARGETS, range(1, 7))]
+CASES = [pytest.param(*case, marks=[] if case in QUICK else [pytest.mark.slow]) for case in itertools.product(TARGETS, range(1, 7))]
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ TABLES = """CREATE TABLE big (id int PRIMARY KEY, n int, doc text NOT NULL) WITH
     ALTER TABLE log REPLICA IDENTITY FULL"""
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("pipe", ["postgres", "sqlite", "iceberg"], indirect=True)
 def test_changes_and_a_crash_during_a_first_copy_and_a_reload(pipe):  # noqa: F811

@@ -15,7 +15,7 @@ from mirror import KEYED, KEYLESS, SINK, SOURCE
 from test_mirror_preset import run, started, wait_for_cause
 from test_mirror_random import TARGETS
 
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 NO_AUTOMATIC_REPAIR = {"verify.table.changes": "false"}
 
 
@@ -37,8 +37,8 @@ def advised(pipe, command):
     return [shlex.split(text) for cause in pipe.health(SINK)["causes"] for text in re.findall(rf"`levada ({command} [^`]+)`", cause)]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("pipe", ["iceberg", pytest.param("postgres", marks=LONG), pytest.param("sqlite", marks=LONG)], indirect=True)
+@pytest.mark.slow
+@pytest.mark.parametrize("pipe", ["iceberg", pytest.param("postgres", marks=SLOW), pytest.param("sqlite", marks=SLOW)], indirect=True)
 def test_a_resynchronization_deletes_no_more_than_its_dry_run_says(pipe):
     def copies():
         return [sorted(pipe.target.read("public", name).rows) for name in ("keyed", "keyless")]
@@ -89,8 +89,8 @@ def lose_an_update(pipe, statement="UPDATE items SET n = n + 1"):
 
 @pytest.mark.parametrize(("pipe", "setup", "statement"), [
     pytest.param("postgres", KEYED, "UPDATE items SET n = n + 1", id="keyed"),
-    pytest.param("postgres", KEYLESS, mirror.ROWS.format(t="items"), id="keyless", marks=LONG),
-    pytest.param("iceberg", KEYED, "UPDATE items SET n = n + 1", id="iceberg", marks=LONG)], indirect=["pipe"])
+    pytest.param("postgres", KEYLESS, mirror.ROWS.format(t="items"), id="keyless", marks=SLOW),
+    pytest.param("iceberg", KEYED, "UPDATE items SET n = n + 1", id="iceberg", marks=SLOW)], indirect=["pipe"])
 def test_a_gap_is_repaired_by_itself(pipe, setup, statement):
     started(pipe, setup, "items")
     with pipe.stopped(SINK):
@@ -99,7 +99,7 @@ def test_a_gap_is_repaired_by_itself(pipe, setup, statement):
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_the_automatic_repair_of_a_gap_keeps_to_the_limit_of_deletes(pipe):
     started(pipe, KEYED, "items")
     with pipe.stopped(SINK):
@@ -112,7 +112,7 @@ def test_the_automatic_repair_of_a_gap_keeps_to_the_limit_of_deletes(pipe):
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_a_difference_that_a_resynchronization_leaves_stays_reported(pipe):
     started(pipe, KEYED, "items")
     pipe.target.database.sql("INSERT INTO items VALUES (100)")
@@ -139,7 +139,7 @@ def test_a_gap_outlasts_a_crash_and_a_reset_until_it_is_repaired(pipe):
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_a_reset_hides_no_gap_and_a_dismissal_hides_no_later_one(pipe):
     started(pipe, KEYED, "items", sink=NO_AUTOMATIC_REPAIR).verify()
     with pipe.stopped(SINK):
@@ -156,7 +156,7 @@ def test_a_reset_hides_no_gap_and_a_dismissal_hides_no_later_one(pipe):
     wait_for_cause(pipe, SINK, "skipped offsets")
 
 
-@LONG
+@SLOW
 def test_only_a_forced_reset_releases_a_held_table(pipe):
     started(pipe, KEYED, "items", "other")
     pipe.source.sql("DROP TABLE items")
@@ -183,7 +183,7 @@ def test_a_reset_of_the_source_is_remembered_until_a_verification(pipe):
     assert not is_reported()
 
 
-@pytest.mark.parametrize("kind", ["sqlite", pytest.param("iceberg", marks=LONG)])
+@pytest.mark.parametrize("kind", ["sqlite", pytest.param("iceberg", marks=SLOW)])
 def test_a_mirror_of_the_same_name_on_another_node_leaves_the_offsets_alone(server, daemons, tmp_path, kind):
     def create(pipe, code, *flags):
         source = f"postgres://{mirror.OWNER}@127.0.0.1:{pipe.source.server.port}/{kind}"
@@ -215,14 +215,14 @@ def test_a_mirror_of_the_same_name_on_another_node_leaves_the_offsets_alone(serv
         assert not second.differences()
 
 
-@LONG
+@SLOW
 def test_a_resynchronization_that_begins_with_a_truncation_is_rejected(pipe):
     pipe.source.sql(KEYED.format(t="items"))
     pipe.start(source={"preset": "changes"})
     levada.wait_for(lambda: "would empty the copy in sink sink" in run(pipe, 2, "resync", SOURCE, "items", "--max-deletes", "5"), 60, "the table is known")
 
 
-@pytest.mark.parametrize("setting", ["", pytest.param("ignore_startup_parameters = options", marks=LONG)])
+@pytest.mark.parametrize("setting", ["", pytest.param("ignore_startup_parameters = options", marks=SLOW)])
 def test_a_target_behind_pgbouncer_gets_its_rows_and_keeps_no_setting(pipe, server, setting):
     state = """SELECT pg_backend_pid()::text UNION ALL SELECT name || '=' || setting FROM pg_settings UNION ALL SELECT statement FROM pg_prepared_statements
                UNION ALL SELECT relname FROM pg_class WHERE relpersistence = 't'"""

@@ -85,14 +85,14 @@ def check_round_trips(pipe, names, per_copy, source=None):
         pipe.wait_until_equal(TABLES[-3:])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_postgresql(pipe):
     pipe.source.sql(*(mirror.KEYED.format(t=name) for name in TABLES))
     oids = pipe.source.sql("SELECT oid::text FROM pg_class WHERE relname LIKE 'small%' AND relkind = 'r'")
     check_round_trips(pipe, [*TABLES, *(oid for oid, in oids)], 3.5)
 
 
-@pytest.mark.parametrize("kind", ["mariadb", pytest.param("mysql", marks=pytest.mark.long)])
+@pytest.mark.parametrize("kind", ["mariadb", pytest.param("mysql", marks=pytest.mark.slow)])
 def test_mysql(server, daemons, unique, tmp_path, kind):
     name = unique("db").replace("-", "_")
     with mirror_mysql.running_server(kind, tmp_path / "source") as database, TARGETS["postgres"](server, name, tmp_path) as copy:

@@ -6,7 +6,7 @@ from test_mirror_preset import run, started, wait_for_cause
 from test_mirror_safety import advised, pipe, server  # noqa: F401
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_advised_resynchronization_supersedes_a_rejected_record(pipe):  # noqa: F811
     started(pipe, KEYED, "items", "other")
     pipe.target.database.sql("ALTER TABLE items ADD CHECK (a <> 'bad')")
@@ -21,7 +21,7 @@ def test_the_advised_resynchronization_supersedes_a_rejected_record(pipe):  # no
     pipe.wait_until_settled()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("pipe", ["postgres", "sqlite", "iceberg"], indirect=True)
 def test_a_large_value_survives_two_key_changes(pipe):  # noqa: F811
     setup = """CREATE TABLE {t} (id int PRIMARY KEY, n int, body text NOT NULL);
@@ -61,6 +61,6 @@ def check_slow_table(pipe, keys):  # noqa: F811
     pipe.wait_until_settled()
 
 
-@pytest.mark.parametrize("pipe", ["postgres", pytest.param("mariadb", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("pipe", ["postgres", pytest.param("mariadb", marks=pytest.mark.slow)], indirect=True)
 def test_a_slow_table_is_named_and_holds_up_no_other(pipe):  # noqa: F811
     check_slow_table(pipe, {})

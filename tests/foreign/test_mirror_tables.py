@@ -6,10 +6,10 @@ from mirror import KEYED, OWNER, SINK, SOURCE, Mirror
 from test_mirror_preset import run, started, wait_for_cause
 from test_mirror_safety import pipe, server  # noqa: F401
 
-LONG = pytest.mark.long
+SLOW = pytest.mark.slow
 
 
-@pytest.mark.parametrize(("encoding", "text", "invalid"), [("WIN1252", "€é", "81"), pytest.param("EUC_JP", "日ｱ丂", "a9a1", marks=LONG)])
+@pytest.mark.parametrize(("encoding", "text", "invalid"), [("WIN1252", "€é", "81"), pytest.param("EUC_JP", "日ｱ丂", "a9a1", marks=SLOW)])
 def test_a_byte_without_a_character_stops_only_its_table(pipe, server, encoding, text, invalid):  # noqa: F811
     name = pipe.source.name
     server.sql(f"DROP DATABASE {name} WITH (FORCE)")
@@ -27,7 +27,7 @@ def test_a_byte_without_a_character_stops_only_its_table(pipe, server, encoding,
     assert not pipe.differences()
 
 
-@LONG
+@SLOW
 @pytest.mark.parametrize("converter", ["io.confluent.connect.avro.AvroConverter", "org.apache.kafka.connect.json.JsonConverter"])
 def test_a_row_above_the_limit_of_its_topic_stops_only_its_table(pipe, converter):  # noqa: F811
     pipe.source.sql(KEYED.format(t="items"), KEYED.format(t="other"))
@@ -41,7 +41,7 @@ def test_a_row_above_the_limit_of_its_topic_stops_only_its_table(pipe, converter
     assert not pipe.differences()
 
 
-@pytest.mark.parametrize("pipe", ["postgres", pytest.param("iceberg", marks=LONG)], indirect=True)
+@pytest.mark.parametrize("pipe", ["postgres", pytest.param("iceberg", marks=SLOW)], indirect=True)
 def test_streamed_deletes_do_not_count_against_a_reload(pipe):  # noqa: F811
     pipe.source.sql(KEYED.format(t="items"), "CREATE TABLE signals (id text PRIMARY KEY, type text, data text)")
     pipe.start({"signal.data.collection": "public.signals", "signal.enabled.channels": "source"}, {"verify.table.changes": "false"})
@@ -78,7 +78,7 @@ def test_streamed_deletes_outlast_a_restart_during_a_reload(pipe: Mirror) -> Non
     pipe.wait_until_equal(["items"], timeout=90)
 
 
-@LONG
+@SLOW
 def test_a_stopped_table_is_not_repaired_until_it_resumes(pipe):  # noqa: F811
     started(pipe, KEYED, "items", "other")
     with pipe.target.database.connect() as session:
@@ -94,7 +94,7 @@ def test_a_stopped_table_is_not_repaired_until_it_resumes(pipe):  # noqa: F811
     pipe.wait_until_settled()
 
 
-@LONG
+@SLOW
 def test_a_table_that_is_renamed_during_its_first_read_is_listed_once(pipe, server, tmp_path):  # noqa: F811
     def wait_for_states(expected):
         def states():

@@ -14,7 +14,7 @@ from mirror import SINK
 from mirror_targets import TARGETS, SqliteTarget
 
 QUICK = ("sqlite", None)
-CASES = [pytest.param(kind, backlog, marks=[] if (kind, backlog) == QUICK else [pytest.mark.long])
+CASES = [pytest.param(kind, backlog, marks=[] if (kind, backlog) == QUICK else [pytest.mark.slow])
          for kind in TARGETS for backlog in (None, mirror.SOURCE, SINK)]
 
 # A value of each type. The last types exist only in the source.
@@ -46,7 +46,7 @@ def test_every_migration_is_followed(server, daemons, tmp_path, kind, backlog):
         mirror.follow_all(mirror.Mirror(server, daemons(), name, target), backlog=backlog)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_stopped_table_warns_of_retention_and_resumes(server, daemons, tmp_path):
     pipe = mirror.Mirror(server, daemons(), "retention", SqliteTarget(tmp_path / "copy.db"))
     pipe.source.sql(*(mirror.KEYED.format(t=table) for table in ("blocked", "running")))
@@ -64,7 +64,7 @@ def test_a_stopped_table_warns_of_retention_and_resumes(server, daemons, tmp_pat
     pipe.wait_until_settled()
 
 
-@pytest.mark.parametrize("kind", ["postgres", *(pytest.param(kind, marks=pytest.mark.long) for kind in TARGETS)])
+@pytest.mark.parametrize("kind", ["postgres", *(pytest.param(kind, marks=pytest.mark.slow) for kind in TARGETS)])
 def test_every_type_arrives_with_and_without_a_key(server, daemons, tmp_path, kind):
     name = f"types_{kind}"
     opened = TARGETS[kind](server, name, tmp_path) if kind in TARGETS else contextlib.nullcontext(mirror.PostgresTarget(server, f"{name}_copy"))

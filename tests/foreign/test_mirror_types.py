@@ -73,7 +73,7 @@ def test_markers_are_data_and_a_verification_compares_the_catalogs(pipe):
     }
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_checks_list_lost_types_and_a_key_overrides_them(pipe, server, tmp_path):
     pipe.source.sql("""CREATE EXTENSION citext; CREATE TYPE pair AS (x int, y int); CREATE TABLE t (id int PRIMARY KEY, login citext, p pair, a numeric, b numeric);
                        INSERT INTO t VALUES (1, 'Ann', '(1,2)', 9.5, 9.5)""")
@@ -89,7 +89,7 @@ def test_the_checks_list_lost_types_and_a_key_overrides_them(pipe, server, tmp_p
     assert pipe.target.read("public", "t").rows == [["1", "Ann", "(1,2)", "9.5", "9.50"]]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("backlog", [None, SOURCE, SINK])
 def test_enum_types_and_collations_are_followed(pipe, backlog):
     def migration(table, *steps, rows=mirror.KEYED):
@@ -109,7 +109,7 @@ def test_enum_types_and_collations_are_followed(pipe, backlog):
         assert_same(pipe, f"SELECT id FROM {table} ORDER BY e, a, id")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_plain_sink_converts_instants_in_arrays_and_rejects_what_a_column_would_change(pipe):
     cases = {'"char"': ("a", "ab"), "interval day": ("3 days", "3 days 01:00"), "daterange": ("[2024-01-01,)", "[2024-01-01 10:00,)"),
              "priced": ('("a,b",1.5)', '("a,b",1.55)'), "int GENERATED ALWAYS AS IDENTITY": ("7", "8")}
@@ -130,7 +130,7 @@ def test_a_plain_sink_converts_instants_in_arrays_and_rejects_what_a_column_woul
         levada.wait_for(lambda reason=reason: reason in pipe.node.log_path.read_text(), 60, reason)
 
 
-@pytest.mark.parametrize("preset", ["mirror", pytest.param("changes", marks=pytest.mark.long)])
+@pytest.mark.parametrize("preset", ["mirror", pytest.param("changes", marks=pytest.mark.slow)])
 def test_the_labels_of_a_masked_enum_are_not_stored_and_a_rename_is_noticed(pipe, preset):
     def offsets():
         return str(pipe.rest.get(f"/connectors/{SOURCE}/offsets").body)
@@ -168,7 +168,7 @@ def test_signals_that_are_skipped_in_a_recreated_topic_are_reported(pipe):
     levada.wait_for(lambda: "signal topic signals was replaced" in findings(), 60, findings)
 
 
-@pytest.mark.parametrize("ending", ["crash", pytest.param("stop", marks=pytest.mark.long)])
+@pytest.mark.parametrize("ending", ["crash", pytest.param("stop", marks=pytest.mark.slow)])
 def test_a_signal_that_a_task_has_not_stored_is_reported(pipe, ending):
     def send():
         return pipe.rest.call("POST", f"/v1/connectors/{SOURCE}/snapshot", {"data-collections": ["public.items"]}).body["id"]
@@ -203,7 +203,7 @@ def yen_server(monkeypatch):
             yield own
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize(("source_locale", "target_locale"), [("ja_JP.UTF-8", "C"), ("ja_JP.UTF-8", "ja_JP.UTF-8"), ("C", "ja_JP.UTF-8")])
 def test_money_keeps_its_amount_or_is_reported(daemons, yen_server, source_locale, target_locale):
     pipe = mirror.Mirror(yen_server, daemons(), "shop", mirror.PostgresTarget(yen_server, "copy"))

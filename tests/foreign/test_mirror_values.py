@@ -92,7 +92,7 @@ TYPES["mariadb"] = TYPES["mysql"] | {"uuid": (pattern("#23e4567-e89b-12d3-a456-4
 UNORDERED = {"json", "jsonb", "xml", "point", "circle", "geometry"}
 EXTENSIONS = "CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION ltree"
 QUICK = [("postgres", "postgres"), ("mariadb", "mariadb")]
-PAIRS = [pytest.param(source, target, marks=[] if (source, target) in QUICK else [pytest.mark.long]) for source in TYPES for target in [*TYPES, "sqlite"]]
+PAIRS = [pytest.param(source, target, marks=[] if (source, target) in QUICK else [pytest.mark.slow]) for source in TYPES for target in [*TYPES, "sqlite"]]
 
 
 @pytest.fixture(scope="module")
@@ -195,7 +195,7 @@ def test_values_and_their_order_are_kept_and_a_damaged_one_is_found(servers, dae
     assert [(row["key"], row["columns"]) for row in pipe.verify(4)["keyed"]["rows"]] == [({"id": "0"}, list(columns))]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("backlog", [None, mirror.SOURCE])
 @pytest.mark.parametrize("kind", ["mariadb", "mysql"])

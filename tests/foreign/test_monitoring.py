@@ -145,7 +145,7 @@ def cdc_source(server, database):
             "database.port": str(server.port), "database.user": "postgres", "database.dbname": database}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_debezium_metrics_follow_snapshot_changes_and_connection(daemons):
     node = daemons()
 
@@ -218,7 +218,7 @@ def wait_for_values(prometheus, query, *expected):
     levada.wait_for(lambda: values() == list(expected), 90, lambda: f"{query} is {values()}, not {expected}")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_every_dashboard_query_returns_data(pipeline):
     variables = {"$job": "levada", "$topic": ".+", "$connector": ".+", "$__rate_interval": "1m"}
     empty = {re.sub(r"\$\w+", lambda variable: variables[variable[0]], query) for query in dashboard_queries()}
@@ -230,7 +230,7 @@ def test_every_dashboard_query_returns_data(pipeline):
     levada.wait_for(all_have_data, 90, lambda: f"these queries return data: {sorted(empty)}")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_cluster_wide_figures_are_reported_once(pipeline):
     bootstrap, prometheus = pipeline.cluster.bootstrap, pipeline.prometheus
     # Wherever the group's coordinator is, it has no replica of two of these partitions.
@@ -251,7 +251,7 @@ def test_cluster_wide_figures_are_reported_once(pipeline):
     wait_for_values(prometheus, 'debezium_metrics_TotalNumberOfEventsSeen{context="streaming"} > bool 0', 1)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_failed_connector_and_a_killed_node_fire_their_alerts(pipeline):
     cluster, prometheus = pipeline.cluster, pipeline.prometheus
     assert prometheus.query('ALERTS{severity="critical", alertstate="firing"}') == []

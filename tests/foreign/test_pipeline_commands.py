@@ -268,7 +268,7 @@ def check_nothing_is_left(worker):
     assert worker.get("/v1/groups").body == []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("user", ["terminal", "browser"], indirect=True)
 def test_a_pipeline_from_a_database(user, node, database, scratch):
     worker = connect.Connect(node.rest_url)
@@ -317,7 +317,7 @@ def test_a_pipeline_from_a_database(user, node, database, scratch):
     check_nothing_is_left(worker)
 
 
-@pytest.mark.parametrize("user", [pytest.param("terminal", marks=pytest.mark.long), "browser"], indirect=True)
+@pytest.mark.parametrize("user", [pytest.param("terminal", marks=pytest.mark.slow), "browser"], indirect=True)
 def test_a_pipeline_from_a_folder(user, node, database, scratch):
     worker = connect.Connect(node.rest_url)
     inbox = scratch / "inbox"

@@ -342,7 +342,7 @@ def test_a_slot_is_listed_although_another_server_has_its_names(shops, scratch):
     shop.until(lambda: "may already be gone" in str(shop.leftovers()))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_slot_is_checked_again_after_an_outage_of_its_database(daemons, scratch):
     with postgres.temporary_server(fsync="off") as database:
         shop = Shop(daemons(), database, "outage", scratch)

@@ -96,7 +96,7 @@ def random_value(rng: random.Random, kind: int, depth: int = 0) -> Any:
     return parts if kind == len(SCALARS) else dict(zip(rng.sample(NAMES, len(parts)), parts, strict=True))
 
 
-@pytest.mark.parametrize("seed", [int(os.environ.get("LEVADA_TEST_SEED", "1")), *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 8))])
+@pytest.mark.parametrize("seed", [int(os.environ.get("LEVADA_TEST_SEED", "1")), *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 8))])
 def test_random_documents_are_rebuilt_from_each_target(daemons: Any, pg: postgres.Server, seed: int) -> None:
     def document(number: int) -> Row:
         kinds = {name: usual[name] if rng.random() < 0.9 else rng.randrange(10) for name in rng.sample(NAMES, rng.randrange(8))}
@@ -212,7 +212,7 @@ def test_change_events_without_schemas_are_still_applied(daemons: Any, pg: postg
     pipe.expect(lambda: postgres_rows(pg, "events"), rows[1:])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_mariadb_keeps_conflicting_values_apart(daemons: Any, tmp_path: Path) -> None:
     database = mariadb.Server(tmp_path / "mariadb")
     try:

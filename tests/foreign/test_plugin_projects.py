@@ -91,7 +91,7 @@ def copy_through_a_kill(node, scratch, source_class, sink_class):
     return add_and_check
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("language", ["python", pytest.param("rust", marks=pytest.mark.timeout(1800))])
 def test_a_new_source_and_sink_pass_their_tests_survive_a_kill_and_are_upgraded(node, scratch, language):
     environment = node.cli.environment | {"PATH": f"{levada.BINARY.resolve().parent}:{os.environ['PATH']}",
@@ -177,7 +177,7 @@ def test_a_failed_replacement_reports_that_the_previous_version_is_back(node, sc
     node.wait_for_version("out", "0.1.0")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_postgresql_library_takes_nothing_away(node, scratch):
     def health(name):
         return node.worker.get(f"/v1/connectors/{name}/health")

@@ -109,7 +109,7 @@ def wait_for_offset(worker, name, offset):
     levada.wait_for(lambda: offsets(worker, name) == [offset], 60, lambda: f"{offset}, not {offsets(worker, name)}")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("placement", ["process", "dylib"])
 def test_library_transforms_run_between_built_in_ones(placement, request, libraries, daemons, scratch, unique):
     node = request.getfixturevalue("node") if placement == "process" else daemons(["plugin.placement=dylib"], plugin_path=libraries)
@@ -194,7 +194,7 @@ def test_a_transform_that_hangs_is_killed_when_its_connector_is_deleted(librarie
     levada.wait_for(lambda: not node.children(), 60, node.log_tail)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_exactly_once_holds_while_the_processes_of_transforms_are_killed(libraries, daemons, scratch, rounds):
     node = daemons(["restart.backoff.initial.ms=50", "restart.backoff.max.ms=50"], plugin_path=libraries)
     worker, lines = connect.Connect(node.rest_url), []

@@ -195,7 +195,7 @@ def resident(daemon):
         return next(int(line.split()[1]) >> 10 for line in file if line.startswith("VmRSS:"))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_target_that_is_slow_and_locked_holds_up_the_records_and_nothing_else(daemons, server, unique):
     # Waits are longer than a member's poll interval and session, and more comes in than the task may hold.
     daemon, topic, count, locked = daemons(), unique("slow"), 3000, 12

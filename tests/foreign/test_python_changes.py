@@ -120,7 +120,7 @@ def test_the_guides_cache_equals_its_table_through_a_kill(node, server, scratch)
     eventually(lambda: node.worker.get("/v1/connectors/cache/health").body["health"], "HEALTHY", node.worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_command_in_a_finding_lets_the_worker_repair_the_cache(node, server, scratch):
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
     node.create("shop", "PostgresSource", source(server))

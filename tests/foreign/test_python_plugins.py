@@ -155,7 +155,7 @@ def test_a_plain_tap_gets_its_properties_selected_and_keeps_its_new_token(node, 
     assert "hunter2" not in node.daemon.log_path.read_text()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_singer_tap_runs_on_a_schedule_and_resumes_from_its_state(node, scratch):
     orders = scratch / "orders.json"
     install_tap(node, scratch / "orders", "tap_orders.py", {"file": str(orders)})

@@ -112,7 +112,7 @@ def test_reports_on_data_outlast_a_restart_and_information_is_an_event(
     expect_findings(worker, importer=["file_repeated"])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_another_worker_keeps_the_reports_and_ends_that_of_a_corrected_object(
     daemons: Any, workers: Any, store: Any, bucket: str,  # noqa: F811
 ) -> None:

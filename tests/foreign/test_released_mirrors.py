@@ -39,7 +39,7 @@ def running(*command, stop=signal.SIGKILL, user=None, cwd=HOME):
 
 
 def in_postgres(text, database="shop"):
-    with contextlib.closing(pg8000.native.Connection("postgres", host=HOST, port=POSTGRES_PORT, database=database)) as connection:
+    with contextlib.closing(pg8000.native.Connection("postgres", host=HOST, port=POSTGRES_PORT, database=database, ssl_context=False)) as connection:
         return [dict(zip((column["name"] for column in connection.columns), row, strict=True)) for row in connection.run(text) or []]
 
 

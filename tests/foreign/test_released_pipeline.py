@@ -73,7 +73,7 @@ def node(directory):
         yield
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_its_files_continue_with_each_change_once(database):
     old_files = {path: path.read_bytes() for path in FILES.glob("*.parquet")}

@@ -230,7 +230,7 @@ def test_a_recovered_file_backup_holds_a_source_whose_topic_is_ahead(site):
     wait_until_offloaded(restored, "lines")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_restore_without_the_configuration_holds_every_connector(site):
     files = site.directory / "connectors"
     files.mkdir()
@@ -309,7 +309,7 @@ def test_a_backup_that_is_recovered_twice_reuses_no_schema_id(site):
         node.kill9()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_corrects_a_table_that_is_newer_than_the_checkpoint(site):
     original, restored, rows = site.node().start(), site.node(), "SELECT count(*) FROM notes"
     with postgres.temporary_server(fsync="off") as server:
@@ -335,7 +335,7 @@ def test_a_mirror_corrects_a_table_that_is_newer_than_the_checkpoint(site):
         levada.wait_for(lambda: "Nothing is wrong" in cli(restored, "why"), 120, lambda: cli(restored, "why"))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_writes_a_column_whose_type_a_lost_edit_has_changed(site):
     original, restored = site.node().start(), site.node()
     with postgres.temporary_server(fsync="off") as server:
@@ -388,7 +388,7 @@ def transfer(bootstrap, numbers, after_each=lambda: True):
             return
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_three_nodes_lose_all_disks_under_load(site):
     cluster = Cluster(site.directory)

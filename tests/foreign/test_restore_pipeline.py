@@ -78,7 +78,7 @@ def start_pipeline(node: Any, database: postgres.Server, directory: Path, **keys
     return rest, folder
 
 
-@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_no_change_is_lost_with_all_disks(
     site: Site, pg: postgres.Server, store: Any, bucket: str, nodes: int,  # noqa: F811
 ) -> None:
@@ -227,7 +227,7 @@ def test_a_slot_beyond_the_checkpoint_is_reported_across_a_restart(
     eventually(is_stored, False, rest)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_worker_without_a_broker_holds_within_the_servers_limit(
     site: Site, pg: postgres.Server, workers: Any,  # noqa: F811
 ) -> None:
@@ -263,7 +263,7 @@ def test_a_worker_without_a_broker_holds_within_the_servers_limit(
     eventually(lambda: is_confirmed(pg, lsn), True, rest)
 
 
-@pytest.mark.parametrize("consistency", [pytest.param("table", marks=pytest.mark.long), "transaction"])
+@pytest.mark.parametrize("consistency", [pytest.param("table", marks=pytest.mark.slow), "transaction"])
 def test_changes_that_are_sent_again_leave_a_mirror_equal(
     site: Site, pg: postgres.Server, consistency: str,  # noqa: F811
 ) -> None:
@@ -300,7 +300,7 @@ def test_changes_that_are_sent_again_leave_a_mirror_equal(
     levada.wait_for(lambda: "Nothing is wrong" in cli(restored, "why"), 120, lambda: cli(restored, "why"))
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_server_frees_the_slot_of_a_hung_node_before_its_default_timeout(
     daemons: Any, pg: postgres.Server, tmp_path: Path,  # noqa: F811
 ) -> None:

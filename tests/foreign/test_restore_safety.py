@@ -29,7 +29,7 @@ from test_s3 import bucket, store  # noqa: F401
 from tiering import TOPIC as TIERED
 
 
-@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("database", ["postgres", pytest.param("mariadb", marks=pytest.mark.slow)], indirect=True)
 def test_why_reads_the_log_and_the_files_and_its_remedy_corrects_them(site, database, store, bucket):  # noqa: F811
     original, unchanged, restored, lake = site.node().start(), site.node(), site.node(), site.directory / "lake"
 
@@ -134,7 +134,7 @@ def test_a_damaged_chunk_is_reported_and_not_reused(site):  # noqa: F811
     assert read(rehearsal.start(), "large") == [value]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_running_node_that_was_taken_over_exits_for_good(site):  # noqa: F811
     node = site.node().start()
     site.start_source(node)
@@ -145,7 +145,7 @@ def test_a_running_node_that_was_taken_over_exits_for_good(site):  # noqa: F811
     assert "is fenced" in run(*node.command()[1:], code=None)
 
 
-@pytest.mark.parametrize("recovers", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("recovers", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_backup_that_is_used_twice_without_a_store_reuses_no_id(site, daemons, recovers):  # noqa: F811
     node, backup, output = daemons(["group.initial.rebalance.delay.ms=0"]), site.directory / "backup", site.directory / "output"
     admin.create_topic(node.bootstrap, "lines", 1)
@@ -184,7 +184,7 @@ def test_a_backup_that_is_used_twice_without_a_store_reuses_no_id(site, daemons,
     assert use("Moved") > used
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_replica_from_a_backup_does_not_revive_a_deleted_key(tmp_path):
     cluster = Cluster.of_three(tmp_path)
     try:
@@ -228,7 +228,7 @@ def test_a_replica_from_a_backup_does_not_revive_a_deleted_key(tmp_path):
         cluster.end()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_topic_that_begins_after_the_gap_is_replicated_tiered_and_restored(site):  # noqa: F811
     original, restored, cluster, output = site.node().start(), site.node(), Cluster(site.directory), site.directory / "output"
     assert connect.Connect(original.rest_url).create("sink", connect.file_sink(output, "later")).status == 201

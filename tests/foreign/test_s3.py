@@ -8,6 +8,7 @@ import http.server
 import io
 import json
 import random
+import socket
 import subprocess
 import sys
 import threading
@@ -45,6 +46,8 @@ def store(tmp_path_factory):
 
     def answers():
         try:
+            # The client would back off for seconds after a failed connection.
+            socket.create_connection(("127.0.0.1", port)).close()
             return client.list_buckets()
         except Exception:  # not up yet
             return None

@@ -115,7 +115,7 @@ def test_a_mariadb_source_and_sink_do_not_lock_their_account(rotation, tmp_path)
         rotation.wait(lambda: server.sql("SELECT count(*) FROM copy.copied") == "2")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_idle_mirror_stops_checking_its_target_with_a_rejected_password(rotation, tmp_path):
     with contextlib.ExitStack() as stack:
         server = mariadb.Server(tmp_path / "mariadb", "--skip-name-resolve")

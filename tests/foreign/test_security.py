@@ -234,7 +234,7 @@ def test_what_nobody_allowed_is_refused_and_not_listed(node):
         creation.result(30)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_apaches_tools_manage_users_and_permissions(node):
     tool(node, "kafka-configs", "--alter", "--entity-type", "users", "--entity-name", "dora",
          "--add-config", "SCRAM-SHA-256=[iterations=8192,password=dora-secret]")

@@ -131,7 +131,7 @@ def test_a_strict_validation_rejects_an_exclusion_that_hides_nothing(rest, pg): 
     assert (strict["findings"][0]["key"], strict["findings"][0]["severity"]) == ("column.exclude.list", "error")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_connectors_run_only_on_workers_with_their_plugins(daemons, probe, tmp_path):  # noqa: F811
     def start(name, *settings):
         workers[name] = Worker(tmp_path / name, broker.bootstrap, ["group.id=plugins", *settings]).start()

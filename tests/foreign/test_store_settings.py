@@ -131,7 +131,7 @@ def test_a_rotated_profile_needs_no_restart(daemons, scratch, monkeypatch):
     assert "InvalidAccessKeyId" not in node.log_path.read_text()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_configuration_can_be_changed_while_its_store_hangs(daemons, scratch):
     ended = threading.Event()
 

@@ -177,7 +177,7 @@ def test_exactly_once_counts_are_exact_when_instances_and_broker_are_killed(word
     assert_exact(words.bootstrap, instances, writer.finish())
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(1200)
 def test_exactly_once_an_instance_that_was_frozen_commits_nothing_stale(words, scratch, rounds):
     instances = [Application("word_count", words.bootstrap, scratch, name, EXACTLY_ONCE, "transaction.timeout.ms=2000").start()
@@ -204,7 +204,7 @@ def test_exactly_once_an_instance_that_was_frozen_commits_nothing_stale(words, s
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("guarantee", ["at_least_once", pytest.param("exactly_once_v2", marks=pytest.mark.long)])
+@pytest.mark.parametrize("guarantee", ["at_least_once", pytest.param("exactly_once_v2", marks=pytest.mark.slow)])
 def test_scaling_from_one_instance_to_three_and_back_counts_every_word_once(words, scratch, guarantee):
     one, two, three = instances = [Application("word_count", words.bootstrap, scratch, name, f"processing.guarantee={guarantee}")
                                    for name in ("one", "two", "three")]

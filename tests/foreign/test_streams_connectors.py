@@ -20,7 +20,7 @@ def server():
         yield server
 
 
-@pytest.mark.parametrize("name", [pytest.param("json", marks=pytest.mark.long), "avro", pytest.param("json-schema", marks=pytest.mark.long), "protobuf"])
+@pytest.mark.parametrize("name", [pytest.param("json", marks=pytest.mark.slow), "avro", pytest.param("json-schema", marks=pytest.mark.slow), "protobuf"])
 def test_every_order_is_joined_with_its_customer_and_reaches_the_sink(daemons, server, scratch, monkeypatch, name):
     daemon = daemons()
     worker = connect.Connect(daemon.rest_url)

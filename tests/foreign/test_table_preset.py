@@ -31,7 +31,7 @@ SINK = {"preset": "table", "topics": "sales"}
 JDBC = SINK | {"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector"}
 LAKE = SINK | {"connector.class": "DirectorySink", "path": "lake", "rotate.schedule.interval.ms": "300"}
 SELECT = "SELECT id, amount FROM sales"
-SEEDS = [int(os.environ.get("LEVADA_TEST_SEED", "1")), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 5))]
+SEEDS = [int(os.environ.get("LEVADA_TEST_SEED", "1")), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 5))]
 
 
 @pytest.fixture(scope="module")
@@ -205,7 +205,7 @@ def test_a_month_of_corrected_files_gives_the_table_of_the_folder(
 
 @pytest.mark.parametrize(("kind", "choice"), [
     ("bucket", "add"), ("folder", "replace"),
-    pytest.param("bucket", "replace", marks=pytest.mark.long), pytest.param("folder", "add", marks=pytest.mark.long),
+    pytest.param("bucket", "replace", marks=pytest.mark.slow), pytest.param("folder", "add", marks=pytest.mark.slow),
 ])
 def test_an_unrelated_version_waits_for_the_choice(daemons: Any, store: Any, bucket: str, kind: str, choice: str) -> None:  # noqa: F811
     pipe = Pipeline(daemons())
@@ -298,7 +298,7 @@ def test_a_sink_that_cannot_delete_is_reported(daemons: Any) -> None:
     assert "preset=json" in rejected.text
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [
     {"partitioner.class": "FieldPartitioner", "partition.field.name": "id"},
     {"partitioner.class": "DailyPartitioner", "timestamp.extractor": "RecordField", "timestamp.field": "id", "timezone": "UTC", "locale": "en"},
@@ -315,7 +315,7 @@ def test_deletions_reach_files_of_other_layouts(daemons: Any, keys: dict[str, st
     pipe.expect([(3, 3)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_mariadb_follows_a_correction(daemons: Any, tmp_path: Path) -> None:
     database = mariadb.Server(tmp_path / "mariadb")
     try:

@@ -72,7 +72,7 @@ def test_a_new_pipeline_waits_until_its_targets_are_empty(daemons: Any) -> None:
         pipe.expect_kinds(name, "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["postgres", "mariadb"])
 def test_an_acceptance_covers_one_topic(daemons: Any, server: postgres.Server, tmp_path: Path, kind: str, request: Any) -> None:  # noqa: F811
     pipe = Pipeline(daemons())
@@ -103,7 +103,7 @@ def test_an_acceptance_covers_one_topic(daemons: Any, server: postgres.Server, t
     pipe.expect_kinds("table", "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_node_with_an_empty_data_directory_waits(daemons: Any, store: Any, bucket: str) -> None:  # noqa: F811
     def objects() -> list[str]:
         return [found["Key"] for found in store.list_objects_v2(Bucket=bucket, Prefix="sales/").get("Contents", [])]
@@ -138,7 +138,7 @@ def test_a_node_with_an_empty_data_directory_waits(daemons: Any, store: Any, buc
     pipe.expect_kinds("bucket", "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_sinks_of_the_same_topic_continue_their_targets(daemons: Any, server: postgres.Server) -> None:  # noqa: F811
     pipe = Pipeline(daemons())
     admin = AdminClient({"bootstrap.servers": pipe.daemon.bootstrap})
@@ -182,7 +182,7 @@ def test_sinks_of_the_same_topic_continue_their_targets(daemons: Any, server: po
         pipe.expect_kinds(name, "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_sink_merges_its_topics_and_a_second_sink_asks(daemons: Any) -> None:
     pipe = Pipeline(daemons())
     puts = [pipe.folder(topic, topic=topic) for topic in ["north", "south", "west"]]
@@ -202,7 +202,7 @@ def test_a_sink_merges_its_topics_and_a_second_sink_asks(daemons: Any) -> None:
     pipe.expect([(row, 1) for row in range(6)])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_another_node_continues_the_table(cluster: Any, server: postgres.Server) -> None:  # noqa: F811
     def send(number: int) -> None:
         producer = confluent_kafka.Producer({"bootstrap.servers": cluster.bootstrap})

@@ -14,7 +14,7 @@ from test_changes import MANUAL_FILES, pg  # noqa: F401
 from test_changes_edges import Pipeline, cli
 from test_data_health import expect_health, problems, run_remedy
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.slow
 
 KEYS = {"publication.name": "pub", "snapshot.mode": "initial"}
 DROP = "DROP PUBLICATION pub"

@@ -36,7 +36,7 @@ def test_a_wait_ends_with_the_revision_that_it_has_stored(daemons, tmp_path):
     assert rest.get("/v1/connectors/lines/health").body["revision"] == health["revision"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_mirror_knows_all_of_150_stopped_tables(daemons, database):
     source, target = database(), database()
     tables = [f"t{number:03}" for number in range(150)]

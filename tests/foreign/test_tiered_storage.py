@@ -170,7 +170,7 @@ def test_a_directory_bucket_is_rejected(tmp_path):
     assert done.returncode != 0 and "general purpose bucket" in done.stderr, done
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
     node = daemons(FAST, options=["--tiered-storage", f"file://{tmp_path}"])
     admin.create_topic(node.bootstrap, "orders", 1, **TIERED)
@@ -182,7 +182,7 @@ def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
         assert subprocess.run(command, capture_output=True, text=True, timeout=120, check=True).stdout.strip() == f"orders:0:{offset}"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_uploaded_records_outlive_their_leader_and_then_all_their_replicas(tmp_path):
     (tmp_path / "store").mkdir()
     store = ["--tiered-storage", f"file://{tmp_path}/store"]

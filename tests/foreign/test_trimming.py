@@ -40,7 +40,7 @@ def findings(worker):
     return str(worker.get("/v1/connectors/shop/health").body["findings"])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_printed_remedy_delivers_a_table_that_is_larger_than_the_disk(node, small_disk, database):  # noqa: F811
     _, resize = small_disk
     resize(200)

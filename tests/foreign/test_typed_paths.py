@@ -213,8 +213,7 @@ def assert_exact(pipelines):
         levada.wait_for(is_exact, 60, lambda pipeline=pipeline, faults=faults: "\n".join([*faults, ";\n".join(pipeline.history)]))
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 13))
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 13))])
 def test_targets_equal_the_source_or_a_task_names_the_column(daemons, database, seed):
     daemon, chance, pipelines = daemons(), random.Random(seed), []
     assert connect.Connect(daemon.rest_url).put("/registry/config", {"compatibility": "NONE"}).status == 200

@@ -172,7 +172,7 @@ def database():
         yield server
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser, daemons, database):
     database.sql("CREATE TABLE items (id int PRIMARY KEY, note text); INSERT INTO items VALUES (1, 'before')")
     view = View(browser, daemons().rest_url)
@@ -235,7 +235,7 @@ def test_a_target_is_verified_and_repaired_on_its_page(browser, daemons, databas
     page.context.close()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_snapshot_is_started_paused_and_stopped(browser, daemons, database):
     # In chunks of one row, this takes minutes.
     database.sql("CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items SELECT generate_series(1, 1000000); ANALYZE items")
@@ -522,7 +522,7 @@ def test_a_page_of_records_names_the_partitions_that_it_leaves_out(browser, exte
     page.context.close()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_every_view_is_usable_in_both_colours_and_with_hostile_names(browser, rest, unique, scratch, scheme):
     worker, name = connect.Connect(rest), f"{HOSTILE} {unique('x')}"
@@ -576,7 +576,7 @@ def add_cdc_pipeline(worker, database, home):
         assert worker.create(name, {**config, "key.converter": connect.JSON, "value.converter": connect.JSON}).status == 201
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_shop_with_three_troubles(browser, daemons, request):
     """The scene of the documentation's pictures, on a daemon of its own."""
     daemon = daemons()

@@ -216,7 +216,7 @@ def test_a_database_reaches_parquet_files(lake, empty, shop):
     assert files["tables"][0]["last_file"]["name"] == f"shop.public.orders/{last_file}"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_page_of_a_sink_follows_a_repair(empty, shop):
     worker = connect.Connect(empty.url)
     source = {"connector.class": "PostgresSource", "preset": "changes", "topic.prefix": "shop",
@@ -240,7 +240,7 @@ def test_the_page_of_a_sink_follows_a_repair(empty, shop):
     wait_for_rows(views_of(page), [(1, 20), (2, 5), (3, 7)], "orders")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_commands_of_a_mirror_work_with_its_password(empty, shop, scratch):
     page = empty.open("new-mirror")
     page.get_by_label("Source URL").fill(f"postgresql://app@127.0.0.1:{shop.port}/postgres")
@@ -255,7 +255,7 @@ def test_the_commands_of_a_mirror_work_with_its_password(empty, shop, scratch):
         assert connect.Connect(empty.url).call("POST", "/connectors", body).status == 201
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_folder_of_csv_reaches_parquet_files(empty, node):
     page = empty.page
     expect(page.get_by_label("Jobs").get_by_role("link")).to_have_count(3)
@@ -304,7 +304,7 @@ def test_a_folder_of_csv_reaches_parquet_files(empty, node):
     expect(page.locator("main")).to_contain_text("exists. Choose another name.")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_file_that_needs_further_keys_is_no_dead_end(empty, scratch):
     (scratch / "towns.csv").write_text("Town,Size\nKöln,NA\nBonn,3\n", encoding="cp1252")
     page = empty.open("new-pipeline/folder")
@@ -324,7 +324,7 @@ def test_a_file_that_needs_further_keys_is_no_dead_end(empty, scratch):
     expect(page.get_by_label("First records").locator("td")).to_contain_text(["Köln", "null"])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_folder_reaches_a_table(empty, node):
     page = empty.page
     begin_with_folder(page, node.directory)
@@ -342,7 +342,7 @@ def test_a_folder_reaches_a_table(empty, node):
         assert [row[1:4] for row in copy.execute("SELECT * FROM orders")] == [(1, "01067", 19.9), (2, "10115", 5)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):
     page, store = empty.page, cloud_store
     store.put("in/orders.csv", ORDERS.encode())
@@ -372,7 +372,7 @@ def test_the_other_clouds_are_sources_and_targets(empty, cloud_store, tmp_path):
     assert first_order(f"{files}/out/orders/*.parquet") == [(1, "01067", 19.9)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_bucket_reaches_a_bucket(empty, tmp_path):
     page = empty.page
     with iceberg_servers.moto(tmp_path) as url:
@@ -400,7 +400,7 @@ def test_a_bucket_reaches_a_bucket(empty, tmp_path):
         assert first_order(tmp_path / "first.parquet") == [(1, "01067", 19.9)]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_mariadb_reaches_an_iceberg_history(empty, tmp_path, request):
     server = mariadb.Server(tmp_path / "mariadb", "--log-bin=binlog", "--binlog-format=ROW", "--server-id=1",
                             "--binlog-row-metadata=FULL")
@@ -427,7 +427,7 @@ def test_mariadb_reaches_an_iceberg_history(empty, tmp_path, request):
     levada.wait_for(lambda: rows() == [{"code": 7}], 120, rows)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_rest_of_a_topic_is_shown_as_an_upper_bound(view, rest, broker, unique):
     worker = Recorder(rest)
     name = unique("paged")
@@ -451,7 +451,7 @@ def test_the_rest_of_a_topic_is_shown_as_an_upper_bound(view, rest, broker, uniq
     expect(status).to_have_text("52 records; no more")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_transaction_markers_are_not_shown_as_records(view, rest, broker, unique):
     worker = Recorder(rest)
     name = unique("marked")

@@ -143,7 +143,7 @@ def test_under_writes_it_finds_exactly_the_damaged_rows_and_repairs_them(pipe, t
     assert pipe.rest.get("/v1/connectors/sink/verifications").body["tables"][0]["verdict"] == "different"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_types_keys_and_tables_that_are_not_plain(pipe):
     pipe.source("""CREATE TABLE typed (id uuid PRIMARY KEY, a int[], t time, z timetz, r int4range, c char(5), n numeric, f real, i inet,
                      s timestamp(3), v interval, j json);
@@ -287,7 +287,7 @@ def test_at_a_terminal_it_shows_its_progress_and_asks_before_a_repair(pipe):
     pipe.assert_same("items")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_truncation_a_new_column_a_timeout_and_a_pause_are_inconclusive(pipe):
     pipe.source(ITEMS)
     pipe.capture(**{"skipped.operations": "none"})
@@ -325,8 +325,8 @@ def test_a_repair_after_a_lost_slot_includes_the_deletes(pipe):
     pipe.assert_same("items")
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("kind", [mariadb.Server, mariadb.MySql], ids=["mariadb", "mysql"])
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [mariadb.Server, pytest.param(mariadb.MySql, marks=pytest.mark.long)], ids=["mariadb", "mysql"])
 def test_sqlite_and_mysql_targets(pipe, tmp_path, kind):
     pipe.source(f"{ITEMS}; {TYPED}")
     pipe.capture()
@@ -348,7 +348,7 @@ def test_sqlite_and_mysql_targets(pipe, tmp_path, kind):
         maria.stop()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_iceberg_target_is_committed_on_demand_and_repaired(pipe, tmp_path):
     pipe.source(ITEMS)
     pipe.capture()
@@ -367,7 +367,7 @@ def test_an_iceberg_target_is_committed_on_demand_and_repaired(pipe, tmp_path):
     assert ",".join(str(id_) for id_ in sorted(row["id"] for row in copied)) == pipe.source("SELECT string_agg(id::text, ',' ORDER BY id) FROM items")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_restarts_and_crashes_cause_no_false_alarm_and_a_run_can_be_cancelled(pipe, tmp_path):
     pipe.source(ITEMS)
     pipe.capture()
@@ -401,7 +401,7 @@ def test_restarts_and_crashes_cause_no_false_alarm_and_a_run_can_be_cancelled(pi
     pipe.assert_same("items")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_under_writes_it_finds_a_duplicate_and_reports_that_no_event_removes_it(pipe, tmp_path):
     pipe.source(ITEMS)
     pipe.capture()
@@ -416,7 +416,7 @@ def test_under_writes_it_finds_a_duplicate_and_reports_that_no_event_removes_it(
     assert (rows(items), items["repair"]["not_repairable"]) == ([("duplicated", "150", [])], 1)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_in_a_cluster_the_tasks_and_the_client_may_be_on_different_nodes(server, cluster, unique, tmp_path):
     cluster.wait_until_whole()
     pipe = Pipeline(server, cluster.nodes[1], unique("db").replace("-", "_").lower())

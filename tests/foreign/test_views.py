@@ -154,7 +154,7 @@ def test_the_views_of_files_and_of_a_history_equal_the_database_through_migratio
         assert in_order(sql.sql(orders["query"]).to_arrow_table().to_pylist()) == rows_in_database(pg)["orders"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["by_date", "router", "bucket", "aiven", "history_in_bucket", "mirror"])
 def test_the_views_of_other_targets_equal_the_database(daemons, pg, store, bucket, target):  # noqa: F811
     pg.sql(SCHEMA)
@@ -199,7 +199,7 @@ def test_json_files_get_no_view_that_could_merge_two_keys(daemons, pg):  # noqa:
     eventually(counts, {"prices_records": 2}, worker)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_an_accepted_target_loses_the_rows_of_a_table_that_is_empty_now(daemons, pg, tmp_path):  # noqa: F811
     def check(worker, emptied):
         expected = {"kept": [[("id", 1)]], "emptied": emptied}
@@ -229,7 +229,7 @@ def test_an_accepted_target_loses_the_rows_of_a_table_that_is_empty_now(daemons,
         wait_for_health(worker, sink, "HEALTHY")
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_shared_sink_gives_each_pipeline_its_own_tables(daemons, database, tmp_path):  # noqa: F811
     database.sql("CREATE TABLE copy.orders (id int PRIMARY KEY, item text); INSERT INTO copy.orders VALUES (1, 'tea')")
     database.sql("CREATE TABLE copy.log (line text); INSERT INTO copy.log VALUES ('a'), ('a')")

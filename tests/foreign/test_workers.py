@@ -127,7 +127,7 @@ def test_no_line_is_lost_when_one_of_three_workers_is_killed_or_frozen(servers, 
     copy_through_faults([workers(servers).start() for _ in range(3)], faults, scratch, unique)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_no_line_is_lost_when_one_of_three_nodes_fails(daemons, tmp_path, scratch, unique, monkeypatch):
     monkeypatch.setenv("LEVADA_WORKER_OFFSET_FLUSH_INTERVAL_MS", "500")
     cluster = Cluster.of_three(tmp_path)
@@ -214,7 +214,7 @@ def test_the_first_worker_does_not_start_the_task_of_a_single_node(daemons, work
     assert "tasks=0" in worker.log_tail(200) and "tasks=1" not in worker.log_tail(200)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_single_node_shares_its_connectors_with_a_worker_that_joins(daemons, workers, scratch):
     node = daemons(["group.initial.rebalance.delay.ms=0"])
     create_sources(node, scratch, ["a", "b"])
@@ -227,7 +227,7 @@ def test_a_single_node_shares_its_connectors_with_a_worker_that_joins(daemons, w
     wait_until_spread([node, worker], 2)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_new_worker_moves_only_its_share_and_a_new_connector_restarts_no_other(broker, workers, scratch, unique):
     group, names = [workers(broker.bootstrap).start() for _ in range(2)], [unique("c") for _ in range(200)]
     create_sources(group[0], scratch, names)
