@@ -38,7 +38,7 @@ def download(store, bucket, directory):
 
 def eventually(read, expected, worker):
     """Waits until `read()` returns `expected`."""
-    # After one slow scan of the catalog, a CDC source pauses for up to a minute before it can notice a migration.
+    # After three slow scans of the catalog, a CDC source pauses for up to a minute before it can notice a migration.
     end = time.monotonic() + 150
     while (found := read()) != expected and time.monotonic() < end:
         time.sleep(0.3)

@@ -1,7 +1,7 @@
 //! Detects changes of tables that send no row events: scans the catalog, and keeps the histories that the task stores as offsets
 //! (ADR 17). The stream of a mirror does that itself, so nothing is detected here.
 
-use super::machine::Member;
+use super::machine::{Member, ScanPacer};
 use crate::{
     catalog::{self, Horizon, TableId, TableIdentity},
     config::SourceConfig,
@@ -24,14 +24,12 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 use tokio::time::Instant;
 
-/// The pause after a scan is at least this many times its duration, so a large catalog is scanned less often.
+/// The pause after a scan is this many times its cost.
 const PAUSE_FACTOR: u32 = 30;
-/// The longest such pause.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// Debezium's snapshots do the same.
 const INHERITED_ROWS: &str = "its snapshots include the rows of the tables that inherit from it, but its topic gets none of \
                               their changes; capture only those tables, or use preset=mirror";
@@ -56,6 +54,7 @@ struct Scanner {
     supported: HashMap<u32, bool>,
     /// The continuity for the next scan that succeeds.
     continuity: Continuity,
+    pacer: ScanPacer,
     paused_until: Option<Instant>,
     /// Whether the last scan has succeeded.
     has_observed: bool,
@@ -91,6 +90,7 @@ impl TableChanges {
             naming: Naming::new(&config.capture, &config.events),
             supported: HashMap::new(),
             continuity: Continuity::Streamed,
+            pacer: ScanPacer::default(),
             paused_until: None,
             has_observed: false,
             horizon: None,
@@ -213,7 +213,8 @@ impl TableChanges {
         self.histories().begin_scan();
         scanner.has_observed = false;
         let outcome = Box::pin(self.observe(&mut scanner, sql, version)).await;
-        scanner.paused_until = Some(Instant::now() + (started.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
+        let pause = scanner.pacer.pause_after(started.elapsed(), PAUSE_FACTOR);
+        scanner.paused_until = Some(Instant::now() + pause);
         let problem = match outcome {
             Ok(()) => None,
             Err(error) if sql.is_closed() => return Err(error),

@@ -7,6 +7,7 @@ use super::{
     mirror_routes::Routes,
     now::Now,
     output::Notice,
+    scan_pacer::ScanPacer,
 };
 use crate::{
     catalog::{Revision, TableIdentity, revision_lifetime},
@@ -17,9 +18,8 @@ use std::{collections::HashMap, time::Duration};
 
 /// The interval between requests for the server's position.
 const RETRY: Duration = Duration::from_millis(50);
-/// The pause after a scan is at least this many times its duration, and at most [`MAX_PAUSE`].
+/// The pause after a scan is this many times its cost.
 const PAUSE_FACTOR: u32 = 20;
-const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// A scan that has changed no copy. Another one has no effect either, until the catalog or a copy changes.
 #[derive(Debug)]
@@ -43,6 +43,9 @@ pub(super) struct Mirror {
     /// When the last scan began, and when the next one is due.
     scan_began: Duration,
     scan_at: Duration,
+    /// A scan that finds the catalog's revision unchanged is cheap, and says nothing about the cost of a full one.
+    revision_pacer: ScanPacer,
+    full_pacer: ScanPacer,
     /// When the next job is due.
     due_at: Duration,
 
@@ -92,7 +95,9 @@ impl Mirror {
     pub(super) fn scanned(&mut self, capture: &Capture, scan: MirrorScan, now: Now) {
         let interval =
             capture.config.streaming.status_interval.clamp(Duration::from_millis(100), Duration::from_secs(10));
-        let pause = (now.elapsed.saturating_sub(self.scan_began) * PAUSE_FACTOR).clamp(interval, MAX_PAUSE);
+        let pacer = if scan.observation.is_some() { &mut self.full_pacer } else { &mut self.revision_pacer };
+        let pause = pacer.pause_after(now.elapsed.saturating_sub(self.scan_began), PAUSE_FACTOR).max(interval);
+
         (self.held, self.scan_at) = (Some(scan), now.elapsed + pause);
         self.wake();
     }

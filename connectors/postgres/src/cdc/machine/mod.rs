@@ -61,6 +61,7 @@ mod read_requests;
 mod reads;
 mod relations;
 mod repair;
+mod scan_pacer;
 mod signals;
 mod snapshot;
 mod start;
@@ -92,6 +93,7 @@ pub(crate) use part::{Arrival, FurtherPart, OpenedTable, Opening, PartCommand, P
 pub(crate) use planner::{Planner, Reload};
 pub(crate) use ranges::{Heap, Job, RANGE_VERSION, Range, TablePlan};
 pub(crate) use repair::{emit_repair, take_absence};
+pub(crate) use scan_pacer::ScanPacer;
 pub(crate) use snapshot::{Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot};
 pub(crate) use start::{Inspection, PublicationFacts, Start, StartCommand};
 pub(crate) use start_plan::lost_position;
