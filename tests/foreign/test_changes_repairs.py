@@ -59,6 +59,28 @@ def test_a_job_that_waits_for_the_present_gets_a_new_default(daemons: Any, datab
     assert cli(pipe.daemon, "resync", "shop", "--all", "--dry-run", "-o", "name").stdout == "copy.t\ncopy.unused\n"
 
 
+def test_a_table_that_was_unpublished_has_lost_history(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    def losses() -> list[str]:
+        return [one["diagnostic"]["topic"] for one in problems(pipe.worker, "lake", "lost_history")]
+
+    unpublish = "ALTER PUBLICATION levada_changes_shop DROP TABLE copy.t"
+    pg.sql(f"CREATE SCHEMA copy; {TABLE}; CREATE TABLE copy.other (id int PRIMARY KEY)")
+    pipe = Pipeline(daemons(), pg)
+    pipe.expect("t", "v", [("a",), ("b",)])
+
+    pg.sql(f"{unpublish}; UPDATE copy.t SET v = 'c'")
+    pipe.expect("t", "v", [("c",), ("c",)])
+    eventually(losses, ["shop.copy.t"], pipe.worker)
+    run_remedy(pipe.daemon, problems(pipe.worker, "lake", "lost_history")[0], -1)
+    eventually(losses, [], pipe.worker)
+
+    # A starting source publishes the table again before its first scan.
+    pipe.stop()
+    pg.sql(f"{unpublish}; UPDATE copy.t SET v = 'd'")
+    pipe.resume()
+    eventually(losses, ["shop.copy.t"], pipe.worker)
+
+
 @pytest.mark.slow
 def test_changed_rules_reach_old_rows_and_an_idle_restart_keeps_the_time(
     daemons: Any, database: Any,  # noqa: F811

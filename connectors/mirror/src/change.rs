@@ -43,6 +43,8 @@ pub(crate) const DETACHED_PARTITION: &str = "detach";
 
 /// The subject of changes that a publication has omitted.
 pub(crate) const RESTRICTED: &str = "restricted";
+/// The subject of the notice that a table was out of its publication for a while, if the source reloads it by itself.
+pub(crate) const UNPUBLISHED: &str = "unpublished";
 /// The subject of a topic that has the rows of several tables.
 pub(crate) const MIXED: &str = "mixed";
 /// The subject of changes that the stream could not read.

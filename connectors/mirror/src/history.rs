@@ -3,7 +3,8 @@
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
-        Change, DETACHED_PARTITION, GONE, INTERIM, LogRepair, MIXED, REDEFINED, Revision, StreamEvent, Unlogged,
+        Change, DETACHED_PARTITION, GONE, INTERIM, LogRepair, MIXED, REDEFINED, RESTRICTED, Revision, StreamEvent,
+        UNPUBLISHED, Unlogged,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
     identity::{ColumnId, Table, is_default},
@@ -40,6 +41,9 @@ const REPEATED_READ: &str = "it has no key, and some of its rows may have been s
 const LATER_VALUE: &str = "an update may have got the large value that a later transaction wrote, because an unchanged \
                            TOAST value is read from the table. Its current rows are right. For an exact history, give \
                            the table REPLICA IDENTITY FULL";
+
+const LOST_HISTORY: &str = "it has left its publication for a while, so its topic lacks any changes of that time; reading it \
+                            again restores only its current rows";
 
 /// How a scan relates to the events that were sent before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,6 +108,9 @@ pub(crate) struct History {
     /// While no table has this name, the key of all events in a change log, if they have only one.
     #[serde(skip_serializing_if = "is_default")]
     pub former_key: Option<Vec<String>>,
+    /// While no table has this name, the id of the one that has left the publication although it is still selected.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unpublished_id: Option<u64>,
     /// Whether its change logs keep the rows of dropped partitions as an archive. A truncation ends that.
     #[serde(rename = "levada_archived", skip_serializing_if = "is_default")]
     pub has_archive: bool,
@@ -150,6 +157,14 @@ impl History {
         (!self.is_redefined || self.is_only_retyped).then(|| table.key_names().into_iter().map(str::to_owned).collect())
     }
 
+    /// Whether `table` is the one that it describes, and has left its publication in between.
+    fn is_republished_as(&self, table: &Table) -> bool {
+        let Some(before) = &self.identity else { return self.unpublished_id == Some(table.id) };
+
+        let are_known = !before.memberships.is_empty() && !table.memberships.is_empty();
+        before.id == table.id && are_known && before.memberships.is_disjoint(&table.memberships)
+    }
+
     /// Sets or removes a notice. An unchanged one keeps its time, so that it stays dismissed.
     pub(crate) fn set_notice(&mut self, subject: &str, text: Option<String>, now_ms: i64) {
         match text {
@@ -164,6 +179,7 @@ impl History {
         let names = self.identity.take().into_iter().flat_map(|old| old.columns).map(|column| column.name);
         self.former.extend(names);
         self.announced.clear();
+        self.unpublished_id = None;
         self.former.retain(|name| !table.has_column_named(name));
         while self.former.len() > MAX_NAMES {
             self.former.pop_first();
@@ -435,6 +451,11 @@ impl Histories {
             if self.is_change_log {
                 self.plan_log_repairs(&mut history, table, &mut changes);
             }
+            let reports_loss =
+                |change: &Change| change.certainty == Likely && [GAP, RESTRICTED].contains(&change.subject.as_str());
+            if history.is_republished_as(table) && !changes.iter().any(reports_loss) {
+                changes.push(Change::new(Notice, UNPUBLISHED, LOST_HISTORY));
+            }
             for change in changes {
                 history.add(change, now_ms);
             }
@@ -455,11 +476,14 @@ impl Histories {
                 continue;
             }
             let id = known.identity.as_ref().map(|table| table.id);
-            let text = match scan.tables.iter().find(|(_, (_, table))| Some(table.id) == id) {
+            let renamed = scan.tables.iter().find(|(_, (_, table))| Some(table.id) == id);
+            let text = match renamed {
                 Some((new, _)) => format!("it was renamed to {new}, and copies keep its old rows under the old name"),
                 None => "it was dropped, renamed or unpublished, and copies keep its old rows".to_owned(),
             };
             let mut history = History { former_key: known.only_key().filter(|_| self.is_change_log), ..known.ended() };
+            let was_member = known.identity.as_ref().is_some_and(|table| !table.memberships.is_empty());
+            history.unpublished_id = id.filter(|_| was_member && is_selected && renamed.is_none());
             history.set_notice(GONE, is_selected.then_some(text), now_ms);
             updated.push((name.clone(), history));
         }

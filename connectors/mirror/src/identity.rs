@@ -39,6 +39,10 @@ pub struct Table {
     /// A value for each schema and each partitioned ancestor through which it is published. It changes after an interruption.
     #[serde(skip_serializing_if = "is_default")]
     pub indirect_entries: BTreeSet<u64>,
+    /// For a change log, its entry and its indirect entries. While one of them lasts, it has not left the publication.
+    /// Earlier releases do not store this.
+    #[serde(skip_serializing_if = "is_default")]
+    pub memberships: BTreeSet<u64>,
     /// A value that changes with the publication's operations, also if that is undone.
     #[serde(skip_serializing_if = "is_default")]
     pub publication_version: Option<u64>,

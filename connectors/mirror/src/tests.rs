@@ -356,3 +356,29 @@ fn an_archive_lasts_until_a_truncation_or_until_it_is_turned_off() {
     assert!(!has_archive(&source));
     assert_eq!(source.changes("t"), ["likely detach!"]);
 }
+
+#[test]
+fn only_a_selected_table_that_returns_to_its_publication_has_lost_history() {
+    let member = |name: &str, id, entries: &[u64]| {
+        let table = Table { id, memberships: entries.iter().copied().collect(), ..table() };
+        Scan { reloads_new: true, ..scan(&[(name, table)]) }
+    };
+    let first = || member("t", 1, &[7]);
+
+    for (case, name, scans, is_lost) in [
+        ("between two scans", "t", vec![first(), member("t", 1, &[8])], true),
+        ("across a scan", "t", vec![first(), scan(&[]), member("t", 1, &[8])], true),
+        ("still in its schema", "t", vec![member("t", 1, &[5, 7]), member("t", 1, &[5, 8])], false),
+        ("recreated", "t", vec![first(), scan(&[]), member("t", 2, &[8])], false),
+        ("renamed back", "t", vec![first(), member("u", 1, &[7]), first()], false),
+        ("upgraded", "t", vec![member("t", 1, &[]), first()], false),
+        ("in a gap", "t", vec![first(), Scan { continuity: Continuity::Gap, ..member("t", 1, &[8]) }], false),
+        ("configured", "excluded", vec![member("excluded", 1, &[7]), scan(&[]), member("excluded", 1, &[8])], false),
+    ] {
+        let mut source = Source::default();
+        for scan in &scans {
+            source.observe(scan);
+        }
+        assert_eq!(source.changes(name).contains(&"notice unpublished".to_owned()), is_lost, "{case}");
+    }
+}

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     change::{
         Certainty::{Certain, Likely, Possible},
-        Change, Revision,
+        Change, Revision, UNPUBLISHED,
     },
     history::GAP,
 };
@@ -133,8 +133,10 @@ impl TableFacts {
     }
 
     /// A change log is meant to keep what its table has dropped. Only a copy of the current rows then needs a decision.
+    /// Lost history is a finding of each log, so the source does not repeat it.
     fn is_news(&self, notice: &Change) -> bool {
-        !self.is_mirror && self.sinks.is_empty() && !self.logs.is_empty() && notice.is_about_drop()
+        let needs_no_decision = notice.subject == UNPUBLISHED || (self.sinks.is_empty() && notice.is_about_drop());
+        !self.is_mirror && !self.logs.is_empty() && needs_no_decision
     }
 
     /// Adds the notices that need no action. They are settled with the changes, so that a restart does not repeat them.

@@ -6,7 +6,7 @@ use super::{
     review::Review,
 };
 use crate::{
-    change::{Certainty, Change, INEXACT_READ, LogRepair, RESTRICTED, Revision, SKIPPED},
+    change::{Certainty, Change, INEXACT_READ, LogRepair, RESTRICTED, Revision, SKIPPED, UNPUBLISHED},
     history::GAP,
     kinds,
 };
@@ -154,7 +154,13 @@ impl TableFacts {
             let revisions = self.unsent().filter(|change| change.subject == subject).map(|change| change.revision);
             revisions.filter(|own| *own <= revision).max()
         };
-        last(GAP).map(|_| Loss::OfStream).into_iter().chain(last(SKIPPED).map(Loss::OfTable))
+        last(GAP).map(|_| Loss::OfStream).into_iter().chain(last(SKIPPED).max(last(RESTRICTED)).map(Loss::OfTable))
+    }
+
+    /// What the table has missed while it was unpublished. The source reloads it, so there is no repair to wait for.
+    fn unpublished_loss(&self) -> Option<Loss> {
+        let notice = self.record.notices(&self.own).find(|notice| notice.subject == UNPUBLISHED)?;
+        (notice.revision > self.own.settled).then_some(Loss::OfTable(notice.revision))
     }
 
     /// Whether one of the source's `dismissals` covers the loss. Earlier releases reported it there, and not in the sinks.
@@ -191,7 +197,8 @@ impl TableFacts {
         let is_compared = plan.as_ref().is_ok_and(|plan| plan.repair == LogRepair::Compare);
         for log in &self.logs {
             // The report of the change ends once the current rows are right, so the loss needs one of its own.
-            lost_history.extend(self.losses(self.corrected_in(log)).map(|loss| (log.name.clone(), loss)));
+            let losses = self.losses(self.corrected_in(log)).chain(self.unpublished_loss());
+            lost_history.extend(losses.map(|loss| (log.name.clone(), loss)));
 
             let mut add = |found: Diagnostic| log_reports.push((log.name.clone(), found.with_table(table)));
             if log.is_refilling || (report.is_automatic && self.needs_rows(log)) {

@@ -263,7 +263,8 @@ impl TableChanges {
                 let mut omitted: BTreeSet<_> = captured.column_versions.keys().copied().collect();
                 omitted.retain(|number| captured.columns.iter().all(|column| column.number != *number));
                 captured.rules = Some(ColumnRules { omitted, masks });
-                // A table with a new entry is read again.
+                captured.memberships = captured.indirect_entries.iter().copied().chain(captured.entry).collect();
+                // A table with a new entry is read again, so it needs no repair.
                 if captured.entry.take().is_some() {
                     captured.indirect_entries.clear();
                 }

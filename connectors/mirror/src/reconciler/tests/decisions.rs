@@ -3,7 +3,7 @@
 use super::world::{Preset, SOURCE, World};
 use crate::{
     Unlogged,
-    change::{Certainty, Change, DROPPED, GONE},
+    change::{Certainty, Change, DROPPED, GONE, RESTRICTED, UNPUBLISHED},
     history::GAP,
     reconciler::*,
 };
@@ -82,6 +82,28 @@ fn a_gap_that_was_dismissed_under_an_earlier_release_leaves_no_lost_history_but_
 
     pipeline.records[0].changes[0].has_own_id = true;
     assert_eq!(losses(&pipeline), 2);
+}
+
+#[test]
+fn what_a_publication_has_omitted_is_lost_history_once_for_each_log() {
+    let losses =
+        |commands: &[Command]| commands.iter().filter(|one| matches!(one, Command::AddLostHistory { .. })).count();
+
+    for (certainty, subject, expected) in
+        [(Certainty::Notice, UNPUBLISHED, 2), (Certainty::Likely, RESTRICTED, 2), (Certainty::Possible, RESTRICTED, 0)]
+    {
+        let mut pipeline = changed(Preset::Changes, certainty, subject);
+        for sink in &mut pipeline.sinks {
+            sink.connector.reviews.insert("a".to_owned(), Review::settled(10));
+        }
+
+        let commands = step(&pipeline);
+        assert_eq!(losses(&commands), expected, "{subject}");
+        assert!(published(&commands).tables.is_empty(), "{subject}");
+
+        store_reviews(&mut pipeline, &commands);
+        assert_eq!(losses(&step(&pipeline)), 0, "{subject}");
+    }
 }
 
 #[test]
