@@ -1,7 +1,7 @@
 //! The slot and the publication of a source: whose they are, what an edit or a deletion leaves behind, and their removal.
 
 use crate::{
-    catalog::{self, Slot, TableId},
+    catalog::{self, Holder, Slot, TableId},
     config::{SourceConfig, mirror_slot_name, own_name},
     doctor::dropping_slot,
     error::{Error, Result},
@@ -26,9 +26,9 @@ const PUBLICATION: &str = "publication.name";
 const DATABASE: &str = "database.dbname";
 const HOSTS: [&str; 2] = ["database.hostname", "database.port"];
 
-/// How often a slot that is still in use is tried again, and at what interval. The server notices late that a session has ended.
-const DROP_ATTEMPTS: u32 = 40;
-const DROP_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a slot that is still in use is checked again, and at what interval. The server notices late that a session has ended.
+const HOLDER_CHECKS: u32 = 40;
+const HOLDER_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for the hosts other than the primary.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const OBJECT_IN_USE: &str = "55006";
@@ -270,16 +270,27 @@ impl SourceSlot for MirrorSlot {
         let config = SourceConfig::parse(raw)?;
         run(Box::pin(async {
             let (server, sql) = SourceServer::open_to_validate(&config).await?;
+            let slot = Slot::new(&config.streaming);
+
+            // The source is stopped, so a holder is another process, which may read the same publication (invariant 14).
+            let holder = lasting_holder(&sql, &slot).await?;
+            let in_use = holder.map(|holder| format!("replication slot {} is in use by {holder}", slot.name()));
 
             let mut remaining = Vec::new();
             for object in objects.iter().filter(|object| object.ownership == Ownership::Own) {
-                let reports = match object.kind {
-                    ServerObjectKind::Slot => {
-                        drop_slot(&sql, &Slot::new(&config.streaming)).await?;
+                let reports = match (object.kind, &in_use) {
+                    (ServerObjectKind::Slot, Some(in_use)) => {
+                        return Err(Error::server("the database is unchanged", OBJECT_IN_USE, in_use));
+                    }
+                    (ServerObjectKind::Publication, Some(in_use)) => {
+                        vec![Some(remaining_publication(&object.name, &format!(", because {in_use}"), raw, &[]))]
+                    }
+                    (ServerObjectKind::Slot, None) => {
+                        slot.release(&sql).await?;
                         let peers = server.peers(&config)?;
                         join_all(peers.iter().map(|peer| release_peer(&config, &server, peer))).await
                     }
-                    ServerObjectKind::Publication => vec![drop_publication(&sql, &object.name, raw).await?],
+                    (ServerObjectKind::Publication, None) => vec![drop_publication(&sql, &object.name, raw).await?],
                 };
                 remaining.extend(reports.into_iter().flatten().map(|report| ServerObject { report, ..object.clone() }));
             }
@@ -297,14 +308,17 @@ impl SourceSlot for MirrorSlot {
     }
 }
 
-async fn drop_slot(sql: &Sql, slot: &Slot) -> Result<()> {
-    for _ in 1..DROP_ATTEMPTS {
-        match slot.release(sql).await {
-            Err(error) if error.code() == Some(OBJECT_IN_USE) => tokio::time::sleep(DROP_INTERVAL).await,
-            dropped => return dropped,
+/// The session that still holds this database's slot after that of a stopped source has had time to end.
+async fn lasting_holder(sql: &Sql, slot: &Slot) -> Result<Option<Holder>> {
+    let mut holder = None;
+    for _ in 0..HOLDER_CHECKS {
+        holder = Holder::of(sql, slot.name()).await?.filter(|holder| holder.is_in_this_database);
+        if holder.is_none() {
+            break;
         }
+        tokio::time::sleep(HOLDER_INTERVAL).await;
     }
-    slot.release(sql).await
+    Ok(holder)
 }
 
 /// Drops the slot that a former primary has kept, or says that it may remain.

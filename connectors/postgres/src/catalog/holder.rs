@@ -18,20 +18,29 @@ pub(crate) struct Holder {
     pub role: String,
     /// Its client address, if this user may see it.
     pub address: String,
+    /// Whether the slot belongs to this database. All databases of a server share the names of slots.
+    pub is_in_this_database: bool,
 }
 
 impl Holder {
     /// The session that currently reads `slot`.
     pub(crate) async fn of(sql: &Sql, slot: &str) -> Result<Option<Self>> {
         let query = format!(
-            "SELECT s.active_pid, a.application_name, a.usename, host(a.client_addr) FROM pg_replication_slots s \
+            "SELECT s.active_pid, a.application_name, a.usename, host(a.client_addr), s.database = current_database() \
+             FROM pg_replication_slots s \
              LEFT JOIN pg_stat_activity a ON a.pid = s.active_pid WHERE s.active AND s.slot_name = {}",
             literal(slot)
         );
         let row = sql.row("the slot's reader can't be looked up", &query).await?;
         Ok(row.map(|row| {
             let field = |index| optional(&row, index).unwrap_or_default().to_owned();
-            Self { pid: field(0), application: field(1), role: field(2), address: field(3) }
+            Self {
+                pid: field(0),
+                application: field(1),
+                role: field(2),
+                address: field(3),
+                is_in_this_database: field(4) == "t",
+            }
         }))
     }
 
@@ -69,7 +78,7 @@ mod tests {
             pid: "5".to_owned(),
             application: application.to_owned(),
             role: "u".to_owned(),
-            address: String::new(),
+            ..Holder::default()
         };
         let own = of(&application("orders é"));
         assert!(own.may_be("orders é") && !own.may_be("other") && of(LEVADA).may_be("other"));

@@ -46,6 +46,8 @@ pub(super) struct Shared {
     pub progress: ProgressTracker,
     /// The server of the stream, once the reader has chosen it.
     pub server: OnceLock<SourceServer>,
+    /// The process id of the reader's replication session on that server.
+    pub sender_pid: OnceLock<String>,
     stop: watch::Sender<bool>,
     stored: AtomicU64,
     stored_changed: Notify,
@@ -62,6 +64,7 @@ impl Shared {
             queue: Queue::new(usize::try_from(config.max_queue).unwrap_or(8192), bytes.unwrap_or(DEFAULT_QUEUE_BYTES)),
             progress: ProgressTracker::new("postgres"),
             server: OnceLock::new(),
+            sender_pid: OnceLock::new(),
             stop: watch::Sender::new(false),
             stored: AtomicU64::new(0),
             stored_changed: Notify::new(),

@@ -243,8 +243,11 @@ async fn holder(sql: &Sql, slot: &str, own: &str) -> Result<Option<Holder>> {
 /// The message for a slot that another session reads.
 pub(crate) fn in_use(config: &SourceConfig, holder: &Holder) -> String {
     let name = &config.streaming.slot_name;
+
+    // With only another slot, it could still remove the holder's tables from a shared publication.
+    let keys = if config.enrolls_tables() { "a slot.name and a publication.name" } else { "a slot.name" };
     format!(
-        "replication slot {name} is in use by {holder}, and a slot has one reader: give this connector a slot.name of its own, \
+        "replication slot {name} is in use by {holder}, and a slot has one reader: give this connector {keys} of its own, \
          or stop the other one first"
     )
 }

@@ -82,6 +82,13 @@ impl Replication {
         }
     }
 
+    /// The id of the server's process for this session. A proxy may announce another one when the session starts.
+    pub(crate) async fn backend_pid(&mut self) -> Result<String> {
+        let rows = self.query("the replication session can't be identified", "SELECT pg_backend_pid()").await?;
+        let pid = rows.first().and_then(|row| row.first()?.clone());
+        pid.ok_or_else(|| Error::Protocol("no response to pg_backend_pid()".to_owned()))
+    }
+
     /// The server's `wal_sender_timeout`; zero for none.
     pub(crate) async fn sender_timeout(&mut self) -> Result<Duration> {
         let query = "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'";

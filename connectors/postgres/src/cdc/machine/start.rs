@@ -1,6 +1,6 @@
 //! The start of a reader, from the inspection of the server to the open stream.
 //!
-//! The shell starts with [`StartCommand::Inspection`]. Each command names the method that takes its result, and that
+//! The shell starts with [`StartCommand::FindHolder`]. Each command names the method that takes its result, and that
 //! method returns the next command. The methods are in the order in which a start calls them.
 
 use super::{
@@ -42,14 +42,14 @@ const UNDEFINED_OBJECT: &str = "42704";
 /// What the shell has to do next before the stream runs.
 #[derive(Debug)]
 pub(crate) enum StartCommand {
+    /// Find the session that reads the slot: [`Start::holder_found`].
+    FindHolder,
     /// Compare the server with [`Start::stored`]: [`Start::inspected`].
     Inspection,
     /// Read the stored offsets of these partitions: [`Start::schemas_loaded`].
     LoadSchemas(Vec<SourcePartition>),
     /// Read the history file of this timeline: [`Start::history_read`].
     ReadHistory(i64),
-    /// Find the session that reads the slot: [`Start::holder_found`].
-    FindHolder,
     /// Create or alter the publication so that it has these tables: [`Start::published`].
     Publish(Vec<TableId>),
     /// List the commits that wait for a synchronous standby: [`Start::held_commits_listed`].
@@ -65,6 +65,8 @@ pub(crate) enum StartCommand {
     ReadWhole(SnapshotSlot),
     /// Wait for this long, and continue with the command.
     Sleep(Duration, Box<Self>),
+    /// Wait until the slot is free, but at most for this long, and continue with the command.
+    AwaitFreeSlot(Duration, Box<Self>),
     /// Hand an offset to the task, and continue with the command.
     Checkpoint(Box<Self>),
     /// Have the server stream from this position: [`Start::into_stream`], or [`Start::stream_rejected`].
@@ -121,6 +123,8 @@ pub(crate) struct Start {
     held_commits: Option<Vec<u32>>,
     /// How often the slot was found in use.
     slot_tries: i32,
+    /// See [`Self::may_alter_database`].
+    is_slot_free: bool,
     /// The publication's members. Empty until [`Self::published`].
     members: Arc<[Member]>,
 }
@@ -148,6 +152,7 @@ impl Start {
             streamed_to: None,
             held_commits: None,
             slot_tries: 0,
+            is_slot_free: false,
             members: Arc::default(),
         }
     }
@@ -189,6 +194,44 @@ impl Start {
             Some(started) => started != server.started_micros && (has_other_hosts || !is_standby),
             None => *is_standby,
         }
+    }
+
+    /// Whether the publication and the replica identities may be changed. They belong to the slot's holder (invariant 14).
+    pub(crate) fn may_alter_database(&self) -> bool {
+        self.is_slot_free
+    }
+
+    /// Waits while any session holds the slot. One with this connector's name may belong to another cluster. A source that
+    /// does not stream needs no slot, and continues without altering the database.
+    pub(crate) fn holder_found(&mut self, holder: Option<Holder>) -> Result<StartCommand> {
+        self.is_slot_free = holder.is_none();
+        let Some(holder) = holder.filter(|_| self.capture.config.streams()) else {
+            self.slot_tries = 0;
+            self.capture.output.stall("slot", None);
+            return Ok(StartCommand::Inspection);
+        };
+
+        // The server notices late that this connector's last session has ended. That must not fail the task, and is
+        // reported only if it lasts.
+        let may_be_stale = holder.may_be(&self.connector);
+        let text = doctor::in_use(&self.capture.config, &holder);
+        if !may_be_stale || self.slot_tries > 0 {
+            self.capture.output.stall("slot", Some(format!("slot.name: {text}")));
+        }
+
+        match self.try_slot_again(StartCommand::FindHolder) {
+            Some(command) => Ok(command),
+            None if may_be_stale => Err(Error::server("slot.name", IN_USE, &text)),
+            None => Err(Error::Setup(format!("slot.name: {text}"))),
+        }
+    }
+
+    /// Repeats `command` after a wait for the slot, unless `slot.max.retries` is exhausted.
+    fn try_slot_again(&mut self, command: StartCommand) -> Option<StartCommand> {
+        let config = &self.capture.config.streaming;
+        self.slot_tries = self.slot_tries.saturating_add(1);
+        (self.slot_tries <= config.slot_max_retries)
+            .then(|| StartCommand::AwaitFreeSlot(config.slot_retry_delay, Box::new(command)))
     }
 
     /// Takes the result of the inspection.
@@ -258,7 +301,7 @@ impl Start {
                 self.capture.planner.copies.assume_sent_rows();
             }
             self.course = mirror_course(decision, server.republished.is_some());
-            return Ok(StartCommand::FindHolder);
+            return Ok(self.publish());
         }
         self.has_gap = decision.as_ref().is_some_and(|decision| *decision != GapDecision::Continue)
             && self.stored().is_some_and(|at| !at.in_snapshot());
@@ -290,29 +333,7 @@ impl Start {
             Some(plan) => plan,
             None => course(config, self.stored(), slot.is_some(), decision, self.restart.again)?,
         };
-        Ok(if config.streams() { StartCommand::FindHolder } else { self.publish() })
-    }
-
-    /// Waits while another client reads the slot, so that no snapshot is taken unless streaming can follow it. For a
-    /// stale session of this connector, the wait happens later, when the stream is opened.
-    pub(crate) fn holder_found(&mut self, holder: Option<Holder>) -> Result<StartCommand> {
-        let Some(holder) = holder.filter(|holder| !holder.may_be(&self.connector)) else {
-            self.slot_tries = 0;
-            self.capture.output.stall("slot", None);
-            return Ok(self.publish());
-        };
-        let text = format!("slot.name: {}", doctor::in_use(&self.capture.config, &holder));
-        let Some(command) = self.try_slot_again(StartCommand::FindHolder) else { return Err(Error::Setup(text)) };
-        self.capture.output.stall("slot", Some(text));
-        Ok(command)
-    }
-
-    /// Repeats `command` after a delay, unless `slot.max.retries` is exhausted.
-    fn try_slot_again(&mut self, command: StartCommand) -> Option<StartCommand> {
-        let config = &self.capture.config.streaming;
-        self.slot_tries = self.slot_tries.saturating_add(1);
-        (self.slot_tries <= config.slot_max_retries)
-            .then(|| StartCommand::Sleep(config.slot_retry_delay, Box::new(command)))
+        Ok(self.publish())
     }
 
     /// Sets up the publication. This must follow the gap check. Otherwise, if this start failed, the next one would

@@ -6,7 +6,7 @@ use super::{
     set_up::{SET_UP, examine_money, reexamine},
 };
 use crate::{
-    catalog::{self, Publication, Revision, Revisions, revision_lifetime},
+    catalog::{self, Holder, Publication, Revision, Revisions, revision_lifetime},
     cdc::{
         server::{Change, Enrollment, Published},
         settings::Settings,
@@ -66,6 +66,7 @@ impl Tables {
             .take_if(|(known, at)| *known != revision || at.elapsed() >= revision_lifetime(shared.members().len()));
         if self.checked.is_none()
             && let Some(before) = shared.published()
+            && !has_other_holder(settings, shared, sql).await?
         {
             let delay = if settings.problems.any(SET_UP) { Duration::ZERO } else { EXAMINE_AFTER };
             self.examine_at.get_or_insert(Instant::now() + delay);
@@ -138,4 +139,11 @@ impl Tables {
         settings.problems.set("blocked writes", reports(blocked.iter().map(|one| one.blocked(name))));
         Ok(())
     }
+}
+
+/// Whether another session has taken the slot since the reader's start, as it can during a snapshot. The publication and
+/// the replica identities then belong to that one (invariant 14).
+async fn has_other_holder(settings: &Settings, shared: &Shared, sql: &Sql) -> Result<bool> {
+    let holder = Holder::of(sql, &settings.config.streaming.slot_name).await?;
+    Ok(holder.is_some_and(|holder| shared.sender_pid.get() != Some(&holder.pid)))
 }

@@ -1,10 +1,6 @@
 //! Inspects the server at a start: its identity, its tables, its publication and its slot.
 
-use super::{
-    database::{Database, set_replica_identities},
-    enrollment::Enrollment,
-    published::Published,
-};
+use super::{database::Database, enrollment::Enrollment, published::Published};
 use crate::{
     catalog::{self, SlotState, TableId},
     cdc::{
@@ -19,7 +15,7 @@ use crate::{
 };
 use levada_connector_api::ErrorKind;
 
-/// Inspects the server and compares it with the stored `position`. Also sets the configured replica identities.
+/// Inspects the server and compares it with the stored `position`.
 pub(crate) async fn inspect_server(
     database: &Database<'_>,
     replication: &mut Replication,
@@ -34,7 +30,6 @@ pub(crate) async fn inspect_server(
         server.database = row.map(|row| catalog::number(&row, 0)).transpose()?;
     }
     let captured = database.captured(filters).await?;
-    set_replica_identities(config, sql, &captured.iter().map(|(_, id)| id).collect::<Vec<_>>()).await?;
     if let Some(position) = position
         && publication.is_new(sql, position.publication).await?
     {

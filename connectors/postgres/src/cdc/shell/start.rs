@@ -8,7 +8,7 @@ use super::{
 use crate::{
     catalog::{self, Holder},
     cdc::{
-        machine::{Capture, Due, Restart, Start, StartCommand},
+        machine::{Capture, Due, PublicationFacts, Restart, Start, StartCommand},
         monitor,
         server::{self, Database, SnapshotSession},
         settings::{GAP_PROBLEM, Settings},
@@ -110,14 +110,21 @@ async fn open_stream<'a>(
 ) -> Result<ReplicationLink<'a>> {
     let Context { settings, shared, .. } = around;
     let mut replication = database.connect_replication(settings.context.connector()).await?;
+    let pid = replication.backend_pid().await?;
+    shared.sender_pid.get_or_init(|| pid);
+
     let role = database.server.role;
-    let mut command = StartCommand::Inspection;
+    let mut command = StartCommand::FindHolder;
     loop {
         around.report(&mut start.capture);
         let filters = start.capture.planner.filters();
         command = match command {
             StartCommand::Inspection => {
                 let inspection = server::inspect_server(database, &mut replication, filters, start.stored()).await?;
+                if start.may_alter_database() {
+                    let tables: Vec<_> = inspection.captured.iter().map(|(_, id)| id).collect();
+                    server::set_replica_identities(&settings.config, &database.sql, &tables).await?;
+                }
                 start.inspected(inspection, wall_time())?
             }
             StartCommand::LoadSchemas(partitions) => {
@@ -128,6 +135,10 @@ async fn open_stream<'a>(
                 start.history_read(&server::timeline_history(&mut replication, timeline).await?, wall_time())?
             }
             StartCommand::FindHolder => start.holder_found(Holder::of(&database.sql, database.slot.name()).await?)?,
+            // The monitor does not get the publication, so it leaves that alone too.
+            StartCommand::Publish(_) if !start.may_alter_database() => {
+                start.published(PublicationFacts::default(), wall_time())
+            }
             StartCommand::Publish(tables) => {
                 shared.progress.set_gap(None);
                 settings.problems.set(GAP_PROBLEM, Vec::new());
@@ -161,6 +172,9 @@ async fn open_stream<'a>(
                 start.snapshot_read()
             }
             StartCommand::Sleep(time, next) => shared.sleep(time).await.map(|()| *next)?,
+            StartCommand::AwaitFreeSlot(limit, next) => {
+                await_free_slot(shared, database, limit).await.map(|()| *next)?
+            }
             StartCommand::Checkpoint(next) => {
                 around.deliver(&mut start.capture, Due::Checkpoint).await.map(|()| *next)?
             }
@@ -176,12 +190,7 @@ async fn open_stream<'a>(
                 let server_timeout = replication.sender_timeout().await?;
                 match database.open_stream(&mut replication, from).await {
                     Ok(()) => return Ok(ReplicationLink::new(around, replication, server_timeout, from)),
-                    Err(error) => match start.stream_rejected(error)? {
-                        StartCommand::Sleep(limit, next) => {
-                            await_free_slot(shared, database, limit).await.map(|()| *next)?
-                        }
-                        command => command,
-                    },
+                    Err(error) => start.stream_rejected(error)?,
                 }
             }
             StartCommand::Idle => {

@@ -164,8 +164,8 @@ async fn release(rest: &RestState, members: &Members, plan: &mut Plan) -> Result
             None => Remedy::levada("run", "connectors delete", &connectors, &[]),
         };
         let text = format!(
-            "the replication slot was not dropped: {cause}. The connectors are stopped; run the command again. If the database \
-             is gone for good, {remedy}"
+            "the replication slot was not dropped: {cause}. The connectors are stopped; run the command again, unless another \
+             pipeline uses the slot. In that case, or if the database is gone for good, {remedy}"
         );
         RestError::new(StatusCode::CONFLICT, text)
     })?;

@@ -122,7 +122,7 @@ pub(super) struct Reader(Phase);
 impl Reader {
     pub(super) fn new(mut capture: Capture, server: &Server, restart: &Restart) -> Self {
         server.load_types(&mut capture.planner.types);
-        Self(Phase::Start(Box::new(Start::new(capture, restart.clone(), "own")), StartCommand::Inspection))
+        Self(Phase::Start(Box::new(Start::new(capture, restart.clone(), "own")), StartCommand::FindHolder))
     }
 
     pub(super) fn capture(&mut self) -> &mut Capture {
@@ -230,7 +230,7 @@ impl Shell<'_> {
                 let infos = oids.into_iter().map(|oid| self.server.view().info(oid));
                 start.tables_planned(infos.map(|info| (info.clone(), plan(&start.capture, &info))).collect())
             }
-            StartCommand::Sleep(pause, next) => {
+            StartCommand::Sleep(pause, next) | StartCommand::AwaitFreeSlot(pause, next) => {
                 self.now.elapsed += pause;
                 *next
             }

@@ -5,6 +5,7 @@ use super::{
     world::{NO_DATA, ONE_BY_ONE, World},
 };
 use crate::{catalog::Holder, error::Error, net::application};
+use levada_connector_api::ErrorKind;
 
 const TWO_RETRIES: (&str, &str) = ("slot.max.retries", "2");
 
@@ -25,8 +26,13 @@ fn no_row_is_read_while_another_connector_reads_the_slot() {
     assert!(matches!(&error, Error::Setup(text) if text.contains("in use by connector other")), "{error}");
     assert_eq!((world.now.elapsed.as_secs(), world.runtime.events.len()), (20, 0), "two pauses of slot.retry.delay.ms");
     assert!(world.runtime.stalls["slot"].starts_with("slot.name: "));
-    // The server notices late that a session of the connector itself has ended.
+
+    // A session with the connector's own name may be a stale one, so the task keeps trying.
     world.setup.holder = Some(session_of("own"));
+    assert_eq!(world.try_settle().unwrap_err().kind(), ErrorKind::Retriable);
+    assert!(world.runtime.events.is_empty());
+
+    world.setup.holder = None;
     assert_eq!(world.settle(), ["r a 1=0"]);
     assert!(world.runtime.stalls.is_empty());
 }
