@@ -1081,6 +1081,7 @@ paths:
                         config: {$ref: "#/components/schemas/Config"}
                         changed: {type: array, items: {type: string}, description: the keys that differ from the previous version}
                         differs: {type: array, items: {type: string}, description: the keys that differ from the current version}
+                        reveals: {type: array, items: {$ref: "#/components/schemas/Reveal"}, description: what a rollback to it would reveal}
                       additionalProperties: false
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
@@ -1157,6 +1158,26 @@ paths:
           content:
             application/json:
               schema: {type: object, required: [equal], properties: {equal: {type: array, items: {type: string}}}, additionalProperties: false}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Denied"}
+        default: {$ref: "#/components/responses/OtherError"}
+
+  /v1/connectors/{connector}/reveals:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    post:
+      operationId: listReveals
+      summary: The masks and exclusions that a save of this configuration would end; changes nothing
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema: {type: object, required: [reveals], properties: {reveals: {type: array, items: {$ref: "#/components/schemas/Reveal"}}}, additionalProperties: false}
         "400": {$ref: "#/components/responses/BadRequest"}
         "404": {$ref: "#/components/responses/NotFound"}
         "401": {$ref: "#/components/responses/Unauthorized"}
@@ -3080,6 +3101,15 @@ components:
         object: {type: string}
         message: {type: string}
         sql: {type: [string, "null"], description: A statement that destroys data is a comment}
+    Reveal:
+      type: object
+      required: [key, pattern, undoes_edit, message]
+      properties:
+        key: {type: string, description: "the key of the rule that ends, without a salt"}
+        pattern: {type: string, description: the pattern of what is no longer hidden}
+        undoes_edit: {type: boolean, description: whether an edit of the pipeline has added the rule}
+        message: {type: string}
+      additionalProperties: false
     ConfigFinding:
       type: object
       required: [key, severity, message]

@@ -138,6 +138,9 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("POST", f"/v1{base}/compare", {"topic": topic, "file": "other"}).body == {"equal": ["topic"]}
     assert worker.call("POST", f"/v1{base}/compare", {"topic": []}).status == 400
     assert worker.call("POST", "/v1/connectors/absent/compare", {}).status == 404
+    assert worker.call("POST", f"/v1{base}/reveals", {}).body == {"reveals": []}
+    assert worker.call("POST", f"/v1{base}/reveals", {"topic": []}).status == 400
+    assert worker.call("POST", "/v1/connectors/absent/reveals", {}).status == 404
     unknown = worker.call("PATCH", f"{base}/config", {"batch.sise": 1}).headers["Levada-Finding"].split()[0]
     assert [worker.call(method, f"/v1{base}/dismissals/{finding}").status for finding in (unknown, "none") for method in ("PUT", "DELETE")] == [204, 204, 404, 404]
     assert worker.get(f"/v1{base}/health").body["problems"][0]["id"] == unknown

@@ -17,7 +17,7 @@ use crate::{
 use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy, SchemaType};
 use levada_connector_debezium::{
     redaction::{CheckedColumn, ineffective_rules},
-    unmatched::unmatched_patterns,
+    unmatched::{rejects_new_rule, unmatched_patterns},
 };
 use levada_connector_jdbc::{CHECK_TIMEOUT, run_check};
 use levada_connector_mirror::source::trimming;
@@ -47,6 +47,12 @@ impl Findings {
 
     fn warn(&mut self, key: &str, finding: Diagnostic) {
         self.warnings.push(finding.with_key(key));
+    }
+
+    /// Adds a finding about a pattern. `captured` has the names of the tables or columns that it could match.
+    fn add_pattern(&mut self, raw: &Config, finding: Diagnostic, captured: impl Iterator<Item = String>) {
+        let list = if rejects_new_rule(raw, &finding, captured) { &mut self.errors } else { &mut self.warnings };
+        list.push(finding);
     }
 }
 
@@ -210,7 +216,10 @@ async fn check_patterns(raw: &Config, scope: &Scope, session: &mut Session, foun
     tables.extend(former.iter().map(|(database, table)| (database.as_str(), table.as_str())));
     // A fix names the first match, which should not be a table of the server, such as `mysql.user`.
     tables.sort_by_key(|(database, table)| is_system(database, table));
-    found.warnings.extend(unmatched_patterns(raw, "database", &tables));
+    for finding in unmatched_patterns(raw, "database", &tables) {
+        let captured = tables.iter().filter(|(database, table)| scope.filters.table(database, table));
+        found.add_pattern(raw, finding, captured.map(|(database, table)| format!("{database}.{table}")));
+    }
     Ok(())
 }
 
@@ -298,7 +307,7 @@ async fn check_tables(
         if plans.len() < tables.len() {
             finding.message = format!("{} ({} of {} tables were checked)", finding.message, plans.len(), tables.len());
         }
-        found.warn(key, finding);
+        found.add_pattern(raw, finding.with_key(key), columns.iter().map(|column| column.name.clone()));
     }
     found.warnings.extend(nullable_default(&plans).filter(|_| !config.preset.is_mirror()));
     if let Some(&first) = unreadable.first() {

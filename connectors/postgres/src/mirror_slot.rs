@@ -119,7 +119,10 @@ pub(crate) struct MirrorSlot;
 impl SourceSlot for MirrorSlot {
     fn is_kept_by(&self, stored: &Config) -> bool {
         let is = |key: &str, wanted: &str| setting(stored, key).is_some_and(|value| value.eq_ignore_ascii_case(wanted));
-        is_source(stored) && !is("slot.drop.on.stop", "true") && !is("snapshot.mode", "initial_only")
+
+        // A stored configuration may have the key of Debezium 1.x.
+        let drop_key = if stored.contains_key("slot.drop.on.stop") { "slot.drop.on.stop" } else { "slot.drop_on_stop" };
+        is_source(stored) && !is(drop_key, "true") && !is("snapshot.mode", "initial_only")
     }
 
     fn observe(&self, raw: &Config) -> api::Result<Option<SlotObservation>> {
@@ -368,7 +371,12 @@ mod tests {
             assert_eq!(statements(MirrorSlot.after_deletion(&source(keys), &[])), [expected]);
         }
 
-        for keys in ["slot.drop.on.stop=true", "snapshot.mode=initial_only", "connector.class=com.acme.PostgresTap"] {
+        for keys in [
+            "slot.drop.on.stop=true",
+            "slot.drop_on_stop=true",
+            "snapshot.mode=initial_only",
+            "connector.class=com.acme.PostgresTap",
+        ] {
             assert!(MirrorSlot.after_deletion(&source(keys), &[]).is_none(), "{keys}");
         }
     }

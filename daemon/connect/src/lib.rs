@@ -9,6 +9,7 @@ pub mod facts;
 pub mod group;
 pub mod health;
 pub mod herder;
+pub mod hiding;
 pub mod history;
 mod home;
 mod kinds;

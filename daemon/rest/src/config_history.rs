@@ -9,7 +9,7 @@ use crate::{
     v1::{ConfigHistory, ConfigVersion},
 };
 use axum::{Json, extract::State, response::Response};
-use levada_connect::store;
+use levada_connect::{herder::EditedRules, store};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -35,6 +35,7 @@ pub(crate) async fn list(State(rest): State<RestState>, params: Params) -> Resul
         config: auth::without_secrets(&rest, one.config.clone()),
         changed: differing_keys(one, previous),
         differs: differing_keys(one, all.last()),
+        reveals: EditedRules::of(rest.herder.view(), name).revealed_by(&one.config),
     });
     Ok(Json(ConfigHistory { name: name.to_owned(), versions: versions.collect() }))
 }

@@ -7,9 +7,11 @@ use crate::{
     entity_tag::{self, TagHeaders},
     error::RestError,
     extract::{JsonBody, Params},
+    v1::Reveals,
 };
-use axum::{Json, extract::State};
-use levada_connect::store::TargetState;
+use axum::{Json, extract::State, http::StatusCode};
+use levada_connect::{herder::EditedRules, store::TargetState, validate::without_nulls};
+use levada_connector_api::config::HIDDEN;
 use serde_json::{Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -48,4 +50,25 @@ pub(crate) async fn compare(
     let given = dto::parse_config(body)?;
     let equal = given.iter().filter(|(key, value)| stored.get(*key) == value.as_ref());
     Ok(Json(json!({ "equal": equal.map(|(key, _)| key).collect::<Vec<_>>() })))
+}
+
+/// `POST /v1/connectors/{connector}/reveals`: what a save of the given configuration would reveal. It runs no plugin.
+pub(crate) async fn reveals(
+    State(rest): State<RestState>,
+    params: Params,
+    JsonBody(body): JsonBody,
+) -> Result<Json<Reveals>> {
+    let name = params.get(0).to_owned();
+    let stored = rest.herder.view().describe(&name).ok_or_else(|| not_found(&name))?.config;
+
+    // As in a save, the marker stands for the stored value. But a reader's masked salts are no error here.
+    let mut config = without_nulls(&dto::parse_config(body)?);
+    for (key, value) in config.iter_mut().filter(|(_, value)| value.trim() == HIDDEN) {
+        *value = stored.get(key).cloned().unwrap_or_default();
+    }
+
+    // Long lists of patterns take a while to compile.
+    let compare = move || EditedRules::of(rest.herder.view(), &name).revealed_by(&config);
+    let compared = tokio::task::spawn_blocking(compare).await;
+    Ok(Json(Reveals { reveals: compared.map_err(|_| RestError::http(StatusCode::INTERNAL_SERVER_ERROR))? }))
 }

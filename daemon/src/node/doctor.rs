@@ -30,7 +30,7 @@ impl Doctor {
     /// not run on a runtime thread.
     pub(crate) fn examine(&self, config: &RawConfig) -> Result<FindingList, NodeError> {
         let WorkerOptions { policy, providers, .. } = &self.options;
-        let checked = validate::validate(&self.registry, &worker::ConverterCatalog, policy, providers, config);
+        let checked = validate::validate(&self.registry, &worker::ConverterCatalog, policy, providers, config, None);
         let validation = checked.map_err(|error| NodeError::Config(error.to_string()))?;
         if validation.error_count() > 0 {
             return Ok(validation.findings(&[]));

@@ -11,9 +11,9 @@ use crate::{
 use levada_backoff::Backoff;
 use levada_broker::{Broker, quorum::recovered::Suspension};
 use levada_connect::{
-    herder::{HerderError, HerderHandle, Precondition},
+    herder::{EditedRules, HerderError, HerderHandle, Precondition},
     store::TargetState,
-    validate::RawConfig,
+    validate::{RawConfig, without_nulls},
 };
 use levada_env::time::{self, Duration};
 use std::collections::BTreeMap;
@@ -28,6 +28,11 @@ enum ApplyError {
     File(#[from] LoadError),
     #[error(transparent)]
     Herder(#[from] HerderError),
+    #[error(
+        "with this file, {0}. Copy the rule from `levada connectors export` to the file and restart the node, or end the rule with \
+         `levada connectors apply FILE --yes`"
+    )]
+    UndoesEdit(String),
 }
 
 /// Reads the directory, so that a broken file stops the start before anything else happens.
@@ -94,6 +99,12 @@ async fn apply_once(
             return Ok(());
         }
         Some(_) => {
+            // Nobody can confirm anything here (invariant 16).
+            let reveals = EditedRules::of(herder.view(), connector).revealed_by(&without_nulls(&wanted));
+            if let Some(reveal) = reveals.into_iter().find(|reveal| reveal.undoes_edit) {
+                return Err(ApplyError::UndoesEdit(reveal.message));
+            }
+
             herder.put_config(connector, &wanted, Precondition::Unconditional).await?;
             tracing::info!(connector, file, "updated the connector from its file");
         }

@@ -10,7 +10,10 @@ use crate::{
     net::Sql,
 };
 use levada_connector_api::{Config, SchemaType};
-use levada_connector_debezium::redaction::{CheckedColumn, ineffective_rules};
+use levada_connector_debezium::{
+    redaction::{CheckedColumn, ineffective_rules},
+    unmatched::rejects_new_rule,
+};
 use std::collections::BTreeSet;
 
 /// A finding for each pattern that matches no column, and for each mask that matches a column that it can't change.
@@ -25,8 +28,13 @@ pub(crate) async fn ineffective_masks(
     if ineffective_rules(raw, "schema", &[]).is_empty() {
         return Ok(Vec::new());
     }
-    let found = ineffective_rules(raw, "schema", &columns(sql, config, facts, filters).await?);
-    Ok(found.into_iter().map(|(key, diagnostic)| Finding::of(key, Severity::Warning, diagnostic)).collect())
+
+    let columns = columns(sql, config, facts, filters).await?;
+    let findings = ineffective_rules(raw, "schema", &columns).into_iter().map(|(key, diagnostic)| {
+        let rejects = rejects_new_rule(raw, &diagnostic, columns.iter().map(|column| column.name.clone()));
+        Finding::of(key, if rejects { Severity::Error } else { Severity::Warning }, diagnostic)
+    });
+    Ok(findings.collect())
 }
 
 async fn columns(sql: &Sql, config: &SourceConfig, facts: &Facts, filters: &Filters) -> Result<Vec<CheckedColumn>> {

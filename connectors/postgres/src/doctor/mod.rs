@@ -41,7 +41,7 @@ use crate::{
     net::{LEVADA, SourceServer, Sql},
 };
 use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy, Severity::Note};
-use levada_connector_debezium::unmatched::unmatched_patterns;
+use levada_connector_debezium::unmatched::{rejects_new_rule, unmatched_patterns};
 use levada_connector_mirror::source::trimming;
 use std::{fmt, time::Duration};
 
@@ -222,7 +222,10 @@ pub(crate) async fn unmatched(
     let is_empty = findings.iter().any(|finding| finding.key == KEY && finding.severity.is_blocking());
     let finding = |diagnostic: Diagnostic| {
         let key = diagnostic.key.clone().unwrap_or_default();
-        Finding { severity: if is_empty && key == KEY { Severity::Error } else { Severity::Warning }, key, diagnostic }
+        let captured = names.iter().filter(|(schema, name)| filters.table(schema, name));
+        let captured = captured.map(|(schema, name)| format!("{schema}.{name}"));
+        let rejects = (is_empty && key == KEY) || rejects_new_rule(raw, &diagnostic, captured);
+        Finding { severity: if rejects { Severity::Error } else { Severity::Warning }, key, diagnostic }
     };
     Ok(unmatched_patterns(raw, "schema", &names).into_iter().map(finding).collect())
 }

@@ -3,6 +3,10 @@
 use crate::{kinds::UNMATCHED_EXCLUSION, pattern::Patterns};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
 use levada_java_compat::regex::split_list;
+use std::collections::BTreeSet;
+
+/// In the validation of a save with a preset, the worker passes the hiding patterns that the save adds, one on each line.
+const ADDED_PATTERNS_KEY: &str = "levada.added.patterns";
 
 /// The keys that list tables.
 const LISTS: [&str; 4] = [
@@ -54,13 +58,35 @@ fn diagnostic(key: &str, pattern: &str, what: &str) -> Diagnostic {
         .with_occurrence(pattern)
 }
 
+/// Whether a finding rejects the configuration: it is about a newly added mask or exclusion that misses one of the `captured`
+/// tables or columns only because it lacks the namespace. Sent values cannot be taken back (invariant 16).
+pub fn rejects_new_rule(config: &Config, found: &Diagnostic, captured: impl Iterator<Item = String>) -> bool {
+    let hides = found.kind == DiagnosticKind::INEFFECTIVE_MASK || found.key.as_deref() == Some("table.exclude.list");
+    let mut added = config.get(ADDED_PATTERNS_KEY).into_iter().flat_map(|patterns| patterns.lines());
+    let Some(pattern) = added.find(|pattern| hides && found.occurrence.as_deref() == Some(*pattern)) else {
+        return false;
+    };
+
+    let names: Vec<_> = captured.collect();
+    let compiled = Patterns::new(&[pattern]);
+    !names.iter().any(|name| compiled.matches(name)) && !qualified_forms(pattern, &names).is_empty()
+}
+
 /// The fix for a pattern that matches one of the qualified `names` only without its namespace.
 pub(crate) fn qualification(pattern: &str, names: &[String]) -> Option<String> {
+    qualified_forms(pattern, names).first().map(|form| format!("write the qualified name, {form}"))
+}
+
+/// The pattern with each namespace in which it matches the rest of one of the qualified `names`.
+pub(crate) fn qualified_forms(pattern: &str, names: &[String]) -> Vec<String> {
     let compiled = Patterns::new(&[pattern]);
-    let (namespace, _) =
-        names.iter().filter_map(|name| name.split_once('.')).find(|(_, name)| compiled.matches(name))?;
-    let pattern = if pattern.contains('|') { format!("({pattern})") } else { pattern.to_owned() };
-    Some(format!("write the qualified name, {namespace}.{}", pattern.trim_start_matches('^')))
+    let unanchored = pattern.trim_start_matches('^').replace("|^", "|");
+    let rest = if unanchored.contains('|') { format!("({unanchored})") } else { unanchored };
+
+    let mut seen = BTreeSet::new();
+    let parts = names.iter().filter_map(|name| name.split_once('.'));
+    let matched = parts.filter(|(namespace, name)| compiled.matches(name) && seen.insert(*namespace));
+    matched.map(|(namespace, _)| format!("{namespace}.{rest}")).collect()
 }
 
 #[cfg(test)]

@@ -90,16 +90,18 @@ impl HerderHandle {
         let converters = Arc::clone(&self.converters);
         let providers = self.options.providers.clone();
         let raw = config.clone();
+        let config = validate::without_nulls(config);
+        let stored = config.get("name").and_then(|name| self.view.config_of(name).ok()).unwrap_or_default();
+        let replaced = stored.clone();
+
         // Config definitions call plugin code, so this may hang (invariant 10).
         let check = move || {
             let _label = ThreadLabel::new(VALIDATION_LABEL);
-            Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw))
+            Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw, Some(&replaced)))
         };
         let checked = self.worker.calls().call("validate", check).await;
         let mut validation = checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??;
 
-        let config = validate::without_nulls(config);
-        let stored = config.get("name").and_then(|name| self.view.config_of(name).ok()).unwrap_or_default();
         validation.reject_new_tildes(&stored, &config);
         if self.view.workload().has_older_workers()
             && let Some(error) = consistency::conflict_with_older_workers(&stored, &config)

@@ -13,6 +13,7 @@ mod config_log;
 mod convergence;
 mod cutover;
 mod draft;
+mod edited_rules;
 mod error;
 mod events;
 mod fencing;
@@ -71,6 +72,7 @@ pub use crate::{
 pub use config_log::ConnectorFilter;
 pub use cutover::Cutover;
 pub use draft::Draft;
+pub use edited_rules::EditedRules;
 pub use error::HerderError;
 pub use handle::HerderHandle;
 pub(crate) use local_paths::PathScan;

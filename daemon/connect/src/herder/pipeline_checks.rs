@@ -3,7 +3,7 @@
 //! Every worker profiles every connector, because a sink and its source may have different owners. Only a connector's owner
 //! contacts its servers, and it shares the warnings through the status topic.
 
-use super::{error::HerderError, handle::HerderHandle, view::View};
+use super::{edited_rules::EditedRules, error::HerderError, handle::HerderHandle, view::View};
 use crate::{
     health,
     pipeline::{self, End, Profile},
@@ -242,6 +242,7 @@ impl HerderHandle {
         let Some(End { profile, warnings, .. }) = end else { return };
         self.install(&profile);
         self.store_warnings(&profile, warnings).await;
+        let _ = time::timeout(STORE_TIMEOUT, EditedRules::of(&self.view, &profile.name).prune()).await;
     }
 
     fn is_current(&self, profile: &Profile) -> bool {
@@ -290,6 +291,7 @@ impl HerderHandle {
         self.view.profiles.write().remove(name);
         let records = notes.warnings.change(name, None).into_iter().chain(notes.dismissals.change(name, None));
         let records = records.chain(notes.log_reports.change(name, None)).chain(notes.log_repairs.change(name, None));
+        let records = records.chain(notes.edited_rules.change(name, None));
         let records = records.chain(notes.inherited_offsets.change(name, None));
         let records = records.chain(notes.slots.change(name, None));
         self.write_findings(name, records.chain(notes.outdated.change(name, None)).collect()).await;

@@ -11,4 +11,5 @@ mod tests;
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
 pub use defaults::{Effective, Presets, imports_files, supplied_keys};
+pub use spellings::present_key;
 pub(crate) use spellings::{modernized, setting};

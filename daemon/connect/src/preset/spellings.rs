@@ -44,6 +44,11 @@ pub(crate) fn modernized(plugin: &Plugin, config: Config) -> Config {
     if plugin.placement == Placement::Java { config } else { translate(&plugin.info.config_def, config) }
 }
 
+/// The present name of a CDC source's key.
+pub fn present_key(key: &str) -> &str {
+    KEYS.into_iter().find(|(old, _)| *old == key).map_or(key, |(_, new)| new)
+}
+
 /// The value of a key in a stored configuration, whose topic prefix may have its old name.
 pub(crate) fn setting<'a>(config: &'a Config, key: &str) -> Option<&'a String> {
     config.get(key).or_else(|| config.get(SERVER_NAME).filter(|_| key == PREFIX))

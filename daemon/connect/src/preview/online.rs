@@ -83,8 +83,9 @@ impl Node {
     /// configured statements. The connector checks its keys in its `preview` method instead.
     fn validate(&self, request: &Request) -> Result<Validation, PreviewError> {
         let (policy, providers) = (self.options.policy.offline(), &self.options.providers);
-        let validation = validate::validate(&self.plugins, &*self.converters, &policy, providers, &request.config)
-            .map_err(|error| PreviewError::Invalid(error.to_string()))?;
+        let validation =
+            validate::validate(&self.plugins, &*self.converters, &policy, providers, &request.config, None)
+                .map_err(|error| PreviewError::Invalid(error.to_string()))?;
         match validation.rejection() {
             Some(message) => Err(PreviewError::Invalid(message)),
             None => Ok(validation),

@@ -195,6 +195,8 @@ impl<T: Clone + PartialEq + Serialize + DeserializeOwned> PerConnector<T> {
 pub(crate) struct Notes {
     pub results: PerConnector<LastVerification>,
     pub cutover_checks: PerConnector<CutoverCheck>,
+    /// The rules that edits of its pipeline have added to a source, each as a key without its salt and a pattern.
+    pub edited_rules: PerConnector<Vec<(String, String)>>,
     /// Where each connector's local files are. Like its offsets, this outlives the connector.
     pub homes: PerConnector<Home>,
     /// What the connector's advice last found on its servers.
@@ -238,6 +240,7 @@ impl Default for Notes {
         Self {
             results: PerConnector::new("levada-verification-"),
             cutover_checks: PerConnector::new("levada-cutover-"),
+            edited_rules: PerConnector::new("levada-edited-rules-"),
             homes: PerConnector::new("levada-home-"),
             warnings: PerConnector::new("levada-warnings-"),
             slots: PerConnector::new("levada-slot-"),
@@ -271,6 +274,7 @@ impl Notes {
         let Some(key) = key.and_then(|key| std::str::from_utf8(key).ok()) else { return };
         self.results.apply(key, value);
         self.cutover_checks.apply(key, value);
+        self.edited_rules.apply(key, value);
         self.homes.apply(key, value);
         self.warnings.apply(key, value);
         self.slots.apply(key, value);

@@ -27,6 +27,7 @@ pub(crate) use unknown::unknown_keys;
 
 use crate::{
     config_provider::{Providers, Resolved},
+    hiding,
     plugin::{Lifetime, NotFound, Plugin, Registry, placement},
     preset::{self, Presets},
     stages::{PluginStages, with_password_keys},
@@ -199,12 +200,15 @@ impl Validation {
 }
 
 /// Validates a configuration. Runs plugin code, so call it outside the herder's loop.
+///
+/// `replaced` is the configuration that a save would replace, if that is known. It is empty for a new connector.
 pub fn validate(
     registry: &Registry,
     converters: &dyn Converters,
     policy: &Policy,
     providers: &Providers,
     raw: &RawConfig,
+    replaced: Option<&Config>,
 ) -> Result<Validation, ValidateError> {
     let class = class_of(raw)?;
     let stored = without_nulls(raw);
@@ -227,9 +231,17 @@ pub fn validate(
     let mut slips = transforms::check(&mut items, &stages, selected);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
     let violations = policy.restrictions.violations(plugin, config);
+    let replaced = replaced.filter(|_| effective.preset.is_some() && plugin.info.kind == ConnectorKind::Source);
+    let marked =
+        replaced.and_then(|replaced| hiding::with_added_patterns(config, &resolve(providers, replaced).0.config));
     // Skip the plugin's rules after a violation or in an offline validation, because they could open the forbidden file
     // or connect to a server.
-    plugin_checks::own_keys(&mut items, plugin, config, violations.is_empty() && !policy.is_offline);
+    plugin_checks::own_keys(
+        &mut items,
+        plugin,
+        marked.as_ref().unwrap_or(config),
+        violations.is_empty() && !policy.is_offline,
+    );
     let default_placement = registry.lookup(&stored).map_or(plugin.placement, |listed| listed.placement);
     plugin_checks::placement_keys(&mut items, default_placement, &stored);
     slips.extend(placement::warning(default_placement, &stored));

@@ -20,7 +20,7 @@ use crate::{
     },
 };
 use axum::http::Method;
-use levada_connect::herder::Cutover;
+use levada_connect::herder::{Cutover, EditedRules};
 use levada_connector_api::Config;
 use levada_connector_mirror::{
     reconciler::TableRecord,
@@ -234,14 +234,6 @@ impl Edit {
         plan.effects = effects::of_tables(following, &before.tables, &after.tables, &copies, origin.keyless_cost());
         plan.effects.extend(effects::of_rules(&self.source.before, &self.source.after, &plan.effects, &abandoned));
 
-        // No rule ends when an include list gains the columns of an added table.
-        let revealed = self.selection.revealed();
-        let is_shown = plan.effects.iter().any(|effect| effect.kind == MirrorEffectKind::Reveal);
-        if !is_shown && !revealed.is_empty() && self.source.patch.contains_key(selection::COLUMNS_KEY) {
-            let message = format!("these columns are sent in clear: {}", revealed.join(", "));
-            plan.effects.push(MirrorEffect { kind: MirrorEffectKind::Reveal, table: None, message });
-        }
-
         let added = &(&new - &old) - &copies;
         if let Some(sink) = self.copying_sink().filter(|_| self.is_moved() || !added.is_empty()) {
             let read =
@@ -257,19 +249,25 @@ impl Edit {
             Cutover::expire_checks(&rest.herder, &sink.connector).await?;
         }
 
-        for Change { connector, revision, patch, .. } in self.sinks.iter().chain([&self.source]) {
-            if patch.is_empty() {
-                continue;
-            }
-
-            let api = api.based_on(self.is_conditional.then_some(revision));
-            let changed =
-                api.change(Method::PATCH, &format!("{}/config", path_of(connector)), Some(&json!(patch))).await;
-            changed.map_err(|cause| {
-                RestError::new(cause.status(), format!("connector {connector} was not changed: {}", cause.message()))
-            })?;
+        for sink in &self.sinks {
+            self.save(api, sink).await?;
         }
-        Ok(())
+
+        let Change { connector, before, after, .. } = &self.source;
+        let rules = EditedRules::of(rest.herder.view(), connector);
+        rules.save_edit(before, after, Box::pin(self.save(api, &self.source))).await
+    }
+
+    async fn save(&self, api: &Api, Change { connector, revision, patch, .. }: &Change) -> Result<()> {
+        if patch.is_empty() {
+            return Ok(());
+        }
+
+        let api = api.based_on(self.is_conditional.then_some(revision));
+        let changed = api.change(Method::PATCH, &format!("{}/config", path_of(connector)), Some(&json!(patch))).await;
+        changed.map_err(|cause| {
+            RestError::new(cause.status(), format!("connector {connector} was not changed: {}", cause.message()))
+        })
     }
 }
 
@@ -282,7 +280,7 @@ fn not_a_member(members: &Members, connector: &str) -> RestError {
 fn explicit_patches(rest: &RestState, members: &Members, request: &PipelineEdit) -> Result<BTreeMap<String, Patch>> {
     let mut patches = request.configs.clone();
     for (connector, patch) in &patches {
-        if let Some(key) = settings::OWN_KEYS.into_iter().find(|key| patch.contains_key(*key)) {
+        if let Some(key) = settings::own_key(patch) {
             let text =
                 format!("{connector}: {key} ties the pipeline together, so an edit cannot change it; leave it out");
             return Err(RestError::bad_request(text));

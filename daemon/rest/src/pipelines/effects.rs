@@ -5,6 +5,7 @@ use crate::v1::{
     MirrorEffect,
     MirrorEffectKind::{self, Mask, Read, Remove, Reveal},
 };
+use levada_connect::hiding;
 use levada_connector_api::{Config, Preset};
 use levada_connector_mirror::setup::survey::SourceTable;
 use levada_telemetry::plural::counted;
@@ -57,11 +58,10 @@ pub(super) fn of_rules(
     abandoned: &[String],
 ) -> Vec<MirrorEffect> {
     let mut effects = Vec::new();
-    let ended: Vec<_> = settings::rules_beyond(before, after).iter().map(ToString::to_string).collect();
-    if !ended.is_empty() && tables.iter().all(|effect| effect.kind != Reveal) {
-        let message =
-            format!("these rules end, so that whatever only they hide is sent in clear: {}", ended.join("; "));
-        effects.push(MirrorEffect { kind: Reveal, table: None, message });
+    if tables.iter().all(|effect| effect.kind != Reveal) {
+        // One edit may undo another, as by adding a table again.
+        let ended = hiding::reveals(before, after, &[]).into_iter();
+        effects.extend(ended.map(|reveal| MirrorEffect { kind: Reveal, table: None, message: reveal.message }));
     }
     if !abandoned.is_empty() && settings::rules_beyond(after, before).iter().any(|rule| rule.key.starts_with("column."))
     {

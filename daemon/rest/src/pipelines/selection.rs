@@ -8,6 +8,7 @@ use crate::{
     error::RestError,
     v1::{ColumnState, PipelineEdit, TableChoice},
 };
+use levada_connect::preset::present_key;
 use levada_connector_api::{Config, config::nearest};
 use levada_connector_mirror::setup::survey::SourceTable;
 use levada_java_compat::regex::{JavaRegex, Options, quote, split_list};
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-pub(super) const COLUMNS_KEY: &str = "column.include.list";
+const COLUMNS_KEY: &str = "column.include.list";
 
 pub(super) fn is_changed_by(request: &PipelineEdit) -> bool {
     let PipelineEdit { add_tables, remove_tables, exclude_columns, mask_columns, reveal_columns, .. } = request;
@@ -25,7 +26,8 @@ pub(super) fn is_changed_by(request: &PipelineEdit) -> bool {
 /// A source's configuration that selects all tables and columns of its schemas.
 pub(super) fn without_rules(source: &Config) -> Config {
     let mut config = source.clone();
-    config.retain(|key, _| !key.starts_with("column.") && key != TABLES_KEY && key != EXCLUDED_TABLES_KEY);
+    config
+        .retain(|key, _| !key.starts_with("column.") && ![TABLES_KEY, EXCLUDED_TABLES_KEY].contains(&present_key(key)));
     config
 }
 
@@ -152,11 +154,6 @@ impl Selection {
         self.columns.iter().filter(|(_, state)| **state != ColumnState::Clear).map(|(name, _)| name.pattern()).collect()
     }
 
-    /// The columns that it asks to send in clear.
-    pub(super) fn revealed(&self) -> Vec<&str> {
-        self.columns.iter().filter(|(_, state)| **state == ColumnState::Clear).map(|(name, _)| &*name.text).collect()
-    }
-
     /// The lists of a source's configuration that have to change.
     pub(super) fn patch(&self, source: &Config) -> Result<Patch> {
         let mut lists = Lists { source, changed: BTreeMap::new() };
@@ -241,7 +238,7 @@ struct Lists<'a> {
 
 impl Lists<'_> {
     fn get(&self, key: &str) -> Vec<String> {
-        let stored = || self.source.get(key).map(|list| split_list(list)).unwrap_or_default();
+        let stored = || settings::list(self.source, key).map(|list| split_list(list)).unwrap_or_default();
         self.changed.get(key).cloned().unwrap_or_else(stored)
     }
 
@@ -251,7 +248,7 @@ impl Lists<'_> {
 
     /// A source takes either an include list or an exclude list.
     fn choose(&mut self, [include, exclude]: [&str; 2], name: &Name, is_wanted: bool) -> Result<()> {
-        let has_include_list = self.source.get(include).is_some_and(|list| !list.trim().is_empty());
+        let has_include_list = settings::list(self.source, include).is_some_and(|list| !list.trim().is_empty());
         match (has_include_list, is_wanted) {
             (true, true) => self.add(include, name),
             (true, false) => self.remove(include, name),
@@ -284,7 +281,7 @@ impl Lists<'_> {
     }
 
     fn check_literal(&self, key: &str) -> Result<()> {
-        if self.source.get(key).is_some_and(|list| list.contains("${")) {
+        if settings::list(self.source, key).is_some_and(|list| list.contains("${")) {
             let key = settings::shown(key);
             return Err(RestError::bad_request(format!("{key} comes from a config provider; change it there")));
         }
@@ -308,7 +305,7 @@ impl Lists<'_> {
             let list = patterns.iter().map(escape).collect::<Vec<_>>().join(",");
             patch.insert(key, Some(list).filter(|list| !list.is_empty()));
         }
-        Ok(patch)
+        Ok(settings::in_stored_spelling(patch, self.source))
     }
 }
 

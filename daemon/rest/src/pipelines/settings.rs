@@ -1,13 +1,15 @@
 //! The keys that select and hide data, and their translation from and to a mirror's settings. Pure.
 
 use crate::v1::MirrorSettings;
+pub(super) use levada_connect::hiding::{hides, rules_beyond, selects, shown};
+use levada_connect::preset::present_key;
 use levada_connector_api::{Config, ConnectorKind};
 use levada_connector_mirror::{
     consistency::{config as consistency, config::TRANSACTION},
     setup::url::{InvalidMirror, Result},
 };
 use levada_java_compat::regex::split_list;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(super) const TABLES_KEY: &str = "table.include.list";
 pub(super) const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
@@ -15,14 +17,37 @@ pub(super) const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
 pub(super) const MASK_KEY: &str = "column.mask.with.8.chars";
 /// The keys of the excluded tables, the excluded columns and the masked columns.
 pub const RULE_KEYS: [&str; 3] = [EXCLUDED_TABLES_KEY, EXCLUDED_COLUMNS_KEY, MASK_KEY];
-const EXEMPTIONS_KEY: &str = "masking.exempt.list";
 const VERIFY_KEY: &str = "verify.interval.ms";
 /// The keys that tie the two connectors, their topics and their slot to the mirror's name.
-pub(super) const OWN_KEYS: [&str; 8] =
+const OWN_KEYS: [&str; 8] =
     ["name", "connector.class", "preset", "topic.prefix", "slot.name", "topics", "topics.regex", "mirror.id"];
 
 /// Keys to set, or with `None` to remove.
 pub(super) type Patch = BTreeMap<String, Option<String>>;
+
+/// A key of the patch that ties a pipeline together, in any spelling.
+pub(super) fn own_key(patch: &Patch) -> Option<&String> {
+    patch.keys().find(|key| OWN_KEYS.contains(&present_key(key)))
+}
+
+/// A source's list, which may be stored under an old spelling of `key`.
+pub(super) fn list<'a>(source: &'a Config, key: &str) -> Option<&'a String> {
+    source.iter().find(|(stored, _)| present_key(stored) == key).map(|(_, list)| list)
+}
+
+/// Makes a patch change each list under the spellings that `source` has, because two spellings must not contradict each other.
+pub(super) fn in_stored_spelling(mut patch: Patch, source: &Config) -> Patch {
+    for stored in source.keys().filter(|key| selects(key)) {
+        let present = present_key(stored);
+        let Some(list) = patch.get(present).filter(|_| !patch.contains_key(stored)).cloned() else { continue };
+
+        patch.insert(stored.clone(), list);
+        if !source.contains_key(present) {
+            patch.remove(present);
+        }
+    }
+    patch
+}
 
 /// The changes of the source and of the sink.
 pub(super) fn patches(settings: &MirrorSettings) -> Result<(Patch, Patch)> {
@@ -51,7 +76,7 @@ pub(super) fn patches(settings: &MirrorSettings) -> Result<(Patch, Patch)> {
 }
 
 fn patch(side: &'static str, explicit: &Patch, derived: &[(&str, Option<String>)]) -> Result<Patch> {
-    if let Some(key) = OWN_KEYS.into_iter().find(|key| explicit.contains_key(*key)) {
+    if let Some(key) = own_key(explicit) {
         return Err(InvalidMirror::new(side, format!("the mirror sets the key {key} itself; leave it out")));
     }
     let mut patch = explicit.clone();
@@ -88,12 +113,12 @@ pub(super) fn default_to_transactions(source: &mut Config, sink: &mut Config) ->
 
 /// The settings in stored configurations, without any further key.
 pub(super) fn stored(source: &Config, sink: &Config) -> MirrorSettings {
-    let list = |key: &str| Some(source.get(key).map(|list| patterns(list)).unwrap_or_default());
+    let rules = |key: &str| Some(list(source, key).map(|list| patterns(list)).unwrap_or_default());
     MirrorSettings {
-        tables: Some(source.get(TABLES_KEY).cloned().unwrap_or_default()),
-        exclude_tables: list(EXCLUDED_TABLES_KEY),
-        exclude_columns: list(EXCLUDED_COLUMNS_KEY),
-        mask_columns: list(MASK_KEY),
+        tables: Some(list(source, TABLES_KEY).cloned().unwrap_or_default()),
+        exclude_tables: rules(EXCLUDED_TABLES_KEY),
+        exclude_columns: rules(EXCLUDED_COLUMNS_KEY),
+        mask_columns: rules(MASK_KEY),
         verify_interval_ms: Some(sink.get(VERIFY_KEY).and_then(|ms| ms.trim().parse().ok()).unwrap_or(0)),
         consistency: sink.get(consistency::KEY).map(|value| value.trim().to_lowercase()),
         ..MirrorSettings::default()
@@ -106,52 +131,12 @@ fn patterns(list: &str) -> Vec<String> {
     if split_list(&patterns.join(",")) == patterns { patterns } else { vec![list.to_owned()] }
 }
 
-/// A key that hides data, and one of its patterns. The key may have a salt, so it has no `Debug` (invariant 12).
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rule {
-    pub key: String,
-    pub pattern: String,
-}
-
-impl std::fmt::Display for Rule {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} in {}", self.pattern, shown(&self.key))
-    }
-}
-
-/// Whether a source's key excludes, masks, hashes or truncates what its patterns match.
-pub(super) fn hides(key: &str) -> bool {
-    key.ends_with(".exclude.list") || key.starts_with("column.mask.") || key.starts_with("column.truncate.")
-}
-
-/// The rules that `config` has and `other` lacks.
-pub(super) fn rules_beyond(config: &Config, other: &Config) -> Vec<Rule> {
-    let rules = |config: &Config| {
-        let mut all = BTreeSet::new();
-        for (key, list) in config.iter().filter(|(key, _)| hides(key)) {
-            all.extend(
-                split_list(list).iter().map(|pattern| Rule { key: key.clone(), pattern: pattern.trim().to_owned() }),
-            );
-        }
-        all
-    };
-    let known = rules(other);
-    rules(config).into_iter().filter(|rule| !rule.pattern.is_empty() && !known.contains(rule)).collect()
-}
-
 /// The new patterns that must hide something, because no sent value can be taken back (invariant 16). Setting the key of an option
 /// directly is the way to add a rule before its table or column exists.
 pub(super) fn required_patterns(before: &Config, after: &Config, wanted: &MirrorSettings) -> Vec<String> {
-    let is_ahead = |key: &str| RULE_KEYS.contains(&key) && wanted.source_config.contains_key(key);
+    let is_ahead = |key: &str| {
+        let key = present_key(key);
+        RULE_KEYS.contains(&key) && wanted.source_config.keys().any(|given| present_key(given) == key)
+    };
     rules_beyond(after, before).into_iter().filter(|rule| !is_ahead(&rule.key)).map(|rule| rule.pattern).collect()
-}
-
-/// Whether a source's key decides which tables, columns and values are sent.
-pub(super) fn selects(key: &str) -> bool {
-    key.starts_with("column.") || key.ends_with(".include.list") || hides(key) || key == EXEMPTIONS_KEY
-}
-
-/// A key without the salt that the key of a hash has (invariant 12).
-pub(super) fn shown(key: &str) -> &str {
-    key.split_once(".with.salt.").map_or(key, |(start, _)| start)
 }

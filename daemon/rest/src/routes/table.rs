@@ -69,6 +69,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors/{connector}/leftovers" => pipelines::leftovers::of_connector, Read, CatchUp;
     // Needs the admin role, because a comparison could confirm a guessed password.
     POST   "/v1/connectors/{connector}/compare" => definition::compare, Admin, CatchUp, ReadOnly;
+    POST   "/v1/connectors/{connector}/reveals" => definition::reveals, Read, CatchUp, ReadOnly;
     // Needs the admin role, because a snapshot's filters are SQL.
     POST   "/v1/connectors/{connector}/snapshot" => snapshot::execute, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/snapshot/{action}" => snapshot::action, Operate, OwnerOnly;

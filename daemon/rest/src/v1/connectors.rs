@@ -1,7 +1,10 @@
 //! Bodies of `/v1/connectors`.
 
 use axum::http::HeaderName;
-use levada_connect::health::{CauseKind, is_dismissible};
+use levada_connect::{
+    health::{CauseKind, is_dismissible},
+    hiding::Reveal,
+};
 use levada_connector_api::{Activity, AppliedPosition, Config, Diagnostic};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -147,6 +150,17 @@ pub struct ConfigVersion {
     pub changed: Vec<String>,
     /// The keys that differ from the current version, including secret ones.
     pub differs: Vec<String>,
+    /// What a rollback to it would reveal.
+    #[serde(default)]
+    pub reveals: Vec<Reveal>,
+}
+
+/// The response to `POST /v1/connectors/{connector}/reveals`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reveals {
+    /// The rules that the save would end.
+    pub reveals: Vec<Reveal>,
 }
 
 /// `GET /v1/connectors/{connector}/health`.

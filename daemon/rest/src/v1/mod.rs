@@ -17,7 +17,7 @@ mod worker;
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
     ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLeftovers, ConnectorLogs,
-    ConnectorSummary, Dismissal, FINDING_HEADER, LogLine, Problem, SnapshotProgress, VerificationSummary,
+    ConnectorSummary, Dismissal, FINDING_HEADER, LogLine, Problem, Reveals, SnapshotProgress, VerificationSummary,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
@@ -27,6 +27,7 @@ pub use drafts::DraftSecrets;
 pub(crate) use drafts::{DraftDescription, DraftPipeline, DraftTable};
 pub use levada_connect::{
     health::CauseKind,
+    hiding::Reveal,
     repair::{Resync, ResyncRequest, ResyncTable},
     validate::FindingList,
     views::{OmittedTable, TableView},

@@ -5,7 +5,7 @@ use super::{
     ApplyArgs, ConfigArgs, CreateArgs, Saving, Waiting, Wanted, deployed, diff, findings,
     lifecycle::{self, Step},
     plan::{Action, Plan},
-    sink_topics, validate, wait,
+    reveals, sink_topics, validate, wait,
 };
 use crate::cli::{
     CliError,
@@ -43,13 +43,7 @@ pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> 
 
 pub(super) async fn apply(rest: &Rest, apply: &ApplyArgs, format: Format) -> Result<(), CliError> {
     let definitions = diff::load(&apply.from.files, apply.prune)?;
-    let deletions = if apply.prune { diff::undefined(rest, &definitions).await? } else { Vec::new() };
-
-    let mut plans = Vec::new();
-    for definition in &definitions {
-        let old = deployed::fetch(rest, &definition.name).await?;
-        plans.push(diff::compare(rest, definition, old).await?);
-    }
+    let (plans, deletions) = diff::plan_all(rest, &definitions, apply.prune).await?;
 
     let changed = reconcile(rest, &definitions, plans, &deletions, &apply.saving, &apply.waiting).await?;
     print_names(changed, format)
@@ -119,8 +113,9 @@ async fn reconcile(
         return validate::all_with_warnings(rest, &configs).await.map(|()| Vec::new());
     }
     validate::all(rest, &configs).await?;
-    for (plan, _) in changes.iter().filter(|(plan, _)| plan.action == Action::Update) {
-        approve(&plan.render(painted()), &format!("Update {}?", plan.name), saving)?;
+    for (plan, _) in changes.iter().filter(|(plan, _)| plan.action == Action::Update || !plan.reveals.is_empty()) {
+        let verb = if plan.action == Action::Create { "Create" } else { "Update" };
+        approve_plan(plan, &format!("{verb} {}?", plan.name), saving)?;
     }
     if !deletions.is_empty() {
         let text: String = deletions.iter().map(|plan| plan.render(painted())).collect();
@@ -177,8 +172,19 @@ async fn update(rest: &Rest, plan: &Plan, config: &RawConfig) -> Result<(), CliE
     Ok(())
 }
 
+/// As [`approve`], but a script needs `--yes` to end a rule that an edit of the pipeline has added.
+pub(super) fn approve_plan(plan: &Plan, question: &str, saving: &Saving) -> Result<(), CliError> {
+    let diff = plan.render(painted());
+    if saving.yes || !plan.reveals.iter().any(|reveal| reveal.undoes_edit) {
+        return approve(&diff, question, saving);
+    }
+
+    eprint!("{diff}");
+    reveals::confirm(plan, question)
+}
+
 /// Shows a diff on standard error, and asks for confirmation at a terminal.
-pub(super) fn approve(diff: &str, question: &str, saving: &Saving) -> Result<(), CliError> {
+fn approve(diff: &str, question: &str, saving: &Saving) -> Result<(), CliError> {
     eprint!("{diff}");
     if saving.yes || confirm(question)? { Ok(()) } else { Err(CliError::runtime("cancelled")) }
 }

@@ -4,6 +4,7 @@ use super::{
     DiffArgs,
     deployed::{self, Deployed},
     plan::{Action, Plan},
+    reveals,
     secrets::Secrets,
 };
 use crate::cli::{
@@ -18,14 +19,8 @@ use std::path::PathBuf;
 
 pub(super) async fn run(rest: &Rest, arguments: &DiffArgs, format: Format) -> Result<(), CliError> {
     let definitions = load(&arguments.from.files, arguments.prune)?;
-    let mut plans = Vec::new();
-    for definition in &definitions {
-        let old = deployed::fetch(rest, &definition.name).await?;
-        plans.push(compare(rest, definition, old).await?.0);
-    }
-    if arguments.prune {
-        plans.extend(undefined(rest, &definitions).await?);
-    }
+    let (plans, deletions) = plan_all(rest, &definitions, arguments.prune).await?;
+    let mut plans: Vec<_> = plans.into_iter().map(|(plan, _)| plan).chain(deletions).collect();
     plans.retain(|plan| plan.action != Action::Keep);
     let text = plans.iter().map(|plan| plan.render(painted())).collect::<Vec<_>>().join("\n");
     let names = plans.iter().map(|plan| plan.name.clone()).collect();
@@ -54,6 +49,24 @@ pub(super) fn load(paths: &[PathBuf], prune: bool) -> Result<Vec<Definition>, Cl
     Ok(definitions)
 }
 
+/// The result of [`compare`] for each definition, and with `prune` the deletions.
+pub(super) async fn plan_all(
+    rest: &Rest,
+    definitions: &[Definition],
+    prune: bool,
+) -> Result<(Vec<(Plan, RawConfig)>, Vec<Plan>), CliError> {
+    let deletions = if prune { undefined(rest, definitions).await? } else { Vec::new() };
+
+    let mut plans = Vec::new();
+    for definition in definitions {
+        let old = deployed::fetch(rest, &definition.name).await?;
+        plans.push(compare(rest, definition, old).await?);
+    }
+
+    reveals::add_renames(rest, &mut plans, &deletions).await?;
+    Ok((plans, deletions))
+}
+
 /// The plan for one definition, and the configuration to store.
 pub(super) async fn compare(
     rest: &Rest,
@@ -72,11 +85,16 @@ pub(super) async fn compare(
     let configs: Vec<&RawConfig> = old.iter().map(|old| &old.config).chain([&config]).collect();
     let secrets = Secrets::of(rest, &configs).await?;
     let state = definition.state.or(definition.initial_state.filter(|_| old.is_none()));
-    Ok((Plan::new(name, old.as_ref(), &config, state, &secrets), config))
+
+    let mut plan = Plan::new(name, old.as_ref(), &config, state, &secrets);
+    if plan.action == Action::Update {
+        plan.reveals = reveals::of(rest, name, &config).await?;
+    }
+    Ok((plan, config))
 }
 
 /// Plans the deletion of the connectors that are not in `definitions`.
-pub(super) async fn undefined(rest: &Rest, definitions: &[Definition]) -> Result<Vec<Plan>, CliError> {
+async fn undefined(rest: &Rest, definitions: &[Definition]) -> Result<Vec<Plan>, CliError> {
     let mut names = deployed::names(rest).await?;
     names.retain(|name| definitions.iter().all(|definition| definition.name != *name));
     Ok(names.iter().map(|name| Plan::delete(name)).collect())

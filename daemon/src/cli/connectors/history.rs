@@ -2,7 +2,7 @@
 
 use super::{
     RollbackArgs,
-    apply::{approve, wait_for_all},
+    apply::{approve_plan, wait_for_all},
     deployed::{self, Deployed},
     plan::{Action, Plan},
     secrets::Secrets,
@@ -63,7 +63,7 @@ pub(super) async fn rollback(rest: &Rest, arguments: &RollbackArgs) -> Result<()
         return print(&plan.render(painted()));
     }
     let number = target.version;
-    approve(&plan.render(painted()), &format!("Roll {name} back to version {number}?"), &arguments.saving)?;
+    approve_plan(&plan, &format!("Roll {name} back to version {number}?"), &arguments.saving)?;
     let body = json!({ "version": number });
     rest.save(Method::POST, &["v1", "connectors", name, "rollback"], &body, plan.tag.as_deref()).await?;
     say(&format!("{name} is rolled back to version {number}"));
@@ -84,5 +84,5 @@ fn plan(name: &str, deployed: &Deployed, target: &ConfigVersion) -> Plan {
             secrets.declared.insert(key.clone());
         }
     }
-    Plan::new(name, Some(deployed), &config, None, &secrets)
+    Plan { reveals: target.reveals.clone(), ..Plan::new(name, Some(deployed), &config, None, &secrets) }
 }

@@ -11,6 +11,7 @@ mod lifecycle;
 mod overview;
 mod plan;
 mod preview;
+mod reveals;
 mod secrets;
 mod show;
 mod sink_topics;
@@ -214,7 +215,7 @@ pub(super) struct Saving {
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Skip the confirmation, which only a terminal gets
+    /// Skip the confirmation, which only a terminal gets; a script needs this to end a rule that an edit of the pipeline added
     #[arg(long, short)]
     pub yes: bool,
 }

@@ -8,6 +8,7 @@ use super::{
 use crate::cli::output::{Tone, clean};
 use crate::connector_files::state_name;
 use levada_connect::{store::TargetState, validate::RawConfig};
+use levada_rest::v1::Reveal;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 use std::{collections::BTreeSet, fmt::Write};
@@ -43,6 +44,8 @@ pub(super) struct Plan {
     pub(super) state: TargetState,
     /// The entity tag of the configuration that `changes` start from.
     pub(super) tag: Option<String>,
+    /// What the node says that the changes reveal.
+    pub(super) reveals: Vec<Reveal>,
 }
 
 impl Plan {
@@ -75,12 +78,28 @@ impl Plan {
             Some(old) if old == state && changes.is_empty() => Action::Keep,
             Some(_) => Action::Update,
         };
-        Self { name: name.to_owned(), action, changes, old_state, state, tag: old.and_then(|old| old.tag.clone()) }
+        Self {
+            name: name.to_owned(),
+            action,
+            changes,
+            old_state,
+            state,
+            tag: old.and_then(|old| old.tag.clone()),
+            reveals: Vec::new(),
+        }
     }
 
     pub(super) fn delete(name: &str) -> Self {
         let (changes, state) = (Vec::new(), TargetState::Stopped);
-        Self { name: name.to_owned(), action: Action::Delete, changes, old_state: None, state, tag: None }
+        Self {
+            name: name.to_owned(),
+            action: Action::Delete,
+            changes,
+            old_state: None,
+            state,
+            tag: None,
+            reveals: Vec::new(),
+        }
     }
 
     /// The new state, if it differs from the old state. For a new connector, it must differ from the default state.
@@ -101,7 +120,7 @@ impl Plan {
             self.state_change().map(|new| json!({ "old": self.old_state.map(state_name), "new": state_name(new) }));
         json!({
             "name": self.name, "action": self.action, "restarts_tasks": self.restarts_tasks(), "offsets": self.offsets(),
-            "state": state, "changes": self.changes,
+            "state": state, "changes": self.changes, "reveals": self.reveals,
         })
     }
 
@@ -126,6 +145,9 @@ impl Plan {
                 let tone = if *offsets == OffsetEffect::Kept { Tone::Faint } else { Tone::Warning };
                 line(tone, format!("    {}", effect(*restarts_tasks, *offsets)));
             }
+        }
+        for reveal in &self.reveals {
+            line(Tone::Warning, format!("! reveals data: {}", reveal.message));
         }
         if let Some(new) = self.state_change() {
             let old = self.old_state.map(|old| format!("{} -> ", state_name(old))).unwrap_or_default();

@@ -8,6 +8,7 @@ use crate::{
     kinds::{COLUMN_WITHHELD, COMPUTED_COLUMN_WITHHELD, EXCLUDED_ROWS_CAPTURED, RULE_FOLLOWS_RENAME},
     mask,
     pattern::Patterns,
+    unmatched::qualified_forms,
 };
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
 use levada_connector_mirror::resync_remedy;
@@ -115,7 +116,7 @@ pub fn ineffective_rules(raw: &Config, namespace: &str, columns: &[CheckedColumn
                 (!clear.is_empty()).then(|| clear.join(", "))
             };
             let what = if matched.is_empty() {
-                format!("no column of a captured table; a pattern must match all of {namespace}.table.column")
+                format!("no column of a captured table; {}", correction(pattern, namespace, columns))
             } else if let Some(clear) = names(|column| column.is_unmaskable).filter(|_| is_mask) {
                 format!(
                     "columns that are not strings and are sent unchanged ({clear}); to hide them, use column.exclude.list"
@@ -136,4 +137,16 @@ pub fn ineffective_rules(raw: &Config, namespace: &str, columns: &[CheckedColumn
         }
     }
     found
+}
+
+/// The fix for a pattern that matches no column. It covers every namespace, because any of them may have the values to hide.
+fn correction(pattern: &str, namespace: &str, columns: &[CheckedColumn]) -> String {
+    let names: Vec<_> = columns.iter().map(|column| column.name.clone()).collect();
+    let forms = qualified_forms(pattern, &names);
+
+    if (1..=MAX_NAMES).contains(&forms.len()) {
+        format!("it lacks the {namespace}, so write {}", forms.join(","))
+    } else {
+        format!("a pattern must match all of {namespace}.table.column")
+    }
 }

@@ -108,6 +108,7 @@ fn edit_of(rest: &RestState, name: &MirrorName, request: &MirrorEdit, expected: 
     let members = Members::of_mirror(rest, name)?;
     let (source, sink) = members.mirror_configs()?;
     let (of_source, of_sink) = settings::patches(&request.settings)?;
+    let of_source = settings::in_stored_spelling(of_source, &source);
     if request.based_on.as_ref().is_some_and(|seen| *seen != json!(settings::stored(&source, &sink))) {
         let text = format!("the settings of mirror {name} were changed meanwhile; begin the edit again");
         return Err(RestError::new(StatusCode::CONFLICT, text));

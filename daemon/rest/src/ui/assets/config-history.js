@@ -1,7 +1,7 @@
 // A connector's earlier configurations, and rolling back to one.
 import { ask, fill, h, time, toast } from "./dom.js";
 import { get, getVersioned, sendIfUnchanged } from "./api.js";
-import { configChanges, diffLines } from "./diff.js";
+import { configChanges, diffLines, revealLines } from "./diff.js";
 
 const changes = (before, after) => {
   const lines = diffLines(configChanges(before, after));
@@ -13,8 +13,8 @@ export async function configHistory(place, { at, name, own, life }) {
   const stored = await getVersioned(`${at}/config`, life.signal);
   const { versions } = await get(`/v1${at}/history`, life.signal);
   const current = versions.at(-1);
-  async function rollBack({ version, config }) {
-    const done = await ask(`Roll ${name} back to version ${version}?`, [h("p", {}, "Its tasks restart with these changes. Offsets are not rolled back."), changes(current.config, config)],
+  async function rollBack({ version, config, reveals }) {
+    const done = await ask(`Roll ${name} back to version ${version}?`, [h("p", {}, "Its tasks restart with these changes. Offsets are not rolled back."), changes(current.config, config), ...revealLines(reveals)],
       "Roll back", () => sendIfUnchanged("POST", `/v1${at}/rollback`, { version }, stored.version));
     if (done) { toast(`Rolled back: ${name}`); location.hash = own; }
   }

@@ -1,11 +1,11 @@
 // A configuration as a form made from its keys, as JSON beside it, and what a save would change.
-import { counted, fill, h, say, toast } from "./dom.js";
+import { ask, counted, fill, h, say, toast } from "./dom.js";
 import { CHANGED_MEANWHILE, get, getVersioned, isAdmin, path, post, sendIfUnchanged } from "./api.js";
 import { findPlugin } from "./catalog.js";
 import { curlCommands } from "./commands.js";
 import { jsonEditor } from "./config-json.js";
 import { keysCard } from "./config-keys.js";
-import { configChanges } from "./diff.js";
+import { configChanges, revealLines } from "./diff.js";
 import { Draft, isError, withChanges } from "./draft.js";
 import { preview } from "./preview.js";
 import { changedLines, findingBlock } from "./remedies.js";
@@ -34,6 +34,8 @@ class Editor {
   edited = new Set();
   /** Counts the edits, so that a late response is ignored. */
   revision = 0;
+  /** What a save would reveal. */
+  reveals = [];
 
   /** `stored` has the configuration and the version that a save replaces. It is null for a new connector. */
   constructor(draft, stored, options) {
@@ -136,15 +138,18 @@ class Editor {
   async describe() {
     const { draft } = this;
     const revision = ++this.revision;
+    let reveals = [];
     try {
       await this.followClass();
       await draft.describe();
+      if (this.stored && isAdmin()) reveals = await draft.reveals();
     } catch (error) {
       if (revision === this.revision) say(this.error, error.message);
       return;
     }
     if (revision !== this.revision) return;
 
+    this.reveals = reveals;
     const preset = draft.description.fitting_preset;
     if (this.choosesPreset && preset !== (draft.values.preset ?? null)) {
       draft.change({ preset });
@@ -188,7 +193,7 @@ class Editor {
 
     if (stored) {
       const lines = changedLines(draft, stored.value, draft.values);
-      fill(this.changes, lines.length ? lines : h("span.soft", {}, "No changes."));
+      fill(this.changes, lines.length ? [...lines, ...revealLines(this.reveals)] : h("span.soft", {}, "No changes."));
     } else {
       fill(this.command, curlCommands([{ name: draft.name, config: draft.shownValues, initialState: this.initialState }]));
     }
@@ -238,6 +243,10 @@ class Editor {
       this.title.focus();
       throw new Error("The connector needs a name.");
     }
+
+    // A quick click comes before the list of changes shows this.
+    const reveals = this.stored ? await this.draft.reveals() : [];
+    if (reveals.length && !await ask("Send hidden data in clear?", revealLines(reveals), "Reveal and save", () => {})) return;
 
     try {
       // POST rejects a name that is taken; PUT would replace that connector.

@@ -6,6 +6,9 @@ import { compare, isObject, parseExact, stringify } from "./json.js";
 export const diffLines = changes => changes.map(({ name, before, after }) => h("div", {},
   before !== undefined && h("del", {}, `− ${name} = ${before}`), after !== undefined && h("ins", {}, `+ ${name} = ${after}`)));
 
+/** Lines for what the server says that a save reveals. */
+export const revealLines = (reveals = []) => reveals.map(({ message }) => h("p.finding.warning", {}, h("strong", {}, "Reveals data: "), message));
+
 /** The differences between two configurations, whose values are strings. */
 export function configChanges(before, after) {
   const [old, now] = [before, after].map(config => new Map(Object.entries(config)));

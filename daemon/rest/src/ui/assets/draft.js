@@ -72,6 +72,17 @@ export class Draft {
     if (request === this.#requests) this.description = description;
   }
 
+  /** What it would reveal in place of the stored connector of its name. */
+  async reveals() {
+    try {
+      return (await post(path`/v1/connectors/${this.name}/reveals`, this.config)).reveals;
+    } catch (error) {
+      // The connector was deleted, or an older node has responded.
+      if (error.status === 404) return [];
+      throw error;
+    }
+  }
+
   /** Learns which values of `config` may be displayed, and returns its description. */
   async judge(config) {
     const description = await post("/v1/drafts/describe", config);

@@ -1,7 +1,7 @@
 // The remedies of findings and problems. One that changes keys has a button.
 import { getVersioned, path, sendIfUnchanged } from "./api.js";
 import { shellCommand } from "./commands.js";
-import { configChanges, diffLines } from "./diff.js";
+import { configChanges, diffLines, revealLines } from "./diff.js";
 import { ask, copyable, h, toast, withCode } from "./dom.js";
 import { Draft, withChanges } from "./draft.js";
 
@@ -27,11 +27,11 @@ async function confirmChanges(configure) {
   const at = path`/connectors/${connector}/config`;
   const { value: stored, version } = await getVersioned(at);
   const draft = new Draft(connector, withChanges(stored, changes));
-  await Promise.all([draft.describe(), draft.judge(stored)]);
+  const [reveals] = await Promise.all([draft.reveals(), draft.describe(), draft.judge(stored)]);
 
   const content = [
     h("p", {}, "Its tasks restart with these changes."),
-    h("div.changes", {}, changedLines(draft, stored, draft.values)),
+    h("div.changes", {}, changedLines(draft, stored, draft.values), revealLines(reveals)),
   ];
   if (await ask(`Change ${connector}?`, content, "Apply", () => sendIfUnchanged("PATCH", at, changes, version))) {
     toast(`Changed: ${connector}`);

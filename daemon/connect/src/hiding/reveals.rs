@@ -1,0 +1,135 @@
+//! What a save reveals, and which rules an edit of a pipeline adds.
+
+use super::{
+    coverage::{EVERYTHING, Lists, literal_names, split_exceptions},
+    rule::{Effect, Level, Rule, Subject, shown},
+};
+use levada_connector_api::Config;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A rule that a save ends.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reveal {
+    /// Its key, without a salt.
+    pub key: String,
+    /// The pattern of what is no longer hidden.
+    pub pattern: String,
+    /// Whether an edit of the pipeline has added the rule. Older files and versions lack such a rule by accident.
+    pub undoes_edit: bool,
+    /// The same as a sentence.
+    pub message: String,
+}
+
+impl Reveal {
+    fn new(effect: Effect, rule: &Rule, undoes_edit: bool) -> Self {
+        let key = shown(&rule.key).to_owned();
+        let pattern = rule.pattern.clone();
+
+        let mut message = match effect {
+            Effect::Hides(..) => format!("the rule {rule} ends, so whatever only it hides is sent in clear"),
+            Effect::Includes(_) if pattern == EVERYTHING => {
+                format!("{key} ends, so whatever only it leaves out is sent in clear")
+            }
+            Effect::Includes(_) => format!("{key} no longer leaves out {pattern}, which is sent in clear"),
+            Effect::Exempts => format!("{key} gains {pattern}, so whatever is withheld of it is sent in clear"),
+        };
+        if undoes_edit {
+            message.push_str("; this undoes an edit of the pipeline");
+        }
+        Self { key, pattern, undoes_edit, message }
+    }
+}
+
+/// What a source would reveal if `after` replaced `before`. `edited` has the rules that edits of its pipeline have added.
+pub fn reveals(before: &Config, after: &Config, edited: &[Rule]) -> Vec<Reveal> {
+    let before = Lists::of(before);
+    let after = Lists::of(after);
+
+    // To include another table or a masked column is routine, unless an edit has left it out.
+    let is_routine = |effect: Effect, rule: &Rule| match effect {
+        Effect::Includes(Subject::Column) => after.covers(Effect::Hides(Subject::Column, Level::Masked), &rule.pattern),
+        Effect::Includes(_) => true,
+        Effect::Hides(..) | Effect::Exempts => false,
+    };
+
+    let of_edits = edited.iter().map(|rule| (rule.clone(), true));
+    let others = candidates(&before, &after).into_iter().map(|rule| (rule, false));
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    for (rule, undoes_edit) in of_edits.chain(others) {
+        let Some(effect) = Effect::of(&rule.key) else { continue };
+        let names = literal_names(&rule.pattern).unwrap_or_else(|| vec![rule.pattern.clone()]);
+
+        if (undoes_edit || !is_routine(effect, &rule)) && ends(&rule, &before, &after) && seen.insert((effect, names)) {
+            found.push(Reveal::new(effect, &rule, undoes_edit));
+        }
+    }
+    found
+}
+
+/// The `earlier` rules of edits, and those that the edit from `before` to `after` adds: the rules that its reversal would end.
+pub(crate) fn edited_rules(before: &Config, after: &Config, earlier: &[Rule]) -> Vec<Rule> {
+    let mut rules = BTreeSet::from_iter(in_force(earlier, before));
+
+    // What remains of an earlier edit's rule, after this edit has narrowed it, is still the rule of an edit.
+    let of_edits = Lists::new(rules.iter().cloned());
+    let mut unedited = Lists::of(before).rules;
+    unedited.retain(|(effect, rule)| !matches!(effect, Effect::Hides(..)) || !of_edits.covers(*effect, &rule.pattern));
+    let unedited = Lists::new(unedited.into_iter().map(|(_, rule)| rule));
+
+    let after = Lists::of(after);
+    let added = candidates(&after, &unedited).into_iter().filter(|rule| ends(rule, &after, &unedited));
+
+    // The exceptions stand for a narrowed pattern of an include list, which grows with each edit (invariant 9).
+    let is_redundant = |rule: &Rule| {
+        matches!(Effect::of(&rule.key), Some(Effect::Includes(_))) && !split_exceptions(&rule.pattern).1.is_empty()
+    };
+    rules.extend(added.filter(|rule| !is_redundant(rule)).map(Rule::without_salt));
+    rules.into_iter().collect()
+}
+
+/// Those of `rules` that `config` has.
+pub(crate) fn in_force(rules: &[Rule], config: &Config) -> Vec<Rule> {
+    let lists = Lists::of(config);
+    rules.iter().filter(|rule| holds(rule, &lists)).cloned().collect()
+}
+
+/// The rules that a change could end.
+fn candidates(before: &Lists, after: &Lists) -> BTreeSet<Rule> {
+    let mut rules = BTreeSet::new();
+    for (effect, rule) in &before.rules {
+        match effect {
+            Effect::Hides(..) => _ = rules.insert(rule.clone()),
+            Effect::Includes(_) => {
+                let left_out = split_exceptions(&rule.pattern).1.into_iter().chain([EVERYTHING]);
+                rules.extend(left_out.map(|pattern| rule.with_pattern(pattern)));
+            }
+            Effect::Exempts => {}
+        }
+    }
+
+    let admitted = after.rules.iter().filter(|(effect, _)| !matches!(effect, Effect::Hides(..)));
+    rules.extend(admitted.map(|(_, rule)| rule.clone()));
+    rules
+}
+
+/// Only a mask or an exclusion follows a rename, so an include list does not take the place of one.
+fn holds(rule: &Rule, lists: &Lists) -> bool {
+    match Effect::of(&rule.key) {
+        Some(effect @ Effect::Hides(..)) => lists.covers(effect, &rule.pattern),
+        Some(effect @ Effect::Includes(subject)) => {
+            !lists.covers(effect, &rule.pattern) || lists.covers(Effect::Hides(subject, Level::Excluded), &rule.pattern)
+        }
+        Some(Effect::Exempts) => !lists.covers(Effect::Exempts, &rule.pattern),
+        None => false,
+    }
+}
+
+fn ends(rule: &Rule, before: &Lists, after: &Lists) -> bool {
+    // A config provider may supply any pattern.
+    let may_be_admitted = Effect::of(&rule.key)
+        .is_some_and(|effect| !matches!(effect, Effect::Hides(..)) && after.has_placeholder_beyond(before, effect));
+    holds(rule, before) && (may_be_admitted || !holds(rule, after))
+}
