@@ -96,6 +96,7 @@ paths:
     post:
       operationId: createConnector
       summary: Create a connector
+      parameters: [{$ref: "#/components/parameters/replaces"}]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/CreateConnector"}}}
@@ -151,7 +152,7 @@ paths:
     put:
       operationId: putConnectorConfig
       summary: Create a connector, or replace its configuration
-      parameters: [{$ref: "#/components/parameters/ifMatch"}]
+      parameters: [{$ref: "#/components/parameters/ifMatch"}, {$ref: "#/components/parameters/replaces"}]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/ConfigInput"}}}
@@ -2857,6 +2858,14 @@ components:
         Adds `counted_records` or `counted_lag`, which omit transaction markers and aborted records. They are absent
         beyond 5,000 offsets, and where the node had no time to read them.
       schema: {type: boolean, default: false}
+    replaces:
+      name: replaces
+      in: query
+      description: >-
+        Repeatable. A source that the client is about to delete or change. The saved source is accepted although that one
+        writes the topics of its tables, and sends those tables once their topics are free. Specific to Levada.
+      schema: {type: array, items: {type: string}}
+      explode: true
     ifMatch:
       name: If-Match
       in: header

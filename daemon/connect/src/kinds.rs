@@ -100,6 +100,11 @@ levada_connector_api::declare_kinds! {
     /// it. The command in the report makes the sink accept or drop tombstones.
     pub(crate) TOMBSTONES_FAIL = "tombstones_fail_sink", MissingData, WithCondition;
 
+    /// Another source was the first to write a table's topic, and one of the two has a preset that could replace the
+    /// other's rows. So this table is not sent, while the source's other tables are. Remove it from one of the sources.
+    /// Once the topic is free, the table is read whole, and replaces the earlier rows.
+    pub(crate) TOPIC_TAKEN = "topic_taken", MissingData, WithCondition;
+
     /// A sink keeps the tables of a source with `preset=mirror` by key, but lacks the preset. It follows no migration,
     /// and the source reports none, so its tables can become out of date unnoticed. Set `preset=mirror` on the sink
     /// too.

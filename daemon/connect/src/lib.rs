@@ -19,6 +19,7 @@ pub mod plugin;
 pub mod preset;
 pub mod preview;
 pub mod repair;
+mod routers;
 pub mod row_claims;
 pub mod schemas;
 pub mod secret_keys;
@@ -31,6 +32,7 @@ mod submitted_records;
 pub mod task;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod topic_claims;
 pub mod validate;
 pub mod views;
 pub mod worker;

@@ -3,6 +3,7 @@
 //! Older workers and most plugins publish no [`TaskState`], so it is recovered here from their progress and their reports. No
 //! other code reads the text of a phase. The strings in this file are those of earlier releases, and must not change.
 
+use crate::kinds::TOPIC_TAKEN;
 use levada_connector_api::{
     Activity, AppliedPosition, Diagnostic, DiagnosticKind, Impact, Progress, Severity, TableCondition, TableFault,
     TaskState,
@@ -56,7 +57,7 @@ pub(crate) fn fault(report: &Diagnostic) -> Option<TableFault> {
     let is_note = report.severity == Severity::Note;
     let has_subject = report.table.is_some() || report.topic.is_some();
 
-    let condition = if *kind == DiagnosticKind::TABLE_NOT_CAPTURED {
+    let condition = if *kind == DiagnosticKind::TABLE_NOT_CAPTURED || *kind == TOPIC_TAKEN {
         if is_note { TableCondition::PartlyCaptured } else { TableCondition::NotCaptured }
     } else if is_note {
         return None;

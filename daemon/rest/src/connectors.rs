@@ -65,12 +65,13 @@ pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Json<Va
 /// `POST /connectors`.
 pub(crate) async fn create(
     State(rest): State<RestState>,
+    query: Query,
     headers: HeaderMap,
     JsonBody(body): JsonBody,
 ) -> Result<Response> {
     let request = dto::parse_create(body)?;
     let config = auth::reveal(&rest, &request.name, with_name(request.config, &request.name)?)?;
-    let info = rest.herder.create(&request.name, &config, request.target).await?;
+    let info = rest.herder.replacing(query.all("replaces")).create(&request.name, &config, request.target).await?;
     Ok(created(&rest, &headers, info))
 }
 
@@ -139,13 +140,14 @@ pub(crate) async fn findings(
 pub(crate) async fn put_config(
     State(rest): State<RestState>,
     params: Params,
+    query: Query,
     headers: HeaderMap,
     IfMatch(expected): IfMatch,
     JsonBody(body): JsonBody,
 ) -> Result<Response> {
     let name = params.get(0);
     let config = auth::reveal(&rest, name, with_name(dto::parse_config(body)?, name)?)?;
-    let (new, info) = rest.herder.put_config(name, &config, expected).await?;
+    let (new, info) = rest.herder.replacing(query.all("replaces")).put_config(name, &config, expected).await?;
     Ok(if new { created(&rest, &headers, info) } else { saved(&rest, info) })
 }
 

@@ -5,7 +5,7 @@ use super::{
     error::HerderError,
     model::{ConnectorDescription, RestartRequest},
     precondition::Precondition,
-    remains, reviews,
+    remains, reviews, table_collisions,
     view::View,
 };
 use crate::{
@@ -38,6 +38,8 @@ pub struct HerderHandle {
     pub(super) converters: Arc<dyn Converters>,
     pub(super) options: Arc<WorkerOptions>,
     previews: preview::Slots,
+    /// See [`Self::replacing`].
+    pub(super) replaced: Vec<String>,
 }
 
 impl HerderHandle {
@@ -50,7 +52,24 @@ impl HerderHandle {
         converters: Arc<dyn Converters>,
         options: Arc<WorkerOptions>,
     ) -> Self {
-        Self { commands, view, worker, bus, offset_store, converters, options, previews: preview::Slots::default() }
+        Self {
+            commands,
+            view,
+            worker,
+            bus,
+            offset_store,
+            converters,
+            options,
+            previews: preview::Slots::default(),
+            replaced: Vec::new(),
+        }
+    }
+
+    /// A handle that saves a source although these sources have the topics of its tables, because the caller is about to
+    /// delete or change them. The tables wait until then.
+    #[must_use]
+    pub fn replacing<'a>(&self, sources: impl Iterator<Item = &'a str>) -> Self {
+        Self { replaced: sources.map(str::to_owned).collect(), ..self.clone() }
     }
 
     /// The state that can be read without waiting for the herder.
@@ -155,6 +174,7 @@ impl HerderHandle {
         let examined = self.examine(&config).await;
         if let Some(end) = &examined {
             self.reject_collision(&end.profile)?;
+            table_collisions::reject(self, &end.profile).await?;
         }
         Ok((config, examined))
     }

@@ -53,6 +53,7 @@ mod shared_health;
 mod sink_files;
 mod slot;
 mod slot_watch;
+mod table_collisions;
 #[cfg(test)]
 mod tests;
 mod trimming;
@@ -185,6 +186,7 @@ impl Herder {
             config: Arc::clone(&config),
             statuses: Arc::clone(&self.statuses),
             row_claims: Arc::clone(&self.reports.row_claims),
+            topic_claims: Arc::clone(&self.reports.topic_claims),
             registry: RwLock::new(self.registry),
             reloading: tokio::sync::Mutex::default(),
             events: Arc::clone(&self.reports.events),

@@ -295,6 +295,9 @@ impl HerderHandle {
         let records = records.chain(notes.inherited_offsets.change(name, None));
         let records = records.chain(notes.slots.change(name, None));
         self.write_findings(name, records.chain(notes.outdated.change(name, None)).collect()).await;
+
+        // If this fails, the claims are ignored while no connector has the name.
+        let _ = time::timeout(STORE_TIMEOUT, self.view.topic_claims.release(name)).await;
     }
 
     /// Hides a connector's finding or gap, or shows it again (invariant 17).

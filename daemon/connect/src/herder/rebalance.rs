@@ -53,6 +53,7 @@ impl Ownership {
         }
         self.view.statuses.set_write_mode(workload.write_mode());
         self.offsets.set_write_mode(workload.write_mode());
+        self.view.topic_claims.set_shared(!workload.is_alone());
         let previous = self.view.workload.send_replace(workload.clone());
         self.view.outage.workload_changed(&previous, &workload);
         self.reset_statuses(&previous, &workload);

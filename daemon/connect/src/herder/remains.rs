@@ -72,8 +72,9 @@ impl DeletedConnectors<'_> {
     }
 }
 
-/// Notes that a source with `preset=table` is about to forget its rows.
+/// Notes that a source is about to forget its rows, and to read all its tables again.
 pub(super) async fn note_reset(view: &View, name: &str, has_offsets: bool) -> Result<(), HerderError> {
+    view.topic_claims.remove(&view.topic_claims.pending(name)).await?;
     Ok(view.row_claims.note_reset(name, has_offsets, view.events.clock.wall_ms()).await?)
 }
 

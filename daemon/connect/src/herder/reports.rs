@@ -6,7 +6,7 @@
 use super::{events::EventLog, gaps::Gaps};
 use crate::{
     row_claims::RowClaims,
-    store::{ConfigState, State, StatusKey, StatusStore},
+    store::{ConfigState, State, StatusKey, StatusStore, TopicClaims},
     task::{TaskId, TaskStatus, TaskStatusListener},
 };
 use levada_bus::{BoxFuture, LostRecords};
@@ -30,6 +30,7 @@ pub struct TaskReports {
     /// The herder fills it.
     pub(super) configs: Arc<RwLock<ConfigState>>,
     pub(super) row_claims: Arc<RowClaims>,
+    pub(super) topic_claims: Arc<TopicClaims>,
     pub(super) events: Arc<EventLog>,
     topic_tracking: bool,
     versions: Mutex<BTreeMap<TaskId, String>>,
@@ -45,6 +46,7 @@ impl TaskReports {
         let configs = Arc::default();
         Arc::new(Self {
             row_claims: Arc::new(RowClaims::new(Arc::clone(&statuses), Arc::clone(&configs))),
+            topic_claims: Arc::new(TopicClaims::new(Arc::clone(&statuses), Arc::clone(&configs))),
             statuses,
             configs,
             events: Arc::new(EventLog::new(clock)),
@@ -149,6 +151,10 @@ impl TaskStatusListener for TaskReports {
 
     fn row_claims(&self) -> Option<&RowClaims> {
         Some(&self.row_claims)
+    }
+
+    fn topic_claims(&self) -> Option<Arc<TopicClaims>> {
+        Some(Arc::clone(&self.topic_claims))
     }
 
     fn signal_topic_seen<'a>(

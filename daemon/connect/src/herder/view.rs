@@ -24,6 +24,7 @@ use crate::{
     sink_task::SinkTaskOptions,
     store::{
         ConfigMark, ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState,
+        TopicClaims,
     },
     task::{TaskHealth, TaskId},
     worker::{RestartPolicy, RunningTask},
@@ -44,6 +45,7 @@ pub struct View {
     pub(super) config: Arc<RwLock<ConfigState>>,
     pub(super) statuses: Arc<StatusStore>,
     pub(super) row_claims: Arc<RowClaims>,
+    pub(super) topic_claims: Arc<TopicClaims>,
     pub(super) registry: RwLock<Arc<Registry>>,
     /// Held during a reload of the plugins.
     pub(super) reloading: tokio::sync::Mutex<()>,

@@ -1,6 +1,6 @@
 //! Has a task with `preset=table` pass the checks of [`crate::row_claims`] before it writes.
 //!
-//! Each function returns `false` if the task is asked to stop first.
+//! Each check returns `false` if the task is asked to stop first.
 
 use super::SourceTaskOptions;
 use crate::{
@@ -47,24 +47,36 @@ fn claim_topics(
     })
 }
 
-/// Repeats a check until the cluster responds.
 fn pass<F>(shared: &SharedTaskState, source: &Claimant, check: impl Fn() -> F) -> Result<bool, TaskFailure>
 where
     F: Future<Output = levada_bus::Result<Result<(), Conflict>>>,
 {
+    let Some(verdict) = retried(shared, CHECK, check)? else { return Ok(false) };
+    verdict.map(|()| true).map_err(|conflict| TaskFailure::connect(source.explain(&conflict)))
+}
+
+/// Repeats a call until the cluster responds. `None` if the task is asked to stop first.
+pub(super) fn retried<T, F>(
+    shared: &SharedTaskState,
+    name: &'static str,
+    call: impl Fn() -> F,
+) -> Result<Option<T>, TaskFailure>
+where
+    F: Future<Output = levada_bus::Result<T>>,
+{
     loop {
-        match shared.wait_or_stop(check()) {
-            None => return Ok(false),
-            Some(Ok(verdict)) => {
-                shared.call_succeeded(CHECK);
-                return verdict.map(|()| true).map_err(|conflict| TaskFailure::connect(source.explain(&conflict)));
+        match shared.wait_or_stop(call()) {
+            None => return Ok(None),
+            Some(Ok(response)) => {
+                shared.call_succeeded(name);
+                return Ok(Some(response));
             }
-            Some(Err(error)) if error.is_retriable() => shared.call_failed(CHECK, &error.to_string()),
-            Some(Err(error)) => return Err(TaskFailure::bus("could not check the source's earlier rows", &error)),
+            Some(Err(error)) if error.is_retriable() => shared.call_failed(name, &error.to_string()),
+            Some(Err(error)) => return Err(TaskFailure::bus(&format!("the {name} has failed"), &error)),
         }
 
         if shared.wait_stop(RETRY_DELAY) {
-            return Ok(false);
+            return Ok(None);
         }
     }
 }

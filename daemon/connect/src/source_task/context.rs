@@ -40,6 +40,8 @@ pub(super) struct Context {
 pub(super) struct Diagnostics {
     of_task: Vec<Diagnostic>,
     pub(super) of_worker: Vec<Diagnostic>,
+    /// The tables that wait for their topics.
+    pub(super) of_topics: Vec<Diagnostic>,
 }
 
 impl Context {
@@ -47,7 +49,7 @@ impl Context {
     pub(super) fn report(&self, change: impl FnOnce(&mut Diagnostics)) {
         let mut all = self.diagnostics.lock();
         change(&mut all);
-        self.shared.set_problems(all.of_task.iter().chain(&all.of_worker).cloned().collect());
+        self.shared.set_problems(all.of_task.iter().chain(&all.of_worker).chain(&all.of_topics).cloned().collect());
     }
 
     /// Waits for a call to the offset store.

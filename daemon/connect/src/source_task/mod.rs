@@ -18,6 +18,7 @@ mod record_limit;
 mod retention;
 mod runner;
 mod signals;
+mod topic_gate;
 mod topics;
 mod upcoming;
 

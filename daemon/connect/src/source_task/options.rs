@@ -5,6 +5,7 @@ use crate::{
     preset,
     row_claims::Claimant,
     task::{ErrorPolicy, OptionsError, TaskTimes},
+    topic_claims::TableTopics,
 };
 use levada_bus::{NewTopic, ProducerOptions};
 use levada_connector_api::{Config, Preset};
@@ -36,6 +37,8 @@ pub struct SourceTaskOptions {
     pub preset: Option<Preset>,
     /// Set for a source with `preset=table` that must know its earlier rows.
     pub claimant: Option<Claimant>,
+    /// Set for a CDC source, which claims the topics of its tables.
+    pub table_topics: Option<TableTopics>,
     /// The worker's internal topics, which no source may write to.
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.

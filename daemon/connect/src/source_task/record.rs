@@ -5,7 +5,13 @@ mod origin;
 mod packed;
 mod staged;
 
-use super::{SourceTaskSpec, retention::RetentionCheck, topics, upcoming::Upcoming};
+use super::{
+    SourceTaskSpec,
+    retention::RetentionCheck,
+    topic_gate::TopicGate,
+    topics,
+    upcoming::{Upcoming, topic_of},
+};
 use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
 use crate::validate::reserved_topic_text;
 use headers::Converted;
@@ -21,7 +27,7 @@ use std::{collections::VecDeque, sync::Arc};
 pub(super) enum Sent {
     /// The producer has added it to the batch with this id.
     Appended(u64),
-    /// A transform dropped it, or its error is tolerated.
+    /// A transform dropped it, its error is tolerated, or another source has its topic.
     Skipped,
     /// Its error is not tolerated. The task fails, unless it returns the record to its sender.
     Failed(Box<RecordError>),
@@ -47,9 +53,16 @@ pub(super) struct RecordSender {
     pub retention: RetentionCheck,
     /// The states of the prepared records that are not sent yet.
     prepared: VecDeque<Prepared>,
+    gate: Option<TopicGate>,
+    /// For a task with a gate and transforms, the topics to which it has addressed the records that are not sent yet.
+    origins: VecDeque<Arc<str>>,
 }
 
 impl RecordSender {
+    pub(super) fn new(gate: Option<TopicGate>) -> Self {
+        Self { gate, ..Self::default() }
+    }
+
     /// Runs a poll's records through the stages of plugins, if the task has any. [`Self::send`] must then get each of
     /// `records`, in order. With `may_reject`, the task may continue after a [failed](Sent::Failed) record.
     pub(super) fn prepare(
@@ -59,6 +72,9 @@ impl RecordSender {
         records: &mut Vec<PolledRecord>,
         may_reject: bool,
     ) -> Result<(), TaskFailure> {
+        if self.gate.is_some() && !spec.transforms.is_empty() {
+            self.origins = records.iter().map(topic_of).cloned().collect();
+        }
         self.prepared = staged::prepare(shared, spec, records, may_reject)?;
         Ok(())
     }
@@ -75,6 +91,15 @@ impl RecordSender {
     ) -> Result<Sent, TaskFailure> {
         if !spec.transforms.is_empty() || !self.prepared.is_empty() {
             upcoming.records = &[];
+        }
+
+        // The gate precedes the converters, which would register a schema for the other source's topic.
+        let addressed = self.origins.pop_front();
+        if let PolledRecord::Packed(template, _) = &record
+            && spec.transforms.is_empty()
+            && let Some(unsent) = self.check_gate(&template.topic, &template.topic, upcoming)?
+        {
+            return Ok(unsent);
         }
 
         let later = upcoming.checkpoints;
@@ -114,6 +139,9 @@ impl RecordSender {
         if self.is_reserved(spec, topic) {
             let error = ConnectorError::data(reserved_topic_text(topic));
             return Ok(give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error));
+        }
+        if let Some(unsent) = self.check_gate(addressed.as_ref().unwrap_or(topic), topic, upcoming)? {
+            return Ok(unsent);
         }
         let failed = |stage, class: &str, error: ConvertError| {
             give_up(shared, spec, stage, class, (&record.topic, record.partition), &ConnectorError::from(error))
@@ -164,6 +192,22 @@ impl RecordSender {
         Ok(sent)
     }
 
+    /// The outcome of a record that may not enter its topic (invariant 15).
+    #[inline]
+    fn check_gate(
+        &mut self,
+        origin: &Arc<str>,
+        topic: &Arc<str>,
+        upcoming: Upcoming<'_>,
+    ) -> Result<Option<Sent>, TaskFailure> {
+        let Some(gate) = &mut self.gate else { return Ok(None) };
+        Ok(match gate.admits(origin, topic, upcoming)? {
+            Some(true) => None,
+            Some(false) => Some(Sent::Skipped),
+            None => Some(Sent::Stopping),
+        })
+    }
+
     fn is_reserved(&self, spec: &SourceTaskSpec, topic: &Arc<str>) -> bool {
         !self.topics.is_active(topic) && spec.options.reserved_topics.iter().any(|reserved| **reserved == **topic)
     }
@@ -174,6 +218,7 @@ impl RecordSender {
         self.headers = Converted::default();
         self.templates = Templates::default();
         self.prepared = VecDeque::new();
+        self.origins = VecDeque::new();
     }
 
     /// Brings the counters per topic up to date; called after each batch.

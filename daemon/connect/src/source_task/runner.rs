@@ -12,6 +12,7 @@ use super::{
     outcomes::Outcomes,
     producer,
     record::{RecordSender, Sent},
+    topic_gate::TopicGate,
     upcoming::Upcoming,
 };
 use crate::{
@@ -119,13 +120,13 @@ fn run(
         cuts,
         outcomes,
         last_flush: now,
+        sender: RecordSender::new(TopicGate::start(&context, &spec.options)),
         spec,
         is_movable: task.is_movable(),
         task: Overlapped::new(Arc::clone(shared), task),
         last_poll: Duration::ZERO,
         is_due_after_suspension: false,
         producer,
-        sender: RecordSender::default(),
         submitted: SubmittedRecords::default(),
         deltas: DeltaEncoder::default(),
         appended: 0,

@@ -21,7 +21,7 @@ impl<'a> Upcoming<'a> {
     /// Each topic once, in the order of the records.
     pub(super) fn topics(self) -> impl Iterator<Item = &'a str> {
         let mut seen = HashSet::new();
-        self.records.iter().map(topic_of).filter(move |topic| seen.insert(*topic))
+        self.records.iter().map(|record| &**topic_of(record)).filter(move |topic| seen.insert(*topic))
     }
 
     /// The first key schema of each of `topics` that has one.
@@ -45,12 +45,12 @@ impl<'a> Upcoming<'a> {
     /// Only a topic's first record counts, so that the versions of its subject keep the order of its records.
     fn first_schemas(self, topics: &[String], schema_of: SchemaOf) -> Vec<(&'a str, &'a Arc<Schema>)> {
         let mut unseen: HashSet<_> = topics.iter().map(String::as_str).collect();
-        let firsts = self.records.iter().filter(|record| unseen.remove(topic_of(record)));
-        firsts.filter_map(|record| Some((topic_of(record), schema_of(record)?))).collect()
+        let firsts = self.records.iter().filter(|record| unseen.remove(&**topic_of(record)));
+        firsts.filter_map(|record| Some((&**topic_of(record), schema_of(record)?))).collect()
     }
 }
 
-fn topic_of(record: &PolledRecord) -> &str {
+pub(super) fn topic_of(record: &PolledRecord) -> &Arc<str> {
     match record {
         PolledRecord::Plain(record) => &record.topic,
         PolledRecord::Packed(template, _) => &template.topic,

@@ -98,6 +98,49 @@ pub(crate) struct Claim {
     pub reset_ms: Option<i64>,
 }
 
+/// States that a CDC source has records of a table for a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TopicClaim {
+    pub source: String,
+    pub topic: String,
+    /// The topics of those records before transforms.
+    pub origins: BTreeSet<String>,
+    pub state: ClaimState,
+    /// When the source has got the topic, or else first requested it, in milliseconds since the epoch.
+    pub since_ms: i64,
+}
+
+impl TopicClaim {
+    pub(crate) fn new(source: &str, topic: &str, since_ms: i64) -> Self {
+        let state = ClaimState::Writing;
+        Self { source: source.to_owned(), topic: topic.to_owned(), origins: BTreeSet::new(), state, since_ms }
+    }
+
+    /// False if it only stands for an active topic.
+    pub(crate) fn is_stored(&self) -> bool {
+        !self.origins.is_empty()
+    }
+}
+
+/// The stages of a [`TopicClaim`]. The claim to a free topic begins with the last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ClaimState {
+    /// The records are discarded, because this other source has the topic.
+    Waiting(String),
+    /// They still are, but the source gets the topic if its next request finds it free.
+    Released,
+    /// The source has the topic, which lacks the discarded records.
+    Unread,
+    Writing,
+}
+
+impl ClaimState {
+    pub(crate) fn has_topic(&self) -> bool {
+        matches!(self, Self::Unread | Self::Writing)
+    }
+}
+
 /// The problems and the state of a task, for the other workers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TaskNote {
@@ -175,9 +218,18 @@ impl<T: Clone + PartialEq + Serialize + DeserializeOwned> PerConnector<T> {
         self.values.read().clone()
     }
 
+    pub(super) fn select(&self, is_wanted: impl Fn(&T) -> bool) -> Vec<T> {
+        self.values.read().values().filter(|value| is_wanted(value)).cloned().collect()
+    }
+
+    /// The record that stores or removes a note.
+    pub(super) fn record(&self, connector: &str, value: Option<&T>) -> WriteRecord {
+        record(self.prefix, connector, value)
+    }
+
     /// Sets or removes a note, and returns the record that stores this.
     pub(crate) fn set(&self, connector: &str, value: Option<T>) -> WriteRecord {
-        let stored = record(self.prefix, connector, value.as_ref());
+        let stored = self.record(connector, value.as_ref());
         match value {
             Some(value) => self.values.write().insert(connector.to_owned(), value),
             None => self.values.write().remove(connector),
@@ -227,6 +279,8 @@ pub(crate) struct Notes {
     pub former_tables: PerConnector<BTreeMap<String, Option<u64>>>,
     /// For an import that was created with the offsets of a deleted one, how many there were.
     pub inherited_offsets: PerConnector<usize>,
+    /// The claims of CDC sources to their tables' topics, under `TOPIC/SOURCE`.
+    pub topic_claims: PerConnector<TopicClaim>,
     /// What the sources with `preset=table` have written, under `TOPIC/SOURCE`. Like their rows, this outlives them.
     pub row_claims: PerConnector<Claim>,
     /// The cluster's number of recoveries when such a source last started.
@@ -256,6 +310,7 @@ impl Default for Notes {
             remains: PerConnector::new("levada-remains-"),
             former_tables: PerConnector::new("levada-former-tables-"),
             inherited_offsets: PerConnector::new("levada-inherited-"),
+            topic_claims: PerConnector::new("levada-topic-claim-"),
             row_claims: PerConnector::new("levada-row-claim-"),
             row_recoveries: PerConnector::new("levada-row-recoveries-"),
             requests: broadcast::Sender::new(64),
@@ -289,6 +344,7 @@ impl Notes {
         self.remains.apply(key, value);
         self.former_tables.apply(key, value);
         self.inherited_offsets.apply(key, value);
+        self.topic_claims.apply(key, value);
         self.row_claims.apply(key, value);
         self.row_recoveries.apply(key, value);
         if key.starts_with(REQUEST)

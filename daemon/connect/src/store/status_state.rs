@@ -303,7 +303,8 @@ impl StatusState {
 
     /// The topics a connector uses, sorted.
     pub fn topics(&self, name: &str) -> Vec<String> {
-        let of_connector = self.entries.keys().filter_map(|key| match key {
+        let first = StatusKey::Topic { connector: name.to_owned(), topic: String::new() };
+        let of_connector = self.entries.range(first..).map_while(|(key, _)| match key {
             StatusKey::Topic { connector, topic } if connector == name => Some(topic.clone()),
             _ => None,
         });

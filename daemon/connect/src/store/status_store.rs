@@ -168,6 +168,13 @@ impl StatusStore {
         }
     }
 
+    /// Reads the notes of the whole topic, without changing [`Self::notes`].
+    pub(super) async fn read_notes(&self) -> levada_bus::Result<Notes> {
+        let notes = Notes::default();
+        self.topic.load(|record| notes.apply(record.key.as_deref(), record.value.as_deref())).await?;
+        Ok(notes)
+    }
+
     /// Appends the records of [`Self::notes`] and [`Self::reviews`].
     pub(crate) async fn write_notes(&self, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
         self.topic.write(records).await

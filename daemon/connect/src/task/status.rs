@@ -1,6 +1,6 @@
 //! Identity and states of a task.
 
-use crate::row_claims::RowClaims;
+use crate::{row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
 use levada_connector_mirror::reconciler::Review;
@@ -84,6 +84,11 @@ pub trait TaskStatusListener: Send + Sync {
 
     /// Which sources with `preset=table` have written which topics.
     fn row_claims(&self) -> Option<&RowClaims> {
+        None
+    }
+
+    /// Which CDC sources have the topics of which tables.
+    fn topic_claims(&self) -> Option<Arc<TopicClaims>> {
         None
     }
 

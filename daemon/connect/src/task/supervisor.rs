@@ -411,7 +411,7 @@ impl SharedTaskState {
     }
 
     /// Queues a signal for the task.
-    pub(super) fn signal_task(&self, signal: TaskSignal) -> Result<(), SignalError> {
+    pub(crate) fn signal_task(&self, signal: TaskSignal) -> Result<(), SignalError> {
         // Only sinks have a lag.
         if self.has_lag {
             return Err(SignalError::NotTaken);

@@ -17,6 +17,7 @@ use crate::{
     stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
     task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
+    topic_claims::TableTopics,
     validate::Transactions,
 };
 use levada_bus::{BoxFuture, OwnerToken};
@@ -249,6 +250,7 @@ impl ConnectWorker {
         options.producer.uncompressed_topics.clone_from(&options.reserved_topics);
         options.unresolved = unresolved;
         options.claimant = claimant;
+        options.table_topics = TableTopics::of(&launch.connector).filter(|_| is_own(&launch.plugin));
         options.writes_last_poll = launch.plugin.placement == Placement::Java;
         match transactions {
             Transactions::Preferred | Transactions::Required => {

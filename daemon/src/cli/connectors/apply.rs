@@ -18,6 +18,9 @@ use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
+/// The most connectors that a save names in its URL, whose length servers limit.
+const MAX_REPLACED: usize = 100;
+
 pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> Result<(), CliError> {
     let unknown = |name: &str| CliError::config(format!("--state {name} is unknown; use running, paused or stopped"));
     let state = create.state.as_deref().map(|name| parse_state(name).ok_or_else(|| unknown(name))).transpose()?;
@@ -32,7 +35,7 @@ pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> 
     let mut created = Vec::new();
     for (definition, config) in definitions.into_iter().zip(&configs) {
         let state = state.or(definition.state).or(definition.initial_state).unwrap_or_default();
-        post(rest, &definition.name, config, state).await?;
+        post(rest, &definition.name, config, state, &[]).await?;
         created.push((definition.name, state));
     }
     let waited = wait_for_all(rest, &created, &create.waiting).await;
@@ -121,10 +124,23 @@ async fn reconcile(
         let text: String = deletions.iter().map(|plan| plan.render(painted())).collect();
         approve(&text, &format!("Delete {}?", counted(deletions.len(), "connector", "connectors")), saving)?;
     }
+
+    // A source may take its tables from one that is changed or deleted after it.
+    let is_updated = |plan: &&Plan| plan.action == Action::Update && !plan.changes.is_empty();
+    let waiting = &Waiting {
+        releasing: changes.iter().map(|(plan, _)| plan).filter(is_updated).map(|plan| plan.name.clone()).collect(),
+        pruned: deletions.iter().map(|plan| plan.name.clone()).collect(),
+        ..waiting.clone()
+    };
+    let mut replaced: Vec<_> =
+        waiting.pruned.iter().chain(&waiting.releasing).map(|name| ("replaces", name.as_str())).collect();
+
     for (plan, config) in &changes {
+        replaced.retain(|(_, name)| *name != plan.name);
+        let query = replaced.get(..MAX_REPLACED).unwrap_or(&replaced);
         let saved = match plan.action {
-            Action::Create => post(rest, &plan.name, config, plan.state).await,
-            _ => update(rest, plan, config).await,
+            Action::Create => post(rest, &plan.name, config, plan.state, query).await,
+            _ => update(rest, plan, config, query).await,
         };
         saved.map_err(|error| validate::of_connector(&plan.name, error))?;
     }
@@ -140,30 +156,41 @@ async fn reconcile(
     for plan in deletions {
         lifecycle::perform(rest, Step::Delete, &plan.name).await?;
     }
+    if !deletions.is_empty() {
+        // A renamed source gets its topics only now.
+        let waiting = Waiting { releasing: waiting.pruned.clone(), pruned: Vec::new(), ..waiting.clone() };
+        wait_for_all(rest, &changed, &waiting).await?;
+    }
     Ok(changed.into_iter().map(|(name, _)| name).chain(deletions.iter().map(|plan| plan.name.clone())).collect())
 }
 
-async fn post(rest: &Rest, name: &str, config: &RawConfig, state: TargetState) -> Result<(), CliError> {
+async fn post(
+    rest: &Rest,
+    name: &str,
+    config: &RawConfig,
+    state: TargetState,
+    query: &[(&str, &str)],
+) -> Result<(), CliError> {
     let mut body = json!({ "name": name, "config": config });
     // Kafka Connect before 3.7 rejects the member.
     if state != TargetState::Started {
         body["initial_state"] = json!(state_name(state).to_uppercase());
     }
-    rest.call(Method::POST, &["connectors"], &[], Some(&body)).await?;
+    rest.call(Method::POST, &["connectors"], query, Some(&body)).await?;
     say(&format!("{name} is created"));
     Ok(())
 }
 
 /// Updates a connector. Pauses or stops it before the configuration changes, and resumes it afterwards, so that no
 /// record is processed with the wrong configuration.
-async fn update(rest: &Rest, plan: &Plan, config: &RawConfig) -> Result<(), CliError> {
+async fn update(rest: &Rest, plan: &Plan, config: &RawConfig, query: &[(&str, &str)]) -> Result<(), CliError> {
     let name = plan.name.as_str();
     let step = plan.state_change().map(Step::towards);
     if let Some(step) = step.filter(|step| *step != Step::Resume) {
         lifecycle::perform(rest, step, name).await?;
     }
     if !plan.changes.is_empty() {
-        rest.save(Method::PUT, &["connectors", name, "config"], &json!(config), plan.tag.as_deref()).await?;
+        rest.save(Method::PUT, &["connectors", name, "config"], query, &json!(config), plan.tag.as_deref()).await?;
         say(&format!("{name} is changed"));
     }
     if step == Some(Step::Resume) {

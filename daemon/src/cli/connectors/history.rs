@@ -65,7 +65,7 @@ pub(super) async fn rollback(rest: &Rest, arguments: &RollbackArgs) -> Result<()
     let number = target.version;
     approve_plan(&plan, &format!("Roll {name} back to version {number}?"), &arguments.saving)?;
     let body = json!({ "version": number });
-    rest.save(Method::POST, &["v1", "connectors", name, "rollback"], &body, plan.tag.as_deref()).await?;
+    rest.save(Method::POST, &["v1", "connectors", name, "rollback"], &[], &body, plan.tag.as_deref()).await?;
     say(&format!("{name} is rolled back to version {number}"));
     wait_for_all(rest, &[(plan.name, plan.state)], &arguments.waiting).await
 }

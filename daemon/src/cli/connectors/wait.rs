@@ -3,7 +3,7 @@
 use super::{Overview, overview::progress_text, overview_of};
 use crate::cli::{CliError, output::say, remote::Rest};
 use clap::Args;
-use levada_connect::store::TargetState;
+use levada_connect::{store::TargetState, topic_claims::TOPIC_TAKEN};
 use levada_connector_api::{Action, Activity};
 use levada_env::{
     Instant,
@@ -34,6 +34,14 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for each connector
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub timeout: u64,
+
+    /// The connectors that were just changed or deleted, and may be about to free the topics of tables.
+    #[arg(skip)]
+    pub releasing: Vec<String>,
+
+    /// The connectors that are deleted after the wait, and keep their topics until then.
+    #[arg(skip)]
+    pub pruned: Vec<String>,
 }
 
 /// What to wait for.
@@ -79,7 +87,11 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
             Err(_) if wanted == Wanted::Gone && matches!(rest.find(&["connectors", name]).await, Ok(None)) => None,
             Err(error) => return Err(error),
         };
-        let poll = assess(found.as_ref(), wanted);
+        let takeover = found.as_ref().and_then(|found| assess_takeover(found, waiting));
+        let poll = match assess(found.as_ref(), wanted) {
+            Poll::Failed => takeover.unwrap_or(Poll::Failed),
+            other => other,
+        };
         let is_cdc = found.as_ref().is_some_and(is_cdc_source);
         let snapshot = found.as_ref().and_then(|found| found.progress.clone()).filter(|_| wanted == Wanted::Running);
         let is_degraded = found.as_ref().is_some_and(|found| found.health == "DEGRADED");
@@ -146,6 +158,25 @@ fn is_cdc_source(found: &Overview) -> bool {
 async fn has_reported_progress(rest: &Rest, name: &str) -> bool {
     let Ok(response) = rest.get(&["v1", "connectors", name, "progress"]).await else { return true };
     response["tasks"].as_array().into_iter().flatten().any(|task| !task["progress"].is_null())
+}
+
+/// The result for a source that is degraded only until it has taken over the topics of its tables.
+fn assess_takeover(found: &Overview, waiting: &Waiting) -> Option<Poll> {
+    let causes = || found.problems.iter().take(found.causes.len()).map(|cause| &cause.diagnostic);
+    if found.health != "DEGRADED" || causes().next().is_none() {
+        return None;
+    }
+
+    let mut poll = Poll::Done;
+    for cause in causes() {
+        match &cause.occurrence {
+            _ if cause.kind != TOPIC_TAKEN => return None,
+            Some(holder) if waiting.pruned.contains(holder) => {}
+            Some(holder) if !waiting.releasing.contains(holder) => return None,
+            _ => poll = Poll::Pending,
+        }
+    }
+    Some(poll)
 }
 
 fn assess(found: Option<&Overview>, wanted: Wanted) -> Poll {

@@ -169,13 +169,14 @@ impl Rest {
         &self,
         method: Method,
         path: &[&str],
+        query: &[(&str, &str)],
         body: &Json,
         tag: Option<&str>,
     ) -> Result<()> {
         let client = self.based_on(tag);
         let deadline = Instant::now() + OWNER_WAIT;
         loop {
-            match client.call(method.clone(), path, &[], Some(body)).await {
+            match client.call(method.clone(), path, query, Some(body)).await {
                 Err(RestFailure::Rejected { status: StatusCode::CONFLICT, .. })
                     if tag.is_some() && Instant::now() < deadline =>
                 {

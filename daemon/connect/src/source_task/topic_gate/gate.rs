@@ -1,0 +1,101 @@
+//! Decides for each record whether it may enter its topic.
+
+use super::{requests::Requests, takeover};
+use crate::{
+    source_task::{SourceTaskOptions, claims, context::Context, upcoming::Upcoming},
+    task::TaskFailure,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+/// The most routes that are remembered (invariant 9).
+const MAX_ROUTES: usize = 100_000;
+
+/// A topic's names before and after the transforms.
+type Route = (Arc<str>, Arc<str>);
+
+/// The gate of one task.
+pub(in crate::source_task) struct TopicGate {
+    requests: Arc<Requests>,
+    /// The requested routes, and whether each is known to be open. An open route stays so while the task runs.
+    routes: HashMap<Route, bool>,
+    /// The route of the last record that has passed.
+    last: Option<Route>,
+}
+
+impl TopicGate {
+    /// `None` unless the task is one of Levada's CDC sources.
+    pub(in crate::source_task) fn start(context: &Arc<Context>, options: &SourceTaskOptions) -> Option<Self> {
+        let runtime = &context.shared.runtime;
+        let requests = Arc::new(Requests {
+            table_topics: options.table_topics.clone()?,
+            claims: runtime.listener.topic_claims()?,
+            context: Arc::clone(context),
+            closed: parking_lot::Mutex::default(),
+            has_pending: tokio::sync::Notify::new(),
+            turn: tokio::sync::Mutex::default(),
+        });
+
+        runtime.tokio.spawn(takeover::follow(Arc::clone(&requests)));
+        Some(Self { requests, routes: HashMap::new(), last: None })
+    }
+
+    /// Whether a record that the task has addressed to `origin` may enter `topic`. `None` if the task must stop first.
+    #[inline]
+    pub(in crate::source_task) fn admits(
+        &mut self,
+        origin: &Arc<str>,
+        topic: &Arc<str>,
+        upcoming: Upcoming<'_>,
+    ) -> Result<Option<bool>, TaskFailure> {
+        if self.last.as_ref().is_some_and(|last| Arc::ptr_eq(&last.0, origin) && Arc::ptr_eq(&last.1, topic)) {
+            return Ok(Some(true));
+        }
+        self.look_up((Arc::clone(origin), Arc::clone(topic)), upcoming)
+    }
+
+    fn look_up(&mut self, route: Route, upcoming: Upcoming<'_>) -> Result<Option<bool>, TaskFailure> {
+        let known = self.routes.get(&route).copied();
+        if known != Some(true) && self.requests.table_topics.contains(&route.0) {
+            if known.is_none() && !self.request(&route, upcoming)? {
+                return Ok(None);
+            }
+
+            let is_open = !self.requests.closed.lock().contains(&*route.1);
+            if !is_open {
+                // The table may have been dropped and created again.
+                self.requests.has_pending.notify_one();
+                return Ok(Some(false));
+            }
+            self.routes.insert(route.clone(), true);
+        }
+
+        self.last = Some(route);
+        Ok(Some(true))
+    }
+
+    /// Requests a route, and in the same write the new ones of the upcoming records. Returns `false` if the task must
+    /// stop first.
+    fn request(&mut self, route: &Route, upcoming: Upcoming<'_>) -> Result<bool, TaskFailure> {
+        let requests = &self.requests;
+        let further = upcoming.topics().filter(|topic| requests.table_topics.contains(topic));
+        let mut routes: Vec<Route> = further.map(|topic| (topic.into(), topic.into())).chain([route.clone()]).collect();
+        routes.retain(|route| !self.routes.contains_key(route));
+
+        let mut wanted = BTreeMap::<_, BTreeSet<_>>::new();
+        for (origin, topic) in &routes {
+            wanted.entry(topic.to_string()).or_default().insert(origin.to_string());
+        }
+        if claims::retried(&requests.context.shared, "claim of a topic", || requests.request(&wanted))?.is_none() {
+            return Ok(false);
+        }
+
+        if self.routes.len() >= MAX_ROUTES {
+            self.routes.clear();
+        }
+        self.routes.extend(routes.into_iter().map(|route| (route, false)));
+        Ok(true)
+    }
+}

@@ -1,0 +1,191 @@
+//! Reports the tables whose records were discarded, and has each one read again once its topic is free.
+
+use super::requests::Requests;
+use crate::{
+    store::{ClaimState, TopicClaim},
+    topic_claims::{Usage, report},
+};
+use levada_bus::Result;
+use levada_connector_api::{TaskSignal, verify::StoredOffsets};
+use levada_connector_mirror::{reconciler::TableRecord, table_pattern};
+use levada_env::{
+    Instant, Rng, SystemRng,
+    time::{self, Duration},
+};
+use serde::Deserialize;
+use serde_json::json;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The least time between two checks. Up to as much again is added at random, so that two sources that have yielded to
+/// each other do not meet again.
+const INTERVAL_MS: u64 = 1000;
+/// How long the checks continue without a captured table, because the offsets show a new one only after a scan.
+const LINGER: Duration = Duration::from_secs(600);
+/// The time after which an unconfirmed signal is repeated.
+const RESEND_INTERVAL: Duration = Duration::from_secs(30);
+/// No topic is added to a signal that has this many tables. A source queues only a limited number.
+const MAX_TABLES: usize = 200;
+
+/// Runs until the task ends. It does nothing while the task has all its topics.
+pub(super) async fn follow(requests: Arc<Requests>) {
+    let shared = &requests.context.shared;
+    let checks = async {
+        let mut takeover = Takeover { requests: &requests, read: None, needed_at: Instant::now() };
+        loop {
+            match takeover.check().await {
+                Ok(true) => {}
+                Ok(false) => {
+                    requests.has_pending.notified().await;
+                    takeover.needed_at = Instant::now();
+                    continue;
+                }
+                Err(error) => {
+                    tracing::warn!(connector = %shared.id.connector, %error, "could not check its topics yet")
+                }
+            }
+            time::sleep(Duration::from_millis(INTERVAL_MS + SystemRng.next_u64() % INTERVAL_MS)).await;
+        }
+    };
+
+    tokio::select! {
+        () = checks => {}
+        () = shared.wait_ended() => {}
+    }
+}
+
+/// How far a source has come with its latest resynchronization.
+#[derive(Deserialize)]
+struct Receipt {
+    id: String,
+    done: bool,
+}
+
+impl Receipt {
+    fn of(offsets: &StoredOffsets, prefix: &str) -> Option<Self> {
+        let mut own = offsets.iter().filter(|(partition, _)| partition.get("server").is_some_and(|it| it == prefix));
+        Self::deserialize(own.find_map(|(_, offset)| offset.get("levada_resync"))?).ok()
+    }
+}
+
+/// A request to read the tables of some topics, which the task's offsets have yet to confirm.
+struct Read {
+    signal: TaskSignal,
+    topics: Vec<String>,
+    sent_at: Option<Instant>,
+}
+
+impl Read {
+    /// Takes topics with their tables. A resynchronization truncates a change log first, and reloads a mirror's copy
+    /// within its limit on deletes (invariant 15).
+    fn of<'a>(unread: impl Iterator<Item = (&'a String, &'a Vec<String>)>) -> Option<Self> {
+        let mut topics = Vec::new();
+        let mut patterns = Vec::new();
+        for (topic, tables) in unread {
+            if !tables.is_empty() && patterns.len() < MAX_TABLES {
+                topics.push(topic.clone());
+                patterns.extend(tables.iter().map(|table| table_pattern::escape(table)));
+            }
+        }
+
+        let id = format!("levada-resync-{:016x}", SystemRng.next_u64());
+        let text = json!({ "type": "execute-snapshot", "data": { "data-collections": patterns, "type": "blocking" } });
+        let signal = TaskSignal { id, text: text.to_string(), next: None };
+        (!topics.is_empty()).then_some(Self { signal, topics, sent_at: None })
+    }
+}
+
+struct Takeover<'a> {
+    requests: &'a Requests,
+    read: Option<Read>,
+    /// When a captured table last lacked records.
+    needed_at: Instant,
+}
+
+impl Takeover<'_> {
+    fn pending(&self) -> Vec<TopicClaim> {
+        self.requests.claims.pending(&self.requests.context.shared.id.connector)
+    }
+
+    /// Returns whether another check has to follow.
+    async fn check(&mut self) -> Result<bool> {
+        let Requests { context, table_topics, closed, .. } = self.requests;
+        if self.pending().is_empty() {
+            // The replay may briefly show an earlier state of a claim.
+            return Ok(!closed.lock().is_empty());
+        }
+
+        let offsets = context.offsets.list(&context.shared.id.connector).await?;
+        let receipt = Receipt::of(&offsets, &table_topics.prefix);
+        self.confirm(receipt.as_ref()).await?;
+
+        let tables = self.captured_tables(&offsets);
+        if !tables.is_empty() {
+            self.needed_at = Instant::now();
+            let claims = self.pending().into_iter().filter(|claim| tables.contains_key(&claim.topic));
+            let wanted = claims.map(|claim| (claim.topic, claim.origins)).collect();
+            self.requests.request(&wanted).await?;
+        }
+
+        // An offset has room for one receipt, which an unfinished resynchronization still needs.
+        if receipt.is_none_or(|receipt| receipt.done) {
+            self.signal(&tables);
+        }
+        self.publish(&tables);
+        Ok(self.needed_at.elapsed() < LINGER)
+    }
+
+    /// The tables of each pending claim, by its topic. A claim without a table is omitted until that returns.
+    fn captured_tables(&self, offsets: &StoredOffsets) -> BTreeMap<String, Vec<String>> {
+        let arbiter = self.requests.arbiter();
+        let Some(writer) = arbiter.writer(arbiter.source) else { return BTreeMap::new() };
+        let records: Vec<_> = TableRecord::all(offsets).collect();
+
+        let captured = |claim: TopicClaim| match Usage::of(&claim, &writer, &records, arbiter.now_ms) {
+            Usage::Captured(tables) => Some((claim.topic, tables)),
+            Usage::Dropped | Usage::Ended => None,
+        };
+        self.pending().into_iter().filter_map(captured).collect()
+    }
+
+    /// Once its offsets have the request, the source completes the read by itself, also after a crash.
+    async fn confirm(&mut self, receipt: Option<&Receipt>) -> Result<()> {
+        let Some(read) = self.read.as_ref().filter(|read| receipt.is_some_and(|it| it.id == read.signal.id)) else {
+            return Ok(());
+        };
+
+        let _turn = self.requests.turn.lock().await;
+        let mut claims = self.pending();
+        claims.retain(|claim| claim.state == ClaimState::Unread && read.topics.contains(&claim.topic));
+        for claim in &mut claims {
+            claim.state = ClaimState::Writing;
+        }
+
+        self.requests.claims.store(&claims).await?;
+        self.read = None;
+        Ok(())
+    }
+
+    fn signal(&mut self, tables: &BTreeMap<String, Vec<String>>) {
+        if self.read.is_none() {
+            let closed = self.requests.closed.lock();
+            self.read = Read::of(tables.iter().filter(|(topic, _)| !closed.contains(*topic)));
+        }
+
+        if let Some(read) = &mut self.read
+            && read.sent_at.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL)
+            && self.requests.context.shared.signal_task(read.signal.clone()).is_ok()
+        {
+            read.sent_at = Some(Instant::now());
+        }
+    }
+
+    fn publish(&self, tables: &BTreeMap<String, Vec<String>>) {
+        let mut reports = Vec::new();
+        for claim in self.pending() {
+            let Some(tables) = tables.get(&claim.topic) else { continue };
+            reports.extend(tables.iter().map(|table| report(&claim, Some(table))));
+            reports.extend(tables.is_empty().then(|| report(&claim, None)));
+        }
+        self.requests.context.report(|all| all.of_topics = reports);
+    }
+}

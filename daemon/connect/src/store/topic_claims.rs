@@ -1,0 +1,121 @@
+//! Keeps the claims of CDC sources to their tables' topics in the status topic.
+
+use super::{
+    config_state::ConfigState,
+    notes::{ClaimState, TopicClaim},
+    status_state::{StatusKey, StatusValue},
+    status_store::StatusStore,
+};
+use levada_bus::Result;
+use levada_connector_api::Config;
+use parking_lot::RwLock;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+/// The claims in one append.
+const BATCH: usize = 256;
+
+/// The claims of all sources.
+pub struct TopicClaims {
+    statuses: Arc<StatusStore>,
+    configs: Arc<RwLock<ConfigState>>,
+    /// Held from a decision until it is stored.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    is_shared: AtomicBool,
+}
+
+impl TopicClaims {
+    pub(crate) fn new(statuses: Arc<StatusStore>, configs: Arc<RwLock<ConfigState>>) -> Self {
+        Self { statuses, configs, turn: tokio::sync::Mutex::default(), is_shared: AtomicBool::new(false) }
+    }
+
+    /// Whether other workers may write claims too.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.is_shared.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_shared(&self, is_shared: bool) {
+        self.is_shared.store(is_shared, Ordering::Relaxed);
+    }
+
+    pub(crate) fn config(&self, name: &str) -> Option<Config> {
+        self.configs.read().config(name).cloned()
+    }
+
+    /// The names of the connectors with such a configuration.
+    pub(crate) fn connectors(&self, is_wanted: impl Fn(&Config) -> bool) -> Vec<String> {
+        let configs = self.configs.read();
+        configs.names().filter(|name| configs.config(name).is_some_and(&is_wanted)).map(str::to_owned).collect()
+    }
+
+    /// The claims to some topics. Other connectors and earlier releases store none, so an active topic counts as one.
+    pub(crate) fn to_topics(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<TopicClaim> {
+        let notes = &self.statuses.notes.topic_claims;
+        let active = |(key, value): (&StatusKey, &StatusValue)| match (key, value) {
+            (StatusKey::Topic { connector, topic }, StatusValue::Topic { discovered, .. }) if is_wanted(topic) => {
+                Some(TopicClaim::new(connector, topic, *discovered))
+            }
+            _ => None,
+        };
+
+        let mut claims: Vec<_> = self.statuses.read(|all| all.iter().filter_map(active).collect());
+        claims.retain(|claim| notes.get(&key(claim)).is_none());
+        claims.extend(notes.select(|claim| is_wanted(&claim.topic)));
+        claims
+    }
+
+    /// The claims of a source whose topics lack some of its records.
+    pub(crate) fn pending(&self, source: &str) -> Vec<TopicClaim> {
+        self.statuses.notes.topic_claims.select(|claim| claim.source == source && claim.state != ClaimState::Writing)
+    }
+
+    /// All claims up to the end of the status topic, which the replay may not have reached.
+    pub(crate) async fn logged(&self) -> Result<Vec<TopicClaim>> {
+        Ok(self.statuses.read_notes().await?.topic_claims.select(|_| true))
+    }
+
+    /// Stores the claims that have changed.
+    pub(crate) async fn store(&self, claims: &[TopicClaim]) -> Result<()> {
+        self.write(claims.iter().map(|claim| (key(claim), Some(claim.clone()))).collect()).await
+    }
+
+    /// Removes claims, and the active topics that would take their place.
+    pub(crate) async fn remove(&self, claims: &[TopicClaim]) -> Result<()> {
+        for claim in claims {
+            self.statuses.remove(StatusKey::Topic { connector: claim.source.clone(), topic: claim.topic.clone() });
+        }
+        self.write(claims.iter().map(|claim| (key(claim), None)).collect()).await
+    }
+
+    /// Frees the topics of a deleted source. Its offsets outlive it, and so does the fact that they are past discarded
+    /// records.
+    pub(crate) async fn release(&self, source: &str) -> Result<()> {
+        let claims = self.statuses.notes.topic_claims.select(|claim| claim.source == source);
+        let released = |claim: TopicClaim| {
+            let is_pending = claim.state != ClaimState::Writing;
+            (key(&claim), is_pending.then_some(TopicClaim { state: ClaimState::Released, ..claim }))
+        };
+        self.write(claims.into_iter().map(released).collect()).await
+    }
+
+    /// A change takes effect only once it is durable, because a task may be stopped during the write.
+    async fn write(&self, mut changes: Vec<(String, Option<TopicClaim>)>) -> Result<()> {
+        let notes = &self.statuses.notes.topic_claims;
+        changes.retain(|(key, claim)| notes.get(key) != *claim);
+
+        for batch in changes.chunks(BATCH) {
+            let records = batch.iter().map(|(key, claim)| notes.record(key, claim.as_ref())).collect();
+            self.statuses.write_notes(records).await?;
+            for (key, claim) in batch {
+                notes.set(key, claim.clone());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn key(claim: &TopicClaim) -> String {
+    format!("{}/{}", claim.topic, claim.source)
+}

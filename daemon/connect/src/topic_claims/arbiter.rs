@@ -1,0 +1,111 @@
+//! Decides a source's requests for topics, and stores the result.
+
+use super::{
+    rules::{Usage, holder, next_state},
+    writer::Writer,
+};
+use crate::{
+    preset,
+    store::{ClaimState, TopicClaim, TopicClaims},
+};
+use levada_bus::{BoxFuture, Result};
+use levada_connector_mirror::reconciler::TableRecord;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Reads the tables in a source's offsets.
+pub(crate) trait Tables: Sync {
+    fn of<'a>(&'a self, source: &'a str) -> BoxFuture<'a, Result<Vec<TableRecord>>>;
+}
+
+/// Serves one request of a source.
+pub(crate) struct Arbiter<'a> {
+    pub claims: &'a TopicClaims,
+    pub tables: &'a dyn Tables,
+    pub source: &'a str,
+    pub now_ms: i64,
+}
+
+impl Arbiter<'_> {
+    /// Requests topics, each with its names before transforms. Returns the source's claims to them, once those are
+    /// durable.
+    pub(crate) async fn request(&self, wanted: &BTreeMap<String, BTreeSet<String>>) -> Result<Vec<TopicClaim>> {
+        // A deleted source sends its last records while it stops.
+        let own = self.writer(self.source);
+        let is_wanted = |topic: &str| wanted.contains_key(topic);
+        let rivals = self.rivals(own.as_ref(), self.claims.to_topics(is_wanted));
+        self.claims.remove(&self.ended(&rivals).await?).await?;
+
+        let turn = self.claims.turn.lock().await;
+        let existing = self.claims.to_topics(is_wanted);
+        let rivals = self.rivals(own.as_ref(), existing.clone());
+
+        let mut decided = Vec::new();
+        let mut taken = BTreeSet::new();
+        for (topic, origins) in wanted {
+            let before = existing.iter().find(|claim| claim.source == self.source && claim.topic == *topic);
+            let first = holder(before, rivals.iter().filter(|rival| rival.topic == *topic));
+            let mut claim = before.cloned().unwrap_or_else(|| TopicClaim::new(self.source, topic, self.now_ms));
+            claim.state = next_state(before.map(|claim| &claim.state), first);
+            claim.origins.extend(origins.iter().cloned());
+
+            if claim.state.has_topic() && before.is_none_or(|claim| !claim.state.has_topic() || !claim.is_stored()) {
+                claim.since_ms = self.now_ms;
+                taken.insert(topic);
+            }
+            decided.push(claim);
+        }
+        self.claims.store(&decided).await?;
+        drop(turn);
+
+        // Of two workers that each write a claim and then read the log, at least one sees the other's.
+        if !taken.is_empty() && self.claims.is_shared() && own.as_ref().is_some_and(|own| self.may_race(own)) {
+            let rivals = self.rivals(own.as_ref(), self.claims.logged().await?);
+            for claim in decided.iter_mut().filter(|claim| taken.contains(&claim.topic)) {
+                if let Some(other) = holder(None, rivals.iter().filter(|rival| rival.topic == claim.topic)) {
+                    claim.state = ClaimState::Waiting(other.to_owned());
+                }
+            }
+            self.claims.store(&decided).await?;
+        }
+        Ok(decided)
+    }
+
+    /// `None` for a sink or a deleted connector.
+    pub(crate) fn writer(&self, name: &str) -> Option<Writer> {
+        Writer::of(&self.claims.config(name)?)
+    }
+
+    /// Keeps the claims of the existing sources that cannot share a topic with this one.
+    fn rivals(&self, own: Option<&Writer>, mut claims: Vec<TopicClaim>) -> Vec<TopicClaim> {
+        let is_rival = |name: &str| self.writer(name).is_some_and(|other| other.excludes(own.unwrap_or(&other)));
+        let mut known = BTreeMap::new();
+
+        claims.retain(|claim| claim.source != self.source && claim.state.has_topic());
+        claims.retain(|claim| *known.entry(claim.source.clone()).or_insert_with(|| is_rival(&claim.source)));
+        claims
+    }
+
+    /// The claims among `rivals` whose sources have given their tables up.
+    async fn ended(&self, rivals: &[TopicClaim]) -> Result<Vec<TopicClaim>> {
+        let sources: BTreeSet<_> = rivals.iter().map(|claim| &claim.source).collect();
+        let mut ended = Vec::new();
+
+        for source in sources {
+            let tables = self.tables.of(source).await?;
+            let Some(writer) = self.writer(source) else { continue };
+
+            let claims = rivals.iter().filter(|claim| claim.source == *source);
+            ended.extend(
+                claims.filter(|claim| Usage::of(claim, &writer, &tables, self.now_ms) == Usage::Ended).cloned(),
+            );
+        }
+        Ok(ended)
+    }
+
+    /// Whether another source could be requesting the same topic now.
+    fn may_race(&self, own: &Writer) -> bool {
+        let mut others = self.claims.connectors(|config| preset::setting(config, "topic.prefix").is_some());
+        others.retain(|name| name != self.source);
+        others.iter().filter_map(|name| self.writer(name)).any(|other| own.excludes(&other) && own.may_meet(&other))
+    }
+}

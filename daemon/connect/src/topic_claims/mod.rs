@@ -1,0 +1,21 @@
+//! Gives a table's topic a single writer wherever a preset could truncate it (invariant 15).
+//!
+//! A CDC source claims each topic before its first record. If another source was first, the worker discards the table's
+//! records and reports that. Once the topic is free, the source reads the table again.
+//!
+//! [`writer`] reads a configuration, [`rules`] decides, and [`arbiter`] applies those decisions to the stored claims.
+//! A task's side is in `source_task/topic_gate`, and the check of a save in `herder/table_collisions.rs`.
+
+mod arbiter;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub(crate) use arbiter::{Arbiter, Tables};
+pub(crate) use rules::{Usage, report};
+pub use writer::TableTopics;
+pub(crate) use writer::Writer;
+
+/// The kind of the report on a table that waits for its topic. Its occurrence is the source that has that topic.
+pub const TOPIC_TAKEN: levada_connector_api::DiagnosticKind = crate::kinds::TOPIC_TAKEN;

@@ -1,0 +1,91 @@
+//! Tests of the decisions about a table's topic.
+
+use super::{
+    TableTopics, Usage, Writer,
+    rules::{holder, next_state},
+};
+use crate::store::{ClaimState, TopicClaim};
+use levada_connector_api::Config;
+use levada_connector_mirror::reconciler::TableRecord;
+
+fn config(keys: &str) -> Config {
+    let pairs = "topic.prefix=p database.hostname=db".split(' ').chain(keys.split_whitespace());
+    pairs.map(|pair| pair.split_once('=').unwrap()).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn writer(keys: &str) -> Writer {
+    Writer::of(&config(keys)).unwrap()
+}
+
+fn stored(source: &str, since_ms: i64) -> TopicClaim {
+    TopicClaim { origins: ["t".to_owned()].into(), ..TopicClaim::new(source, "t", since_ms) }
+}
+
+#[test]
+fn of_the_writers_under_an_earlier_release_the_first_to_claim_a_topic_keeps_it() {
+    let stopped = TopicClaim::new("a", "t", 1);
+    let running = TopicClaim::new("b", "t", 2);
+
+    assert_eq!(holder(None, [&stopped].into_iter()), Some("a"));
+    assert_eq!(holder(Some(&running), [&stopped].into_iter()), None);
+    assert_eq!(holder(Some(&stopped), [&stored("b", 3)].into_iter()), Some("b"));
+}
+
+#[test]
+fn only_a_preset_whose_truncations_arrive_needs_a_topic_for_itself() {
+    for (keys, expected) in [
+        ("", false),
+        ("preset=mirror", true),
+        ("preset=changes", true),
+        ("preset=changes skipped.operations=t", false),
+        ("preset=changes producer.override.bootstrap.servers=other", false),
+        ("preset=changes transforms=a transforms.a.type=io.debezium.transforms.ExtractNewRecordState", false),
+        ("preset=changes transforms=a transforms.a.type=io.debezium.transforms.outbox.EventRouter", false),
+    ] {
+        assert_eq!(writer(keys).excludes(&writer("")), expected, "{keys}");
+        assert_eq!(writer("").excludes(&writer(keys)), expected, "{keys}");
+    }
+}
+
+#[test]
+fn topics_without_a_table_are_not_claimed() {
+    let topics =
+        TableTopics::of(&config("topic.heartbeat.name=p.heart.beat signal.data.collection=s.signals")).unwrap();
+
+    assert!(topics.contains("p.s.t"));
+    for topic in ["p", "p.transaction", "p.message", "p.heart.beat", "p.s.signals", "__debezium-heartbeat.p"] {
+        assert!(!topics.contains(topic), "{topic}");
+    }
+}
+
+#[test]
+fn the_first_writer_keeps_a_topic_and_a_waiting_source_reads_its_table_later() {
+    let first = stored("b", 1);
+    let second = stored("a", 2);
+    let waiting = TopicClaim { state: next_state(None, Some("b")), ..stored("c", 0) };
+
+    assert_eq!(holder(Some(&first), [&second, &waiting].into_iter()), None);
+    assert_eq!(holder(Some(&second), [&first].into_iter()), Some("b"));
+    assert_eq!(holder(Some(&waiting), [&second, &first].into_iter()), Some("b"));
+
+    let released = next_state(Some(&waiting.state), None);
+    assert_eq!(next_state(Some(&released), None), ClaimState::Unread);
+    assert_eq!(next_state(Some(&ClaimState::Unread), None), ClaimState::Unread);
+}
+
+#[test]
+fn a_claim_ends_when_the_configuration_leads_elsewhere() {
+    let mut table = TableRecord::default();
+    (table.server, table.table, table.topic) = ("p".into(), "s.t".into(), "p.s.t".into());
+    let tables = [table];
+    let usage = |topic, keys, now_ms| Usage::of(&TopicClaim::new("a", topic, 0), &writer(keys), &tables, now_ms);
+    let routed = "transforms=r transforms.r.type=RegexRouter transforms.r.regex=.+ transforms.r.replacement=all";
+
+    assert_eq!(usage("p.s.t", "", 0), Usage::Captured(vec!["s.t".to_owned()]));
+    assert_eq!(usage("all", routed, 0), Usage::Captured(vec!["s.t".to_owned()]));
+    assert_eq!(usage("p.s.new", "", 0), Usage::Captured(Vec::new()));
+
+    assert_eq!(usage("p.s.t", routed, 0), Usage::Ended);
+    assert_eq!(usage("p.s.t", "topic.prefix=q", 0), Usage::Ended);
+    assert_eq!(usage("p.s.old", "", i64::MAX), Usage::Ended);
+}

@@ -1,0 +1,116 @@
+//! What a source's configuration says about the topics of its tables. Pure.
+//!
+//! A task has to judge the other sources before the worker has profiled them, so no plugin is asked.
+
+use crate::{
+    preset,
+    routers::{REGEX_ROUTER, Routers, TABLE_ROUTER},
+};
+use levada_connector_api::{Config, Preset};
+use levada_transforms::{Effects, aliases};
+
+fn value<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
+    preset::setting(config, key).map(|value| value.trim()).filter(|value| !value.is_empty())
+}
+
+/// A source of any class.
+pub(crate) struct Writer {
+    /// Its `topic.prefix`, unless a config provider supplies that.
+    pub(super) prefix: Option<String>,
+    pub(crate) routers: Routers,
+    may_truncate: bool,
+    /// The bootstrap servers, if it does not use the worker's cluster.
+    cluster: Option<String>,
+}
+
+impl Writer {
+    /// Reads a stored configuration. `None` for a sink.
+    pub(crate) fn of(config: &Config) -> Option<Self> {
+        if value(config, "topics").or_else(|| value(config, "topics.regex")).is_some() {
+            return None;
+        }
+
+        let prefix = value(config, "topic.prefix");
+        let links = levada_transforms::effects(config);
+        let may_truncate = match Preset::of(config).filter(|_| prefix.is_some()) {
+            Some(Preset::Changes) => sends_truncations(config, &links),
+            other => other.is_some(),
+        };
+
+        // What a placeholder routes to is unknown here. A replacement's named group has no colon.
+        let is_provided = |value: &str| value.contains("${") && value.contains(':');
+        let has_placeholder = config.iter().any(|(key, value)| key.starts_with("transforms") && is_provided(value));
+        let classes: &[_] = if has_placeholder { &[] } else { &[REGEX_ROUTER, TABLE_ROUTER] };
+
+        Some(Self {
+            prefix: prefix.filter(|prefix| !is_provided(prefix)).map(str::to_owned),
+            routers: Routers::of(config, classes, &links),
+            may_truncate,
+            cluster: value(config, "producer.override.bootstrap.servers").map(str::to_owned),
+        })
+    }
+
+    /// Whether one of the two could remove the other's rows from a topic that they share.
+    pub(crate) fn excludes(&self, other: &Self) -> bool {
+        (self.may_truncate || other.may_truncate) && self.cluster == other.cluster
+    }
+
+    /// Whether the names of their topics allow them to share one.
+    pub(crate) fn may_meet(&self, other: &Self) -> bool {
+        let Some((own, others)) = self.prefix.as_ref().zip(other.prefix.as_ref()) else { return true };
+        let is_routed = !self.routers.keeps_topics() || !other.routers.keeps_topics();
+        is_routed || own.starts_with(others) || others.starts_with(own)
+    }
+
+    /// Whether its prefix allows it to write a topic.
+    pub(crate) fn may_write(&self, topic: &str) -> bool {
+        !self.routers.keeps_topics() || self.prefix.as_ref().is_none_or(|prefix| topic.starts_with(prefix))
+    }
+}
+
+/// Whether the truncations of a source with `preset=changes` reach its topics.
+fn sends_truncations(config: &Config, links: &[Effects]) -> bool {
+    let passes = |(alias, link): (&str, &Effects)| {
+        let key = |name: &str| format!("transforms.{alias}.{name}");
+        let is_outbox = value(config, &key("type")).is_some_and(|class| class.ends_with("EventRouter"));
+        !is_outbox && (!link.flattens_events || preset::is(config, &key("keep.truncate.events"), "true"))
+    };
+
+    !aliases(config, "skipped.operations").contains(&"t")
+        && aliases(config, "transforms").into_iter().zip(links).all(passes)
+}
+
+/// Distinguishes the topics of a CDC source's tables from those that all sources with its prefix share, such as the
+/// topic of transactions.
+#[derive(Clone, Debug)]
+pub struct TableTopics {
+    /// The source's `topic.prefix`.
+    pub(crate) prefix: String,
+    delimiter: String,
+    /// The topics that only have the form of a table's.
+    others: Vec<String>,
+}
+
+impl TableTopics {
+    /// Reads the effective configuration of one of Levada's own sources. `None` unless it is a CDC source.
+    pub(crate) fn of(config: &Config) -> Option<Self> {
+        let prefix = value(config, "database.hostname").and(value(config, "topic.prefix"))?;
+        let delimiter = value(config, "topic.delimiter").unwrap_or(".");
+
+        let signals = value(config, "signal.data.collection").map(|table| table.replacen('.', delimiter, 1));
+        let endings = signals.as_deref().into_iter().chain(value(config, "topic.transaction"));
+        let beginnings =
+            ["topic.heartbeat.prefix", "heartbeat.topics.prefix"].into_iter().filter_map(|key| value(config, key));
+
+        let mut others: Vec<_> = endings.map(|ending| [prefix, ending].join(delimiter)).collect();
+        others.extend(beginnings.map(|beginning| [beginning, prefix].join(delimiter)));
+        others.extend(value(config, "topic.heartbeat.name").map(str::to_owned));
+        Some(Self { prefix: prefix.to_owned(), delimiter: delimiter.to_owned(), others })
+    }
+
+    /// Takes a topic's name before transforms.
+    pub(crate) fn contains(&self, topic: &str) -> bool {
+        let table = topic.strip_prefix(&self.prefix).and_then(|rest| rest.strip_prefix(&self.delimiter));
+        table.is_some_and(|table| table.contains(&self.delimiter)) && self.others.iter().all(|other| other != topic)
+    }
+}
