@@ -1,7 +1,7 @@
 //! One connection: a write half used by the worker, and a reader task that matches responses.
 
 use super::TcpOptions;
-use super::error::{ConnectionError, OpenError};
+use super::error::{ConnectionError, OpenError, Unanswered};
 use super::sasl::{SaslCredentials, sasl_authenticate};
 use super::versions::Versions;
 use crate::TransportError;
@@ -16,7 +16,7 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
     sync::{mpsc, oneshot},
 };
 use tokio_rustls::TlsConnector;
@@ -36,7 +36,7 @@ type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 pub(super) struct Pending {
     pub(super) api: ApiKey,
     pub(super) version: i16,
-    pub(super) response: oneshot::Sender<Result<ResponseKind, TransportError>>,
+    pub(super) response: oneshot::Sender<Result<ResponseKind, Unanswered>>,
     /// The deadline after which the peer is considered dead.
     pub(super) expires: Instant,
 }
@@ -46,6 +46,7 @@ pub(super) struct Connection {
     pub(super) versions: Versions,
     writer: WriteHalf,
     pending: mpsc::Sender<(i32, Pending)>,
+    address: String,
     client_id: String,
     next_correlation_id: i32,
     request_timeout: Duration,
@@ -74,6 +75,7 @@ impl Connection {
             versions: Versions::default(),
             writer,
             pending,
+            address: address.to_owned(),
             client_id: options.client_id.clone(),
             next_correlation_id: 0,
             request_timeout: options.request_timeout,
@@ -103,7 +105,7 @@ impl Connection {
         let expires = Instant::now() + self.request_timeout;
         self.send(&request, Pending { api, version, response, expires }).await?;
         match receiver.await {
-            Ok(response) => Ok(response?),
+            Ok(response) => Ok(response.map_err(|unanswered| unanswered.error)?),
             Err(_) => Err(ConnectionError::Closed),
         }
     }
@@ -123,8 +125,8 @@ impl Connection {
                     self.versions = Versions::of(&response);
                     return Ok(());
                 }
-                Ok(Ok(_) | Err(TransportError::Protocol { .. })) => {}
-                Ok(Err(error)) => return Err(error.into()),
+                Ok(Ok(_) | Err(Unanswered { error: TransportError::Protocol { .. }, .. })) => {}
+                Ok(Err(unanswered)) => return Err(unanswered.error.into()),
                 Err(_) => return Err(ConnectionError::Closed),
             }
         }
@@ -145,12 +147,16 @@ impl Connection {
             Ok(encoded) => encoded,
             Err(error) => {
                 let cause = error.to_string();
-                let _ = pending.response.send(Err(TransportError::Protocol { api: pending.api, cause }));
+                let _ = pending.response.send(Err(TransportError::Protocol { api: pending.api, cause }.into()));
                 return Ok(());
             }
         };
         let expires = pending.expires;
-        self.pending.send((id, pending)).await.map_err(|_| ConnectionError::Closed)?;
+        if let Err(mpsc::error::SendError((_, pending))) = self.pending.send((id, pending)).await {
+            fail(pending, &self.address, &ConnectionError::Closed);
+            return Err(ConnectionError::Closed);
+        }
+
         for segment in encoded.into_segments() {
             let Segment::Bytes(bytes) = segment else { return Err(ConnectionError::FileData) };
             tokio::select! {
@@ -186,13 +192,17 @@ async fn encrypt(
 /// Reads responses, and matches each with the oldest pending request. The first error or timeout ends the task, and
 /// fails all pending requests.
 async fn read_responses(
-    mut reader: ReadHalf,
+    reader: ReadHalf,
     mut waiting: mpsc::Receiver<(i32, Pending)>,
     mut dropped: oneshot::Receiver<()>,
     address: String,
 ) {
     let mut cause = ConnectionError::Closed;
-    while let Some((id, pending)) = waiting.recv().await {
+    // The buffer holds only a frame's length, so that larger reads bypass it.
+    let mut reader = BufReader::with_capacity(size_of::<i32>(), reader);
+    let mut failed = None;
+
+    while let Some((id, pending)) = next_request(&mut reader, &mut waiting).await {
         let read = time::timeout_at(pending.expires, read_frame(&mut reader));
         let frame = tokio::select! {
             read = read => read.unwrap_or(Err(ConnectionError::ResponseTimeout)),
@@ -202,32 +212,50 @@ async fn read_responses(
             Ok(frame) => frame,
             Err(error) => {
                 cause = error;
-                fail(pending, &address, &cause);
+                failed = Some(pending);
                 break;
             }
         };
         if split_correlation_id(&frame).ok() != Some(id) {
             cause = ConnectionError::OutOfOrder;
-            fail(pending, &address, &cause);
+            failed = Some(pending);
             break;
         }
         let (api, version) = (pending.api, pending.version);
         let response = decode_response(api, version, frame)
-            .map_err(|error| TransportError::Protocol { api, cause: error.to_string() });
+            .map_err(|error| TransportError::Protocol { api, cause: error.to_string() }.into());
         let _ = pending.response.send(response);
     }
+
+    // A caller that retries at once must already find the connection broken.
     waiting.close();
+    if let Some(pending) = failed {
+        fail(pending, &address, &cause);
+    }
     while let Some((_, pending)) = waiting.recv().await {
         fail(pending, &address, &cause);
     }
 }
 
-fn fail(pending: Pending, address: &str, cause: &ConnectionError) {
-    let error = TransportError::Connection { address: address.to_owned(), cause: cause.to_string() };
-    let _ = pending.response.send(Err(error));
+/// Waits for the next request. `None` if the connection is dropped, or if the peer closes it meanwhile.
+async fn next_request(
+    reader: &mut BufReader<ReadHalf>,
+    waiting: &mut mpsc::Receiver<(i32, Pending)>,
+) -> Option<(i32, Pending)> {
+    tokio::select! {
+        biased;
+        next = waiting.recv() => next,
+        Ok([]) | Err(_) = reader.fill_buf() => None,
+    }
 }
 
-async fn read_frame(reader: &mut ReadHalf) -> Result<Bytes, ConnectionError> {
+fn fail(pending: Pending, address: &str, cause: &ConnectionError) {
+    let error = TransportError::Connection { address: address.to_owned(), cause: cause.to_string() };
+    let is_disconnect = matches!(cause, ConnectionError::Io(_) | ConnectionError::Closed);
+    let _ = pending.response.send(Err(Unanswered { error, is_disconnect }));
+}
+
+async fn read_frame(reader: &mut BufReader<ReadHalf>) -> Result<Bytes, ConnectionError> {
     let size = reader.read_i32().await?;
     let size = usize::try_from(size).ok().filter(|size| *size <= MAX_FRAME);
     let size = size.ok_or(ConnectionError::ResponseTooLarge)?;
@@ -290,9 +318,10 @@ mod tests {
         let listener = listen("127.0.0.1:0".parse().unwrap(), 16).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move {
-            // Serves the version negotiation and two requests, then closes the connection.
+            // Serves the version negotiation and two requests, and closes the connection at the third.
             let (mut stream, _) = listener.accept().await.unwrap();
             serve(&mut stream, 3).await;
+            stream.read_i32().await.unwrap();
             drop(stream);
             let (mut stream, _) = listener.accept().await.unwrap();
             serve(&mut stream, 2).await;
@@ -304,15 +333,20 @@ mod tests {
             metadata::topics(&transport, &["b"], false, second)
         );
         assert_eq!((&*a.unwrap()[0].name, &*b.unwrap()[0].name), ("a", "b"));
-        // The next request may hit the closed connection or the new one.
-        let c = loop {
-            match metadata::topics(&transport, &["c"], false, second).await {
-                Ok(found) => break found,
-                Err(error) => assert!(error.is_retriable(), "{error}"),
-            }
-        };
+        let c = metadata::topics(&transport, &["c"], false, second).await.unwrap();
         assert_eq!(&*c[0].name, "c");
         server.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_notices_that_the_peer_has_closed_it() {
+        let listener = listen("127.0.0.1:0".parse().unwrap(), 16).unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move { serve(&mut listener.accept().await.unwrap().0, 1).await });
+
+        let connection = super::Connection::open(&address, &TcpOptions::default()).await.unwrap();
+        connection.pending.closed().await;
+        assert!(connection.is_broken());
     }
 
     #[tokio::test]

@@ -39,6 +39,19 @@ pub(super) enum ConnectionError {
     ResponseTooLarge,
 }
 
+/// Why a request got no response.
+pub(super) struct Unanswered {
+    pub(super) error: TransportError,
+    /// Whether the peer had closed or reset the connection, so that a new connection may work at once.
+    pub(super) is_disconnect: bool,
+}
+
+impl From<TransportError> for Unanswered {
+    fn from(error: TransportError) -> Self {
+        Self { error, is_disconnect: false }
+    }
+}
+
 /// Why a connection could not be opened or re-authenticated.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {

@@ -4,6 +4,9 @@
 //! the order of submission, and reads the pipelined responses. When the connection breaks, every pending request fails
 //! with a retriable error, and the next request reconnects with back-off. A peer that died without closing the
 //! connection is detected when the oldest request or a write times out. The task ends when the transport is dropped.
+//!
+//! An idle connection that the peer has closed is replaced before its next use. If only the next request reveals that,
+//! as after a reboot of the peer, that request is sent once more, provided that it is a query.
 
 mod connection;
 mod error;
@@ -13,7 +16,7 @@ mod versions;
 
 use crate::{BoxFuture, Transport, TransportError};
 use connection::{Connection, Pending};
-use error::OpenError;
+use error::{OpenError, Unanswered};
 use levada_backoff::Backoff;
 use levada_env::{Instant, time};
 use levada_kafka_wire::{RequestKind, ResponseKind};
@@ -60,7 +63,7 @@ impl Default for TcpOptions {
 
 struct Queued {
     request: RequestKind,
-    response: oneshot::Sender<Result<ResponseKind, TransportError>>,
+    response: oneshot::Sender<Result<ResponseKind, Unanswered>>,
 }
 
 /// A transport to one broker over TCP. It pipelines requests, and reconnects with back-off when the connection breaks.
@@ -76,17 +79,44 @@ impl TcpTransport {
         runtime.spawn(worker.run(requests));
         Self { queue }
     }
+
+    async fn send(&self, request: RequestKind) -> Result<ResponseKind, Unanswered> {
+        let (response, receiver) = oneshot::channel();
+        // The channel's waiters are served in order, so requests stay in order even when it is full.
+        self.queue.send(Queued { request, response }).await.map_err(|_| TransportError::Closed)?;
+        receiver.await.map_err(|_| TransportError::Closed)?
+    }
 }
 
 impl Transport for TcpTransport {
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
         Box::pin(async move {
-            let (response, receiver) = oneshot::channel();
-            // The channel's waiters are served in order, so requests stay in order even when it is full.
-            self.queue.send(Queued { request, response }).await.map_err(|_| TransportError::Closed)?;
-            receiver.await.unwrap_or(Err(TransportError::Closed))
+            let copy = is_query(&request).then(|| request.clone());
+            let response = match (self.send(request).await, copy) {
+                (Err(Unanswered { is_disconnect: true, .. }), Some(copy)) => self.send(copy).await,
+                (response, _) => response,
+            };
+            response.map_err(|unanswered| unanswered.error)
         })
     }
+}
+
+/// Whether a request only asks for the cluster's state, so that it is safe to repeat.
+fn is_query(request: &RequestKind) -> bool {
+    matches!(
+        request,
+        RequestKind::DescribeAcls(_)
+            | RequestKind::DescribeCluster(_)
+            | RequestKind::DescribeConfigs(_)
+            | RequestKind::DescribeGroups(_)
+            | RequestKind::DescribeLogDirs(_)
+            | RequestKind::DescribeUserScramCredentials(_)
+            | RequestKind::FindCoordinator(_)
+            | RequestKind::ListGroups(_)
+            | RequestKind::ListOffsets(_)
+            | RequestKind::Metadata(_)
+            | RequestKind::OffsetFetch(_)
+    )
 }
 
 /// How long a request asks the broker to wait before it responds.
@@ -123,13 +153,13 @@ impl Worker {
                 continue;
             }
             if let Err(error) = self.connect().await {
-                let _ = response.send(Err(error));
+                let _ = response.send(Err(error.into()));
                 continue;
             }
             let Some(connection) = &mut self.connection else { continue };
             let api = request.api_key();
             let Some(version) = connection.versions.choose(api) else {
-                let _ = response.send(Err(TransportError::Unsupported { api }));
+                let _ = response.send(Err(TransportError::Unsupported { api }.into()));
                 continue;
             };
             let expires = Instant::now() + own_wait(&request) + self.options.request_timeout;
