@@ -159,19 +159,32 @@ impl Cluster {
         Box::pin(self.send_to_any(request.into())).await.map(drop)
     }
 
+    /// Looks up the leaders of stale topics, together with other calls that need them.
+    async fn find_leaders(&self, mut topics: BTreeSet<String>) -> Result<(), TransportError> {
+        if let Some(running) = self.shared.lookups.running(&topics) {
+            // That lookup may have begun long ago, so its failure says nothing about the present.
+            let _ = running.await;
+
+            let view = self.shared.view.read();
+            topics.retain(|topic| !view.is_fresh(topic));
+            if topics.is_empty() {
+                return Ok(());
+            }
+        }
+
+        let lookup = self.shared.lookups.running(&topics).unwrap_or_else(|| {
+            let cluster = self.clone();
+            self.shared.lookups.share(topics.clone(), Box::pin(async move { cluster.refresh(&topics).await }))
+        });
+        lookup.await
+    }
+
     async fn send_to_leaders(&self, request: RequestKind) -> CallResult {
         let stale_topics = stale_topics(&self.shared.view.read(), &request);
         if !stale_topics.is_empty() {
-            let _turn = self.shared.looking_up.lock().await;
-            // Another caller may have just looked up the same topics.
-            let stale_topics: BTreeSet<String> = {
-                let view = self.shared.view.read();
-                stale_topics.into_iter().filter(|topic| !view.is_fresh(topic)).collect()
-            };
-            if !stale_topics.is_empty() {
-                self.refresh(&stale_topics).await?;
-            }
+            self.find_leaders(stale_topics).await?;
         }
+
         let leader_of = |name: &str, id, partition| {
             let view = self.shared.view.read();
             view.leader(named(&view, name, id), partition)

@@ -14,12 +14,14 @@ mod clients;
 mod connections;
 mod dispatch;
 mod leader_hints;
+mod lookups;
 mod routing;
 mod view;
 
 use crate::{BoxFuture, TcpOptions, TcpTransport, Transport, TransportError};
 use connections::Connections;
 use levada_kafka_wire::{RequestKind, ResponseKind};
+use lookups::Lookups;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use view::View;
@@ -32,8 +34,7 @@ pub type Dial = Arc<dyn Fn(&Node, &str) -> Arc<dyn Transport> + Send + Sync>;
 /// The state that the clients of one cluster share.
 struct ClusterState {
     view: RwLock<View>,
-    /// Serializes lookups, so that a second caller finds the result of the first.
-    looking_up: tokio::sync::Mutex<()>,
+    lookups: Lookups,
     /// The bootstrap addresses, under negative ids.
     bootstrap: Vec<Node>,
     /// The broker in this process, if there is one.
@@ -96,8 +97,7 @@ impl Cluster {
     }
 
     fn new(bootstrap: Vec<Node>, home: Option<i32>, dial: Dial, client_id: &str) -> Self {
-        let looking_up = tokio::sync::Mutex::default();
-        let shared = ClusterState { view: RwLock::default(), looking_up, bootstrap, home, dial };
+        let shared = ClusterState { view: RwLock::default(), lookups: Lookups::default(), bootstrap, home, dial };
         Self { shared: Arc::new(shared), connections: Arc::new(Connections::new(client_id)) }
     }
 

@@ -1,7 +1,7 @@
 //! The producer id, and its replacement when the log has forgotten it.
 
 use super::{batches::Partition, submit::backoff};
-use crate::{BoxFuture, ClientError, Transport, call::call, call::retrying, error::check};
+use crate::{BoxFuture, ClientError, Transport, TransportError, call::call, call::retrying, error::check};
 use levada_kafka_wire::messages::init_producer_id::InitProducerIdRequest;
 use std::{
     sync::Arc,
@@ -56,7 +56,11 @@ impl ProducerId {
                     if wait > 0 {
                         levada_env::time::sleep(backoff(wait)).await;
                     }
-                    ask(&*transport, REQUEST_TIMEOUT).await
+
+                    // A broker in this process allocates ids under a lock. The request must release that lock even if
+                    // nobody polls this producer.
+                    let asked = tokio::spawn(async move { ask(&*transport, REQUEST_TIMEOUT).await });
+                    asked.await.unwrap_or_else(|_| Err(TransportError::Closed.into()))
                 })
             });
             let Poll::Ready(result) = response.as_mut().poll(context) else { return false };

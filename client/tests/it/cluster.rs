@@ -1,9 +1,11 @@
 //! Clients of a cluster whose leaders move, stop responding and return: no record is lost, duplicated or reordered.
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use levada_client::{
     BoxFuture, Cluster, PartitionReader, Producer, ProducerOptions, ProducerRecord, ReaderOptions, Transport,
     TransportError,
+    admin::LATEST,
     cluster::{Dial, Node},
 };
 use levada_env::{Rng, SeededRng, time};
@@ -344,7 +346,22 @@ async fn a_leader_is_looked_up_again_when_the_look_up_of_another_topic_dropped_i
     admin.topic("t").await.unwrap();
     world.set(3, Health::Down);
     admin.topic("other").await.unwrap();
-    assert_eq!(admin.list_offsets(&[("t".into(), 2)], levada_client::admin::LATEST, false).await.unwrap(), [0]);
+    assert_eq!(admin.list_offsets(&[("t".into(), 2)], LATEST, false).await.unwrap(), [0]);
+}
+
+/// A stream thread leaves its producer's calls unpolled while it waits for another client of the same cluster.
+#[tokio::test(start_paused = true)]
+async fn a_call_that_nobody_polls_does_not_block_the_lookups_of_others() {
+    for topic in ["t", "other"] {
+        let admin = World::new(false).cluster().admin(Duration::from_secs(30));
+        let end_of = async |topic: &str| admin.list_offsets(&[(topic.into(), 0)], LATEST, false).await;
+
+        let mut unpolled = Box::pin(end_of(topic));
+        assert!(unpolled.as_mut().now_or_never().is_none(), "its lookup is in flight");
+
+        assert_eq!(end_of("t").await.unwrap(), [0]);
+        assert_eq!(unpolled.await.unwrap(), [0]);
+    }
 }
 
 /// Each broker lists one group, which has the broker's id as its name.
