@@ -1,5 +1,6 @@
 //! Why a bus call failed.
 
+use levada_kafka_wire::ErrorCode;
 use std::time::Duration;
 
 /// A failed bus call.
@@ -81,5 +82,16 @@ impl BusError {
     /// Whether the same call may succeed later.
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::Retriable { .. } | Self::Timeout { .. })
+    }
+
+    /// Whether the start of a producer has failed because the cluster lacks or denies transactions.
+    pub fn rules_out_transactions(&self) -> bool {
+        let reasons = [
+            ErrorCode::UnsupportedVersion,
+            ErrorCode::TransactionalIdAuthorizationFailed,
+            ErrorCode::ClusterAuthorizationFailed,
+            ErrorCode::InvalidTransactionTimeout,
+        ];
+        matches!(self, Self::Rejected { code, .. } if reasons.iter().any(|reason| reason.name() == *code))
     }
 }

@@ -41,6 +41,12 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
     /// A producer for one source task.
     fn producer(&self, options: ProducerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusProducer>>>;
 
+    /// Whether the cluster responds that the id has no coordinator, and that `__transaction_state` does not exist. Apache
+    /// Kafka does so for as long as it has fewer brokers than that topic needs. Silence and errors prove nothing.
+    fn lacks_transaction_log<'a>(&'a self, _transactional_id: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { false })
+    }
+
     /// A group member for one sink task. Joins on the first [`BusConsumer::poll`].
     fn consumer(&self, options: ConsumerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusConsumer>>>;
 

@@ -39,9 +39,29 @@ pub(crate) fn bus_error(action: impl Into<String>, error: ClientError) -> BusErr
     }
 }
 
+/// Converts the error of a producer that could not start.
+pub(super) fn start_error(error: ClientError) -> BusError {
+    let action = "start of the producer".to_owned();
+    match error {
+        // No transaction has begun yet, so the cluster lacks the protocol.
+        ClientError::Transaction(_) | ClientError::Transport(TransportError::Unsupported { .. }) => {
+            BusError::Rejected { action, code: ErrorCode::UnsupportedVersion.name(), detail: format!(": {error}") }
+        }
+        error => bus_error(action, error),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fault_of_the_coordinator_does_not_rule_out_transactions() {
+        let fault =
+            ClientError::Refused { subject: "id".to_owned(), code: ErrorCode::UnknownServerError, message: None };
+        assert!(!start_error(fault).rules_out_transactions());
+        assert!(start_error(ClientError::Transaction("the cluster is too old")).rules_out_transactions());
+    }
 
     #[test]
     fn distinguishes_a_lost_membership_from_a_rebalance() {

@@ -13,8 +13,9 @@ use super::{
     BoxFuture, Bus, BusConsumer, BusProducer, ConsumerOptions, OwnerToken, ProducerOptions, Result, TopicReader,
     WriteRecord,
 };
-use levada_client::{Admin, Transport};
+use levada_client::{Admin, Transport, call};
 use levada_env::Clock;
+use levada_kafka_wire::{ErrorCode, messages::FindCoordinatorRequest};
 use std::{sync::Arc, time::Duration};
 use writer::Writer;
 
@@ -26,6 +27,9 @@ type SupportsTransparent = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Deadline of a single administrative call or request.
 pub(super) const CALL_DEADLINE: Duration = Duration::from_secs(30);
+/// `key_type` of a transactional id in FindCoordinator.
+const TRANSACTION_KEY: i8 = 1;
+const TRANSACTION_LOG: &str = "__transaction_state";
 
 /// A [`Bus`] to a Kafka-compatible cluster.
 pub struct NativeBus {
@@ -71,6 +75,18 @@ impl Bus for NativeBus {
             let producer =
                 producer::NativeProducer::connect(transport, runtime, clock, options, supports_transparent, owner);
             Ok(Box::new(producer.await?) as Box<dyn BusProducer>)
+        })
+    }
+
+    fn lacks_transaction_log<'a>(&'a self, transactional_id: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let coordinator_keys = vec![transactional_id.to_owned()];
+            let request = FindCoordinatorRequest { key_type: TRANSACTION_KEY, coordinator_keys, ..Default::default() };
+            let Ok(response) = call(&*self.transport, request, CALL_DEADLINE).await else { return false };
+
+            let code = response.coordinators.first().map_or(response.error_code, |found| found.error_code);
+            code == ErrorCode::CoordinatorNotAvailable.code()
+                && matches!(self.admin.topic(TRANSACTION_LOG).await, Ok(None))
         })
     }
 

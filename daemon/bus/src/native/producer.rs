@@ -1,6 +1,9 @@
 //! A source task's producer, built on that of `levada-client`. It tracks acknowledgements (invariant 7).
 
-use super::{CALL_DEADLINE, SupportsTransparent, error_map::bus_error};
+use super::{
+    CALL_DEADLINE, SupportsTransparent,
+    error_map::{bus_error, start_error},
+};
 use crate::{
     AckReport, AckTracker, BoxFuture, BusError, BusProducer, MetadataTracker, OwnerToken, ProduceFailure,
     ProducerOptions, ProducerRecord, Result,
@@ -46,7 +49,7 @@ impl NativeProducer {
             ..Default::default()
         };
         let producer = Producer::connect(transport, Arc::new(owner), runtime, clock, options).await;
-        let mut producer = producer.map_err(|error| bus_error("start of the producer", error))?;
+        let mut producer = producer.map_err(start_error)?;
         producer.set_compression_level(level);
         if let Some(is_supported) = supports_transparent {
             producer.compress_transparently(move |topic| {

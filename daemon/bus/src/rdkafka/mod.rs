@@ -88,6 +88,10 @@ impl Bus for RdkafkaBus {
         })
     }
 
+    fn lacks_transaction_log<'a>(&'a self, transactional_id: &'a str) -> BoxFuture<'a, bool> {
+        self.own().direct.lacks_transaction_log(transactional_id)
+    }
+
     fn consumer(&self, options: ConsumerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusConsumer>>> {
         Box::pin(async move {
             let (access, tuning) = self.access(Role::Consumer).await?;

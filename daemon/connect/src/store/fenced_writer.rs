@@ -6,13 +6,14 @@
 //! later owner, and that owner waits for the transaction when it reads the topic to its end (invariant 8). This holds
 //! even if the process freezes at any step.
 //!
-//! If the cluster does not allow the worker to use transactions, the writer logs a warning, and confirms the membership
+//! If the cluster lacks transactions or denies them to the worker, the writer logs a warning, and confirms the membership
 //! before each plain write. A process that freezes between the confirmation and the write can then write late.
+//! A coordinator that is slow or fails only delays the writes.
 
 use super::write_lease::Membership;
 use levada_bus::{Bus, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, WriteRecord};
 use levada_env::time::{self, Duration, Instant};
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, JoinSet},
@@ -27,7 +28,7 @@ pub(super) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a transaction's first attempt. A partition leader would wait longer for a frozen coordinator, whereas
 /// a new producer finds the new coordinator.
 const FIRST_TRY: Duration = Duration::from_secs(3);
-/// How long writes wait for the first producer before they proceed without it.
+/// How long writes wait for the first producer before the writer asks whether the cluster has a transaction log.
 const FIRST_PRODUCER: Duration = Duration::from_secs(5);
 /// How long a write is retried, and the delay between attempts.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,9 +55,13 @@ impl Request {
 enum Mode {
     /// Nothing was written yet.
     Unknown,
-    /// The first producer is being opened. A cluster that cannot create `__transaction_state` returns retriable errors
-    /// indefinitely.
-    Opening(JoinHandle<levada_bus::Result<Box<dyn BusProducer>>>),
+    /// The first producer is being opened.
+    Opening {
+        producer: JoinHandle<levada_bus::Result<Box<dyn BusProducer>>>,
+        /// Whether the cluster had no `__transaction_state` at the last check. One that cannot create that topic returns
+        /// retriable errors indefinitely.
+        lacks_log: bool,
+    },
     Transactional,
     Plain,
 }
@@ -87,7 +92,6 @@ impl FencedWriter {
     pub(super) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
         let mut round = Vec::new();
         while requests.recv_many(&mut round, ROUND).await > 0 {
-            self.find_mode().await;
             let mut rounds = vec![std::mem::take(&mut round)];
             while let Some(next) = rounds.pop() {
                 let together = self.write(next).await;
@@ -97,38 +101,58 @@ impl FencedWriter {
         self.membership.token.revoke();
     }
 
-    async fn find_mode(&mut self) {
-        let is_first = matches!(self.mode, Mode::Unknown);
-        if is_first {
+    /// Finds out whether the next write uses a transaction. Fails if that is still unknown, and nothing may be written.
+    async fn find_mode(&mut self) -> levada_bus::Result<()> {
+        if matches!(self.mode, Mode::Unknown) {
             let opening = first_producer(Arc::clone(&self.bus), self.options.clone(), self.membership.token.clone());
-            self.mode = Mode::Opening(tokio::spawn(opening));
+            self.mode = Mode::Opening { producer: tokio::spawn(opening), lacks_log: false };
         }
-        let Mode::Opening(opening) = &mut self.mode else { return };
-        if !is_first && !opening.is_finished() {
-            return;
+        let Mode::Opening { producer, lacks_log } = &mut self.mode else { return Ok(()) };
+        let lacked_log = *lacks_log;
+
+        let wait = if lacked_log { Duration::ZERO } else { FIRST_PRODUCER };
+        let Ok(opened) = time::timeout(wait, producer).await else {
+            let id = self.options.transactional_id.as_deref().unwrap_or_default();
+            *lacks_log = time::timeout(FIRST_PRODUCER, self.bus.lacks_transaction_log(id)).await.unwrap_or(false);
+            if !*lacks_log {
+                tracing::warn!(transactional_id = id, "the worker's writes wait for the transaction coordinator");
+                let action = "the request to the transaction coordinator".to_owned();
+                return Err(BusError::Timeout { action, after: FIRST_PRODUCER });
+            }
+
+            if !lacked_log {
+                self.warn(
+                    &"the cluster has not created __transaction_state; check transaction.state.log.replication.factor",
+                );
+            }
+            return Ok(());
+        };
+
+        self.mode = Mode::Transactional;
+        self.adopt(opened.unwrap_or(Err(BusError::Closed)))?;
+        if lacked_log {
+            tracing::info!("the worker has transactions now, and its writes are fenced");
         }
-        match time::timeout(FIRST_PRODUCER, opening).await.map(|joined| joined.unwrap_or(Err(BusError::Closed))) {
-            Ok(Ok(producer)) => {
-                if !is_first {
-                    tracing::info!("the worker has transactions now, and its writes are fenced");
-                }
-                (self.mode, self.producer) = (Mode::Transactional, Some(producer));
+        Ok(())
+    }
+
+    /// Keeps a new producer, or gives up transactions if the cluster rules them out.
+    fn adopt(&mut self, opened: levada_bus::Result<Box<dyn BusProducer>>) -> levada_bus::Result<()> {
+        match opened {
+            Err(error) if error.rules_out_transactions() => {
+                self.mode = Mode::Plain;
+                self.warn(&error);
+                Err(error)
             }
-            Ok(Err(error)) => self.give_up_transactions(&error),
-            Err(_) => {
-                self.warn(&BusError::Timeout { action: "start of the producer".to_owned(), after: FIRST_PRODUCER });
+            // An internal error of the coordinator says nothing about the records or the next attempt.
+            Err(BusError::Rejected { action, code, detail }) => {
+                Err(BusError::Retriable { action, cause: format!("{code}{detail}") })
             }
+            opened => opened.map(|producer| self.producer = Some(producer)),
         }
     }
 
-    fn give_up_transactions(&mut self, error: &BusError) {
-        self.mode = Mode::Plain;
-        if *error != BusError::Revoked {
-            self.warn(error);
-        }
-    }
-
-    fn warn(&self, error: &BusError) {
+    fn warn(&self, error: &dyn Display) {
         tracing::warn!(
             transactional_id = self.options.transactional_id.as_deref(), %error,
             "the worker continues without transactions, so it may write stale offsets, statuses and task \
@@ -143,17 +167,24 @@ impl FencedWriter {
         let (give_up, token) = (Instant::now() + DELIVERY_TIMEOUT, self.membership.token.clone());
         let mut timeout = FIRST_TRY;
         loop {
+            let found = self.find_mode().await;
+
             let revoked = round.extract_if(.., |request| token.is_revoked() || request.is_revoked()).collect();
             complete(revoked, &Err(BusError::Revoked));
             if round.is_empty() {
                 return round;
             }
-            if !matches!(self.mode, Mode::Transactional) {
-                self.write_plainly(round).await;
-                return Vec::new();
-            }
-            let result = match self.attempt(&round, timeout).await {
-                Err(error) if error == BusError::Revoked || !matches!(self.mode, Mode::Transactional) => continue,
+
+            let attempted = match found {
+                Ok(()) if matches!(self.mode, Mode::Transactional) => self.attempt(&round, timeout).await,
+                Ok(()) => {
+                    self.write_plainly(round).await;
+                    return Vec::new();
+                }
+                unknown => unknown,
+            };
+            let result = match attempted {
+                Err(error) if error == BusError::Revoked || matches!(self.mode, Mode::Plain) => continue,
                 Err(error) if error.is_retriable() && Instant::now() < give_up => {
                     tracing::debug!(%error, "retrying a transaction of the worker");
                     if matches!(error, BusError::Timeout { .. }) {
@@ -207,10 +238,7 @@ impl FencedWriter {
         if self.producer.is_none() {
             self.membership.confirm().await?;
             let opened = self.bus.producer(self.options.clone(), self.membership.token.clone()).await;
-            if let Err(error @ BusError::Rejected { .. }) = &opened {
-                self.give_up_transactions(error);
-            }
-            self.producer = Some(opened?);
+            self.adopt(opened)?;
         }
         let producer = self.producer.as_deref_mut().ok_or(BusError::Closed)?;
         append(producer, round, &self.membership.token).await?;

@@ -86,7 +86,10 @@ impl MemoryBus {
 
 impl Bus for MemoryBus {
     fn producer(&self, _: ProducerOptions, _: OwnerToken) -> BoxFuture<'_, levada_bus::Result<Box<dyn BusProducer>>> {
-        Box::pin(async { Err(BusError::Closed) })
+        let code = levada_kafka_wire::ErrorCode::UnsupportedVersion.name();
+        Box::pin(
+            async move { Err(BusError::Rejected { action: "a producer".to_owned(), code, detail: String::new() }) },
+        )
     }
 
     fn consumer(&self, _: ConsumerOptions, _: OwnerToken) -> BoxFuture<'_, levada_bus::Result<Box<dyn BusConsumer>>> {
