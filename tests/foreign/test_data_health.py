@@ -231,7 +231,7 @@ def test_the_causes_of_a_sink_with_the_wrong_converter_have_remedies_that_lose_n
     pg.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
     daemon = daemons()
     worker = create(daemon, shop=source(pg, **{"value.converter": "JsonConverter"}))
-    assert worker.create("lake", FILES | {"path": "out"}).status == 201
+    assert worker.create("lake", FILES | {"path": "out", "value.converter": "AvroConverter"}).status == 201
     eventually(lambda: len(problems(worker, "lake", "table_stopped")), 1, worker)
     assert "errors.tolerance" not in cli(daemon, "why").stdout
 

@@ -4,6 +4,7 @@
 
 use crate::{
     BatchReader, BuiltinRegistry, ConvertError, Converter, JsonConverter, Picker, RowEncoder, SchemaAndValue,
+    is_envelope,
     json::{JsonConverterOptions, exact},
     schema::{AnyFormat, SchemaConverter, flag, has_schema_id},
 };
@@ -14,9 +15,6 @@ use levada_connector_api::{
     packed::Part,
 };
 use std::sync::Arc;
-
-/// How JsonConverter's envelopes begin.
-const ENVELOPE_STARTS: [&[u8]; 2] = [br#"{"schema":{"type":""#, br#"{"schema":null,"payload":"#];
 
 pub(crate) struct AutoConverter {
     registered: Arc<dyn Converter>,
@@ -59,7 +57,7 @@ impl AutoConverter {
 
     fn read_json(&self, bytes: &Bytes) -> Result<SchemaAndValue, ConvertError> {
         let plain = |value| SchemaAndValue { schema: None, value };
-        if ENVELOPE_STARTS.iter().any(|start| bytes.starts_with(start))
+        if is_envelope(bytes)
             && let Ok(read) = self.envelope.to_connect("", Some(bytes.clone()))
         {
             // Sources of lines and of HTTP bodies send a document as one string.

@@ -1,4 +1,12 @@
-//! Guesses the format of bytes that a converter could not read, for its error message.
+//! Guesses the format of bytes, also for the error message of a converter that could not read them.
+
+/// How JsonConverter's envelopes begin.
+const ENVELOPE_STARTS: [&[u8]; 2] = [br#"{"schema":{"type":""#, br#"{"schema":null,"payload":"#];
+
+/// Whether the bytes begin as those that JsonConverter writes with schemas.
+pub fn is_envelope(bytes: &[u8]) -> bool {
+    ENVELOPE_STARTS.iter().any(|start| bytes.starts_with(start))
+}
 
 /// Describes the apparent format of the bytes and the converter that reads it, for users who configured a different
 /// one.

@@ -45,6 +45,8 @@ pub enum Compatibility {
 pub struct Encoding {
     class: &'static str,
     form: Form,
+    /// The form that `read.json` adds for reading.
+    also_reads: Option<Form>,
     /// Whether `schema.content` supplies the schema for reading.
     has_fixed_schema: bool,
     /// The setting that keeps nulls, if the class has one and the configuration lacks it.
@@ -58,13 +60,12 @@ impl Encoding {
     pub fn of(class: &str, config: &Config) -> Option<Self> {
         let class = full_name(class)?;
         let is = |(key, value): Setting| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
+        let json = Form::Json { has_envelope: !is(("schemas.enable", "false")) };
         let (form, for_nulls) = match class {
             ByteArrayConverter::CLASS => (Form::Bytes, None),
             AnyFormat::CLASS => (Form::Auto, None),
             StringConverter::CLASS => (Form::Text, None),
-            JsonConverter::CLASS => {
-                (Form::Json { has_envelope: !is(("schemas.enable", "false")) }, Some(KEEP_NULLS_IN_JSON))
-            }
+            JsonConverter::CLASS => (json, Some(KEEP_NULLS_IN_JSON)),
             AvroFormat::CLASS | JsonSchemaFormat::CLASS | ProtobufFormat::CLASS => {
                 (Form::Own, Some(KEEP_NULLS_WITH_REGISTRY))
             }
@@ -77,6 +78,7 @@ impl Encoding {
         Some(Self {
             class,
             form,
+            also_reads: (class == AvroFormat::CLASS && is(("read.json", "true"))).then_some(json),
             has_fixed_schema,
             missing_for_nulls: for_nulls.filter(|setting| !is(*setting)),
             lacks_presence,
@@ -97,6 +99,7 @@ impl Encoding {
     /// How this converter reads what `writer` writes.
     pub fn reading(&self, writer: &Self) -> Compatibility {
         match (writer.form, self.form) {
+            (written, _) if self.also_reads == Some(written) => Compatibility::Reads,
             (Form::Auto, Form::Json { has_envelope: true }) => Compatibility::Fails,
             (Form::Bytes | Form::Auto, _)
             | (_, Form::Bytes | Form::Auto)

@@ -23,6 +23,7 @@ mod values_text;
 
 pub(crate) use bytes_converter::ByteArrayConverter;
 pub use catalog::{converters, create, create_header, create_with, full_name, is_built_in};
+pub use detect::is_envelope;
 pub use dry_run::{Unregistered, create_dry_run};
 pub use encoding::{Compatibility, Encoding};
 pub use error::ConvertError;
@@ -32,7 +33,7 @@ pub use levada_formats::{picker::Picker, row_program::RowEncoder};
 pub use levada_java_compat::values::SchemaAndValue;
 pub use plugin::{PluginConverter, RecordPart, raw_headers, serialized_bytes, serialized_header, serialized_value};
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
-pub use schema::{BuiltinRegistry, Known, Registry, definition as schema_definition};
+pub use schema::{BuiltinRegistry, Known, Registry, definition as schema_definition, has_schema_id};
 pub(crate) use simple_header::SimpleHeaderConverter;
 pub(crate) use string::StringConverter;
 

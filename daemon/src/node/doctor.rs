@@ -36,7 +36,7 @@ impl Doctor {
             return Ok(validation.findings(&[]));
         }
         let (plugin, stored) = (&validation.plugin, validate::without_nulls(config));
-        let advice = validate::advice(plugin, policy.presets(), providers, &stored);
+        let advice = validate::advice(plugin, &policy.presets(), providers, &stored);
         let profile = Profile::declared(plugin, &worker::ConverterCatalog, &self.options, &stored);
         let end = End::new(profile.map_err(|error| NodeError::Config(error.message))?.into(), advice);
         Ok(validation.findings(&pipeline::check(&[end]).concat()))

@@ -102,6 +102,7 @@ pub(super) fn options(
             restrictions: restrictions(env, settings),
             is_offline: false,
             has_registry,
+            formats: levada_connect::preset::KeptFormats::default(),
         },
         restart: restart_policy(settings),
         topic_tracking: settings.get(keys::worker::TOPIC_TRACKING_ENABLE),

@@ -80,7 +80,7 @@ fn candidates(connector: &Profile, ends: &[End]) -> Vec<&'static str> {
 }
 
 async fn defaults(herder: &HerderHandle, plugin: Arc<Plugin>, written: &Config) -> Result<Config, HerderError> {
-    let presets = herder.view.presets;
+    let presets = herder.view.presets.clone();
     let config = written.clone();
     let calls = herder.worker.calls().in_placement(plugin.placement);
     let applied = calls.call("preset_defaults", move || presets.apply(&plugin, config)).await;

@@ -94,7 +94,7 @@ impl HerderHandle {
         let placed = self.view.registry().placed(&config, Lifetime::Request).ok();
         let library = placed.filter(|plugin| matches!(plugin.origin, Origin::Library(_)));
         let Some(plugin) = library.filter(|_| config.contains_key(Preset::KEY)) else { return Some(config) };
-        let (presets, calls) = (self.view.presets, self.worker.calls().in_placement(plugin.placement));
+        let (presets, calls) = (self.view.presets.clone(), self.worker.calls().in_placement(plugin.placement));
         let applied = calls.call("preset_defaults", move || presets.apply(&plugin, config)).await;
         applied.ok().map(|effective| effective.config)
     }

@@ -177,6 +177,7 @@ impl Herder {
     /// Starts the herder on the current runtime. It ends with [`HerderHandle::shutdown`].
     pub fn start(self, worker: Arc<dyn Worker>) -> HerderHandle {
         let config = Arc::clone(&self.reports.configs);
+        config.write().formats = self.options.policy.formats.clone();
         let topic = || InternalTopic::new(Arc::clone(&self.bus), self.options.config_topic.clone());
         let written = Arc::new(Notify::new());
         let follower = tokio::spawn(topic().follow(Arc::clone(&written)));

@@ -201,7 +201,7 @@ impl HerderHandle {
         stored.extend(self.redaction_state(&stored).await.unwrap_or_default());
         let advise = move || {
             let _label = ThreadLabel::new(VALIDATION_LABEL);
-            Ok(validate::advice(&plugin, options.policy.presets(), &options.providers, &stored))
+            Ok(validate::advice(&plugin, &options.policy.presets(), &options.providers, &stored))
         };
         self.worker
             .calls()
@@ -337,19 +337,26 @@ impl HerderHandle {
         let (view, mut plugins) = (&self.view, Weak::<Registry>::new());
         view.wait_ready().await;
         let (mut changes, mut retried) = (view.config_changed.subscribe(), BTreeSet::<String>::new());
+        let mut other_formats = BTreeSet::<String>::new();
         while !self.has_stopped() {
             let is_reloaded = !std::mem::replace(&mut plugins, Arc::downgrade(&view.registry())).ptr_eq(&plugins);
             let names = view.names();
             view.profiles.write().retain(|name, _| view.contains(name));
             retried.retain(|name| view.profiles.read().get(name).is_some_and(|end| !end.profile.is_declared));
+            other_formats.retain(|name| view.presets.keeps_other_format(name));
             for name in names {
                 let known = view.profile(&name);
                 // A connector that could not be asked gets one more call once it runs. Each call that hangs costs a thread.
                 let is_retry = known.as_ref().is_some_and(|profile| !profile.is_declared)
                     && view.status(&name).is_some_and(|status| status.connector.state == State::Running)
                     && retried.insert(name.clone());
+                // A new source learns the format of its topics only when it starts.
+                let has_new_format = view.presets.keeps_other_format(&name) && other_formats.insert(name.clone());
                 // The code of a connector that is held in a crash loop must not run (invariant 10).
-                if (is_reloaded || is_retry || !known.is_some_and(|profile| self.is_current(&profile)))
+                if (is_reloaded
+                    || has_new_format
+                    || is_retry
+                    || !known.is_some_and(|profile| self.is_current(&profile)))
                     && let Ok(stored) = view.config_of(&name)
                     && let Some(profile) = self.profile(&stored, self.options.holds.check(&name).is_ok()).await
                 {

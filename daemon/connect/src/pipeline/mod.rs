@@ -8,7 +8,6 @@ mod chain;
 mod change_log;
 mod compare;
 mod converter_keys;
-pub(crate) mod guesses;
 mod hiding;
 mod imported_output;
 mod profile;
@@ -18,6 +17,7 @@ mod tests;
 mod topology;
 mod wiring;
 
+pub(crate) use crate::guesses;
 pub(crate) use chain::Chain;
 pub(crate) use change_log::{earlier_files, incomplete_changes, mixed_formats};
 pub(crate) use imported_output::{UnknownInput, imported_output};

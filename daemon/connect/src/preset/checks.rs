@@ -1,7 +1,10 @@
 //! The placements and explicit keys under which the guarantees of a preset cannot hold.
 
-use super::defaults::{AVRO, Effective, HEADERS, JSON, JSON_SCHEMA, converter, is, is_mirror, transforms_of};
-use crate::plugin::{Placement, Plugin};
+use super::defaults::{Effective, HEADERS, JSON_SCHEMA, converter, is, is_mirror, transforms_of};
+use crate::{
+    kept_formats::{AVRO, JSON},
+    plugin::{Placement, Plugin},
+};
 use levada_connector_api::{Config, ConnectorKind, Preset, config::KeyError};
 use levada_connector_mirror::consistency::config as consistency;
 use levada_converters::RecordPart;

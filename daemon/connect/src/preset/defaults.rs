@@ -1,7 +1,10 @@
 //! The defaults of a preset: the connector's share, and then the worker's.
 
 use super::spellings::modernized;
-use crate::plugin::{Factory, Placement, Plugin};
+use crate::{
+    kept_formats::{AUTO, AVRO, CONVERTERS, Format, JSON, KeptFormats},
+    plugin::{Factory, Placement, Plugin},
+};
 use levada_connector_api::{Config, ConnectorKind, Preset, Result};
 use levada_connector_mirror::format::keyed_rows;
 use std::time::Duration;
@@ -9,12 +12,9 @@ use std::time::Duration;
 /// The longest time between offset commits of a task that has no interval of its own.
 pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) const AVRO: &str = "io.confluent.connect.avro.AvroConverter";
-pub(super) const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 pub(super) const JSON_SCHEMA: &str = "io.confluent.connect.json.JsonSchemaConverter";
 pub(super) const HEADERS: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
-const AUTO: &str = "levada.AutoConverter";
 const TRANSFORMS: &str = "transforms";
 
 type Entries = &'static [(&'static str, &'static str)];
@@ -57,12 +57,14 @@ pub(super) fn converter(config: &Config, key: &str, classes: &[&'static str]) ->
 }
 
 /// The properties of a worker that the defaults depend on.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Presets {
     /// Whether the built-in schema registry runs.
     pub has_registry: bool,
     /// `topic.creation.enable`.
     pub creates_topics: bool,
+    /// The formats that were chosen earlier.
+    pub formats: KeptFormats,
 }
 
 /// A configuration with the defaults of its preset.
@@ -87,7 +89,7 @@ impl Effective {
 impl Presets {
     /// Adds the defaults of the configuration's preset, if it has one. Explicit keys win. Runs plugin code, so call it
     /// outside the herder's loop (invariant 10).
-    pub fn apply(self, plugin: &Plugin, config: Config) -> Result<Effective> {
+    pub fn apply(&self, plugin: &Plugin, config: Config) -> Result<Effective> {
         let config = modernized(plugin, config);
         let own = match &plugin.factory {
             _ if !config.contains_key(Preset::KEY) || plugin.placement == Placement::Java => Config::new(),
@@ -98,7 +100,7 @@ impl Presets {
     }
 
     /// The keys that `preset` alone gives one of Levada's own classes, or a library that replaces one. Only built-in code runs.
-    pub(crate) fn keys_of(self, plugin: &Plugin, preset: &str) -> Vec<String> {
+    pub(crate) fn keys_of(&self, plugin: &Plugin, preset: &str) -> Vec<String> {
         let config = Config::from([(Preset::KEY.to_owned(), preset.to_owned())]);
         let built_in = plugin.built_in_namesake().filter(|_| plugin.placement != Placement::Java);
 
@@ -111,7 +113,7 @@ impl Presets {
     }
 
     /// Adds the connector's `own` defaults, and then the worker's.
-    fn with_defaults(self, plugin: &Plugin, mut config: Config, own: Config) -> Effective {
+    fn with_defaults(&self, plugin: &Plugin, mut config: Config, own: Config) -> Effective {
         let preset = Preset::of(&config).filter(|_| !own.is_empty());
         let runs_last = keyed_rows::is_selected(&config);
         for (key, value) in own {
@@ -125,20 +127,20 @@ impl Presets {
             config = self.with_worker_defaults(preset, plugin.info.kind, config);
         }
 
-        let has_registry = self.has_registry || config.contains_key("value.converter.schema.registry.url");
-        if !has_registry && converter(&config, "value.converter", &[AUTO]).is_some() {
+        let format = self.format(&config, "value.converter", plugin.info.kind == ConnectorKind::Source);
+        if format == Format::Json && converter(&config, "value.converter", &[AUTO]).is_some() {
             add(&mut config, "value.converter.", &[("write.envelope", "true")]);
         }
         Effective { config, preset }
     }
 
     /// Like [`Self::apply`], but only built-in code runs: any other plugin gets no defaults.
-    pub(crate) fn apply_built_in(self, plugin: &Plugin, config: Config) -> Config {
+    pub(crate) fn apply_built_in(&self, plugin: &Plugin, config: Config) -> Config {
         let applied = (plugin.placement == Placement::Static).then(|| self.apply(plugin, config.clone()));
         applied.and_then(Result::ok).map_or_else(|| modernized(plugin, config), |effective| effective.config)
     }
 
-    fn with_worker_defaults(self, preset: Preset, kind: ConnectorKind, mut config: Config) -> Config {
+    fn with_worker_defaults(&self, preset: Preset, kind: ConnectorKind, mut config: Config) -> Config {
         let is_source = kind == ConnectorKind::Source;
         for key in ["key.converter", "value.converter"] {
             self.add_converter(&mut config, key, is_source);
@@ -157,11 +159,38 @@ impl Presets {
         config
     }
 
+    fn default_format(&self) -> Format {
+        if self.has_registry { Format::Avro } else { Format::Json }
+    }
+
+    /// Whether a connector has another format than a new one would get.
+    pub(crate) fn keeps_other_format(&self, name: &str) -> bool {
+        CONVERTERS.iter().filter_map(|key| self.formats.get(name, key)).any(|kept| kept != self.default_format())
+    }
+
+    /// The format of the converter `key`, unless the user has named one. A sink with Avro also reads JSON.
+    fn format(&self, config: &Config, key: &str, is_source: bool) -> Format {
+        if config.contains_key(&format!("{key}.schema.registry.url")) || (self.has_registry && !is_source) {
+            return Format::Avro;
+        }
+
+        let kept = config.get("name").and_then(|name| self.formats.get(name, key));
+        kept.unwrap_or_else(|| self.default_format())
+    }
+
     /// Adds a converter that carries schemas, and the keys with which it keeps a null apart from a column's default.
-    fn add_converter(self, config: &mut Config, key: &str, is_source: bool) {
+    fn add_converter(&self, config: &mut Config, key: &str, is_source: bool) {
         let prefix = format!("{key}.");
-        let has_registry = self.has_registry || config.contains_key(&format!("{prefix}schema.registry.url"));
-        add(config, "", &[(key, if has_registry { AVRO } else { JSON })]);
+        if !config.contains_key(key) {
+            let is_avro = self.format(config, key, is_source) == Format::Avro;
+            add(config, "", &[(key, if is_avro { AVRO } else { JSON })]);
+
+            // Some of a sink's sources may have begun without a registry.
+            if is_avro && !is_source {
+                add(config, &prefix, &[("read.json", "true")]);
+            }
+        }
+
         let Some(class) = converter(config, key, &[AVRO, JSON, JSON_SCHEMA]) else { return };
         if class == JSON {
             return add(config, &prefix, &[("schemas.enable", "true"), ("replace.null.with.default", "false")]);

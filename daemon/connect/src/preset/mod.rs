@@ -8,6 +8,7 @@ mod spellings;
 #[cfg(test)]
 mod tests;
 
+pub use crate::kept_formats::KeptFormats;
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
 pub use defaults::{Effective, Presets, imports_files, supplied_keys};

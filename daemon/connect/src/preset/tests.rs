@@ -1,17 +1,16 @@
 //! Tests of the preset's defaults and checks.
 
-use super::{
-    defaults::{AVRO, JSON},
-    *,
+use super::*;
+use crate::{
+    kept_formats::{AUTO, AVRO, JSON},
+    plugin::{Factory, Plugin},
 };
-use crate::plugin::{Factory, Plugin};
 use levada_connector_api::{
     Config, ConfigDef, ConnectorContext, ConnectorInfo, ConnectorKind, Preset, Result, SourceConnector, SourceTask,
     config::{Importance, Key, Type},
 };
 
 const KEY: &str = Preset::KEY;
-const NODE: Presets = Presets { has_registry: true, creates_topics: true };
 
 fn config(entries: &[(&str, &str)]) -> Config {
     entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -47,7 +46,8 @@ fn plugin() -> Plugin {
 }
 
 fn effective(config: Config) -> Effective {
-    NODE.apply(&plugin(), config).unwrap()
+    let node = Presets { has_registry: true, creates_topics: true, ..Presets::default() };
+    node.apply(&plugin(), config).unwrap()
 }
 
 fn applied_to(config: Config) -> Config {
@@ -77,6 +77,23 @@ fn the_converter_fits_the_registry_and_keeps_nulls() {
     let applied = applied_to(mirror(&[("value.converter", "Json")]));
     assert_eq!(applied["value.converter.replace.null.with.default"], "false");
     assert!(!applied.contains_key("value.converter.relax.compatibility"));
+}
+
+#[test]
+fn a_source_keeps_its_format_when_the_registry_is_turned_on_or_off() {
+    for stored in [mirror(&[("name", "s")]), config(&[("name", "s"), ("value.converter", AUTO)])] {
+        for has_registry in [false, true] {
+            let mut presets = Presets { has_registry, ..Presets::default() };
+            let first = presets.apply(&plugin(), stored.clone()).unwrap().config;
+            presets.formats.task_written("s", Some(&stored), &first);
+
+            presets.has_registry = !has_registry;
+            assert_eq!(presets.apply(&plugin(), stored.clone()).unwrap().config, first);
+
+            presets.formats.remove("s");
+            assert_ne!(presets.apply(&plugin(), stored.clone()).unwrap().config, first);
+        }
+    }
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Writes a mirror's cuts, each in the transaction of the last records that it covers (ADR 24).
 
-use super::{SourceTaskOptions, SourceTaskSpec, topics, upcoming::Upcoming};
+use super::{SourceTaskOptions, SourceTaskSpec, topic_ends::last_record, topics, upcoming::Upcoming};
 use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
-use levada_bus::{BusProducer, ConsumerOptions, ProducerRecord};
-use levada_connector_api::{Bytes, TopicPartition};
+use levada_bus::{BusProducer, ProducerRecord};
+use levada_connector_api::TopicPartition;
 use levada_connector_mirror::consistency::{Cutter, config::cut_topic};
 use levada_env::{Instant, time::timeout};
 use std::{sync::Arc, time::Duration};
@@ -13,8 +13,6 @@ use std::{sync::Arc, time::Duration};
 const MAX_BOUNDARY_WAIT: Duration = Duration::from_secs(1);
 /// A periodic full cut is postponed if its end offsets take longer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many offsets before its end the topic is searched for a cut. Only transaction markers follow the last one.
-const MAX_MARKERS: i64 = 16;
 /// The name of the call in the task's health.
 const LOOKUP: &str = "lookup of end offsets";
 
@@ -35,10 +33,12 @@ impl Cuts {
     ) -> Result<Option<Self>, TaskFailure> {
         let stored = shared.open_bus("offset store", || spec.offsets.list(&shared.id.connector))?;
         let topic: Arc<str> = cut_topic(prefix).into();
-        let last = shared.wait_for_bus("last cut", || Box::pin(last_record(shared, &topic))).unwrap_or_else(|error| {
+        let bus = &*shared.runtime.bus;
+        let last = shared.wait_for_bus("last cut", || Box::pin(last_record(bus, &topic))).unwrap_or_else(|error| {
             tracing::info!(connector = %shared.id.connector, %error, "the last cut cannot be read; the clock numbers the next");
             Some(None)
         });
+        let last = last.map(|record| record?.value);
         Ok(stored.zip(last).map(|(stored, last)| Self {
             cutter: Cutter::new(prefix.to_owned(), &stored, shared.runtime.clock.wall_ms(), last.as_deref()),
             topic,
@@ -130,20 +130,4 @@ impl Cuts {
         self.cutter.identify(ids);
         Ok(topics.into_iter().zip(ends).collect())
     }
-}
-
-/// The value of a topic's last record, whether or not it is committed.
-async fn last_record(shared: &SharedTaskState, topic: &Arc<str>) -> levada_bus::Result<Option<Bytes>> {
-    let (bus, partition) = (&shared.runtime.bus, TopicPartition { topic: Arc::clone(topic), partition: 0 });
-    if bus.describe_topic(topic, &[]).await?.is_none() {
-        return Ok(None);
-    }
-    let end = bus.end_offsets(std::slice::from_ref(&partition)).await?.pop().unwrap_or(0);
-    let consumer = ConsumerOptions { read_committed: false, ..ConsumerOptions::default() };
-    for offset in ((end - MAX_MARKERS).max(0)..end).rev() {
-        if let Some(record) = bus.peek(&consumer, &partition, offset).await?.records.pop() {
-            return Ok(record.value);
-        }
-    }
-    Ok(None)
 }

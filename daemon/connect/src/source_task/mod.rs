@@ -18,6 +18,7 @@ mod record_limit;
 mod retention;
 mod runner;
 mod signals;
+mod topic_ends;
 mod topic_gate;
 mod topics;
 mod upcoming;
@@ -25,6 +26,7 @@ mod upcoming;
 pub use backups::Backups;
 pub(crate) use boundary::TransactionBoundary;
 pub use options::SourceTaskOptions;
+pub(crate) use topic_ends::last_format;
 
 use crate::task::{StartError, TargetState, TaskHandle, TaskId, TaskRuntime};
 use levada_bus::{BoxFuture, OwnerToken};

@@ -6,6 +6,7 @@ use super::{
     config_history::{ConfigVersion, History},
     record::{self, ConfigKey, TargetState},
 };
+use crate::kept_formats::KeptFormats;
 use levada_bus::TopicRecord;
 use levada_connector_api::Config;
 use serde::{Deserialize, Serialize};
@@ -74,6 +75,8 @@ pub(crate) struct ConfigState {
     task_counts: HashMap<String, usize>,
     histories: HashMap<String, History>,
     commits: u64,
+    /// Shared with the presets.
+    pub formats: KeptFormats,
 }
 
 impl ConfigState {
@@ -138,6 +141,7 @@ impl ConfigState {
         match (ConfigKey::parse(key)?, value) {
             (ConfigKey::Connector(name), Some(value)) => {
                 let config = record::parse_properties(value)?;
+                self.formats.connector_written(&name, &config);
                 self.entry(&name).config = Some(config);
                 self.histories.insert(name.clone(), History::parse(value, timestamp));
                 Some(ConfigChange::Connector(name))
@@ -145,6 +149,9 @@ impl ConfigState {
             (ConfigKey::Connector(name), None) => self.remove(name),
             (ConfigKey::Task(name, number), Some(value)) => {
                 let config = record::parse_properties(value)?;
+                if number == 0 {
+                    self.formats.task_written(&name, self.config(&name), &config);
+                }
                 self.entry(&name).pending.insert(number, config);
                 None
             }
@@ -180,6 +187,7 @@ impl ConfigState {
     }
 
     fn remove(&mut self, name: String) -> Option<ConfigChange> {
+        self.formats.remove(&name);
         self.histories.remove(&name);
         let removed = self.connectors.remove(&name)?;
         removed.config.is_some().then_some(ConfigChange::Removed(name))

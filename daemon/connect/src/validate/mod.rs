@@ -75,6 +75,8 @@ pub struct Policy {
     pub is_offline: bool,
     /// Whether the built-in schema registry runs.
     pub has_registry: bool,
+    /// The formats that connectors keep, whether or not the registry runs.
+    pub formats: preset::KeptFormats,
 }
 
 /// A configuration that cannot be validated at all.
@@ -293,7 +295,7 @@ pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
 
 /// A plugin's warnings about a configuration, each with its key. Runs plugin code, so call it outside the herder's
 /// loop.
-pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, stored: &Config) -> Vec<Diagnostic> {
+pub fn advice(plugin: &Plugin, presets: &Presets, providers: &Providers, stored: &Config) -> Vec<Diagnostic> {
     let (resolved, _) = resolve(providers, stored);
     let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
     // Validation reports a failure of the preset.

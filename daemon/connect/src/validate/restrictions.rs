@@ -154,7 +154,7 @@ impl Policy {
 
     /// The presets as this worker applies them.
     pub fn presets(&self) -> Presets {
-        Presets { has_registry: self.has_registry, creates_topics: self.topic_creation }
+        Presets { has_registry: self.has_registry, creates_topics: self.topic_creation, formats: self.formats.clone() }
     }
 
     /// The same policy, for a validation that must not connect to the servers that a configuration names.

@@ -122,7 +122,11 @@ impl RunningConnector for PluginConnector {
             instance.lock().task_configs(max_tasks)
         };
         Box::pin(async move {
-            let configs = self.calls.call("task_configs", reconfigure).await?;
+            let mut configs = self.calls.call("task_configs", reconfigure).await?;
+            for task in &mut configs {
+                crate::kept_formats::add_to_task(&self.stored.config, &self.stored.resolved.config, task);
+            }
+
             // Restore the placeholders, because task configurations are stored and displayed.
             let back = |config| self.stored.resolved.unresolve(&self.stored.config, config);
             Ok(configs.into_iter().map(back).collect())

@@ -8,7 +8,9 @@ use super::{
 };
 use crate::{
     config_provider::{Resolved, ValuesInUse},
-    plugin::{Placement, Plugin},
+    guesses,
+    kept_formats::{CONVERTERS, Format, KEY_CONVERTER},
+    plugin::{Factory, Placement, Plugin},
     preset::Effective,
     row_claims::Claimant,
     schemas::SchemaRegistry,
@@ -16,15 +18,15 @@ use crate::{
     source_task::{self, Backups, SourceTaskOptions, SourceTaskSpec},
     stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
-    task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
+    task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime, exception_class},
     topic_claims::TableTopics,
     validate::Transactions,
 };
 use levada_bus::{BoxFuture, OwnerToken};
 use levada_client::{Transport, cluster::Dial};
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorKind, Diagnostic, OffsetChange, Preset, Progress, SinkTask,
-    SourceOffset, SourcePartition, SourceTask, TaskSignal, cluster::Cluster,
+    Config, ConnectorContext, ConnectorError, ConnectorKind, Diagnostic, ErrorKind, OffsetChange, Preset, Progress,
+    SinkTask, SourceOffset, SourcePartition, SourceTask, TaskSignal, cluster::Cluster,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
@@ -116,6 +118,40 @@ impl ConnectWorker {
             Ok(resolved)
         };
         calls.call("check", check).await
+    }
+
+    /// Whether a new source would get Avro although its topics have JSON. They may have been copied from a cluster
+    /// without a registry, or written by the same source under another name.
+    async fn continues_json(
+        &self,
+        name: &str,
+        plugin: &Plugin,
+        stored: &Config,
+        effective: &Config,
+    ) -> Result<bool, Failure> {
+        let Factory::Source(create) = plugin.factory.clone() else { return Ok(false) };
+        let gets_avro = |key: &&str| Format::chosen(stored, effective, key) == Some(Format::Avro);
+        let Some(key) = CONVERTERS.into_iter().find(gets_avro) else { return Ok(false) };
+        if !self.options.policy.formats.is_new(name) {
+            return Ok(false);
+        }
+
+        let name = name.to_owned();
+        let config = effective.clone();
+        let declare = move || {
+            let _label = ThreadLabel::new(&name);
+            Ok(guesses::complete(create()?.declare(&config), ConnectorKind::Source, &config))
+        };
+        let declaration = self.calls.in_placement(plugin.placement).call("declare", declare).await?;
+
+        let bus = self.runtime.bus.for_connector(effective).unwrap_or_else(|| Arc::clone(&self.runtime.bus));
+        match source_task::last_format(&*bus, &declaration, key == KEY_CONVERTER).await {
+            Err(error) if error.is_retriable() => {
+                let class = exception_class(ErrorKind::Retriable);
+                Err(Failure { trace: format!("{class}: the format of the source's topics could not be read: {error}") })
+            }
+            found => Ok(found == Ok(Some(Format::Json))),
+        }
     }
 
     async fn launch(&self, mut launch: TaskLaunch) -> Result<Arc<dyn RunningTask>, Failure> {
@@ -364,8 +400,14 @@ impl Worker for ConnectWorker {
     ) -> BoxFuture<'_, Result<Box<dyn RunningConnector>, Failure>> {
         Box::pin(async move {
             let resolved = self.resolve_to_start(&context.name, None, &config).await?;
-            let resolved = self.admit(&plugin, config.clone(), resolved, |all| all.config).await?;
-            let stored = Stored { config, resolved };
+            let admit = || self.admit(&plugin, config.clone(), resolved.clone(), |all| all.config);
+            let mut admitted = admit().await?;
+            if self.continues_json(&context.name, &plugin, &config, &admitted.config).await? {
+                self.options.policy.formats.inherit(&context.name, Format::Json);
+                admitted = admit().await?;
+            }
+
+            let stored = Stored { config, resolved: admitted };
             // The read must time out before the connector's own call does.
             let context =
                 super::connector::with_offsets(context, Arc::clone(&self.offsets), self.options.call_timeout / 2);

@@ -52,7 +52,7 @@ pub(super) fn header(is_key: bool, known: &Known, after_id: &[u8]) -> Result<Raw
 
 /// Whether a record names a schema. No JSON document begins with the bytes that mark an id.
 #[inline]
-pub(crate) fn has_schema_id(is_key: bool, headers: &[RawHeader], bytes: &[u8]) -> bool {
+pub fn has_schema_id(is_key: bool, headers: &[RawHeader], bytes: &[u8]) -> bool {
     let name = if is_key { KEY_HEADER } else { VALUE_HEADER };
     matches!(bytes, [NUMBER | GUID, ..]) || headers.iter().any(|header| header.key.as_str() == name)
 }

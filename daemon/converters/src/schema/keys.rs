@@ -154,7 +154,13 @@ static COMMON: [Row; 34] = [
     ),
 ];
 
-static AVRO: [Row; 7] = [
+static AVRO: [Row; 8] = [
+    (
+        "read.json",
+        Type::Boolean,
+        Some("false"),
+        "Whether a JSON object without a schema id is read as by JsonConverter, with its nulls kept. Specific to Levada.",
+    ),
     (
         "connect.meta.data",
         Type::Boolean,

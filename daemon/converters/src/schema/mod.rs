@@ -22,7 +22,7 @@ mod tests;
 
 pub(crate) use any::AnyFormat;
 pub(crate) use avro::AvroFormat;
-pub(crate) use framing::has_schema_id;
+pub use framing::has_schema_id;
 pub(crate) use json::JsonSchemaFormat;
 pub use keys::definition;
 pub(crate) use options::flag;
@@ -30,7 +30,7 @@ pub(crate) use protobuf::ProtobufFormat;
 pub(crate) use registry::of_config as registry_of;
 pub use registry::{BuiltinRegistry, Known, Registry};
 
-use super::{BatchReader, ConvertError, Converter, Picker, RowEncoder, SchemaAndValue};
+use super::{BatchReader, ConvertError, Converter, JsonConverter, Picker, RowEncoder, SchemaAndValue};
 use bytes::Bytes;
 use cache::Cache;
 use framing::{Id, Placement};
@@ -158,6 +158,18 @@ pub(crate) struct SchemaConverter<F> {
     /// Keyed by the address of the Connect schema, which the entry keeps alive.
     writers: Cache<usize, Writer>,
     readers: Cache<Id, Box<dyn ReadValue>>,
+    /// Reads the JSON objects of a topic, with `read.json`.
+    json: Option<JsonConverter>,
+}
+
+fn json_reader(config: &Config) -> Result<Option<JsonConverter>, ConvertError> {
+    if !flag(config, "read.json", false)? {
+        return Ok(None);
+    }
+
+    let mut config = config.clone();
+    config.entry("replace.null.with.default".to_owned()).or_insert_with(|| "false".to_owned());
+    JsonConverter::from_config(&config).map(Some)
 }
 
 struct Writer {
@@ -181,7 +193,7 @@ impl<F: Format> SchemaConverter<F> {
         let (format, options) = (F::from_config(config)?, Options::from_config(is_key, config)?);
         let registry = registry::of_config(config, builtin)?;
         let (writers, readers) = (Cache::new(options.cache_size), Cache::new(options.cache_size));
-        Ok(Arc::new(Self { format, options, registry, writers, readers }))
+        Ok(Arc::new(Self { format, options, registry, writers, readers, json: json_reader(config)? }))
     }
 
     /// The writer for a schema and a topic. The first call queries the registry.
@@ -392,6 +404,13 @@ impl<F: Format> Converter for SchemaConverter<F> {
         bytes: Option<Bytes>,
     ) -> Result<SchemaAndValue, ConvertError> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::default()) };
+        if let Some(json) = &self.json
+            && bytes.starts_with(b"{")
+            && !has_schema_id(self.options.is_key, headers, &bytes)
+        {
+            return json.to_connect(topic, Some(bytes));
+        }
+
         let (id, body) = framing::split(self.options.is_key, headers, bytes)?;
         self.reader(topic, id)?.read(body)
     }

@@ -56,7 +56,7 @@ fn upsert_key(config: &Config) -> Option<Vec<String>> {
 }
 
 /// Confluent's or Aiven's key, which all sinks of files use.
-pub(super) fn file_format(config: &Config) -> Option<FileFormat> {
+pub(crate) fn file_format(config: &Config) -> Option<FileFormat> {
     match value(config, &["format.class", "format.output.type"])?.rsplit('.').next()? {
         "ParquetFormat" | "parquet" => Some(FileFormat::Parquet),
         "JsonFormat" | "jsonl" => Some(FileFormat::Json),
