@@ -21,7 +21,8 @@ pub(super) fn check(root: &Path, files: &[SourceFile]) -> Result<Vec<String>> {
         let Some(directory) = file.path.ancestors().find(is_member) else { continue };
         findings.extend(unlinted_code(file));
 
-        if CHECKED_CODE.iter().any(|code| file.text.contains(code)) {
+        let mut matches = CHECKED_CODE.iter().flat_map(|code| file.text.match_indices(code));
+        if matches.any(|(start, _)| !file.text[..start].ends_with(is_in_name)) {
             let setting = format!("{}.debug-assertions = true", package_name(&root.join(directory))?);
             if !workspace.lines().any(|line| line == setting) {
                 findings.push(format!("{}: add `{setting}` to `profile.dev.package`", file.path.display()));
@@ -29,6 +30,10 @@ pub(super) fn check(root: &Path, files: &[SourceFile]) -> Result<Vec<String>> {
         }
     }
     Ok(findings)
+}
+
+fn is_in_name(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
 }
 
 fn package_name(directory: &Path) -> Result<String> {
@@ -49,7 +54,7 @@ fn unlinted_code(file: &SourceFile) -> Option<String> {
     }
 
     code.match_indices("::*").find_map(|(end, _)| {
-        let name = code[..end].rsplit(|letter: char| !letter.is_alphanumeric() && letter != '_').next()?;
+        let name = code[..end].rsplit(|letter| !is_in_name(letter)).next()?;
         name.starts_with(char::is_uppercase)
             .then(|| format!("{}: import the variants of `{name}` by name (`enum_glob_use`)", file.path.display()))
     })
