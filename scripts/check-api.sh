@@ -2,7 +2,7 @@
 # Fails if a program that compiled against the public crates of one of these releases would not compile against this tree.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-RELEASES=(7b58d8b 525a1e41 6b7ba231 794efb8f abbb2864)
+RELEASES=(7b58d8b 525a1e41 6b7ba231 794efb8f abbb2864 8539438d)
 for release in "${RELEASES[@]}"; do
   # Without --release-type, a step such as that from 0.2 to 0.3 would count as a major release, which may break anything.
   cargo semver-checks --baseline-rev "$release" --release-type minor --all-features \
