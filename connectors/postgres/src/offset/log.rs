@@ -49,6 +49,11 @@ impl LogPosition {
     /// Moves over WAL without captured changes, up to `end`.
     pub(crate) fn pass_idle(&mut self, end: u64, micros: i64) {
         (self.lsn, self.commit, self.processed, self.events, self.micros) = (end, Some(end), Some(end), 0, micros);
+
+        // The next change may begin exactly at `end`. With the kind of an earlier change, Debezium would skip it as sent.
+        if self.message_type.is_some() {
+            self.set_kind("COMMIT");
+        }
     }
 
     /// Reuses the string's allocation, because this runs for every row.

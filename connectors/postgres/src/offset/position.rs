@@ -400,6 +400,13 @@ mod tests {
     }
 
     #[test]
+    fn an_idle_position_does_not_pass_for_that_of_a_change() {
+        let mut position = read(json!({"lsn_proc": 500, "messageType": "INSERT", "lsn_commit": 500, "lsn": 500}));
+        position.log.pass_idle(600, 1);
+        assert_eq!(position.to_offset()["messageType"], "COMMIT");
+    }
+
+    #[test]
     fn debeziums_offsets_are_understood() {
         let streaming = read(json!({
             "transaction_id": null, "lsn_proc": 24_023_128, "messageType": "INSERT", "lsn_commit": 24_023_000,
