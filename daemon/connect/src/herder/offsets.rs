@@ -13,7 +13,7 @@ use super::{
 use crate::{
     plugin::{Lifetime, Plugin},
     sink_task::SinkTaskOptions,
-    store::REDACTION_KEY,
+    store::{PositionForm, REDACTION_KEY},
 };
 use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::{Config, ConnectorKind, OffsetMap, Preset, TopicPartition};
@@ -49,7 +49,7 @@ impl HerderHandle {
 
     /// Sets offsets of a stopped connector, or removes those that are `None`. The returned message says whether the
     /// plugin confirmed the change.
-    pub async fn alter_offsets(&self, name: &str, offsets: Offsets) -> Result<String, HerderError> {
+    pub async fn alter_offsets(&self, name: &str, mut offsets: Offsets) -> Result<String, HerderError> {
         if offsets.is_empty() {
             return Err(HerderError::BadRequest(
                 "Partitions / offsets need to be provided for an offset alter request".into(),
@@ -60,9 +60,16 @@ impl HerderHandle {
         let plugin = self.plugin_of(&held.config)?;
         match plugin.info.kind {
             ConnectorKind::Source => {
-                let is_confirmed = self.notify_plugin(plugin, &held, &offsets).await?;
+                // A position that was copied from Kafka Connect or from the topic has its stored form.
+                offsets.iter_mut().filter_map(|(_, offset)| offset.as_mut()).for_each(PositionForm::decode);
+
+                let is_confirmed = self.notify_plugin(Arc::clone(&plugin), &held, &offsets).await?;
                 if self.removes_all(name, &offsets).await? {
                     remains::note_reset(&self.view, name, true).await?;
+                }
+
+                if plugin.may_return_to_debezium(&held.config) {
+                    self.offset_store.position_form().encode_all(&mut offsets);
                 }
                 self.offset_store.put(name, &offsets, None).await?;
                 Ok(message("altered", is_confirmed))

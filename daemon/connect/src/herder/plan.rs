@@ -4,11 +4,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The level of the formats that this release's tasks write. Each level includes the earlier ones.
-pub(crate) const FORMAT_LEVEL: u32 = OFFSET_DELTAS_LEVEL;
+pub(crate) const FORMAT_LEVEL: u32 = SCALAR_POSITIONS_LEVEL;
 /// A mirror's cuts and declared types.
 pub(super) const CUTS_LEVEL: u32 = 1;
 /// Source offsets that are stored as deltas.
 pub(super) const OFFSET_DELTAS_LEVEL: u32 = 2;
+/// Positions of CDC sources whose arrays and objects are stored as strings.
+pub(super) const SCALAR_POSITIONS_LEVEL: u32 = 3;
 
 /// Tasks by connector name and number. Task 0 stands for the connector's instance too, even while it has no tasks.
 pub(crate) type TaskSet = BTreeSet<(String, usize)>;

@@ -333,6 +333,12 @@ impl Plugin {
         if is_own_library || self.origin == Origin::Static { Some(self) } else { self.namesake.as_ref()?.own_form() }
     }
 
+    /// Whether Debezium on Kafka Connect may take over a source of this class with `config`. This excludes Debezium's
+    /// own jars, whose offsets need no conversion.
+    pub(crate) fn may_return_to_debezium(&self, config: &Config) -> bool {
+        self.info.class.starts_with("io.debezium.") && self.placement != Placement::Java && Preset::of(config).is_none()
+    }
+
     /// The built-in connector with the same class, if any. A library or jar that reuses a built-in class reads the same
     /// configuration keys.
     pub fn built_in_namesake(&self) -> Option<&Self> {

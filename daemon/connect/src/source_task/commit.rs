@@ -41,6 +41,28 @@ pub(super) fn commit(
     Ok(false)
 }
 
+/// Converts the stored position of a task that starts or stops, because an idle task commits no new one.
+pub(super) fn convert_position(shared: &SharedTaskState, spec: &SourceTaskSpec) -> levada_bus::Result<()> {
+    if shared.owner.is_revoked() {
+        return Ok(());
+    }
+
+    let after = spec.options.times.offset_flush_timeout;
+    let convert = spec.offsets.convert_position(&shared.id.connector, &shared.owner);
+    let converted = shared.block_on(async { time::timeout(after, convert).await });
+    converted.unwrap_or_else(|_| Err(BusError::Timeout { action: "conversion of the position".to_owned(), after }))
+}
+
+/// Like [`convert_position`], for a task's last attempt. A failure is only logged, because the position is still valid.
+pub(super) fn convert_last_position(shared: &SharedTaskState, spec: &SourceTaskSpec) {
+    if let Err(error) = convert_position(shared, spec) {
+        tracing::warn!(
+            connector = %shared.id.connector, task = shared.id.task, %error,
+            "the stored position could not be converted; run the connector again before Debezium takes it over"
+        );
+    }
+}
+
 /// Counts a commit that succeeded, and passes its offsets to the task.
 pub(super) fn committed(shared: &SharedTaskState, offsets: &[Committable], task: &mut dyn SourceTask) {
     TaskMetrics::add(&shared.metrics.offset_commit_success, 1);

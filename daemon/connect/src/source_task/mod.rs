@@ -79,6 +79,16 @@ pub trait OffsetStore: Send + Sync {
         false
     }
 
+    /// Stores the committed position of a CDC source again if its next reader, Debezium or an older worker, needs
+    /// another form (ADR 29). It is fenced as [`OffsetStore::write`] is. No commit may be in progress.
+    fn convert_position<'a>(
+        &'a self,
+        _connector: &'a str,
+        _owner: &'a OwnerToken,
+    ) -> BoxFuture<'a, levada_bus::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// The topic and the records by which an exactly-once task commits offsets in its own transaction.
     fn records<'a>(
         &'a self,

@@ -6,7 +6,7 @@ mod notifications;
 use super::{
     SourceTaskSpec,
     boundary::{PollPosition, Transaction, TransactionBoundary},
-    commit::commit,
+    commit::{commit, convert_last_position, convert_position},
     context::Context,
     cuts::Cuts,
     outcomes::Outcomes,
@@ -69,9 +69,14 @@ fn run(
     mut task: Box<dyn SourceTask>,
 ) -> Result<Next, TaskFailure> {
     if !shared.wait_to_begin() {
+        convert_last_position(shared, &spec);
         return Ok(Next::Ended);
     }
     let Some(mut producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
+
+    // The task may never stop gracefully. If this attempt fails, it is repeated at the task's end.
+    let _ = convert_position(shared, &spec);
+
     if !super::claims::start(shared, &spec.options)? {
         return Ok(Next::Ended);
     }
@@ -136,6 +141,7 @@ fn run(
         idle_polls: 0,
         has_warned: false,
         has_gap: false,
+        is_commit_in_doubt: false,
     });
     match started {
         Ok(()) => {
@@ -180,6 +186,8 @@ struct Runner {
     has_warned: bool,
     /// Whether a stop left polled records unsent. Later records must not be sent, because their offsets cover those.
     has_gap: bool,
+    /// Whether the commit of a transaction has failed. It may still take effect.
+    is_commit_in_doubt: bool,
 }
 
 impl Runner {
@@ -202,6 +210,10 @@ impl Runner {
     fn end(mut self: Box<Self>, result: Result<(), TaskFailure>) -> Result<Next, TaskFailure> {
         let finished = self.finish();
         self.task.call("stop", |task| task.stop());
+        if !self.is_commit_in_doubt {
+            convert_last_position(&self.shared, &self.spec);
+        }
+
         result.and(finished)?;
         self.shared.inbox.settled(&self.shared.id, &*self.shared.runtime.listener);
         Ok(Next::Ended)

@@ -6,6 +6,7 @@
 
 use super::{
     offset_delta::{base_owner, is_base_owner, is_delta, resolve},
+    position_form::{PositionForm, is_position},
     record,
     table_cache::TableCache,
     topic::InternalTopic,
@@ -36,6 +37,8 @@ pub struct OffsetStore {
     write_mode: Mutex<WriteMode>,
     /// Whether every worker can read an offset that is stored as a delta.
     accepts_deltas: AtomicBool,
+    /// Whether every worker can read [`PositionForm::Scalar`].
+    accepts_scalar_positions: AtomicBool,
     /// Allows one writer or reader per connector at a time. A write from a task's previous run either completes before
     /// the next run reads, or is rejected (invariant 8).
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
@@ -77,6 +80,7 @@ impl OffsetStore {
             replay: tokio::sync::Mutex::default(),
             write_mode: Mutex::default(),
             accepts_deltas: AtomicBool::new(true),
+            accepts_scalar_positions: AtomicBool::new(true),
             turns: Mutex::default(),
             tables: TableCache::default(),
         }
@@ -94,6 +98,30 @@ impl OffsetStore {
     /// Whether every worker can read an offset that is stored as a delta.
     pub(crate) fn accepts_deltas(&self) -> bool {
         self.accepts_deltas.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_accepts_scalar_positions(&self, accepts: bool) {
+        self.accepts_scalar_positions.store(accepts, Ordering::Relaxed);
+    }
+
+    /// The form in which to store the position of a source that Debezium may take over.
+    pub(crate) fn position_form(&self) -> PositionForm {
+        if self.accepts_scalar_positions.load(Ordering::Relaxed) { PositionForm::Scalar } else { PositionForm::Nested }
+    }
+
+    /// Stores a connector's positions in `form`, unless they have it. No commit of the connector may be in progress,
+    /// because this would undo it.
+    pub(crate) async fn convert_positions(
+        &self,
+        connector: &str,
+        form: PositionForm,
+        owner: &OwnerToken,
+    ) -> levada_bus::Result<()> {
+        let turn = self.turn(connector).lock_owned().await;
+        let converted = self.read_on(connector).await?.converted_positions(connector, form);
+        drop(turn);
+
+        if converted.is_empty() { Ok(()) } else { self.put(connector, &converted, Some(owner)).await }
     }
 
     /// All offsets of a connector.
@@ -166,14 +194,10 @@ impl OffsetStore {
     pub(crate) async fn transaction_records(
         &self,
         connector: &str,
-        offsets: &[(Arc<SourcePartition>, SourceOffset)],
+        offsets: &[(SourcePartition, Option<SourceOffset>)],
     ) -> levada_bus::Result<(Arc<str>, Vec<WriteRecord>)> {
         self.topic.ensure().await?;
-        let offsets: Vec<_> = offsets
-            .iter()
-            .map(|(partition, offset)| ((**partition).clone(), levada_plugin_host::stored_offset(offset)))
-            .collect();
-        let (mut records, former) = self.records(connector, &offsets).await?;
+        let (mut records, former) = self.records(connector, offsets).await?;
         records.extend(former);
         Ok((self.topic.name().into(), records))
     }
@@ -260,7 +284,22 @@ impl State {
 
     /// An entry's offset. A delta without its base is returned as it is, so that its connector rejects it.
     fn whole(&self, connector: &str, entry: &Entry) -> SourceOffset {
-        self.resolved(connector, entry).unwrap_or_else(|| entry.offset.clone())
+        let mut offset = self.resolved(connector, entry).unwrap_or_else(|| entry.offset.clone());
+        PositionForm::decode(&mut offset);
+        offset
+    }
+
+    /// The positions of a connector that are not stored in `form`, converted to it.
+    fn converted_positions(&self, connector: &str, form: PositionForm) -> Vec<(SourcePartition, Option<SourceOffset>)> {
+        let convert = |entry: &Entry| {
+            let mut offset = self.whole(connector, entry);
+            form.encode(&entry.partition, &mut offset);
+            (offset != entry.offset).then(|| (entry.partition.clone(), Some(offset)))
+        };
+
+        let partitions = self.connectors.get(connector).into_iter().flat_map(HashMap::values);
+        let entries = partitions.filter_map(|forms| newest(forms));
+        entries.filter(|entry| is_position(&entry.partition)).filter_map(convert).collect()
     }
 
     fn lacks_base(&self, connector: &str) -> bool {

@@ -1,10 +1,10 @@
 //! The worker that runs real plugins.
 
 use super::{
-    Admission, ConverterDefaults, Failure, PluginCalls, RunningConnector, RunningTask, TaskLaunch, Worker,
-    WorkerOptions,
+    ConverterDefaults, Failure, PluginCalls, RunningConnector, RunningTask, TaskLaunch, Worker, WorkerOptions,
     connector::{Instance, PluginConnector, Stored},
     recoveries,
+    task_offsets::TaskOffsets,
 };
 use crate::{
     config_provider::{Resolved, ValuesInUse},
@@ -15,22 +15,22 @@ use crate::{
     row_claims::Claimant,
     schemas::SchemaRegistry,
     sink_task::{SinkTaskOptions, SinkTaskSpec},
-    source_task::{self, Backups, SourceTaskOptions, SourceTaskSpec},
+    source_task::{Backups, SourceTaskOptions, SourceTaskSpec},
     stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
     task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime, exception_class},
     topic_claims::TableTopics,
     validate::Transactions,
 };
-use levada_bus::{BoxFuture, OwnerToken};
+use levada_bus::BoxFuture;
 use levada_client::{Transport, cluster::Dial};
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorKind, Diagnostic, ErrorKind, OffsetChange, Preset, Progress,
-    SinkTask, SourceOffset, SourcePartition, SourceTask, TaskSignal, cluster::Cluster,
+    SinkTask, SourceTask, TaskSignal, cluster::Cluster,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
-use levada_plugin_host::{Deadline, TaskSetup, stored_offset};
+use levada_plugin_host::{Deadline, TaskSetup};
 use levada_telemetry::secrets;
 use std::sync::Arc;
 
@@ -307,7 +307,7 @@ impl ConnectWorker {
             value_converter: self.converter(launch, stages, "value.converter", &self.options.value_converter)?,
             header_converter: self.header_converter(launch, stages)?,
             transforms: stages.chain(&launch.connector).map_err(|error| config_failure(error.message))?,
-            offsets: Arc::new(Offsets { store: Arc::clone(&self.offsets), admission: launch.admission.clone() }),
+            offsets: Arc::new(TaskOffsets::new(Arc::clone(&self.offsets), launch)),
             backups: self.backups.clone(),
         };
         spec.spawn(runtime, task, launch.target).map_err(start_failure)
@@ -482,70 +482,6 @@ fn config_failure(message: impl std::fmt::Display) -> Failure {
 
 fn start_failure(error: StartError) -> Failure {
     Failure::connect(error.to_string())
-}
-
-/// The store as source tasks see it.
-struct Offsets {
-    store: Arc<OffsetStore>,
-    admission: Option<Admission>,
-}
-
-impl source_task::OffsetStore for Offsets {
-    fn admit(&self) -> BoxFuture<'_, levada_bus::Result<()>> {
-        match &self.admission {
-            Some(Admission(ask)) => ask(),
-            None => Box::pin(async { Ok(()) }),
-        }
-    }
-
-    fn read<'a>(
-        &'a self,
-        connector: &'a str,
-        partitions: &'a [SourcePartition],
-    ) -> BoxFuture<'a, levada_bus::Result<Vec<Option<SourceOffset>>>> {
-        Box::pin(self.store.get(connector, partitions))
-    }
-
-    fn list<'a>(
-        &'a self,
-        connector: &'a str,
-    ) -> BoxFuture<'a, levada_bus::Result<Vec<(SourcePartition, SourceOffset)>>> {
-        Box::pin(self.store.all(connector))
-    }
-
-    fn replace<'a>(
-        &'a self,
-        connector: &'a str,
-        changes: &'a [OffsetChange],
-        owner: &'a OwnerToken,
-    ) -> BoxFuture<'a, levada_bus::Result<()>> {
-        Box::pin(self.store.put(connector, changes, Some(owner)))
-    }
-
-    fn accepts_deltas(&self) -> bool {
-        self.store.accepts_deltas()
-    }
-
-    fn records<'a>(
-        &'a self,
-        connector: &'a str,
-        offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
-    ) -> BoxFuture<'a, levada_bus::Result<(Arc<str>, Vec<levada_bus::WriteRecord>)>> {
-        Box::pin(self.store.transaction_records(connector, offsets))
-    }
-
-    fn write<'a>(
-        &'a self,
-        connector: &'a str,
-        offsets: &'a [(Arc<SourcePartition>, SourceOffset)],
-        owner: &'a OwnerToken,
-    ) -> BoxFuture<'a, levada_bus::Result<()>> {
-        Box::pin(async move {
-            let offsets: Vec<_> =
-                offsets.iter().map(|(partition, offset)| ((**partition).clone(), stored_offset(offset))).collect();
-            self.store.put(connector, &offsets, Some(owner)).await
-        })
-    }
 }
 
 impl RunningTask for TaskHandle {

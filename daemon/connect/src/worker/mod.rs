@@ -9,6 +9,7 @@ mod holds;
 mod launch;
 mod options;
 mod recoveries;
+mod task_offsets;
 
 pub use crate::plugin::{Failure, PluginCalls};
 pub use clients::ClientDefaults;

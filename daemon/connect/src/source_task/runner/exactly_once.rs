@@ -125,6 +125,7 @@ impl Runner {
         let offsets = self.submitted.take();
         let encoded = self.encode(&offsets);
         if let Err(error) = self.write_and_commit(&encoded) {
+            self.is_commit_in_doubt = true;
             self.deltas = DeltaEncoder::default();
             TaskMetrics::add(&self.shared.metrics.offset_commit_failure, 1);
             // The commit's own error would not name the partition of a rejected batch.
