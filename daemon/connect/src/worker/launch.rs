@@ -15,7 +15,7 @@ use crate::{
     row_claims::Claimant,
     schemas::SchemaRegistry,
     sink_task::{SinkTaskOptions, SinkTaskSpec},
-    source_task::{Backups, SourceTaskOptions, SourceTaskSpec},
+    source_task::{self, Backups, SourceTaskOptions, SourceTaskSpec},
     stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
     task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime, exception_class},
