@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from confluent_kafka.admin import AclBinding
 
+import admin
 import connect
 import lines
 from test_fencing import committed, positions, wait_for
@@ -57,15 +59,20 @@ def test_a_worker_writes_nothing_as_an_owner_until_the_coordinator_responds(daem
 
 
 @pytest.mark.long
-def test_a_worker_runs_on_a_cluster_that_is_too_small_for_its_transaction_log(workers: Any, scratch: Path) -> None:
+@pytest.mark.parametrize("permission", ["ALLOW", "DENY"])
+def test_a_worker_runs_on_a_cluster_that_is_too_small_for_its_transaction_log(workers: Any, scratch: Path, permission: str) -> None:
     properties = scratch / "more.properties"
-    properties.write_text("transaction.state.log.replication.factor=3\n")
+    properties.write_text("transaction.state.log.replication.factor=3\nallow.everyone.if.no.acl.found=true\n"
+                          "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n")
     path = scratch / "in"
     lines.write_lines(path, 0, 10)
 
     kafka = ApacheKafka(scratch / "kafka")
     try:
         kafka.run("start", "broker", PEER_PROPERTIES=str(properties))
+        acl = AclBinding("TOPIC", "__transaction_state", "LITERAL", "User:ANONYMOUS", "*", "DESCRIBE", permission)
+        admin.client(kafka.bootstrap).create_acls([acl])[acl].result(60)
+
         worker = workers(kafka.bootstrap).start()
         assert worker.rest.create("lines", connect.file_source(path, "lines")).status == 201
         wait_for(lambda: positions(worker, "lines") == [path.stat().st_size], "the offset is committed", worker)

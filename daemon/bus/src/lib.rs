@@ -43,6 +43,7 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
 
     /// Whether the cluster responds that the id has no coordinator, and that `__transaction_state` does not exist. Apache
     /// Kafka does so for as long as it has fewer brokers than that topic needs. Silence and errors prove nothing.
+    /// If ACLs hide the topic, it counts as missing only on a cluster of one broker.
     fn lacks_transaction_log<'a>(&'a self, _transactional_id: &'a str) -> BoxFuture<'a, bool> {
         Box::pin(async { false })
     }

@@ -15,7 +15,10 @@ use super::{
 };
 use levada_client::{Admin, Transport, call};
 use levada_env::Clock;
-use levada_kafka_wire::{ErrorCode, messages::FindCoordinatorRequest};
+use levada_kafka_wire::{
+    ErrorCode,
+    messages::{FindCoordinatorRequest, MetadataRequest},
+};
 use std::{sync::Arc, time::Duration};
 use writer::Writer;
 
@@ -85,8 +88,20 @@ impl Bus for NativeBus {
             let Ok(response) = call(&*self.transport, request, CALL_DEADLINE).await else { return false };
 
             let code = response.coordinators.first().map_or(response.error_code, |found| found.error_code);
-            code == ErrorCode::CoordinatorNotAvailable.code()
-                && matches!(self.admin.topic(TRANSACTION_LOG).await, Ok(None))
+            if code != ErrorCode::CoordinatorNotAvailable.code() {
+                return false;
+            }
+
+            match self.admin.topic(TRANSACTION_LOG).await {
+                Ok(topic) => topic.is_none(),
+                // A worker needs no permission on that topic. If it existed, the only broker would be the coordinator.
+                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                    let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+                    let cluster = call(&*self.transport, request, CALL_DEADLINE).await;
+                    cluster.is_ok_and(|cluster| cluster.brokers.len() == 1)
+                }
+                Err(_) => false,
+            }
         })
     }
 

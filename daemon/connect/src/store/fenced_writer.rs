@@ -115,7 +115,11 @@ impl FencedWriter {
             let id = self.options.transactional_id.as_deref().unwrap_or_default();
             *lacks_log = time::timeout(FIRST_PRODUCER, self.bus.lacks_transaction_log(id)).await.unwrap_or(false);
             if !*lacks_log {
-                tracing::warn!(transactional_id = id, "the worker's writes wait for the transaction coordinator");
+                tracing::warn!(
+                    transactional_id = id,
+                    "the worker's writes wait for the transaction coordinator; if this lasts, check that the cluster \
+                     has as many brokers as transaction.state.log.replication.factor"
+                );
                 let action = "the request to the transaction coordinator".to_owned();
                 return Err(BusError::Timeout { action, after: FIRST_PRODUCER });
             }
