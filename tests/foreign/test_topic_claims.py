@@ -95,6 +95,42 @@ def test_apply_renames_a_source(daemons: Any, database: Any, tmp_path: Any) -> N
 
 
 @on_postgres
+def test_a_recreated_source_keeps_its_topic_or_reads_its_table_again(daemons: Any, database: Any) -> None:  # noqa: F811
+    database.sql(TABLE.format("a"))
+    pipe = Pipeline(daemons(), database)
+    worker = pipe.worker
+    pipe.expect("a", "id, v", ROWS)
+
+    pipe.stop()
+    worker.delete("shop")
+    assert worker.create("shop", source(database)).status == 201
+    assert worker.put("/connectors/second/config?replaces=shop", source(database, **SHORTENED)).status == 201
+    expect_waiting(worker, "second", ["copy.a"])
+
+    worker.delete("shop")
+    pipe.expect("a", "id, v", [(1, "o"), (2, "t")])
+
+    worker.delete("second")
+    assert worker.create("shop", source(database)).status == 201
+    pipe.expect("a", "id, v", ROWS)
+
+
+@pytest.mark.slow
+@on_postgres
+def test_a_table_beside_an_outbox_keeps_its_first_writer(daemons: Any, database: Any) -> None:  # noqa: F811
+    outbox = {"transforms": "o", "transforms.o.type": "io.debezium.transforms.outbox.EventRouter", "transforms.o.predicate": "p",
+              "predicates": "p", "predicates.p.type": "org.apache.kafka.connect.transforms.predicates.TopicNameMatches",
+              "predicates.p.pattern": ".*outbox"}
+    database.sql(TABLE.format("a"))
+    worker = connect.Connect(daemons().rest_url)
+    assert worker.create("shop", source(database, **outbox)).status == 201
+    stop(worker, "shop", "shop.copy.a")
+
+    assert worker.create("second", source(database, **outbox)).status == 201
+    expect_waiting(worker, "second", ["copy.a"])
+
+
+@on_postgres
 def test_only_plain_sources_share_a_topic(daemons: Any, database: Any) -> None:  # noqa: F811
     database.sql(TABLE.format("a") + TABLE.format("b"))
     worker = create(daemons(), preset=source(database, **tables("b")))

@@ -297,7 +297,8 @@ impl HerderHandle {
         self.write_findings(name, records.chain(notes.outdated.change(name, None)).collect()).await;
 
         // If this fails, the claims are ignored while no connector has the name.
-        let _ = time::timeout(STORE_TIMEOUT, self.view.topic_claims.release(name)).await;
+        let release: levada_bus::BoxFuture<'_, _> = Box::pin(super::remains::release_topics(self, name));
+        let _ = time::timeout(STORE_TIMEOUT, release).await;
     }
 
     /// Hides a connector's finding or gap, or shows it again (invariant 17).

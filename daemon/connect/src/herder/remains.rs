@@ -62,6 +62,7 @@ impl DeletedConnectors<'_> {
         }
 
         note_reset(&self.0.view, name, !removals.is_empty()).await?;
+        self.0.view.topic_claims.release(name, false).await?;
         if removals.is_empty() {
             return Ok(());
         }
@@ -70,6 +71,12 @@ impl DeletedConnectors<'_> {
         note_former_tables(self.0, name).await?;
         Ok(self.0.offset_store.put(name, &removals, None).await?)
     }
+}
+
+/// Frees the topics of a connector that has been deleted.
+pub(super) async fn release_topics(herder: &HerderHandle, name: &str) -> Result<(), HerderError> {
+    let has_offsets = herder.offset_store.all(name).await?.iter().any(|(_, offset)| is_resettable(offset));
+    Ok(herder.view.topic_claims.release(name, has_offsets).await?)
 }
 
 /// Notes that a source is about to forget its rows, and to read all its tables again.

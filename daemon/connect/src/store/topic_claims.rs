@@ -44,6 +44,10 @@ impl TopicClaims {
         self.configs.read().config(name).cloned()
     }
 
+    pub(crate) fn is_deleted(&self, name: &str) -> bool {
+        self.configs.read().config(name).is_none()
+    }
+
     /// The names of the connectors with such a configuration.
     pub(crate) fn connectors(&self, is_wanted: impl Fn(&Config) -> bool) -> Vec<String> {
         let configs = self.configs.read();
@@ -89,13 +93,14 @@ impl TopicClaims {
         self.write(claims.iter().map(|claim| (key(claim), None)).collect()).await
     }
 
-    /// Frees the topics of a deleted source. Its offsets outlive it, and so does the fact that they are past discarded
-    /// records.
-    pub(crate) async fn release(&self, source: &str) -> Result<()> {
+    /// Frees the topics of a deleted source. Its claims last as long as its offsets, because a source that resumes
+    /// from those relies on the records in its topics. They hold no topic while no connector has the name.
+    pub(crate) async fn release(&self, source: &str, has_offsets: bool) -> Result<()> {
         let claims = self.statuses.notes.topic_claims.select(|claim| claim.source == source);
         let released = |claim: TopicClaim| {
             let is_pending = claim.state != ClaimState::Writing;
-            (key(&claim), is_pending.then_some(TopicClaim { state: ClaimState::Released, ..claim }))
+            let state = if is_pending { ClaimState::Released } else { ClaimState::Writing };
+            (key(&claim), (is_pending || has_offsets).then_some(TopicClaim { state, ..claim }))
         };
         self.write(claims.into_iter().map(released).collect()).await
     }

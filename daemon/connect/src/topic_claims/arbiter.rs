@@ -1,7 +1,7 @@
 //! Decides a source's requests for topics, and stores the result.
 
 use super::{
-    rules::{Usage, holder, next_state},
+    rules::{Usage, Usages, holder, next_state},
     writer::Writer,
 };
 use crate::{
@@ -11,6 +11,9 @@ use crate::{
 use levada_bus::{BoxFuture, Result};
 use levada_connector_mirror::reconciler::TableRecord;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Topics, each with its names before transforms.
+type Wanted = BTreeMap<String, BTreeSet<String>>;
 
 /// Reads the tables in a source's offsets.
 pub(crate) trait Tables: Sync {
@@ -28,16 +31,16 @@ pub(crate) struct Arbiter<'a> {
 impl Arbiter<'_> {
     /// Requests topics, each with its names before transforms. Returns the source's claims to them, once those are
     /// durable.
-    pub(crate) async fn request(&self, wanted: &BTreeMap<String, BTreeSet<String>>) -> Result<Vec<TopicClaim>> {
+    pub(crate) async fn request(&self, wanted: &Wanted) -> Result<Vec<TopicClaim>> {
         // A deleted source sends its last records while it stops.
         let own = self.writer(self.source);
         let is_wanted = |topic: &str| wanted.contains_key(topic);
-        let rivals = self.rivals(own.as_ref(), self.claims.to_topics(is_wanted));
+        let rivals = self.rivals(own.as_ref(), wanted, self.claims.to_topics(is_wanted));
         self.claims.remove(&self.ended(&rivals).await?).await?;
 
         let turn = self.claims.turn.lock().await;
         let existing = self.claims.to_topics(is_wanted);
-        let rivals = self.rivals(own.as_ref(), existing.clone());
+        let rivals = self.rivals(own.as_ref(), wanted, existing.clone());
 
         let mut decided = Vec::new();
         let mut taken = BTreeSet::new();
@@ -54,12 +57,17 @@ impl Arbiter<'_> {
             }
             decided.push(claim);
         }
+
+        if let Some(own) = &own {
+            let earlier: Vec<_> = existing.into_iter().filter(|claim| taken.contains(&claim.topic)).collect();
+            self.displace_deleted(own, earlier).await?;
+        }
         self.claims.store(&decided).await?;
         drop(turn);
 
         // Of two workers that each write a claim and then read the log, at least one sees the other's.
         if !taken.is_empty() && self.claims.is_shared() && own.as_ref().is_some_and(|own| self.may_race(own)) {
-            let rivals = self.rivals(own.as_ref(), self.claims.logged().await?);
+            let rivals = self.rivals(own.as_ref(), wanted, self.claims.logged().await?);
             for claim in decided.iter_mut().filter(|claim| taken.contains(&claim.topic)) {
                 if let Some(other) = holder(None, rivals.iter().filter(|rival| rival.topic == claim.topic)) {
                     claim.state = ClaimState::Waiting(other.to_owned());
@@ -75,13 +83,38 @@ impl Arbiter<'_> {
         Writer::of(&self.claims.config(name)?)
     }
 
+    /// Ends the claims of deleted sources to the topics that this one takes. If it may replace their rows, a source that
+    /// is created with their offsets has to read those tables again.
+    async fn displace_deleted(&self, own: &Writer, mut claims: Vec<TopicClaim>) -> Result<()> {
+        claims.retain(|claim| claim.is_stored() && claim.state.has_topic() && self.claims.is_deleted(&claim.source));
+
+        let mut replaced = Vec::new();
+        let mut intact = Vec::new();
+        for claim in claims {
+            if own.may_truncate || (own.may_truncate_unrouted && claim.origins.contains(&claim.topic)) {
+                replaced.push(TopicClaim { state: ClaimState::Released, ..claim });
+            } else {
+                intact.push(claim);
+            }
+        }
+
+        self.claims.store(&replaced).await?;
+        self.claims.remove(&intact).await
+    }
+
     /// Keeps the claims of the existing sources that cannot share a topic with this one.
-    fn rivals(&self, own: Option<&Writer>, mut claims: Vec<TopicClaim>) -> Vec<TopicClaim> {
-        let is_rival = |name: &str| self.writer(name).is_some_and(|other| other.excludes(own.unwrap_or(&other)));
-        let mut known = BTreeMap::new();
+    fn rivals(&self, own: Option<&Writer>, wanted: &Wanted, mut claims: Vec<TopicClaim>) -> Vec<TopicClaim> {
+        let mut writers = BTreeMap::<String, Option<Writer>>::new();
 
         claims.retain(|claim| claim.source != self.source && claim.state.has_topic());
-        claims.retain(|claim| *known.entry(claim.source.clone()).or_insert_with(|| is_rival(&claim.source)));
+        claims.retain(|claim| {
+            let writer = writers.entry(claim.source.clone()).or_insert_with(|| self.writer(&claim.source));
+            let Some(other) = writer.as_ref() else { return false };
+            let own = own.unwrap_or(other);
+
+            let is_unrouted = wanted.get(&claim.topic).is_some_and(|origins| origins.contains(&claim.topic));
+            if is_unrouted { other.excludes_unrouted(own) } else { other.excludes(own) }
+        });
         claims
     }
 
@@ -94,10 +127,9 @@ impl Arbiter<'_> {
             let tables = self.tables.of(source).await?;
             let Some(writer) = self.writer(source) else { continue };
 
+            let usages = Usages::new(&writer, &tables);
             let claims = rivals.iter().filter(|claim| claim.source == *source);
-            ended.extend(
-                claims.filter(|claim| Usage::of(claim, &writer, &tables, self.now_ms) == Usage::Ended).cloned(),
-            );
+            ended.extend(claims.filter(|claim| usages.of(claim, self.now_ms) == Usage::Ended).cloned());
         }
         Ok(ended)
     }
@@ -106,6 +138,9 @@ impl Arbiter<'_> {
     fn may_race(&self, own: &Writer) -> bool {
         let mut others = self.claims.connectors(|config| preset::setting(config, "topic.prefix").is_some());
         others.retain(|name| name != self.source);
-        others.iter().filter_map(|name| self.writer(name)).any(|other| own.excludes(&other) && own.may_meet(&other))
+        others
+            .iter()
+            .filter_map(|name| self.writer(name))
+            .any(|other| own.excludes_unrouted(&other) && own.may_meet(&other))
     }
 }

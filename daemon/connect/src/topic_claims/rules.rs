@@ -7,6 +7,7 @@ use crate::{
 };
 use levada_connector_api::Diagnostic;
 use levada_connector_mirror::reconciler::TableRecord;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A table's first records can precede its entry in the offsets, but not by this long.
 const SCAN_DELAY_MS: i64 = 600_000;
@@ -22,18 +23,43 @@ pub(crate) enum Usage {
     Ended,
 }
 
-impl Usage {
-    pub(crate) fn of(claim: &TopicClaim, writer: &Writer, tables: &[TableRecord], now_ms: i64) -> Self {
-        if !writer.may_write(&claim.topic) {
-            return Self::Ended;
+/// The tables of one source. They are indexed, because thousands of claims may be checked every second.
+pub(crate) struct Usages<'a> {
+    writer: &'a Writer,
+    /// Each table, and its topic after transforms if that is known.
+    tables: Vec<(&'a TableRecord, Option<String>)>,
+    /// The positions in `tables`, by topic before and after transforms.
+    by_topic: BTreeMap<String, Vec<usize>>,
+}
+
+impl<'a> Usages<'a> {
+    pub(crate) fn new(writer: &'a Writer, tables: &'a [TableRecord]) -> Self {
+        let tables: Vec<_> = tables.iter().map(|table| (table, writer.routers.route(&table.topic))).collect();
+
+        let mut by_topic = BTreeMap::<String, Vec<usize>>::new();
+        for (position, (table, routed)) in tables.iter().enumerate() {
+            for topic in routed.iter().chain([&table.topic]) {
+                by_topic.entry(topic.clone()).or_default().push(position);
+            }
         }
+        Self { writer, tables, by_topic }
+    }
+
+    pub(crate) fn of(&self, claim: &TopicClaim, now_ms: i64) -> Usage {
+        let Self { writer, tables, by_topic } = self;
+        if !writer.may_write(&claim.topic) {
+            return Usage::Ended;
+        }
+
+        let topics = claim.origins.iter().chain([&claim.topic]);
+        let positions: BTreeSet<usize> = topics.filter_map(|topic| by_topic.get(topic)).flatten().copied().collect();
 
         let mut is_known = false;
         let mut is_dropped = false;
         let mut names = Vec::new();
-        for table in tables {
+        for (table, routed) in positions.into_iter().filter_map(|position| tables.get(position)) {
             let was_origin = claim.origins.contains(&table.topic) || table.topic == claim.topic;
-            let is_origin = writer.routers.route(&table.topic).map_or(was_origin, |topic| topic == claim.topic);
+            let is_origin = routed.as_ref().map_or(was_origin, |topic| *topic == claim.topic);
             is_known |= was_origin || is_origin;
 
             if is_origin && writer.prefix.as_ref().is_none_or(|prefix| *prefix == table.server) {
@@ -48,11 +74,11 @@ impl Usage {
         is_known |= is_traceable && now_ms.saturating_sub(claim.since_ms) > SCAN_DELAY_MS;
 
         if !names.is_empty() || !is_known {
-            Self::Captured(names)
+            Usage::Captured(names)
         } else if is_dropped {
-            Self::Dropped
+            Usage::Dropped
         } else {
-            Self::Ended
+            Usage::Ended
         }
     }
 }

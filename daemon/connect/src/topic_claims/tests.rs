@@ -1,7 +1,7 @@
 //! Tests of the decisions about a table's topic.
 
 use super::{
-    TableTopics, Usage, Writer,
+    TableTopics, Usage, Usages, Writer,
     rules::{holder, next_state},
 };
 use crate::store::{ClaimState, TopicClaim};
@@ -48,6 +48,16 @@ fn only_a_preset_whose_truncations_arrive_needs_a_topic_for_itself() {
 }
 
 #[test]
+fn the_tables_beside_an_outbox_need_their_topics_for_themselves() {
+    let outbox = "preset=changes transforms=a transforms.a.type=io.debezium.transforms.outbox.EventRouter";
+    let with_tables = writer(&format!("{outbox} transforms.a.predicate=p"));
+
+    assert!(with_tables.excludes_unrouted(&writer("")));
+    assert!(!with_tables.excludes(&writer("")));
+    assert!(!writer(outbox).excludes_unrouted(&writer("")));
+}
+
+#[test]
 fn topics_without_a_table_are_not_claimed() {
     let topics =
         TableTopics::of(&config("topic.heartbeat.name=p.heart.beat signal.data.collection=s.signals")).unwrap();
@@ -78,7 +88,7 @@ fn a_claim_ends_when_the_configuration_leads_elsewhere() {
     let mut table = TableRecord::default();
     (table.server, table.table, table.topic) = ("p".into(), "s.t".into(), "p.s.t".into());
     let tables = [table];
-    let usage = |topic, keys, now_ms| Usage::of(&TopicClaim::new("a", topic, 0), &writer(keys), &tables, now_ms);
+    let usage = |topic, keys, now_ms| Usages::new(&writer(keys), &tables).of(&TopicClaim::new("a", topic, 0), now_ms);
     let routed = "transforms=r transforms.r.type=RegexRouter transforms.r.regex=.+ transforms.r.replacement=all";
 
     assert_eq!(usage("p.s.t", "", 0), Usage::Captured(vec!["s.t".to_owned()]));

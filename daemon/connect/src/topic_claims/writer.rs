@@ -18,7 +18,9 @@ pub(crate) struct Writer {
     /// Its `topic.prefix`, unless a config provider supplies that.
     pub(super) prefix: Option<String>,
     pub(crate) routers: Routers,
-    may_truncate: bool,
+    pub(super) may_truncate: bool,
+    /// Whether it may truncate the topics that keep their names, as those of the tables beside an outbox do.
+    pub(super) may_truncate_unrouted: bool,
     /// The bootstrap servers, if it does not use the worker's cluster.
     cluster: Option<String>,
 }
@@ -32,8 +34,8 @@ impl Writer {
 
         let prefix = value(config, "topic.prefix");
         let links = levada_transforms::effects(config);
-        let may_truncate = match Preset::of(config).filter(|_| prefix.is_some()) {
-            Some(Preset::Changes) => sends_truncations(config, &links),
+        let truncates = |is_unrouted| match Preset::of(config).filter(|_| prefix.is_some()) {
+            Some(Preset::Changes) => sends_truncations(config, &links, is_unrouted),
             other => other.is_some(),
         };
 
@@ -45,7 +47,8 @@ impl Writer {
         Some(Self {
             prefix: prefix.filter(|prefix| !is_provided(prefix)).map(str::to_owned),
             routers: Routers::of(config, classes, &links),
-            may_truncate,
+            may_truncate: truncates(false),
+            may_truncate_unrouted: truncates(true),
             cluster: value(config, "producer.override.bootstrap.servers").map(str::to_owned),
         })
     }
@@ -53,6 +56,11 @@ impl Writer {
     /// Whether one of the two could remove the other's rows from a topic that they share.
     pub(crate) fn excludes(&self, other: &Self) -> bool {
         (self.may_truncate || other.may_truncate) && self.cluster == other.cluster
+    }
+
+    /// As [`Self::excludes`], for a table's topic that no transform has renamed.
+    pub(super) fn excludes_unrouted(&self, other: &Self) -> bool {
+        (self.may_truncate_unrouted || other.may_truncate_unrouted) && self.cluster == other.cluster
     }
 
     /// Whether the names of their topics allow them to share one.
@@ -69,11 +77,13 @@ impl Writer {
 }
 
 /// Whether the truncations of a source with `preset=changes` reach its topics.
-fn sends_truncations(config: &Config, links: &[Effects]) -> bool {
+fn sends_truncations(config: &Config, links: &[Effects], is_unrouted: bool) -> bool {
     let passes = |(alias, link): (&str, &Effects)| {
         let key = |name: &str| format!("transforms.{alias}.{name}");
         let is_outbox = value(config, &key("type")).is_some_and(|class| class.ends_with("EventRouter"));
-        !is_outbox && (!link.flattens_events || preset::is(config, &key("keep.truncate.events"), "true"))
+        let is_bypassed = is_unrouted && value(config, &key("predicate")).is_some();
+        (!is_outbox || is_bypassed)
+            && (!link.flattens_events || preset::is(config, &key("keep.truncate.events"), "true"))
     };
 
     !aliases(config, "skipped.operations").contains(&"t")

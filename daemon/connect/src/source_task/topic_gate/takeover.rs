@@ -3,7 +3,7 @@
 use super::requests::Requests;
 use crate::{
     store::{ClaimState, TopicClaim},
-    topic_claims::{Usage, report},
+    topic_claims::{Usage, Usages, report},
 };
 use levada_bus::Result;
 use levada_connector_api::{TaskSignal, verify::StoredOffsets};
@@ -139,8 +139,9 @@ impl Takeover<'_> {
         let arbiter = self.requests.arbiter();
         let Some(writer) = arbiter.writer(arbiter.source) else { return BTreeMap::new() };
         let records: Vec<_> = TableRecord::all(offsets).collect();
+        let usages = Usages::new(&writer, &records);
 
-        let captured = |claim: TopicClaim| match Usage::of(&claim, &writer, &records, arbiter.now_ms) {
+        let captured = |claim: TopicClaim| match usages.of(&claim, arbiter.now_ms) {
             Usage::Captured(tables) => Some((claim.topic, tables)),
             Usage::Dropped | Usage::Ended => None,
         };
