@@ -3,6 +3,7 @@ import contextlib
 import json
 from typing import Any
 
+import duckdb
 import pytest
 
 import connect
@@ -107,8 +108,11 @@ def test_a_recreated_source_keeps_its_topic_or_reads_its_table_again(daemons: An
     assert worker.put("/connectors/second/config?replaces=shop", source(database, **SHORTENED)).status == 201
     expect_waiting(worker, "second", ["copy.a"])
 
+    # The history has the changes that happen during the handover.
     worker.delete("shop")
+    database.sql("INSERT INTO copy.a VALUES (3, 'brief'); DELETE FROM copy.a WHERE id = 3")
     pipe.expect("a", "id, v", [(1, "o"), (2, "t")])
+    assert duckdb.sql(f"SELECT id FROM read_parquet('{pipe.directory('a')}/**/*.parquet', union_by_name = true) WHERE id = 3").fetchall()
 
     worker.delete("second")
     assert worker.create("shop", source(database)).status == 201

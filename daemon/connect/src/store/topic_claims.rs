@@ -75,6 +75,16 @@ impl TopicClaims {
         self.statuses.notes.topic_claims.select(|claim| claim.source == source && claim.state != ClaimState::Writing)
     }
 
+    /// Whether a source waits for a topic that its holder has left.
+    pub(crate) fn is_vacated(&self, source: &str, topic: &str) -> bool {
+        let claim = self.statuses.notes.topic_claims.get(&key(&TopicClaim::new(source, topic, 0)));
+        claim.is_some_and(|claim| match claim.state {
+            ClaimState::Waiting(holder) => self.is_deleted(&holder),
+            ClaimState::Released => true,
+            ClaimState::Unread | ClaimState::Writing => false,
+        })
+    }
+
     /// All claims up to the end of the status topic, which the replay may not have reached.
     pub(crate) async fn logged(&self) -> Result<Vec<TopicClaim>> {
         Ok(self.statuses.read_notes().await?.topic_claims.select(|_| true))

@@ -5,6 +5,7 @@ use crate::{
     source_task::{SourceTaskOptions, claims, context::Context, upcoming::Upcoming},
     task::TaskFailure,
 };
+use levada_env::time::Duration;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
@@ -12,6 +13,8 @@ use std::{
 
 /// The most routes that are remembered (invariant 9).
 const MAX_ROUTES: usize = 100_000;
+/// The pause before each request for a vacated topic, in which a deleted source sends its last records.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(1);
 
 /// A topic's names before and after the transforms.
 type Route = (Arc<str>, Arc<str>);
@@ -63,6 +66,10 @@ impl TopicGate {
                 return Ok(None);
             }
 
+            if !self.await_handover(&route, upcoming)? {
+                return Ok(None);
+            }
+
             let is_open = !self.requests.closed.lock().contains(&*route.1);
             if !is_open {
                 // The table may have been dropped and created again.
@@ -74,6 +81,21 @@ impl TopicGate {
 
         self.last = Some(route);
         Ok(Some(true))
+    }
+
+    /// Holds a record back while its topic passes to this source, because no other source sends that change any more.
+    /// Returns `false` if the task must stop first.
+    fn await_handover(&mut self, route: &Route, upcoming: Upcoming<'_>) -> Result<bool, TaskFailure> {
+        let requests = Arc::clone(&self.requests);
+        let shared = &requests.context.shared;
+
+        while requests.claims.is_vacated(&shared.id.connector, &route.1) {
+            self.routes.remove(route);
+            if shared.wait_stop(HANDOVER_PAUSE) || !self.request(route, upcoming)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Requests a route, and in the same write the new ones of the upcoming records. Returns `false` if the task must
