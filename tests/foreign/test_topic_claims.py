@@ -12,6 +12,7 @@ import workers
 from change_files import eventually
 from test_changes import create, database, pg, source  # noqa: F401
 from test_changes_edges import Pipeline, cli
+from test_data_health import problems, run_remedy
 
 TABLE = "CREATE TABLE copy.{0} (id int PRIMARY KEY, v varchar(9)); INSERT INTO copy.{0} VALUES (1, 'one'), (2, 'two');"
 ROWS = [(1, "one"), (2, "two")]
@@ -79,6 +80,10 @@ def test_a_collision_is_rejected_and_a_later_one_waits_for_the_topic(daemons: An
     pipe.expect("late", "id, v", [(1, "o")])
     expect_waiting(worker, "second", [])
 
+    eventually(lambda: [one["diagnostic"]["topic"] for one in problems(worker, "second", "lost_history")], ["shop.copy.late"], worker)
+    run_remedy(pipe.daemon, problems(worker, "second", "lost_history")[0], -1)
+    eventually(lambda: problems(worker, "second", "lost_history"), [], worker)
+
 
 @on_postgres
 def test_apply_renames_a_source(daemons: Any, database: Any, tmp_path: Any) -> None:  # noqa: F811
@@ -93,6 +98,8 @@ def test_apply_renames_a_source(daemons: Any, database: Any, tmp_path: Any) -> N
 
     assert applied.returncode == 0, applied
     pipe.expect("a", "id, v", [(1, "o"), (2, "t")])
+    expect_waiting(pipe.worker, "renamed", [])
+    assert not problems(pipe.worker, "renamed", "lost_history")
 
 
 @on_postgres

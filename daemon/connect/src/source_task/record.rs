@@ -54,8 +54,8 @@ pub(super) struct RecordSender {
     /// The states of the prepared records that are not sent yet.
     prepared: VecDeque<Prepared>,
     gate: Option<TopicGate>,
-    /// For a task with a gate and transforms, the topics to which it has addressed the records that are not sent yet.
-    origins: VecDeque<Arc<str>>,
+    /// For a task with a gate and stages before it, the original topic of each unsent record, and whether it is a change.
+    origins: VecDeque<(Arc<str>, bool)>,
 }
 
 impl RecordSender {
@@ -72,8 +72,9 @@ impl RecordSender {
         records: &mut Vec<PolledRecord>,
         may_reject: bool,
     ) -> Result<(), TaskFailure> {
-        if self.gate.is_some() && !spec.transforms.is_empty() {
-            self.origins = records.iter().map(topic_of).cloned().collect();
+        if self.gate.is_some() && (!spec.transforms.is_empty() || staged::has_plugin_converter(spec)) {
+            self.origins =
+                records.iter().map(|record| (Arc::clone(topic_of(record)), origin::is_change(record))).collect();
         }
         self.prepared = staged::prepare(shared, spec, records, may_reject)?;
         Ok(())
@@ -94,10 +95,11 @@ impl RecordSender {
         }
 
         // The gate precedes the converters, which would register a schema for the other source's topic.
-        let addressed = self.origins.pop_front();
+        let (addressed, was_change) = self.origins.pop_front().unzip();
         if let PolledRecord::Packed(template, _) = &record
             && spec.transforms.is_empty()
-            && let Some(unsent) = self.check_gate(&template.topic, &template.topic, upcoming)?
+            && let Some(unsent) =
+                self.check_gate(&template.topic, &template.topic, upcoming, || origin::is_change(&record))?
         {
             return Ok(unsent);
         }
@@ -140,7 +142,8 @@ impl RecordSender {
             let error = ConnectorError::data(reserved_topic_text(topic));
             return Ok(give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error));
         }
-        if let Some(unsent) = self.check_gate(addressed.as_ref().unwrap_or(topic), topic, upcoming)? {
+        let is_change = || was_change.unwrap_or_else(|| origin::is_change_event(&record.value));
+        if let Some(unsent) = self.check_gate(addressed.as_ref().unwrap_or(topic), topic, upcoming, is_change)? {
             return Ok(unsent);
         }
         let failed = |stage, class: &str, error: ConvertError| {
@@ -199,11 +202,15 @@ impl RecordSender {
         origin: &Arc<str>,
         topic: &Arc<str>,
         upcoming: Upcoming<'_>,
+        is_change: impl FnOnce() -> bool,
     ) -> Result<Option<Sent>, TaskFailure> {
         let Some(gate) = &mut self.gate else { return Ok(None) };
         Ok(match gate.admits(origin, topic, upcoming)? {
             Some(true) => None,
-            Some(false) => Some(Sent::Skipped),
+            Some(false) => {
+                let may_skip = !is_change() || gate.note_discarded(topic)?;
+                Some(if may_skip { Sent::Skipped } else { Sent::Stopping })
+            }
             None => Some(Sent::Stopping),
         })
     }

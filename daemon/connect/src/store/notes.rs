@@ -108,12 +108,22 @@ pub(crate) struct TopicClaim {
     pub state: ClaimState,
     /// When the source has got the topic, or else first requested it, in milliseconds since the epoch.
     pub since_ms: i64,
+    /// Whether changes were discarded that no finding reports yet.
+    #[serde(default)]
+    pub lacks_changes: bool,
 }
 
 impl TopicClaim {
     pub(crate) fn new(source: &str, topic: &str, since_ms: i64) -> Self {
         let state = ClaimState::Writing;
-        Self { source: source.to_owned(), topic: topic.to_owned(), origins: BTreeSet::new(), state, since_ms }
+        Self {
+            source: source.to_owned(),
+            topic: topic.to_owned(),
+            origins: BTreeSet::new(),
+            state,
+            since_ms,
+            lacks_changes: false,
+        }
     }
 
     /// False if it only stands for an active topic.

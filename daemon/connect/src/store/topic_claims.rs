@@ -7,7 +7,7 @@ use super::{
     status_store::StatusStore,
 };
 use levada_bus::Result;
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Diagnostic};
 use parking_lot::RwLock;
 use std::sync::{
     Arc,
@@ -75,10 +75,13 @@ impl TopicClaims {
         self.statuses.notes.topic_claims.select(|claim| claim.source == source && claim.state != ClaimState::Writing)
     }
 
+    pub(crate) fn get(&self, source: &str, topic: &str) -> Option<TopicClaim> {
+        self.statuses.notes.topic_claims.get(&key(&TopicClaim::new(source, topic, 0)))
+    }
+
     /// Whether a source waits for a topic that its holder has left.
     pub(crate) fn is_vacated(&self, source: &str, topic: &str) -> bool {
-        let claim = self.statuses.notes.topic_claims.get(&key(&TopicClaim::new(source, topic, 0)));
-        claim.is_some_and(|claim| match claim.state {
+        self.get(source, topic).is_some_and(|claim| match claim.state {
             ClaimState::Waiting(holder) => self.is_deleted(&holder),
             ClaimState::Released => true,
             ClaimState::Unread | ClaimState::Writing => false,
@@ -93,6 +96,12 @@ impl TopicClaims {
     /// Stores the claims that have changed.
     pub(crate) async fn store(&self, claims: &[TopicClaim]) -> Result<()> {
         self.write(claims.iter().map(|claim| (key(claim), Some(claim.clone()))).collect()).await
+    }
+
+    /// Stores a finding of a source, and waits until it is durable.
+    pub(crate) async fn store_finding(&self, source: &str, finding: &Diagnostic) {
+        self.statuses.put_gap(source, finding);
+        self.statuses.flush().await;
     }
 
     /// Removes claims, and the active topics that would take their place.

@@ -13,7 +13,7 @@ mod tests;
 mod writer;
 
 pub(crate) use arbiter::{Arbiter, Tables};
-pub(crate) use rules::{Usage, Usages, report};
+pub(crate) use rules::{Usage, Usages, lost_changes, report};
 pub use writer::TableTopics;
 pub(crate) use writer::Writer;
 

@@ -2,7 +2,7 @@
 
 use super::writer::Writer;
 use crate::{
-    kinds::TOPIC_TAKEN,
+    kinds::{LOST_HISTORY, TOPIC_TAKEN},
     store::{ClaimState, TopicClaim},
 };
 use levada_connector_api::Diagnostic;
@@ -125,4 +125,14 @@ pub(crate) fn report(claim: &TopicClaim, table: Option<&str>) -> Diagnostic {
     };
     report.table = table.map(str::to_owned);
     report.with_kind(TOPIC_TAKEN).with_topic(topic)
+}
+
+/// What remains of that report after the takeover, if changes were among those records.
+pub(crate) fn lost_changes(claim: &TopicClaim) -> Diagnostic {
+    let topic = &claim.topic;
+    let text = format!(
+        "the history of topic {topic} may lack changes, because this source discarded some while another one had the \
+         topic; reading the table again restores only its current rows"
+    );
+    Diagnostic::note(text).with_kind(LOST_HISTORY).with_topic(topic).with_occurrence(claim.since_ms.to_string())
 }

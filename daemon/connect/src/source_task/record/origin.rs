@@ -1,6 +1,9 @@
-//! Says in an error message where a record comes from. Its key and value are the user's data, and are not shown.
+//! Says where a record comes from. Its key and value are the user's data, and no error message shows them.
 
-use levada_connector_api::{Checkpoint, Value};
+use levada_connector_api::{
+    Checkpoint, Value,
+    packed::{Part, PolledRecord},
+};
 use serde_json::{Map, Value as Json};
 
 /// The members of a change event's `source` that locate it in the database's log.
@@ -12,6 +15,27 @@ const PARTITION_NAMES: [&str; 6] = ["filename", "file", "path", "bucket", "key",
 pub(super) fn describe(topic: &str, value: &Value, later: &[Checkpoint]) -> String {
     let origin = of_event(value).or_else(|| of_checkpoints(later)).unwrap_or_default();
     format!("a record for topic {topic}{origin}")
+}
+
+/// Whether a record is an insert, an update or a delete. Unlike the rows of a snapshot, those cannot be read again.
+pub(super) fn is_change(record: &PolledRecord) -> bool {
+    match record {
+        PolledRecord::Plain(record) => is_change_event(&record.value),
+        PolledRecord::Packed(template, row) => {
+            let Part::Struct(schema, parts) = &template.value else { return false };
+            let operation = schema.field("op").and_then(|(index, _)| parts.get(index));
+            operation.is_some_and(|part| changes_row(&part.value(row)))
+        }
+    }
+}
+
+/// As [`is_change`], for a record's value.
+pub(super) fn is_change_event(value: &Value) -> bool {
+    member(value, "op").is_some_and(changes_row)
+}
+
+fn changes_row(operation: &Value) -> bool {
+    matches!(operation, Value::String(code) if matches!(code.as_str(), "c" | "u" | "d"))
 }
 
 fn member<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {

@@ -31,10 +31,7 @@ pub(super) fn prepare(
     records: &mut Vec<PolledRecord>,
     may_reject: bool,
 ) -> Result<VecDeque<Prepared>, TaskFailure> {
-    let serializes =
-        [spec.key_converter.as_plugin(), spec.value_converter.as_plugin(), spec.header_converter.as_plugin()]
-            .iter()
-            .any(Option::is_some);
+    let serializes = has_plugin_converter(spec);
     let has_markers =
         records.iter().any(|record| matches!(record, PolledRecord::Plain(record) if Withheld::is_marker(record)));
     let is_staged =
@@ -74,6 +71,12 @@ pub(super) fn prepare(
         Fate::Failed(failure) => Prepared::Failed(failure),
     });
     Ok(prepared.collect())
+}
+
+pub(super) fn has_plugin_converter(spec: &SourceTaskSpec) -> bool {
+    [spec.key_converter.as_plugin(), spec.value_converter.as_plugin(), spec.header_converter.as_plugin()]
+        .iter()
+        .any(Option::is_some)
 }
 
 fn withheld(record: &SourceRecord) -> Option<Fate<SourceRecord>> {

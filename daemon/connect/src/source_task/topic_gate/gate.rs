@@ -59,6 +59,17 @@ impl TopicGate {
         self.look_up((Arc::clone(origin), Arc::clone(topic)), upcoming)
     }
 
+    /// Stores that a change is discarded, before its offset can be committed. Returns `false` if the task must stop first.
+    pub(in crate::source_task) fn note_discarded(&self, topic: &str) -> Result<bool, TaskFailure> {
+        let requests = &self.requests;
+        let shared = &requests.context.shared;
+        if requests.claims.get(&shared.id.connector, topic).is_some_and(|claim| claim.lacks_changes) {
+            return Ok(true);
+        }
+
+        Ok(claims::retried(shared, "claim of a topic", || requests.note_discarded(topic))?.is_some())
+    }
+
     fn look_up(&mut self, route: Route, upcoming: Upcoming<'_>) -> Result<Option<bool>, TaskFailure> {
         let known = self.routes.get(&route).copied();
         if known != Some(true) && self.requests.table_topics.contains(&route.0) {

@@ -38,6 +38,18 @@ impl Requests {
         }
     }
 
+    /// Stores in the claim to a topic that a change is discarded.
+    pub(super) async fn note_discarded(&self, topic: &str) -> Result<()> {
+        let _turn = self.turn.lock().await;
+        if self.context.shared.owner.is_revoked() {
+            return Err(BusError::Revoked);
+        }
+
+        let Some(mut claim) = self.claims.get(&self.context.shared.id.connector, topic) else { return Ok(()) };
+        claim.lacks_changes = true;
+        self.claims.store(&[claim]).await
+    }
+
     /// Requests topics, and opens or closes them.
     pub(super) async fn request(&self, wanted: &BTreeMap<String, BTreeSet<String>>) -> Result<()> {
         let _turn = self.turn.lock().await;

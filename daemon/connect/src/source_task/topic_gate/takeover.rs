@@ -3,10 +3,10 @@
 use super::requests::Requests;
 use crate::{
     store::{ClaimState, TopicClaim},
-    topic_claims::{Usage, Usages, report},
+    topic_claims::{Usage, Usages, lost_changes, report},
 };
 use levada_bus::Result;
-use levada_connector_api::{TaskSignal, verify::StoredOffsets};
+use levada_connector_api::{Preset, TaskSignal, verify::StoredOffsets};
 use levada_connector_mirror::{reconciler::TableRecord, table_pattern};
 use levada_env::{
     Instant, Rng, SystemRng,
@@ -157,7 +157,16 @@ impl Takeover<'_> {
         let _turn = self.requests.turn.lock().await;
         let mut claims = self.pending();
         claims.retain(|claim| claim.state == ClaimState::Unread && read.topics.contains(&claim.topic));
+
+        // A mirror keeps no history.
+        let source = &self.requests.context.shared.id.connector;
+        let has_history =
+            self.requests.claims.config(source).is_some_and(|config| !Preset::Mirror.is_selected(&config));
         for claim in &mut claims {
+            if claim.lacks_changes && has_history {
+                self.requests.claims.store_finding(source, &lost_changes(claim)).await;
+            }
+            claim.lacks_changes = false;
             claim.state = ClaimState::Writing;
         }
 
