@@ -40,6 +40,10 @@ fn only_a_preset_whose_truncations_arrive_needs_a_topic_for_itself() {
         ("preset=changes skipped.operations=t", false),
         ("preset=changes producer.override.bootstrap.servers=other", false),
         ("preset=changes transforms=a transforms.a.type=io.debezium.transforms.ExtractNewRecordState", false),
+        (
+            "preset=changes transforms=a transforms.a.type=io.debezium.transforms.ExtractNewRecordState transforms.a.predicate=p",
+            true,
+        ),
         ("preset=changes transforms=a transforms.a.type=io.debezium.transforms.outbox.EventRouter", false),
     ] {
         assert_eq!(writer(keys).excludes(&writer("")), expected, "{keys}");

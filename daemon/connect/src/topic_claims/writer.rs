@@ -81,9 +81,11 @@ fn sends_truncations(config: &Config, links: &[Effects], is_unrouted: bool) -> b
     let passes = |(alias, link): (&str, &Effects)| {
         let key = |name: &str| format!("transforms.{alias}.{name}");
         let is_outbox = value(config, &key("type")).is_some_and(|class| class.ends_with("EventRouter"));
-        let is_bypassed = is_unrouted && value(config, &key("predicate")).is_some();
-        (!is_outbox || is_bypassed)
-            && (!link.flattens_events || preset::is(config, &key("keep.truncate.events"), "true"))
+
+        // Only an outbox router shows by a topic's name which records its predicate has selected.
+        let is_bypassed = (is_unrouted || !is_outbox) && value(config, &key("predicate")).is_some();
+        let keeps_truncations = !link.flattens_events || preset::is(config, &key("keep.truncate.events"), "true");
+        is_bypassed || (!is_outbox && keeps_truncations)
     };
 
     !aliases(config, "skipped.operations").contains(&"t")
