@@ -1,6 +1,7 @@
 """A pipeline keeps the format with which it has begun, whether or not the worker has a registry."""
 from typing import Any
 
+import confluent_kafka
 import pytest
 
 import admin
@@ -46,6 +47,20 @@ def test_topics_keep_json_on_a_worker_with_a_registry(daemons: Any, pg: postgres
     eventually(lambda: current_rows(daemon.directory / "out/newshop.copy.t", "id"), [(1,), (2,), (3,)], pipe.worker)
     assert formats(daemon) == {"JSON"}
     assert formats(daemon, "newshop.copy.t") == {"Avro"}
+
+
+def test_a_topic_with_an_empty_first_partition_keeps_json(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql(TABLE)
+    daemon = daemons(["num.partitions=2"])
+    envelope = b'{"schema":{"type":"int32","optional":false},"payload":1}'
+    producer = confluent_kafka.Producer({"bootstrap.servers": daemon.bootstrap})
+    producer.produce("shop.copy.t", envelope, envelope, partition=1)
+    assert producer.flush(60) == 0
+
+    worker = create(daemon, shop=source(pg))
+
+    eventually(lambda: len(admin.read_committed(daemon.bootstrap, "shop.copy.t")) > 1, True, worker)
+    assert formats(daemon) == {"JSON"}
 
 
 @pytest.mark.slow

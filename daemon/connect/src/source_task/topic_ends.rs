@@ -11,20 +11,21 @@ const MAX_SKIPPED: i64 = 16;
 /// How many topics with records are enough to show a source's format.
 const MAX_SAMPLES: usize = 32;
 
-/// The last record with a value in a topic's first partition, whether or not it is committed.
+/// The last record with a value in a topic's first partition that has one, whether or not it is committed.
 pub(super) async fn last_record(bus: &dyn Bus, topic: &Arc<str>) -> levada_bus::Result<Option<ConsumedRecord>> {
-    if bus.describe_topic(topic, &[]).await?.is_none() {
-        return Ok(None);
-    }
+    let Some(description) = bus.describe_topic(topic, &[]).await? else { return Ok(None) };
 
-    let partition = TopicPartition { topic: Arc::clone(topic), partition: 0 };
-    let end = bus.end_offsets(std::slice::from_ref(&partition)).await?.pop().unwrap_or(0);
+    let partitions: Vec<_> =
+        (0..description.partitions).map(|partition| TopicPartition { topic: Arc::clone(topic), partition }).collect();
+    let ends = bus.end_offsets(&partitions).await?;
     let consumer = ConsumerOptions { read_committed: false, ..ConsumerOptions::default() };
 
-    for offset in ((end - MAX_SKIPPED).max(0)..end).rev() {
-        let records = bus.peek(&consumer, &partition, offset).await?.records;
-        if let Some(record) = records.into_iter().rfind(|record| record.value.is_some()) {
-            return Ok(Some(record));
+    for (partition, end) in partitions.iter().zip(ends) {
+        for offset in ((end - MAX_SKIPPED).max(0)..end).rev() {
+            let records = bus.peek(&consumer, partition, offset).await?.records;
+            if let Some(record) = records.into_iter().rfind(|record| record.value.is_some()) {
+                return Ok(Some(record));
+            }
         }
     }
     Ok(None)
