@@ -43,6 +43,8 @@ pub(crate) const DETACHED_PARTITION: &str = "detach";
 
 /// The subject of changes that a publication has omitted.
 pub(crate) const RESTRICTED: &str = "restricted";
+/// As [`RESTRICTED`], if another column list or row filter explains it. That is no loss of history.
+pub(crate) const REFILTERED: &str = "refiltered";
 /// The subject of the notice that a table was out of its publication for a while, if the source reloads it by itself.
 pub(crate) const UNPUBLISHED: &str = "unpublished";
 /// The subject of a topic that has the rows of several tables.

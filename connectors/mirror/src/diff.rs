@@ -4,7 +4,7 @@ use crate::{
     change::{
         CONVERTED,
         Certainty::{self, Certain, Likely, Notice, Possible},
-        Change, DROPPED, REDEFINED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
+        Change, DROPPED, REDEFINED, REFILTERED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
     },
     identity::{Column, ColumnId, Table},
 };
@@ -77,7 +77,10 @@ fn republished(before: &Table, after: &Table) -> Option<Change> {
     } else {
         return None;
     };
-    Some(Change::new(certainty, RESTRICTED, text))
+
+    let is_refiltered =
+        before.filter_hash != after.filter_hash && before.publication_version == after.publication_version;
+    Some(Change::new(certainty, if is_refiltered { REFILTERED } else { RESTRICTED }, text))
 }
 
 /// A rewrite that is more than maintenance, or than a truncation with an event, as far as the catalog shows.

@@ -161,6 +161,11 @@ impl History {
     fn is_republished_as(&self, table: &Table) -> bool {
         let Some(before) = &self.identity else { return self.unpublished_id == Some(table.id) };
 
+        // Another column list or row filter explains a new entry.
+        if before.filter_hash != table.filter_hash {
+            return false;
+        }
+
         let are_known = !before.memberships.is_empty() && !table.memberships.is_empty();
         before.id == table.id && are_known && before.memberships.is_disjoint(&table.memberships)
     }

@@ -36,6 +36,9 @@ pub struct Table {
     /// The id of its entry in the publication. It gets another one when it is added again.
     #[serde(skip_serializing_if = "is_default")]
     pub entry: Option<u64>,
+    /// A hash of that entry's column list and row filter, if it has either. Changing them replaces the entry too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub filter_hash: Option<i32>,
     /// A value for each schema and each partitioned ancestor through which it is published. It changes after an interruption.
     #[serde(skip_serializing_if = "is_default")]
     pub indirect_entries: BTreeSet<u64>,

@@ -364,10 +364,13 @@ fn only_a_selected_table_that_returns_to_its_publication_has_lost_history() {
         Scan { reloads_new: true, ..scan(&[(name, table)]) }
     };
     let first = || member("t", 1, &[7]);
+    let filtered = || scan(&[("t", Table { memberships: [8].into(), filter_hash: Some(1), ..table() })]);
 
     for (case, name, scans, is_lost) in [
         ("between two scans", "t", vec![first(), member("t", 1, &[8])], true),
         ("across a scan", "t", vec![first(), scan(&[]), member("t", 1, &[8])], true),
+        ("filtered", "t", vec![first(), filtered()], false),
+        ("filtered across a scan", "t", vec![first(), scan(&[]), filtered()], true),
         ("still in its schema", "t", vec![member("t", 1, &[5, 7]), member("t", 1, &[5, 8])], false),
         ("recreated", "t", vec![first(), scan(&[]), member("t", 2, &[8])], false),
         ("renamed back", "t", vec![first(), member("u", 1, &[7]), first()], false),
@@ -380,5 +383,17 @@ fn only_a_selected_table_that_returns_to_its_publication_has_lost_history() {
             source.observe(scan);
         }
         assert_eq!(source.changes(name).contains(&"notice unpublished".to_owned()), is_lost, "{case}");
+    }
+}
+
+#[test]
+fn only_another_row_filter_explains_a_new_entry() {
+    let filtered =
+        |entry: &str, hash| Table { restriction: Some(entry.to_owned()), filter_hash: Some(hash), ..table() };
+
+    for (hash, expected) in [(1, "likely restricted"), (2, "likely refiltered")] {
+        let mut source = Source::with(filtered("7", 1));
+        source.observe(&scan(&[("t", filtered("8", hash))]));
+        assert_eq!(source.changes("t"), [expected]);
     }
 }

@@ -6,7 +6,7 @@ use super::{
     review::Review,
 };
 use crate::{
-    change::{Certainty, Change, INEXACT_READ, LogRepair, RESTRICTED, Revision, SKIPPED, UNPUBLISHED},
+    change::{Certainty, Change, INEXACT_READ, LogRepair, REFILTERED, RESTRICTED, Revision, SKIPPED, UNPUBLISHED},
     history::GAP,
     kinds,
 };
@@ -115,7 +115,7 @@ pub(super) enum Loss {
 pub(super) fn spares_archive(change: &Change) -> bool {
     matches!(change.log_repair, Some(LogRepair::Overwrite | LogRepair::Compare))
         && !change.removes_rows
-        && ![GAP, RESTRICTED].contains(&change.subject.as_str())
+        && ![GAP, REFILTERED, RESTRICTED].contains(&change.subject.as_str())
 }
 
 impl TableFacts {

@@ -25,6 +25,9 @@ use tokio::time::{Duration, Instant};
 pub(super) const PROBE_TIME: Duration = Duration::from_secs(2);
 const ACTION: &str = "the tables' identities can't be read";
 const PROBE_ACTION: &str = "a table can't be probed for rows";
+/// Old servers have neither column. The positions in a filter's expression tree depend on the text of its statement.
+const FILTER_HASH: &str = "hashtext(nullif(concat(to_jsonb(r) ->> 'prattrs', \
+    regexp_replace(to_jsonb(r) ->> 'prqual', ':(location|list_start|list_end) -?[0-9]+', '', 'g')), ''))";
 
 /// A published table.
 #[derive(Clone, Debug, Deserialize)]
@@ -45,6 +48,8 @@ pub(crate) struct TableIdentity {
     pub restriction: Option<String>,
     /// The OID of its entry in the publication.
     pub entry: Option<u64>,
+    /// A hash of that entry's column list and row filter, if it has either.
+    pub filter_hash: Option<i32>,
     /// See [`indirect_entries`].
     #[serde(default)]
     pub indirect_entries: BTreeSet<u64>,
@@ -225,6 +230,7 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
         "SET LOCAL jit = off; \
          SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
          'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
+         'filter_hash', {FILTER_HASH}, \
          'entry', r.oid::int8, 'indirect_entries', {indirect}, 'publication_version', p.xmin::text::int8, \
          'has_children', c.relkind = 'r' AND EXISTS (SELECT FROM pg_inherits h WHERE h.inhparent = c.oid), \
          'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'restriction', {restriction}, 'mirror', {mirror}) \

@@ -328,14 +328,23 @@ impl Scanner {
             key,
             restriction,
             entry,
+            filter_hash,
             indirect_entries,
             publication_version,
             has_children,
             ..
         } = identity;
         let configured = self.filters.key_columns(&schema, &name).unwrap_or_default();
-        let mut table =
-            Table { id: oid, files, restriction, entry, indirect_entries, publication_version, ..Table::default() };
+        let mut table = Table {
+            id: oid,
+            files,
+            restriction,
+            entry,
+            filter_hash,
+            indirect_entries,
+            publication_version,
+            ..Table::default()
+        };
         table.omissions.extend(has_children.then(|| INHERITED_ROWS.to_owned()));
         table.key =
             columns.iter().filter(|column| configured.contains(&column.name)).map(|column| column.number).collect();
