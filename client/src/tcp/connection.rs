@@ -1,7 +1,7 @@
 //! One connection: a write half used by the worker, and a reader task that matches responses.
 
 use super::TcpOptions;
-use super::error::{ConnectionError, OpenError, Unanswered};
+use super::error::{ConnectionError, NoResponse, OpenError};
 use super::sasl::{SaslCredentials, sasl_authenticate};
 use super::versions::Versions;
 use crate::TransportError;
@@ -36,7 +36,7 @@ type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 pub(super) struct Pending {
     pub(super) api: ApiKey,
     pub(super) version: i16,
-    pub(super) response: oneshot::Sender<Result<ResponseKind, Unanswered>>,
+    pub(super) response: oneshot::Sender<Result<ResponseKind, NoResponse>>,
     /// The deadline after which the peer is considered dead.
     pub(super) expires: Instant,
 }
@@ -105,7 +105,7 @@ impl Connection {
         let expires = Instant::now() + self.request_timeout;
         self.send(&request, Pending { api, version, response, expires }).await?;
         match receiver.await {
-            Ok(response) => Ok(response.map_err(|unanswered| unanswered.error)?),
+            Ok(response) => Ok(response.map_err(|failure| failure.error)?),
             Err(_) => Err(ConnectionError::Closed),
         }
     }
@@ -125,8 +125,8 @@ impl Connection {
                     self.versions = Versions::of(&response);
                     return Ok(());
                 }
-                Ok(Ok(_) | Err(Unanswered { error: TransportError::Protocol { .. }, .. })) => {}
-                Ok(Err(unanswered)) => return Err(unanswered.error.into()),
+                Ok(Ok(_) | Err(NoResponse { error: TransportError::Protocol { .. }, .. })) => {}
+                Ok(Err(failure)) => return Err(failure.error.into()),
                 Err(_) => return Err(ConnectionError::Closed),
             }
         }
@@ -252,7 +252,7 @@ async fn next_request(
 fn fail(pending: Pending, address: &str, cause: &ConnectionError) {
     let error = TransportError::Connection { address: address.to_owned(), cause: cause.to_string() };
     let is_disconnect = matches!(cause, ConnectionError::Io(_) | ConnectionError::Closed);
-    let _ = pending.response.send(Err(Unanswered { error, is_disconnect }));
+    let _ = pending.response.send(Err(NoResponse { error, is_disconnect }));
 }
 
 async fn read_frame(reader: &mut BufReader<ReadHalf>) -> Result<Bytes, ConnectionError> {

@@ -40,13 +40,13 @@ pub(super) enum ConnectionError {
 }
 
 /// Why a request got no response.
-pub(super) struct Unanswered {
+pub(super) struct NoResponse {
     pub(super) error: TransportError,
     /// Whether the peer had closed or reset the connection, so that a new connection may work at once.
     pub(super) is_disconnect: bool,
 }
 
-impl From<TransportError> for Unanswered {
+impl From<TransportError> for NoResponse {
     fn from(error: TransportError) -> Self {
         Self { error, is_disconnect: false }
     }

@@ -16,7 +16,7 @@ mod versions;
 
 use crate::{BoxFuture, Transport, TransportError};
 use connection::{Connection, Pending};
-use error::{OpenError, Unanswered};
+use error::{NoResponse, OpenError};
 use levada_backoff::Backoff;
 use levada_env::{Instant, time};
 use levada_kafka_wire::{RequestKind, ResponseKind};
@@ -63,7 +63,7 @@ impl Default for TcpOptions {
 
 struct Queued {
     request: RequestKind,
-    response: oneshot::Sender<Result<ResponseKind, Unanswered>>,
+    response: oneshot::Sender<Result<ResponseKind, NoResponse>>,
 }
 
 /// A transport to one broker over TCP. It pipelines requests, and reconnects with back-off when the connection breaks.
@@ -80,7 +80,7 @@ impl TcpTransport {
         Self { queue }
     }
 
-    async fn send(&self, request: RequestKind) -> Result<ResponseKind, Unanswered> {
+    async fn send(&self, request: RequestKind) -> Result<ResponseKind, NoResponse> {
         let (response, receiver) = oneshot::channel();
         // The channel's waiters are served in order, so requests stay in order even when it is full.
         self.queue.send(Queued { request, response }).await.map_err(|_| TransportError::Closed)?;
@@ -93,10 +93,10 @@ impl Transport for TcpTransport {
         Box::pin(async move {
             let copy = is_query(&request).then(|| request.clone());
             let response = match (self.send(request).await, copy) {
-                (Err(Unanswered { is_disconnect: true, .. }), Some(copy)) => self.send(copy).await,
+                (Err(NoResponse { is_disconnect: true, .. }), Some(copy)) => self.send(copy).await,
                 (response, _) => response,
             };
-            response.map_err(|unanswered| unanswered.error)
+            response.map_err(|failure| failure.error)
         })
     }
 }

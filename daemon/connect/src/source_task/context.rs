@@ -41,7 +41,7 @@ pub(super) struct Diagnostics {
     of_task: Vec<Diagnostic>,
     pub(super) of_worker: Vec<Diagnostic>,
     /// The tables that wait for their topics.
-    pub(super) of_topics: Vec<Diagnostic>,
+    pub(super) waiting_tables: Vec<Diagnostic>,
 }
 
 impl Context {
@@ -49,7 +49,8 @@ impl Context {
     pub(super) fn report(&self, change: impl FnOnce(&mut Diagnostics)) {
         let mut all = self.diagnostics.lock();
         change(&mut all);
-        self.shared.set_problems(all.of_task.iter().chain(&all.of_worker).chain(&all.of_topics).cloned().collect());
+        self.shared
+            .set_problems(all.of_task.iter().chain(&all.of_worker).chain(&all.waiting_tables).cloned().collect());
     }
 
     /// Waits for a call to the offset store.

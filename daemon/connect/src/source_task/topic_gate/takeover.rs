@@ -40,7 +40,7 @@ pub(super) async fn follow(requests: Arc<Requests>) {
                     continue;
                 }
                 Err(error) => {
-                    tracing::warn!(connector = %shared.id.connector, %error, "could not check its topics yet")
+                    tracing::warn!(connector = %shared.id.connector, %error, "could not check its topics yet");
                 }
             }
             time::sleep(Duration::from_millis(INTERVAL_MS + SystemRng.next_u64() % INTERVAL_MS)).await;
@@ -196,6 +196,6 @@ impl Takeover<'_> {
             reports.extend(tables.iter().map(|table| report(&claim, Some(table))));
             reports.extend(tables.is_empty().then(|| report(&claim, None)));
         }
-        self.requests.context.report(|all| all.of_topics = reports);
+        self.requests.context.report(|all| all.waiting_tables = reports);
     }
 }
