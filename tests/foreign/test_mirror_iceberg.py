@@ -79,7 +79,8 @@ def test_columns_keys_and_names_are_followed(mirrors):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("catalog", "backlog"), [("hadoop", None), ("hadoop", mirror.SINK), ("rest", mirror.SOURCE), ("glue", None)])
+@pytest.mark.parametrize(("catalog", "backlog"), [
+    *(pytest.param("hadoop", backlog, marks=pytest.mark.long) for backlog in (None, mirror.SINK)), ("rest", mirror.SOURCE), ("glue", None)])
 def test_every_migration_is_followed(mirrors, request, catalog, backlog):
     pipe = mirrors(None if catalog == "hadoop" else request.getfixturevalue("catalogs")[catalog])
     mirror.follow_all(pipe, mirror.MIGRATIONS + RETYPED + WITHOUT_KEY, backlog)

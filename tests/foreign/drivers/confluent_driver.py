@@ -82,6 +82,8 @@ def group(args):
         count = 0
         while not leave:
             message = member.poll(0.2)  # one by one: a batch may span a rebalance
+            if message is not None and message.error() and message.error().name() == "NOT_COORDINATOR":
+                continue  # librdkafka reports a coordinator that moves during its fetch of the offsets
             if message is not None:
                 _write(out, message)
                 count += 1
