@@ -57,7 +57,10 @@ def test_a_topic_with_an_empty_first_partition_keeps_json(daemons: Any, pg: post
     producer.produce("shop.copy.t", envelope, envelope, partition=1)
     assert producer.flush(60) == 0
 
-    worker = create(daemon, shop=source(pg))
+    # With preset=changes, a topic has only one partition.
+    config = source(pg, **{"value.converter": "levada.AutoConverter"})
+    del config["preset"]
+    worker = create(daemon, shop=config)
 
     eventually(lambda: len(admin.read_committed(daemon.bootstrap, "shop.copy.t")) > 1, True, worker)
     assert formats(daemon) == {"JSON"}

@@ -59,6 +59,9 @@ def test_the_printed_remedy_delivers_a_table_that_is_larger_than_the_disk(node, 
 
     eventually(lambda: "keeps its consumed records" in findings(worker), True, worker)
     assert worker.get("/v1/topics/shop.copy.t").body["partitions"][0]["start"] == 0
+
+    # The command lists the source once the full disk has stalled it.
+    eventually(lambda: "connectors config" in cli(node, "why").stdout, True, worker)
     advice = cli(node, "why").stdout
     assert "retention.ms" not in advice
 

@@ -85,7 +85,16 @@ impl MemoryBus {
 }
 
 impl Bus for MemoryBus {
-    fn producer(&self, _: ProducerOptions, _: OwnerToken) -> BoxFuture<'_, levada_bus::Result<Box<dyn BusProducer>>> {
+    fn producer(
+        &self,
+        options: ProducerOptions,
+        _: OwnerToken,
+    ) -> BoxFuture<'_, levada_bus::Result<Box<dyn BusProducer>>> {
+        if options.client_id != "connect-worker" {
+            return Box::pin(async { Err(BusError::Closed) });
+        }
+
+        // The worker itself continues without transactions only if the cluster rules them out.
         let code = levada_kafka_wire::ErrorCode::UnsupportedVersion.name();
         Box::pin(
             async move { Err(BusError::Rejected { action: "a producer".to_owned(), code, detail: String::new() }) },
