@@ -164,7 +164,7 @@ fn what_a_publication_has_omitted_for_a_while_is_found() {
     run.commit().unwrap();
     for (table, statements, expected) in [
         ("a", "@ DROP TABLE a; @ ADD TABLE a", "likely restricted"),
-        ("b", "@ SET TABLE a, b WHERE (id > 5), c", "likely restricted"),
+        ("b", "@ SET TABLE a, b WHERE (id > 5), c", "likely refiltered"),
         (
             "c",
             "@ SET (publish = 'insert'); @ SET (publish = 'insert, update, delete, truncate')",
