@@ -79,7 +79,7 @@ def test_a_deletion_offers_to_drop_only_a_slot_that_no_other_source_uses(browser
         worker = connect.Connect(view.url)
         config = {"connector.class": "PostgresSource", "database.hostname": "127.0.0.1", "database.port": str(server.port),
                   "database.user": "postgres", "database.dbname": "postgres", "topic.prefix": "shop"}
-        for name, keys in (("shop", {"preset": "changes"}), ("heir", {"slot.name": "levada_changes_shop"})):
+        for name, keys in (("shop", {"preset": "changes"}), ("heir", {"slot.name": "levada_changes_shop", "topic.prefix": "heir"})):
             assert worker.create(name, {**config, **keys}, initial_state="STOPPED").status == 201
 
         said = Cli(tmp_path / "home", view.url).run("connectors", "delete", "heir", "--yes").stderr
