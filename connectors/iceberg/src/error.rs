@@ -2,8 +2,8 @@
 
 use crate::assignment::Slot;
 use levada_connector_api::ConnectorError;
-use levada_connector_mirror::target::follower::TableError;
 use levada_iceberg::{Error, catalog::CatalogError};
+use levada_table_sync::target::follower::TableError;
 use std::{fmt::Display, io};
 
 /// Why a record cannot be written. It follows `errors.tolerance`, and contains no record data (invariant 12).

@@ -2,8 +2,8 @@
 
 use crate::{config::Keys, datum::Datum, error::Rejection};
 use levada_connector_api::block::{RecordRef, ValueRef};
-use levada_connector_mirror::format::announced_schema;
 use levada_connector_support::change_events::{is_about_capture, is_envelope};
+use levada_table_sync::format::announced_schema;
 
 /// The effect on a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

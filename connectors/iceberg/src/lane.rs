@@ -13,7 +13,7 @@ use crate::{
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{ConnectorError, ErrorKind, SinkRecord, block::RecordRef};
-use levada_connector_mirror::target::follower::{Stop, TableError, TableErrorKind};
+use levada_table_sync::target::follower::{Stop, TableError, TableErrorKind};
 use std::{
     borrow::Cow,
     collections::BTreeMap,

@@ -9,8 +9,8 @@ use crate::{
     row::{Effect, Mapper, hazards, schema},
 };
 use levada_connector_api::{PlannedWrite, SinkRecord};
-use levada_connector_mirror::format::Reload;
 use levada_iceberg::{Schema, catalog::TableIdent};
+use levada_table_sync::format::Reload;
 use std::fmt::Write as _;
 
 /// Groups the records by table and effect.

@@ -2,7 +2,7 @@
 
 use crate::survey::survey_target;
 use levada_connector_api::{self as api, Config};
-use levada_connector_mirror::setup::{
+use levada_table_sync::setup::{
     database::{Endpoint, TargetDatabase, has_class, keys},
     survey::{SourceTable, TargetSurvey},
     url::{

@@ -2,11 +2,11 @@
 
 use crate::{config::Settings, doctor::Impatient, error::Failure, mirror::table_name};
 use levada_connector_api::{Config, Result};
-use levada_connector_mirror::setup::survey::{SourceTable, TargetSurvey, TargetTable};
 use levada_iceberg::{
     Error, MAIN_BRANCH, Table,
     catalog::{CatalogError, LoadedTable},
 };
+use levada_table_sync::setup::survey::{SourceTable, TargetSurvey, TargetTable};
 use std::sync::Arc;
 
 /// Describes the target of an Iceberg sink with `preset=mirror`.

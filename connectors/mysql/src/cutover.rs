@@ -11,7 +11,7 @@ use crate::{
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError, Diagnostic, Remedy};
 use levada_connector_jdbc::{CHECK_TIMEOUT, run_check};
-use levada_connector_mirror::cutover::{
+use levada_table_sync::cutover::{
     Activity, CutoverSource, Inventory, Name, Object, ObjectKind, Position, Sequence, foreign_key_signature,
 };
 

@@ -20,8 +20,8 @@ use levada_connector_debezium::{
     unmatched::{rejects_new_rule, unmatched_patterns},
 };
 use levada_connector_jdbc::{CHECK_TIMEOUT, run_check};
-use levada_connector_mirror::source::trimming;
 use levada_connector_support::disk_space::free_log_bytes;
+use levada_table_sync::source::trimming;
 use std::{sync::Arc, time::Duration};
 
 const HOST: &str = "database.hostname";

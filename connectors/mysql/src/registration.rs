@@ -2,7 +2,7 @@
 
 use crate::{config::SourceConfig, net::TlsMode, survey::survey_source};
 use levada_connector_api::{self as api, Config, ConnectorConfig};
-use levada_connector_mirror::{
+use levada_table_sync::{
     cutover::CutoverSource,
     setup::{
         database::{Endpoint, SourceDatabase, has_class, keys, source_address},

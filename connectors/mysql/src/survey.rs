@@ -12,7 +12,7 @@ use crate::{
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
 use levada_connector_jdbc::{CHECK_TIMEOUT, run_check};
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{ColumnDescription, Description, Family},
     setup::survey::{DatabaseIdentity, MYSQL_INSTANCE, SourceSurvey, SourceTable},
 };

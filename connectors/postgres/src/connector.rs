@@ -16,7 +16,7 @@ use levada_connector_api::{
     ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
     extension::Response, verify::SourceCheck,
 };
-use levada_connector_mirror::setup::remote;
+use levada_table_sync::setup::remote;
 
 /// Debezium's PostgreSQL connector.
 #[derive(Debug, Default)]
@@ -109,7 +109,7 @@ impl SourceConnector for PostgresSource {
             let checked = match partition.get("relation") {
                 Some(_) => StoredSchema::from_offset(offset).map(drop),
                 // The next scan replaces a history that cannot be parsed.
-                None if partition.contains_key(levada_connector_mirror::TABLE_KEY)
+                None if partition.contains_key(levada_table_sync::TABLE_KEY)
                     || levada_connector_debezium::redaction::is_redaction(partition)
                     || levada_connector_debezium::topics::is_table_topic(partition)
                     || crate::cdc::is_bound(partition) =>

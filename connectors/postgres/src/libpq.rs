@@ -3,7 +3,7 @@
 //! A parameter that concerns security is honoured or rejected. Those that tune a framework's own connections are
 //! dropped with a warning.
 
-use levada_connector_mirror::setup::url::{
+use levada_table_sync::setup::url::{
     Kind::{Choice, Dropped, File, Number, Roots, Text},
     POOL, Parameter, Parser, Result, SOCKET_TIMEOUT, SYSTEM_ROOTS, Url,
 };

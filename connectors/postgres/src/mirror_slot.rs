@@ -14,7 +14,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use levada_connector_api::{self as api, Config, ConnectorConfig, Diagnostic, Preset, Remedy, SourceOffset};
-use levada_connector_mirror::setup::{
+use levada_table_sync::setup::{
     database::{Ownership, ServerObject, ServerObjectKind, SlotObservation, SourceSlot},
     survey::{DatabaseIdentity, SourceTable},
 };

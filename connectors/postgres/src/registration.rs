@@ -8,7 +8,7 @@ use crate::{
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig};
 use levada_connector_jdbc::{JdbcUrl, registration as jdbc};
-use levada_connector_mirror::{
+use levada_table_sync::{
     cutover::{CutoverSource, CutoverTarget},
     setup::{
         database::{Endpoint, SourceDatabase, SourceSlot, TargetDatabase, has_class, keys, source_address},

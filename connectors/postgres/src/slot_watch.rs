@@ -6,7 +6,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Gauge};
 use levada_connector_debezium::progress::LogState;
-use levada_connector_mirror::setup::database::SlotObservation;
+use levada_table_sync::setup::database::SlotObservation;
 
 /// The WAL that an unread slot may retain without a report, unless `slot.retained.max.bytes` is set.
 const QUIET_BYTES: u64 = 1 << 30;

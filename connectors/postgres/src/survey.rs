@@ -14,7 +14,7 @@ use levada_connector_jdbc::{
     CHECK_TIMEOUT, TableId, run_check,
     sink::{Dialect, Settings, route::target_name},
 };
-use levada_connector_mirror::setup::survey::{
+use levada_table_sync::setup::survey::{
     DatabaseIdentity, JDBC_STATE_TABLES, SourceSurvey, SourceTable, TargetSurvey, TargetTable, counting_rows,
 };
 use std::{

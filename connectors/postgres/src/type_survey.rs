@@ -17,7 +17,7 @@ use levada_connector_jdbc::{
         route::place_enums,
     },
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{ColumnDescription, Description, Family},
     setup::survey::{SourceTable, TargetSurvey},
 };

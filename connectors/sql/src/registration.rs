@@ -3,7 +3,7 @@
 use crate::{sink::survey_target, tls};
 use levada_connector_api::{self as api, Config};
 use levada_connector_jdbc::{registration as jdbc, registration::JDBC_SINK};
-use levada_connector_mirror::setup::{
+use levada_table_sync::setup::{
     database::{Endpoint, TargetDatabase, keys},
     mysql_url,
     survey::{SourceTable, TargetSurvey},

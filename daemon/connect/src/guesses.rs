@@ -4,7 +4,7 @@
 
 use crate::preset;
 use levada_connector_api::{Config, ConnectorKind, Declaration, Preset};
-use levada_connector_mirror::reconciler::FileFormat;
+use levada_reconciler::FileFormat;
 
 /// The first of `keys` that has a value.
 fn value<'a>(config: &'a Config, keys: &[&str]) -> Option<&'a str> {

@@ -2,7 +2,7 @@
 
 levada_connector_api::declare_kinds! {
     title = "The worker";
-    includes = [levada_connector_mirror::kinds::TABLE, levada_converters::kinds::TABLE];
+    includes = [levada_table_sync::kinds::TABLE, levada_converters::kinds::TABLE];
 
     /// The sink's converter fails on the source's records, or reads other values than were written. A failure is a
     /// cause for a file sink with `preset=changes`. Give the sink the converter keys that the report names.

@@ -8,7 +8,7 @@ use levada_connector_api::{
     Activity, AppliedPosition, Diagnostic, DiagnosticKind, Impact, Progress, Severity, TableCondition, TableFault,
     TaskState,
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     cutover::Retirement,
     target::{DiscardedReload, follower::Warning},
 };
@@ -114,7 +114,7 @@ fn applied(progress: &Progress) -> Option<AppliedPosition> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_connector_mirror::consistency::Applied;
+    use levada_table_sync::consistency::Applied;
 
     #[test]
     fn each_kind_implies_its_condition() {

@@ -1,6 +1,6 @@
 //! Names the DuckDB views of a sink's folders, and writes the script that creates them. Pure.
 
-use levada_connector_mirror::reconciler::{FileFormat, FolderFormat, LogFolder, LogQuery, Query};
+use levada_reconciler::{FileFormat, FolderFormat, LogFolder, LogQuery, Query};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,7 +8,7 @@ use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord,
     verify::{Effect, Layout, SourceTable, TargetCheck},
 };
-use levada_connector_mirror::format::{Reload, is_announcement};
+use levada_table_sync::format::{Reload, is_announcement};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeSet, HashMap},

@@ -2,7 +2,7 @@
 
 use crate::{arrays, json};
 use levada_connector_api::{java_text::days_from_civil, verify::Kind};
-use levada_connector_mirror::setup::database::SRID_AND_WKB;
+use levada_table_sync::setup::database::SRID_AND_WKB;
 use std::io::Write as _;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;

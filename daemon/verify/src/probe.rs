@@ -11,8 +11,8 @@ use levada_connector_api::{
     Bytes, ConnectorError, ErrorKind, Result, Schema, SchemaType, SinkRecord, SourceRecord, Struct, Value,
     verify::{Effect, Layout, Row, SourceTable},
 };
-use levada_connector_mirror::format::Description;
 use levada_env::time::Duration;
+use levada_table_sync::format::Description;
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,

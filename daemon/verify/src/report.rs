@@ -1,7 +1,7 @@
 //! What a verification is asked to do, and what it has found. These types are the bodies of the REST API.
 
-pub use levada_connector_mirror::reconciler::Verdict;
-use levada_connector_mirror::target::{DeleteLimit, TooManyDeletes};
+pub use levada_table_sync::Verdict;
+use levada_table_sync::target::{DeleteLimit, TooManyDeletes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -30,7 +30,7 @@ use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord, Value,
     verify::{Cell, Effect, Kind, Layout, LoggedChange, Row, Symptom},
 };
-use levada_connector_mirror::{format::Reload, reconciler::TableRecord};
+use levada_table_sync::{TableRecord, format::Reload};
 use std::sync::{Arc, mpsc};
 
 /// The limits of a batch between the two threads of a scan.

@@ -7,14 +7,14 @@ use crate::{
     error::Rejection,
     row::{Identity, schema},
 };
-use levada_connector_mirror::{
+use levada_iceberg::{Field, Schema, Type};
+use levada_table_sync::{
     format::Description,
     target::{
         identifying_columns,
         schema_change::{Changes, counterpart},
     },
 };
-use levada_iceberg::{Field, Schema, Type};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,8 +5,8 @@ use crate::{
     event::{Action, Event},
 };
 use levada_connector_api::{ConnectorError, Schema};
-use levada_connector_mirror::format::{Description, announced_schema};
 use levada_iceberg::catalog::TableIdent;
+use levada_table_sync::format::{Description, announced_schema};
 use std::sync::Arc;
 
 /// A row schema with its description.

@@ -3,11 +3,11 @@
 use super::Layout;
 use crate::error::Failure;
 use levada_connector_api::ConnectorError;
-use levada_connector_mirror::{
+use levada_iceberg::TableMetadata;
+use levada_table_sync::{
     format::Description,
     target::follower::{Standing, TargetCopy},
 };
-use levada_iceberg::TableMetadata;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -13,12 +13,12 @@ use crate::{
     survey::has_rows,
 };
 use levada_connector_api::{ConnectorError, Diagnostic, Remedy};
-use levada_connector_mirror::target::follower::{Adoption, Follower, Step, TableError, Warning, is_ignored};
 use levada_iceberg::{
     Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
     default_properties,
 };
+use levada_table_sync::target::follower::{Adoption, Follower, Step, TableError, Warning, is_ignored};
 use std::{
     sync::Arc,
     time::{Duration, Instant},

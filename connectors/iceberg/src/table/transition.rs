@@ -16,10 +16,8 @@ use crate::{
     mirror::{Followed, Layout, RELOAD_BRANCH, Reloading, Rules, Shape, State, Tracked},
 };
 use levada_connector_api::ConnectorError;
-use levada_connector_mirror::target::follower::{
-    Count, Outcome, ReloadEnd, Standing, Step, TableError, Warning, is_replay,
-};
 use levada_iceberg::{Change, Error, MAIN_BRANCH, Schema, Table, TableMetadata, catalog::CatalogError};
+use levada_table_sync::target::follower::{Count, Outcome, ReloadEnd, Standing, Step, TableError, Warning, is_replay};
 use std::sync::Arc;
 
 /// What a transition does to the rows.

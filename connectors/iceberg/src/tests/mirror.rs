@@ -10,9 +10,9 @@ use levada_connector_api::{
     testkit::{GroupOffsets, SinkRun, record},
     verify::Effect,
 };
-use levada_connector_mirror::format::{ColumnDescription, Description, Reload, announcement};
 use levada_iceberg::{TableUpdate, Type, catalog::Catalog};
 use levada_mirror_conformance::{Subject, conforms};
+use levada_table_sync::format::{ColumnDescription, Description, Reload, announcement};
 use std::{collections::BTreeMap, sync::Arc};
 
 const TOPICS: [&str; 2] = ["one", "two"];

@@ -16,11 +16,11 @@ use levada_connector_api::{
     Result, SinkRecord, Value,
     verify::{CatalogFinding, Cell, Column, Effect, Layout, Row, TargetCheck},
 };
-use levada_connector_mirror::format::Reload;
 use levada_iceberg::{
     Schema,
     catalog::{Catalog, LoadedTable, TableIdent},
 };
+use levada_table_sync::format::Reload;
 use std::{collections::HashMap, sync::Arc};
 
 /// A table as it was at its first use.

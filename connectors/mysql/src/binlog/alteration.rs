@@ -7,7 +7,7 @@ use super::{
     sql_type::SqlType,
     tokens::{Token, Tokens},
 };
-use levada_connector_mirror::Unlogged;
+use levada_table_sync::Unlogged;
 
 /// The words after `ADD` or `DROP` that begin something other than a column.
 const OBJECTS: &[&str] =

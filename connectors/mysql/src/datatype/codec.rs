@@ -19,8 +19,8 @@ use base64::{
 use bytes::Bytes;
 use levada_connector_api::{Schema, SchemaType, Str, Value};
 use levada_connector_debezium::config::BinaryMode;
-use levada_connector_mirror::format::DeclaredType;
 use levada_java_compat::decimal::unscaled_from_i128;
+use levada_table_sync::format::DeclaredType;
 use std::sync::Arc;
 
 /// A column's schema and decoder. It is computed once for each version of a table.

@@ -12,7 +12,7 @@ use crate::{
     datatype::{Column, ColumnType},
 };
 use levada_connector_api::SourceOffset;
-use levada_connector_mirror::Unlogged;
+use levada_table_sync::Unlogged;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Follows tables through migrations, without I/O (ADR 17).
 //!
 //! `lineage` gives tables and columns identities, and carries them through the binlog's statements. `tracker` passes these
-//! identities to the histories or the copies of `levada-connector-mirror`, which decide what has changed without row events.
+//! identities to the histories or the copies of `levada-table-sync`, which decide what has changed without row events.
 //! `shape` proves a new definition of a column harmless.
 //! `cascade` finds the tables that foreign keys change, and `affected` their rows.
 

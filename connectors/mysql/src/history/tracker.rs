@@ -17,8 +17,8 @@ use levada_connector_debezium::{
     offset::{histories, history_partition, partition},
     redaction::{Treatment, is_redaction},
 };
-use levada_connector_mirror as cdc;
-use levada_connector_mirror::{
+use levada_table_sync as cdc;
+use levada_table_sync::{
     Continuity, Histories, Scan, StreamEvent, Unlogged,
     format::{Layout, LayoutColumn, Reload},
     source::{Copies, Observation, Phase, SeenTable, TableCopy},

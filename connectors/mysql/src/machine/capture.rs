@@ -22,7 +22,7 @@ use levada_connector_debezium::{
     record_limit::RecordLimits,
     repair::Repairs,
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     StreamEvent,
     consistency::Boundary,
     source::reader::{Limits, StreamedKeys},

@@ -9,7 +9,7 @@ use crate::{
     table::Scope,
 };
 use levada_connector_api::{Bytes, Str};
-use levada_connector_mirror::Unlogged;
+use levada_table_sync::Unlogged;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::Arc,

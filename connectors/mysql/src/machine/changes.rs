@@ -21,7 +21,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, Value};
 use levada_connector_debezium::envelope::SnapshotMark;
-use levada_connector_mirror::Unlogged;
+use levada_table_sync::Unlogged;
 use std::sync::Arc;
 
 /// A batch grows to this many times its usual size before it ends inside a transaction.

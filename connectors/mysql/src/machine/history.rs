@@ -6,7 +6,7 @@ use crate::{
 };
 use levada_connector_api::{SourceOffset, verify::StoredOffsets};
 use levada_connector_debezium::offset::Resync;
-use levada_connector_mirror::{Continuity, UnreadTables, source::Phase};
+use levada_table_sync::{Continuity, UnreadTables, source::Phase};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -6,7 +6,7 @@ use crate::{
     position::LogPosition,
     table::column_changes,
 };
-use levada_connector_mirror::{StreamEvent, Unlogged};
+use levada_table_sync::{StreamEvent, Unlogged};
 
 /// Follows the columns through a statement, before its [`TableChange`]s. Names in `changes` are spelled as in the catalog.
 pub(super) fn statement(query: &Query, changes: &[TableChange], log: &LogPosition, capture: &mut Capture) {

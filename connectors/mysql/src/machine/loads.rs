@@ -6,7 +6,7 @@
 
 use super::capture::Capture;
 use crate::{offset::Load, table::Table};
-use levada_connector_mirror::{StreamEvent, Unlogged};
+use levada_table_sync::{StreamEvent, Unlogged};
 
 /// Every offset names the loads, and must fit one record (invariant 9). The view reads any further tables.
 const MAX_LOADS: usize = 1000;

@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{Str, Value};
 use levada_connector_debezium::{envelope::SnapshotMark, record_limit::LARGE_ROW_BYTES};
-use levada_connector_mirror::{
+use levada_table_sync::{
     StreamEvent,
     format::Reload,
     source::{

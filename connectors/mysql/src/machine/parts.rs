@@ -19,7 +19,7 @@ use crate::{
 };
 use levada_connector_api::Value;
 use levada_connector_debezium::progress::{Copying, TableProgress};
-use levada_connector_mirror::source::{
+use levada_table_sync::source::{
     Phase, TableCopy,
     reader::{Block, KEYLESS_TIMEOUT, PartId},
     scheduler::{AfterFailure, Failure, NextPart, Purpose, ReadRequests, ReadScheduler},

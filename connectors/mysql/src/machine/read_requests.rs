@@ -3,7 +3,7 @@
 use super::{capture::Capture, incremental};
 use crate::error::Error;
 use levada_connector_debezium::signal::TableRequest;
-use levada_connector_mirror::source::{
+use levada_table_sync::source::{
     Phase,
     scheduler::{Purpose, waiting_copies},
 };

@@ -17,7 +17,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, ErrorKind};
 use levada_connector_debezium::signal::TableRequest;
-use levada_connector_mirror::{StreamEvent, Unlogged};
+use levada_table_sync::{StreamEvent, Unlogged};
 use std::time::Duration;
 
 /// The interval between attempts to read a table that is locked, or that was replaced after the view began.

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{binlog::TableName, error::Result, history::Observed, table::numbered_indexes};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use levada_connector_mirror::Unlogged;
+use levada_table_sync::Unlogged;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

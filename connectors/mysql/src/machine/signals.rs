@@ -14,7 +14,7 @@ use levada_connector_api::{TaskSignal, Value};
 use levada_connector_debezium::signal::{
     Gathering, RequestContext, SignalColumns, SignalEffect, SignalExecutor, TableRequest,
 };
-use levada_connector_mirror::source::scheduler::Purpose;
+use levada_table_sync::source::scheduler::Purpose;
 
 /// The signals of one machine.
 #[derive(Debug, Default)]

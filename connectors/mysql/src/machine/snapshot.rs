@@ -23,7 +23,7 @@ use levada_connector_debezium::{
     envelope::SnapshotMark,
     signal::{TableRequest, rejected_condition},
 };
-use levada_connector_mirror::StreamEvent;
+use levada_table_sync::StreamEvent;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// How many waiting tables an offset names. The order of `snapshot.tables.order.by.row.count` holds only among these.

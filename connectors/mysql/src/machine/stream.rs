@@ -35,7 +35,7 @@ use levada_connector_debezium::{
     gap_wait::{FoundGap, Mismatch},
     redaction::is_redaction,
 };
-use levada_connector_mirror::{Resumption, StreamGap, consistency::Boundary, source::is_successor};
+use levada_table_sync::{Resumption, StreamGap, consistency::Boundary, source::is_successor};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -20,7 +20,7 @@ use crate::{
 };
 use levada_connector_api::{Value, packed::PolledRecord};
 use levada_connector_debezium::{envelope::SnapshotMark, repair::mark_repair, signal::TableRequest};
-use levada_connector_mirror::{
+use levada_table_sync::{
     Unlogged,
     source::{
         Phase, TableCopy,

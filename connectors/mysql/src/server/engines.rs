@@ -9,7 +9,7 @@ use crate::{
     table::quote_table,
 };
 use levada_connector_api::Diagnostic;
-use levada_connector_mirror::source::scheduler::MAX_REPORTED_TABLES;
+use levada_table_sync::source::scheduler::MAX_REPORTED_TABLES;
 use std::collections::BTreeSet;
 
 const ACTION: &str = "listing the storage engines";

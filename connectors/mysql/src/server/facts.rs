@@ -13,7 +13,7 @@ use crate::{
     net::{BinlogStream, ConnectOptions, DumpRequest, DumpStart, Session},
 };
 use levada_connector_api::Str;
-use levada_connector_mirror::setup::survey::MYSQL_INSTANCE;
+use levada_table_sync::setup::survey::MYSQL_INSTANCE;
 use std::{collections::BTreeMap, time::Duration};
 
 /// The interval at which an idle server reports its position.

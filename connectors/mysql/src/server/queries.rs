@@ -18,7 +18,7 @@ use crate::{
     position::LogPosition,
 };
 use levada_connector_api::ErrorKind;
-use levada_connector_mirror::source::reader::RELEASE_AFTER;
+use levada_table_sync::source::reader::RELEASE_AFTER;
 use std::{slice, time::Duration};
 use tokio::time::{Instant, sleep};
 

@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{Field, Schema, SchemaType};
 use levada_connector_debezium::{config::BinaryMode, envelope::envelope_schema, fingerprint::of_row_schema};
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{ColumnDescription, DeclaredType, Family, Layout, Reload},
     source::TableCopy,
 };

@@ -11,7 +11,7 @@ use levada_connector_api::{
     packed::{self, Part, RecordTemplate, RowBuffer},
 };
 use levada_connector_debezium::{mask::Mask, redaction::Treatment, row_event::Operation};
-use levada_connector_mirror::{format::Reload, source::reader::row_identity};
+use levada_table_sync::{format::Reload, source::reader::row_identity};
 use std::sync::{Arc, OnceLock};
 
 /// The plan of a table. A decoded row has one value for each of its columns.

@@ -1,7 +1,7 @@
 //! The changes of a column's type after which readers still unite a change log's earlier files with its later ones.
 
 use super::mirror::hash;
-use levada_connector_mirror::Column;
+use levada_table_sync::Column;
 
 /// The widest decimal that Parquet's readers and Iceberg support.
 const MAX_PRECISION: i32 = 38;
@@ -24,7 +24,7 @@ const FAMILIES: [&[&str]; 4] = [
     &["BINARY", "VARBINARY", "TINYBLOB", "BLOB", "MEDIUMBLOB", "LONGBLOB"],
 ];
 
-/// See [`levada_connector_mirror::UnitesTypes`].
+/// See [`levada_table_sync::UnitesTypes`].
 pub(crate) fn unites_types(old: &Column, new: &Column) -> bool {
     let are_among = |names: &[&str]| {
         [old, new].iter().all(|column| names.iter().any(|name| u64::from(hash(name)) == column.type_id))

@@ -22,7 +22,7 @@ use levada_connector_api::{
 };
 use levada_connector_debezium::{envelope::SnapshotMark, logical::missing, offset::partition, repair};
 use levada_connector_jdbc::RecentSession;
-use levada_connector_mirror::source::Phase;
+use levada_table_sync::source::Phase;
 use serde_json::{Value as Json, json};
 use std::{
     cell::RefCell,

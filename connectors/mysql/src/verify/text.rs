@@ -10,7 +10,7 @@ use levada_connector_api::{
 };
 
 /// The name under which `levada-verify` knows the form of spatial values.
-pub(super) const GEOMETRY: &str = levada_connector_mirror::setup::database::SRID_AND_WKB;
+pub(super) const GEOMETRY: &str = levada_table_sync::setup::database::SRID_AND_WKB;
 
 /// The form of a column's values.
 pub(super) fn kind_of(column: &Column) -> Kind {

@@ -5,7 +5,7 @@ use crate::{
     server::{Server, wait_for},
 };
 use levada_connector_api::Value;
-use levada_connector_mirror::{SourceEvidence, format::Reload};
+use levada_table_sync::{SourceEvidence, format::Reload};
 use serde_json::json;
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use crate::{
     filter::Filters,
     net::Sql,
 };
-use levada_connector_mirror::{NewFiles, ProbedFiles};
+use levada_table_sync::{NewFiles, ProbedFiles};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 

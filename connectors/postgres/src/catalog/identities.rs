@@ -13,7 +13,7 @@ use crate::{
     error::{Error, Result},
     net::{Sql, literal},
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     ColumnId,
     format::{DeclaredType, Partition, indexes::Index},
 };
@@ -107,8 +107,8 @@ pub(crate) struct Labels(BTreeMap<u64, (String, String)>);
 
 impl Labels {
     /// A column with the labels if its values are sent unchanged, and otherwise with their versions (invariant 16).
-    pub(crate) fn into_column(self, is_intact: bool) -> levada_connector_mirror::Column {
-        let mut column = levada_connector_mirror::Column::default();
+    pub(crate) fn into_column(self, is_intact: bool) -> levada_table_sync::Column {
+        let mut column = levada_table_sync::Column::default();
         if is_intact {
             column.labels.extend(self.0.into_iter().map(|(id, (label, _))| (id, label)));
         } else {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::error::Error;
 use levada_connector_debezium::queue::Popped;
-use levada_connector_mirror::StreamGap;
+use levada_table_sync::StreamGap;
 use std::{
     sync::Arc,
     thread::{self, JoinHandle},

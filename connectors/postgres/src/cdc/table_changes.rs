@@ -14,10 +14,7 @@ use crate::{
     problems::Problems,
 };
 use levada_connector_api::{self as api, Checkpoint, Diagnostic, ErrorKind, SourceTaskContext};
-use levada_connector_mirror::{
-    Column, ColumnRules, Continuity, Histories, Scan, StreamEvent, Table,
-    reconciler::{Revision, TableRecord},
-};
+use levada_table_sync::{Column, ColumnRules, Continuity, Histories, Revision, Scan, StreamEvent, Table, TableRecord};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{

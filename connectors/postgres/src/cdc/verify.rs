@@ -24,8 +24,8 @@ use levada_connector_api::{
 };
 use levada_connector_debezium::{repair, signal::Signal};
 use levada_connector_jdbc::RecentSession;
-use levada_connector_mirror::{
-    reconciler::TableRecord,
+use levada_table_sync::{
+    TableRecord,
     source::{Copies, Phase},
 };
 use serde_json::Value as Json;

@@ -5,7 +5,7 @@ use crate::{
     error::{Error, Result},
     net::Sql,
 };
-use levada_connector_mirror::cutover::{Inventory, Object, ObjectKind};
+use levada_table_sync::cutover::{Inventory, Object, ObjectKind};
 use serde::de::DeserializeOwned;
 
 /// The sequences that one transaction reads or sets. Each takes an entry of the server's lock table.

@@ -9,7 +9,7 @@ use crate::{
     survey::{connect, run},
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, Diagnostic};
-use levada_connector_mirror::cutover::{Activity, CutoverSource, Inventory, Name, Object, ObjectKind, Position};
+use levada_table_sync::cutover::{Activity, CutoverSource, Inventory, Name, Object, ObjectKind, Position};
 use std::collections::BTreeMap;
 
 /// Every role sees these columns. A transaction gets an id with its first write, and autovacuum has no user.

@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{self as api, Config, ConnectorError, Diagnostic};
 use levada_connector_jdbc::sink::{Dialect, Settings, retirement::Fence, route::target_name};
-use levada_connector_mirror::cutover::{
+use levada_table_sync::cutover::{
     CutoverTarget, Inventory, Name, Object, ObjectKind, Position, Retirement, SequenceValue,
 };
 use std::time::Duration;

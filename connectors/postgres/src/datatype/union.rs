@@ -1,6 +1,6 @@
 //! The changes of a column's type after which readers still unite a change log's earlier files with its later ones.
 
-use levada_connector_mirror::Column;
+use levada_table_sync::Column;
 use tokio_postgres::types::Type;
 
 /// The widest decimal that Parquet's readers and Iceberg support.
@@ -29,7 +29,7 @@ fn family(column: &Column) -> Option<Family> {
     }
 }
 
-/// See [`levada_connector_mirror::UnitesTypes`].
+/// See [`levada_table_sync::UnitesTypes`].
 pub(crate) fn unites_types(old: &Column, new: &Column) -> bool {
     family(old).is_some_and(|old| Some(old) == family(new))
 }

@@ -42,7 +42,7 @@ use crate::{
 };
 use levada_connector_api::{Config, ConnectorConfig, Diagnostic, DiagnosticKind, Remedy, Severity::Note};
 use levada_connector_debezium::unmatched::{rejects_new_rule, unmatched_patterns};
-use levada_connector_mirror::source::trimming;
+use levada_table_sync::source::trimming;
 use std::{fmt, time::Duration};
 
 /// The maximum number of tables that the prose of one message lists. SQL statements are always complete.

@@ -3,8 +3,8 @@
 use super::facts::TableFacts;
 use crate::net::Sql;
 use levada_connector_api::{Config, Diagnostic};
-use levada_connector_mirror::source::trimming;
 use levada_connector_support::disk_space::free_log_bytes;
+use levada_table_sync::source::trimming;
 use std::collections::HashSet;
 
 const ACTION: &str = "the tables can't be measured";

@@ -12,8 +12,8 @@ use crate::{
 };
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
 use levada_connector_debezium::{envelope::envelope_schema, logical::missing, redaction::Treatment};
-use levada_connector_mirror::format::Partition;
 use levada_formats::shared_schema;
+use levada_table_sync::format::Partition;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,

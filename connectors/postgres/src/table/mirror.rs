@@ -8,7 +8,7 @@ use crate::{
 };
 use levada_connector_api::{Header, Schema, SchemaType};
 use levada_connector_debezium::fingerprint::of_row_schema;
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{ColumnDescription, Family, Layout, LayoutColumn, Reload},
     source::TableCopy,
 };

@@ -6,8 +6,8 @@ use levada_connector_api::{
     testkit::{Offsets, SourceRun},
     verify::SourceCheck,
 };
-use levada_connector_mirror::format::{Description, Reload, announced_schema};
 use levada_connector_postgres::PostgresSource;
+use levada_table_sync::format::{Description, Reload, announced_schema};
 use serde_json::json;
 use std::collections::BTreeMap;
 

@@ -8,8 +8,8 @@ use levada_connector_api::{
     SourceConnector as _,
     testkit::{Offsets, SourceRun},
 };
-use levada_connector_mirror::format::Reload;
 use levada_connector_postgres::PostgresSource;
+use levada_table_sync::format::Reload;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@
 
 use crate::kinds::AWAITING_RESUMPTION;
 use levada_connector_api::{Diagnostic, Fix, Remedy, ResyncTables, TaskSignal};
-use levada_connector_mirror::{Resumption, StreamGap};
+use levada_table_sync::{Resumption, StreamGap};
 use std::time::{Duration, Instant};
 
 /// The time between two inspections of the server.

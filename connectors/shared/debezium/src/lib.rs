@@ -1,7 +1,7 @@
 //! What the Debezium-compatible CDC sources share. Nothing here knows a database.
 //!
 //! A table is named `namespace.table`, where the namespace is a schema in PostgreSQL and a database in MySQL. What sinks and
-//! the worker also need, such as table histories and the mirror format, is in `levada-connector-mirror`.
+//! the worker also need, such as table histories and the mirror format, is in `levada-table-sync`.
 
 pub mod config;
 pub mod declaration;

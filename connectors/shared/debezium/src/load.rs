@@ -2,7 +2,7 @@
 
 use crate::config::{EventsConfig, SnapshotConfig};
 use levada_connector_api::{Config, Preset};
-use levada_connector_mirror::source::reader::Limits;
+use levada_table_sync::source::reader::Limits;
 
 /// The keys with which a user asks for Debezium's snapshots, their order or their queries.
 const SNAPSHOT_KEYS: [&str; 3] =

@@ -2,7 +2,7 @@
 
 use crate::incremental::IncrementalProgress;
 use levada_connector_api::{Activity, Done, Gauge, ItemProgress, Progress, SourceTaskContext, TaskState};
-use levada_connector_mirror::{Probes, SourceEvidence, StreamGap, UnreadTables};
+use levada_table_sync::{Probes, SourceEvidence, StreamGap, UnreadTables};
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,

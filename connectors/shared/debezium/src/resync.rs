@@ -1,6 +1,6 @@
 //! How a source confirms the signal of `levada resync` in its offset.
 
-use levada_connector_mirror::table_pattern;
+use levada_table_sync::table_pattern;
 use serde_json::{Value, json};
 
 /// How the ids of the signals of `levada resync` begin.

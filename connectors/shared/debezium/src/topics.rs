@@ -5,7 +5,7 @@
 
 use crate::{offset::partition, redaction::RETAINED};
 use levada_connector_api::{SourceOffset, SourcePartition, verify::StoredOffsets};
-use levada_connector_mirror::{UsedTopics, reconciler::TableRecord};
+use levada_table_sync::{TableRecord, UsedTopics};
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},

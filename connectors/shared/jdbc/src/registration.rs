@@ -2,7 +2,7 @@
 
 use super::url::JdbcUrl;
 use levada_connector_api::Config;
-use levada_connector_mirror::setup::{
+use levada_table_sync::setup::{
     database::keys,
     url::{Parser, Result, Url, encoded, for_display, query, unknown_security},
 };

@@ -1,8 +1,8 @@
 //! Recognizes Debezium's change events, and the values that they omit.
 
 use levada_connector_api::{Schema, SchemaType, SinkRecord};
-use levada_connector_mirror::format::Description;
 pub use levada_formats::unavailable::{HEADER as UNSENT, Placeholder};
+use levada_table_sync::format::Description;
 
 /// The schema parameter of a column that a source sends as text, because its logical type could not hold a value. It
 /// has the name of that type.

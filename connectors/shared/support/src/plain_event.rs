@@ -2,8 +2,8 @@
 
 use crate::change_events::{COLUMN_NAME, Placeholder, is_about_capture, is_envelope};
 use levada_connector_api::{ConnectorError, Header, Result, Schema, SchemaType, Value};
-use levada_connector_mirror::format::Description;
 use levada_formats::unavailable::listed_fields;
+use levada_table_sync::format::Description;
 use std::{collections::HashSet, sync::Arc};
 
 /// One change of a table, for a receiver that does not know Debezium's envelope.

@@ -1,6 +1,6 @@
 //! What the sources and the sinks of `preset=table` share.
 
-pub use levada_connector_mirror::format::keyed_rows::{KEY_COLUMN, OWNER_HEADER, PRESET, is_selected, owner_headers};
+pub use levada_table_sync::format::keyed_rows::{KEY_COLUMN, OWNER_HEADER, PRESET, is_selected, owner_headers};
 
 /// Both ends need the same converter for [`OWNER_HEADER`], whatever their workers' default is.
 pub const HEADER_CONVERTER: (&str, &str) =

@@ -21,7 +21,7 @@ use levada_connector_jdbc::{
         route::target_name,
     },
 };
-use levada_connector_mirror::setup::survey::{
+use levada_table_sync::setup::survey::{
     DatabaseIdentity, JDBC_STATE_TABLES, MYSQL_INSTANCE, SourceTable, TargetSurvey, TargetTable, counting_rows,
 };
 

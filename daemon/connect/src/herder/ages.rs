@@ -1,8 +1,8 @@
 //! How current the copies of this worker's mirroring sources are. An age is computed when it is read, so it grows even if
 //! nothing updates the evidence.
 
-use levada_connector_mirror::reconciler::{CopyFreshness, Freshness};
 use levada_env::{Clock, Instant, RealClock};
+use levada_reconciler::{CopyFreshness, Freshness};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 

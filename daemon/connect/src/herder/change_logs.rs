@@ -1,6 +1,6 @@
 //! The repairs of the change logs of this worker's sources, as far as the view shows them.
 
-use levada_connector_mirror::reconciler::LogRepairs;
+use levada_reconciler::LogRepairs;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use crate::{
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, ConnectorKind, Preset};
-use levada_connector_mirror::format::keyed_rows;
+use levada_table_sync::format::keyed_rows;
 use std::sync::Arc;
 
 /// What a configuration means to this worker.

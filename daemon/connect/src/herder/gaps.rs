@@ -13,7 +13,7 @@ use crate::{
 };
 use levada_bus::{GroupPosition, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Fix, Remedy, ResyncTables, Severity, TopicPartition};
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 use levada_verify::{TableReport, Verdict};
 use std::collections::BTreeMap;
 

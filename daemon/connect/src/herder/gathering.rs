@@ -131,8 +131,8 @@ mod tests {
         worker::{RunningTask, WorkerOptions},
     };
     use levada_bus::BoxFuture;
-    use levada_connector_mirror::cutover::Retirement;
     use levada_env::time::Duration;
+    use levada_table_sync::cutover::Retirement;
     use std::sync::Arc;
 
     /// A task that has made these reports.

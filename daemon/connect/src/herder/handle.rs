@@ -18,9 +18,9 @@ use crate::{
 };
 use levada_bus::{BoxFuture, Bus};
 use levada_connector_api::{Config, Preset};
-use levada_connector_mirror::consistency::config as consistency;
 use levada_converters::BuiltinRegistry;
 use levada_env::crash::ThreadLabel;
+use levada_table_sync::consistency::config as consistency;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 

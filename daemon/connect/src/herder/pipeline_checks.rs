@@ -13,12 +13,12 @@ use crate::{
     worker::VALIDATION_LABEL,
 };
 use levada_connector_api::{Config, ConnectorKind, Diagnostic, DiagnosticKind, Severity};
-use levada_connector_mirror::reconciler::TableRecord;
 use levada_env::{
     Instant,
     crash::ThreadLabel,
     time::{self, Duration},
 };
+use levada_table_sync::TableRecord;
 use levada_telemetry::secrets;
 use std::{
     collections::{BTreeMap, BTreeSet},

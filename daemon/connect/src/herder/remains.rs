@@ -4,8 +4,9 @@ use super::{error::HerderError, handle::HerderHandle, view::View};
 use crate::{preset, store::Remains};
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, SourceOffset};
-use levada_connector_mirror::reconciler::{LogQuery, TableRecord};
 use levada_env::time::{self, Duration};
+use levada_reconciler::LogQuery;
+use levada_table_sync::TableRecord;
 use std::collections::BTreeMap;
 
 /// How long the creation of an import waits for its offsets, and for the note on them.

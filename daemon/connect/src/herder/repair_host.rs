@@ -17,14 +17,13 @@ use crate::{
 };
 use levada_bus::{ConsumerOptions, GroupPosition};
 use levada_connector_api::{Config, ConnectorError, Progress};
-use levada_connector_mirror::reconciler::{
-    ChangedTable, LogRepairs, Outcome, PartitionPosition, Positions, Review, SinkGaps,
-};
 use levada_converters::BuiltinRegistry;
 use levada_env::{
     Instant,
     time::{self, Duration},
 };
+use levada_reconciler::{ChangedTable, LogRepairs, PartitionPosition, Positions, SinkGaps};
+use levada_table_sync::{Outcome, Review};
 use levada_verify::{Control, TableReport};
 use std::{collections::BTreeMap, pin::pin, sync::Arc};
 use tokio::sync::oneshot;

@@ -11,8 +11,8 @@ use crate::{
 };
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use levada_connector_mirror::reconciler::Review;
 use levada_env::Clock;
+use levada_table_sync::Review;
 use levada_telemetry::secrets;
 use parking_lot::{Mutex, RwLock};
 use std::{

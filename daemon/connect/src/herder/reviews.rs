@@ -2,7 +2,8 @@
 
 use super::view::View;
 use levada_connector_api::RowHandling;
-use levada_connector_mirror::reconciler::{Baseline, Outcome, Review, TableRecord};
+use levada_reconciler::Baseline;
+use levada_table_sync::{Outcome, Review, TableRecord};
 use levada_telemetry::secrets;
 use levada_verify::{Difference, Report, TableReport, Verdict};
 use std::collections::BTreeMap;

@@ -13,7 +13,8 @@ use levada_connector_api::{
     Config, ConnectorKind, Preset,
     inventory::{CompletedFile, Inventory, RecordOrigin, StoredTopic},
 };
-use levada_connector_mirror::reconciler::{FolderFormat, LogQuery, TableRecord};
+use levada_reconciler::{FolderFormat, LogQuery};
+use levada_table_sync::TableRecord;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,11 +10,11 @@ use crate::{
 };
 use futures_util::{StreamExt as _, stream};
 use levada_connector_api::{Config, Diagnostic, Rejection, Remedy};
-use levada_connector_mirror::setup::database::{SlotObservation, SourceSlot};
 use levada_env::{
     Instant,
     time::{self, Duration},
 };
+use levada_table_sync::setup::database::{SlotObservation, SourceSlot};
 use std::collections::BTreeMap;
 
 /// The time between two polls of the connectors' states. A poll contacts no server.

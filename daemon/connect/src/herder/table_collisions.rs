@@ -6,8 +6,8 @@ use super::{error::HerderError, handle::HerderHandle};
 use crate::{pipeline::Profile, plugin::Factory, topic_claims::Writer};
 use levada_bus::BoxFuture;
 use levada_connector_api::{Config, ConnectorKind, Preset};
-use levada_connector_mirror::reconciler::TableRecord;
 use levada_env::time::{self, Duration};
+use levada_table_sync::TableRecord;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// How long a save waits for one database, and for the whole check.

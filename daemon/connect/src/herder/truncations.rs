@@ -4,7 +4,8 @@
 use super::view::View;
 use crate::health::Health;
 use levada_connector_api::{ConnectorKind, Fix, Remedy, ResyncTables};
-use levada_connector_mirror::{emptying_remedy, reconciler::ChangedTable};
+use levada_reconciler::ChangedTable;
+use levada_table_sync::emptying_remedy;
 
 impl View {
     /// Whether a resynchronization begins with a truncation that the sink applies.

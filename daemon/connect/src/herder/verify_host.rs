@@ -19,9 +19,9 @@ use levada_connector_api::{
     Action, Config, ConnectorError, ConnectorKind, NodeSettings, Preset, Remedy, Result, SourceOffset, SourcePartition,
     TableCondition, TableFault, TaskSignal, TopicPartition, verify::TargetCheck,
 };
-use levada_connector_mirror::{reconciler::TableRecord, resync_remedy};
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
 use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
+use levada_table_sync::{TableRecord, resync_remedy};
 use levada_telemetry::secrets;
 use levada_transforms::Chained;
 use levada_verify::{Control, Drained, Host, Obstacle, Source, SpillFile, Stages, TableReport};
@@ -317,7 +317,7 @@ impl Host for Worker<'_> {
 
     fn remarks(&self) -> Vec<(String, String)> {
         let notes = self.services.view.shown_health(&self.sink.name).findings.into_iter();
-        let omitted = notes.filter(|note| note.kind == levada_connector_mirror::kinds::INDEXES_OMITTED);
+        let omitted = notes.filter(|note| note.kind == levada_table_sync::kinds::INDEXES_OMITTED);
         omitted.filter_map(|note| Some((note.table?, note.message))).collect()
     }
 

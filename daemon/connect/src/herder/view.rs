@@ -30,12 +30,9 @@ use crate::{
     worker::{RestartPolicy, RunningTask},
 };
 use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Gauge, RowHandling};
-use levada_connector_mirror::{
-    name_source,
-    reconciler::{ChangeLog, ChangedTable, CopyFreshness},
-    resync_remedy,
-};
 use levada_env::{Instant, time::Duration};
+use levada_reconciler::{ChangeLog, ChangedTable, CopyFreshness};
+use levada_table_sync::{name_source, resync_remedy};
 use parking_lot::RwLock;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;

@@ -8,7 +8,7 @@ use crate::{
     task::{TaskHealth, TaskId},
 };
 use levada_connector_api::{Impact, Severity, TopicPartition};
-use levada_connector_mirror::reconciler::Stage;
+use levada_reconciler::Stage;
 use levada_telemetry::prometheus::MetricsPage;
 use levada_verify::Verdict;
 use std::collections::{BTreeMap, BTreeSet};

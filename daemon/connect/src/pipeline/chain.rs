@@ -3,7 +3,7 @@
 use super::profile::Profile;
 use crate::routers::{REGEX_ROUTER, Routers};
 use levada_connector_api::{ConnectorKind, Preset};
-use levada_connector_mirror::format::keyed_rows;
+use levada_table_sync::format::keyed_rows;
 use levada_transforms::aliases;
 
 /// The alias of the transform that `preset=changes` gives a sink.

@@ -3,7 +3,7 @@
 use super::profile::Profile;
 use crate::kinds::{INCOMPLETE_CHANGES, MIXED_FORMATS};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Preset, Remedy, ResyncTables};
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 
 /// The keys that decide how a connector represents values, apart from those of its transforms.
 const FORMAT_KEYS: [&str; 9] = [

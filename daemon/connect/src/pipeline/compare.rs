@@ -7,8 +7,8 @@ use super::{
 use crate::kinds::{CONVERTER_MISMATCH, DELETIONS_IGNORED, NO_TIMER, TOMBSTONES_FAIL};
 use crate::preset;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, Setting};
-use levada_connector_mirror::format::keyed_rows;
 use levada_converters::{Compatibility, JsonConverter, full_name};
+use levada_table_sync::format::keyed_rows;
 use levada_transforms::Effects;
 
 /// The findings of a sink about one of its sources. `nullable` names a nullable column with a default, if the source has one.

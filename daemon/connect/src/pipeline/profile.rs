@@ -13,9 +13,9 @@ use levada_connector_api::{
         calls::{ExampleFile, InputFiles},
     },
 };
-use levada_connector_mirror::reconciler::{ChangeLog, FileFormat};
 use levada_converters::Encoding;
 use levada_java_compat::regex::JavaRegex;
+use levada_reconciler::{ChangeLog, FileFormat};
 use levada_telemetry::secrets::Masks;
 use levada_transforms::{Effects, aliases};
 

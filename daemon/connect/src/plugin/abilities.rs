@@ -9,7 +9,7 @@ use levada_connector_api::{
         calls::{KindRules, Kinds},
     },
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::keyed_rows,
     setup::remote::{DatabaseTraits, Describe},
 };

@@ -7,9 +7,9 @@ use super::{
     report::ScannedClass,
 };
 use levada_connector_api::{Config, Result};
-use levada_connector_mirror::setup::remote::{DatabaseTraits, RemoteDatabase};
 use levada_env::FileIdentity;
 use levada_plugin_host::{Deadline, Host, HostSpec, Limits, Load, Program, Validation};
+use levada_table_sync::setup::remote::{DatabaseTraits, RemoteDatabase};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

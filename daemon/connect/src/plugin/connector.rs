@@ -13,8 +13,8 @@ use levada_connector_api::{
     extension::{open_source_check, open_target_check},
     verify::{SourceCheck, TargetCheck},
 };
-use levada_connector_mirror::setup::{database::SourceDatabase, remote::RemoteDatabase};
 use levada_plugin_host::{TaskSetup, Validation};
+use levada_table_sync::setup::{database::SourceDatabase, remote::RemoteDatabase};
 use std::{
     fmt,
     path::{Path, PathBuf},

@@ -9,7 +9,7 @@ use levada_connector_api::{
     extension::{Extension, Response, calls::InputFiles},
     inventory::FileFilter,
 };
-use levada_connector_mirror::setup::remote::DatabaseLibrary;
+use levada_table_sync::setup::remote::DatabaseLibrary;
 use levada_telemetry::secrets::Masks;
 use parking_lot::Mutex;
 use std::{collections::HashMap, fmt};

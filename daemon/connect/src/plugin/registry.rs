@@ -5,8 +5,8 @@ use super::{
     changes::Failed, connector::is_name_of, version,
 };
 use levada_connector_api::{Config, ConnectorKind};
-use levada_connector_mirror::setup::database::SourceDatabase;
 use levada_plugin_host::JavaPlugin;
+use levada_table_sync::setup::database::SourceDatabase;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,

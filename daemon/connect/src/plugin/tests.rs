@@ -21,7 +21,7 @@ use levada_connector_api::{
     },
     plugin_entry,
 };
-use levada_connector_mirror::setup::remote::DatabaseLibrary;
+use levada_table_sync::setup::remote::DatabaseLibrary;
 use std::{sync::Arc, time::Duration};
 
 /// The deadline of the calls that hang, and that of all others.

@@ -6,8 +6,8 @@ use crate::{
     plugin::{Placement, Plugin},
 };
 use levada_connector_api::{Config, ConnectorKind, Preset, config::KeyError};
-use levada_connector_mirror::consistency::config as consistency;
 use levada_converters::RecordPart;
+use levada_table_sync::consistency::config as consistency;
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 

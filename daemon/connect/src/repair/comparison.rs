@@ -5,9 +5,9 @@ use crate::{
     store::LastVerification,
 };
 use levada_connector_api::ErrorKind;
-use levada_connector_mirror::reconciler::{CompareRequest, Compared};
 use levada_converters::BuiltinRegistry;
 use levada_env::{Clock, RealClock};
+use levada_reconciler::{CompareRequest, Compared};
 use levada_verify::{Control, Difference, Report, Request, TableReport, Verdict};
 use std::sync::Arc;
 

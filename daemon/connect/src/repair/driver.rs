@@ -2,7 +2,7 @@
 
 use super::{executor::Executor, facts::Sinks};
 use crate::herder::RepairHost;
-use levada_connector_mirror::reconciler::Reconciler;
+use levada_reconciler::Reconciler;
 use parking_lot::Mutex;
 
 /// The repairs of one worker.

@@ -4,14 +4,12 @@
 
 use super::facts;
 use crate::herder::RepairHost;
-use levada_connector_mirror::{
-    SourceEvidence, UnreadTables,
-    reconciler::{CopyFreshness, Freshness, Sample, Samples},
-};
 use levada_env::{
     Clock, RealClock,
     time::{self, Duration},
 };
+use levada_reconciler::{CopyFreshness, Freshness, Sample, Samples};
+use levada_table_sync::{SourceEvidence, UnreadTables};
 use std::collections::BTreeMap;
 
 const TICK: Duration = Duration::from_secs(1);

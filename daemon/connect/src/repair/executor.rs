@@ -7,11 +7,11 @@ use crate::{
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::SourcePartition;
-use levada_connector_mirror::reconciler::{
-    Command, CompareRequest, Publication, Readers, Receipt, ReceiptRead, Response, RunReport, Ticket,
-};
 use levada_converters::BuiltinRegistry;
 use levada_env::time::{self, Duration};
+use levada_reconciler::{
+    Command, CompareRequest, Publication, Readers, Receipt, ReceiptRead, Response, RunReport, Ticket,
+};
 use levada_verify::{Control, State};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -253,7 +253,7 @@ pub(super) mod tests {
         schemas::{SchemaRegistry, for_converters},
         testing::{MemoryBus, herder_with, options},
     };
-    use levada_connector_mirror::reconciler::Review;
+    use levada_table_sync::Review;
 
     pub(in crate::repair) struct NoReaders;
 

@@ -8,11 +8,9 @@ use crate::{
     sink_task::SinkTaskOptions,
 };
 use levada_connector_api::{Config, cluster::ACCEPT_KEY};
-use levada_connector_mirror::{
-    StreamGap,
-    reconciler::{Connector, Halt, Pipeline, Positions, Role, Sink, Source, Subscription, TableRecord},
-};
 use levada_env::{Clock, RealClock};
+use levada_reconciler::{Connector, Halt, Pipeline, Positions, Role, Sink, Source, Subscription};
+use levada_table_sync::{StreamGap, TableRecord};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The sink's key that allows automatic comparisons.

@@ -1,6 +1,6 @@
 //! The I/O of the repairs of tables that changed without row events (ADR 17). All of it runs on the source's owner.
 //!
-//! `levada_connector_mirror::reconciler` makes every decision. [`facts`] gathers its input, and [`executor`] executes its
+//! `levada_table_sync::reconciler` makes every decision. [`facts`] gathers its input, and [`executor`] executes its
 //! commands. [`watch`] does both in a loop, and [`requests`] for a user. [`evidence`] finds the time as of which each
 //! copy is current. They reach the herder only through its `RepairHost`.
 
@@ -14,6 +14,6 @@ mod requests;
 mod watch;
 
 pub use executor::TopicReaders;
-pub use levada_connector_mirror::reconciler::{Rejection, ResyncRequest, ResyncSink, ResyncTable};
+pub use levada_reconciler::{Rejection, ResyncRequest, ResyncSink, ResyncTable};
 pub use model::Resync;
 pub use requests::{RepairError, Repairs};

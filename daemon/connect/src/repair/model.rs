@@ -1,6 +1,6 @@
 //! A resynchronization as the REST API shows it.
 
-use levada_connector_mirror::reconciler::{Interruption, ResyncTable, RunPhase, RunReport};
+use levada_reconciler::{Interruption, ResyncTable, RunPhase, RunReport};
 use levada_verify::State;
 use serde::{Deserialize, Serialize};
 

@@ -10,9 +10,9 @@ use super::{
 };
 use crate::herder::{HerderError, HerderHandle, RepairHost};
 use levada_bus::BoxFuture;
-use levada_connector_mirror::reconciler::{Dismissal, Interruption, Reconciler, Rejection, ResyncRequest};
 use levada_converters::BuiltinRegistry;
 use levada_env::{Rng, SystemRng};
+use levada_reconciler::{Dismissal, Interruption, Reconciler, Rejection, ResyncRequest};
 use std::sync::Arc;
 
 /// Why a request has failed.

@@ -2,7 +2,7 @@
 
 use const_fnv1a_hash::fnv1a_hash_str_64;
 use levada_connector_api::{Config, cluster::ACCEPT_KEY};
-use levada_connector_mirror::format::keyed_rows;
+use levada_table_sync::format::keyed_rows;
 use std::path::{Component, Path, PathBuf};
 
 /// A source whose table depends on its offsets.

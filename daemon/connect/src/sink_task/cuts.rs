@@ -4,8 +4,8 @@ use super::SinkTaskOptions;
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{ConsumerOptions, PartitionRecords};
 use levada_connector_api::{SinkRecord, TopicPartition, block::SinkBlock};
-use levada_connector_mirror::consistency::control;
 use levada_java_compat::regex::{JavaRegex, quote};
+use levada_table_sync::consistency::control;
 
 /// The options of the task's own consumer. The sink's lag and its verifications do not count the cuts.
 pub(super) fn subscription(options: &SinkTaskOptions) -> Result<ConsumerOptions, TaskFailure> {

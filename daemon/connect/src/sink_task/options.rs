@@ -3,8 +3,8 @@
 use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
 use levada_bus::{ConsumerOptions, OffsetReset};
 use levada_connector_api::{Config, Preset};
-use levada_connector_mirror::consistency::config::cut_topic_of_sink;
 use levada_java_compat::regex::JavaRegex;
+use levada_table_sync::consistency::config::cut_topic_of_sink;
 use std::fmt::Write as _;
 use std::time::Duration;
 

@@ -15,8 +15,8 @@ use levada_bus::{ConsumedRecord, PartitionRecords};
 use levada_connector_api::{
     ConnectorError, Preset, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition, block::SinkBlock,
 };
-use levada_connector_mirror::format::is_announcement;
 use levada_converters::{BatchReader, ConvertError, Converter, Picker, SchemaAndValue};
+use levada_table_sync::format::is_announcement;
 use packed::Packer;
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};

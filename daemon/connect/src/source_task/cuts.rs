@@ -4,8 +4,8 @@ use super::{SourceTaskOptions, SourceTaskSpec, topic_ends::last_record, topics, 
 use crate::task::{BUS_RETRY, SharedTaskState, TaskFailure};
 use levada_bus::{BusProducer, ProducerRecord};
 use levada_connector_api::TopicPartition;
-use levada_connector_mirror::consistency::{Cutter, config::cut_topic};
 use levada_env::{Instant, time::timeout};
+use levada_table_sync::consistency::{Cutter, config::cut_topic};
 use std::{sync::Arc, time::Duration};
 
 /// How long records wait for the end of their source transaction. They are then committed without a cut, so that a

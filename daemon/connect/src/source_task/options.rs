@@ -9,9 +9,9 @@ use crate::{
 };
 use levada_bus::{NewTopic, ProducerOptions};
 use levada_connector_api::{Config, Preset};
-use levada_connector_mirror::consistency::config as consistency;
-use levada_connector_mirror::format::keyed_rows;
 use levada_java_compat::regex::JavaRegex;
+use levada_table_sync::consistency::config as consistency;
+use levada_table_sync::format::keyed_rows;
 use std::time::Duration;
 
 /// Options of one source task.

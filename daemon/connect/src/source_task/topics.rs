@@ -4,7 +4,7 @@ use super::{SourceTaskOptions, SourceTaskSpec, claims, options::TopicCreation, u
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
 use levada_connector_api::{Config, Preset};
-use levada_connector_mirror::source::mark_as_successor;
+use levada_table_sync::source::mark_as_successor;
 use std::{sync::Arc, time::Duration};
 
 /// The delay before checking again for a topic that is not created automatically, or whose creation failed.

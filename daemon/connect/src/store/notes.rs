@@ -9,7 +9,7 @@ use crate::{
 };
 use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
-use levada_connector_mirror::reconciler::{LogRepairs, OutdatedCopy};
+use levada_reconciler::{LogRepairs, OutdatedCopy};
 use levada_verify::{TableReport, Verdict};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

@@ -11,7 +11,7 @@
 
 use crate::submitted_records::Committable;
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
-use levada_connector_mirror::TABLE_KEY;
+use levada_table_sync::TABLE_KEY;
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,

@@ -15,7 +15,7 @@ use super::{
 use bytes::Bytes;
 use levada_bus::{OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
-use levada_connector_mirror::TABLE_KEY;
+use levada_table_sync::TABLE_KEY;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::{

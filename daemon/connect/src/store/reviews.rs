@@ -2,7 +2,7 @@
 //! resynchronizations for a source. Earlier releases skip their keys.
 
 use levada_bus::WriteRecord;
-use levada_connector_mirror::reconciler::Review;
+use levada_table_sync::Review;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The tables among the source offsets that this worker writes (ADR 17).
 
 use levada_connector_api::{SourceOffset, SourcePartition};
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 

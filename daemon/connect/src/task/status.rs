@@ -3,7 +3,7 @@
 use crate::{row_claims::RowClaims, store::TopicClaims};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use levada_connector_mirror::reconciler::Review;
+use levada_table_sync::Review;
 use std::{fmt, sync::Arc};
 
 /// A task of a connector.

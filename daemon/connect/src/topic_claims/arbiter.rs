@@ -9,7 +9,7 @@ use crate::{
     store::{ClaimState, TopicClaim, TopicClaims},
 };
 use levada_bus::{BoxFuture, Result};
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Topics, each with its names before transforms.

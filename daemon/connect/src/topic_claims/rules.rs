@@ -6,7 +6,7 @@ use crate::{
     store::{ClaimState, TopicClaim},
 };
 use levada_connector_api::Diagnostic;
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A table's first records can precede its entry in the offsets, but not by this long.

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::store::{ClaimState, TopicClaim};
 use levada_connector_api::Config;
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 
 fn config(keys: &str) -> Config {
     let pairs = "topic.prefix=p database.hostname=db".split(' ').chain(keys.split_whitespace());

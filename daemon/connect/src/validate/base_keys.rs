@@ -6,8 +6,8 @@ use crate::plugin::{
     placement::{MEMORY_KEY, PLACEMENT_KEY},
 };
 use levada_connector_api::config::{Check, ConfigDef, Importance, Key, Type, Width};
-use levada_connector_mirror::reconciler::{ChangeLog, CopyFreshness};
 use levada_java_compat::regex::JavaRegex;
+use levada_reconciler::{ChangeLog, CopyFreshness};
 use std::sync::LazyLock;
 
 const COMMON: &str = "Common";
@@ -389,7 +389,7 @@ fn source() -> Vec<Key> {
         )
         .width(Width::Long),
         key(
-            levada_connector_mirror::source::trimming::KEY,
+            levada_table_sync::source::trimming::KEY,
             Type::Boolean,
             TOPIC_CREATION,
             2,

@@ -3,7 +3,7 @@
 use super::effects::qualified;
 use crate::{RestState, error::RestError, v1::MirrorFinding};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
-use levada_connector_mirror::setup::survey::{SourceSurvey, TargetSurvey};
+use levada_table_sync::setup::survey::{SourceSurvey, TargetSurvey};
 use std::collections::BTreeMap;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;

@@ -4,11 +4,11 @@ use crate::{RestState, error::RestError};
 use axum::Router;
 use levada_connect::plugin::Registry;
 use levada_connector_api::Config;
-use levada_connector_mirror::setup::{
+use levada_env::Instant;
+use levada_table_sync::setup::{
     database::{Endpoint, SourceDatabase, SourceSlot, TargetDatabase},
     url::{InvalidMirror, Parser, Result},
 };
-use levada_env::Instant;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 

@@ -22,8 +22,8 @@ use crate::{
 use axum::http::Method;
 use levada_connect::herder::{Cutover, EditedRules};
 use levada_connector_api::Config;
-use levada_connector_mirror::{
-    reconciler::TableRecord,
+use levada_table_sync::{
+    TableRecord,
     setup::survey::{SourceSurvey, SourceTable, TargetTable},
     source::{Phase, TableCopy},
 };

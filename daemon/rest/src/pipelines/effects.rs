@@ -7,7 +7,7 @@ use crate::v1::{
 };
 use levada_connect::hiding;
 use levada_connector_api::{Config, Preset};
-use levada_connector_mirror::setup::survey::SourceTable;
+use levada_table_sync::setup::survey::SourceTable;
 use levada_telemetry::plural::counted;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,11 +14,11 @@ use crate::{
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use levada_connect::{herder::DeletedConnectors, sink_task::SinkTaskOptions, store::Remains};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, ErrorKind, Preset, Remedy};
-use levada_connector_mirror::setup::database::{Ownership, ServerObject, ServerObjectKind};
 use levada_env::{
     Instant,
     time::{self, Duration},
 };
+use levada_table_sync::setup::database::{Ownership, ServerObject, ServerObjectKind};
 use levada_telemetry::plural::counted;
 use std::{collections::BTreeSet, slice};
 

@@ -2,7 +2,7 @@
 
 use levada_connect::pipeline::Wiring;
 use levada_connector_api::Remedy;
-use levada_connector_mirror::{consistency::config::cut_topic, setup::url::InvalidMirror};
+use levada_table_sync::{consistency::config::cut_topic, setup::url::InvalidMirror};
 use std::fmt;
 
 /// With its prefix, a slot's name has at most 63 bytes.

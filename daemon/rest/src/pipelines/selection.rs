@@ -10,8 +10,8 @@ use crate::{
 };
 use levada_connect::preset::present_key;
 use levada_connector_api::{Config, config::nearest};
-use levada_connector_mirror::setup::survey::SourceTable;
 use levada_java_compat::regex::{JavaRegex, Options, quote, split_list};
+use levada_table_sync::setup::survey::SourceTable;
 use std::collections::BTreeMap;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;

@@ -4,11 +4,11 @@ use crate::v1::MirrorSettings;
 pub(super) use levada_connect::hiding::{hides, rules_beyond, selects, shown};
 use levada_connect::preset::present_key;
 use levada_connector_api::{Config, ConnectorKind};
-use levada_connector_mirror::{
+use levada_java_compat::regex::split_list;
+use levada_table_sync::{
     consistency::{config as consistency, config::TRANSACTION},
     setup::url::{InvalidMirror, Result},
 };
-use levada_java_compat::regex::split_list;
 use std::collections::BTreeMap;
 
 pub(super) const TABLES_KEY: &str = "table.include.list";

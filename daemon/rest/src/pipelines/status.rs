@@ -17,7 +17,8 @@ use crate::{
 use axum::http::StatusCode;
 use levada_connect::{facts::RunState, state_adapter::state_of_progress};
 use levada_connector_api::{Activity, Config, Progress, TableCondition, TableFault, TaskState};
-use levada_connector_mirror::{consistency::Applied, reconciler::MirrorFacts, setup::url::for_display};
+use levada_reconciler::MirrorFacts;
+use levada_table_sync::{consistency::Applied, setup::url::for_display};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

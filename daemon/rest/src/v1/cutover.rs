@@ -1,7 +1,7 @@
 //! Bodies of `/v1/mirrors/{mirror}/cutover`.
 
 use levada_connector_api::Remedy;
-use levada_connector_mirror::cutover::Finding;
+use levada_table_sync::cutover::Finding;
 use serde::{Deserialize, Serialize};
 
 /// The request of `POST /v1/mirrors/{mirror}/cutover/check`.

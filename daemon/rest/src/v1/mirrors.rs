@@ -3,8 +3,8 @@
 use super::{Problem, VerificationSummary};
 use levada_connector_api::Activity;
 use levada_connector_api::{Config, Remedy};
-use levada_connector_mirror::consistency::Applied;
-use levada_connector_mirror::reconciler::TableStatus;
+use levada_reconciler::TableStatus;
+use levada_table_sync::consistency::Applied;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

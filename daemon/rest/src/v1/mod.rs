@@ -32,7 +32,7 @@ pub use levada_connect::{
     validate::FindingList,
     views::{OmittedTable, TableView},
 };
-pub use levada_connector_mirror::reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus};
+pub use levada_reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus};
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
 pub use mirrors::{
     Mirror, MirrorConnector, MirrorEdit, MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding,

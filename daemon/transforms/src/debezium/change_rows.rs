@@ -12,9 +12,9 @@ use levada_connector_api::{
     config::KeyError,
     logical::TIMESTAMP,
 };
-use levada_connector_mirror::format::Description;
 use levada_connector_support::change_events::COLUMN_NAME;
 use levada_formats::shared_schema;
+use levada_table_sync::format::Description;
 use std::{collections::HashSet, iter, mem, sync::Arc};
 
 /// The added columns, without their prefix.

@@ -6,7 +6,7 @@ use crate::{
     source::allowance::{Allowance, Confirmation},
 };
 use levada_connector_api::{Diagnostic, Remedy};
-use levada_connector_mirror::format::DeleteLimit;
+use levada_table_sync::format::DeleteLimit;
 use serde::{Deserialize, Serialize};
 
 const CONFIRMED: &str = "sync.deletes.confirmed";

@@ -22,7 +22,7 @@ use crate::{
 };
 use levada_connector_api::{Config, cluster::Cluster};
 use levada_connector_debezium::{config::allows_at_least_once, load::load_limits, record_limit::RecordLimits};
-use levada_connector_mirror::{
+use levada_table_sync::{
     consistency::config::{commit_interval, has_transforms},
     source::{is_successor, reader::Limits, scheduler::Purpose},
 };

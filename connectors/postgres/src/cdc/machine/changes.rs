@@ -7,7 +7,7 @@ use crate::{
     table::{RowError, Table},
 };
 use levada_connector_api::Bytes;
-use levada_connector_mirror::StreamEvent;
+use levada_table_sync::StreamEvent;
 use std::sync::Arc;
 
 /// A change of a table.

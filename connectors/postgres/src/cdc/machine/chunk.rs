@@ -14,7 +14,7 @@ use crate::{
     table::{DecodedRow, Table, fitted_to},
 };
 use levada_connector_api::Bytes;
-use levada_connector_mirror::source::{Phase, scheduler::Purpose};
+use levada_table_sync::source::{Phase, scheduler::Purpose};
 use std::collections::HashMap;
 
 /// The maximum number of updates that are kept for the part of a repair (invariant 9).

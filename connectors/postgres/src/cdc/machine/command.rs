@@ -18,7 +18,7 @@ use crate::{
     pgoutput::Relation,
 };
 use levada_connector_api::{Bytes, TaskSignal};
-use levada_connector_mirror::source::{Observation, reader::PartId};
+use levada_table_sync::source::{Observation, reader::PartId};
 use std::{sync::Arc, time::Duration};
 
 pub(crate) use levada_connector_debezium::signal::Channel;

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::offset::{END_PAGE, PageProgress};
 use levada_connector_debezium::fingerprint;
-use levada_connector_mirror::source::reader::next_part_size;
+use levada_table_sync::source::reader::next_part_size;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 

@@ -23,7 +23,7 @@ use crate::{
     table::{Table, with_text_for},
 };
 use levada_connector_api::{Bytes, packed::PolledRecord};
-use levada_connector_mirror::StreamEvent;
+use levada_table_sync::StreamEvent;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// The minimum interval between offsets after small tables and partitions. Each offset lists all finished ones, so an

@@ -11,7 +11,7 @@ use levada_connector_api::{
     Checkpoint, ConnectorError, ErrorKind, Reach, Result, SourceOffset, SourcePartition, packed::PackedBatch,
 };
 use levada_connector_debezium::gap_wait::Mismatch;
-use levada_connector_mirror::Resumption;
+use levada_table_sync::Resumption;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Where a reader begins.

@@ -13,7 +13,7 @@ use crate::{
     table::{DecodedRow, Table, fitted_to_generated},
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
-use levada_connector_mirror::{StreamEvent, Unlogged, consistency::RESELECTED_HEADER, format::Reload};
+use levada_table_sync::{StreamEvent, Unlogged, consistency::RESELECTED_HEADER, format::Reload};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,

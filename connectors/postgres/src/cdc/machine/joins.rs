@@ -16,7 +16,7 @@ use crate::{
     error::{Error, Result},
     signal::TableRequest,
 };
-use levada_connector_mirror::source::scheduler::{Failure, Purpose};
+use levada_table_sync::source::scheduler::{Failure, Purpose};
 use std::time::Duration;
 
 /// The interval between checks for new members, and between requests for the server's position.

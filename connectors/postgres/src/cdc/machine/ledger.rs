@@ -7,7 +7,7 @@ use crate::{
     offset::{Covered, LogPosition, Position, Resume, Resync},
     table_schema::Origin,
 };
-use levada_connector_mirror::source::scheduler::Purpose;
+use levada_table_sync::source::scheduler::Purpose;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

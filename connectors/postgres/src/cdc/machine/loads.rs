@@ -24,7 +24,7 @@ use super::{
 use crate::{error::Result, event::Moment, offset::Load, table::Table};
 use levada_connector_api::Bytes;
 use levada_connector_debezium::progress::Copying;
-use levada_connector_mirror::source::{
+use levada_table_sync::source::{
     reader::{Block, PartId, StreamedKeys},
     scheduler::{NextPart, Purpose},
 };

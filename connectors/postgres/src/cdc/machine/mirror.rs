@@ -13,7 +13,7 @@ use crate::{
     catalog::{Revision, TableIdentity, revision_lifetime},
     table::RowSource,
 };
-use levada_connector_mirror::source::{Observation, Phase};
+use levada_table_sync::source::{Observation, Phase};
 use std::{collections::HashMap, time::Duration};
 
 /// The interval between requests for the server's position.

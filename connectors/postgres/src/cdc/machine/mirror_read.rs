@@ -20,7 +20,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, packed::PolledRecord};
 use levada_connector_debezium::progress::{Copying, TableProgress};
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{DistinctRows, Reload},
     source::{
         Phase, SeenTable, TableCopy,

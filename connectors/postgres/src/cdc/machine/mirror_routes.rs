@@ -8,7 +8,7 @@ use crate::{
     pgoutput::{Relation, Tuple},
     table::{RowSource, Table},
 };
-use levada_connector_mirror::source::{Phase, ReadPoint, SeenTable};
+use levada_table_sync::source::{Phase, ReadPoint, SeenTable};
 use std::{collections::HashMap, sync::Arc};
 
 /// Where a change goes.

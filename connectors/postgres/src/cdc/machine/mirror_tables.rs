@@ -8,8 +8,8 @@ use crate::{
     table::{RowError, RowSource, Table},
 };
 use levada_connector_api::Header;
-use levada_connector_mirror as cdc;
-use levada_connector_mirror::{
+use levada_table_sync as cdc;
+use levada_table_sync::{
     format::{Announced, Constants, Layout, LayoutColumn, Reload},
     source::{Phase, SeenTable, TableCopy},
 };

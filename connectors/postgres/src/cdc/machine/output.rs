@@ -9,7 +9,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, SourceOffset, packed::PolledRecord};
 use levada_connector_debezium::progress::Copying;
-use levada_connector_mirror::{StreamEvent, consistency::Boundary};
+use levada_table_sync::{StreamEvent, consistency::Boundary};
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
 /// them.

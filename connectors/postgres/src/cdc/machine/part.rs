@@ -18,7 +18,7 @@ use crate::{
     table::{Table, line_field},
 };
 use levada_connector_api::Bytes;
-use levada_connector_mirror::source::{
+use levada_table_sync::source::{
     ReadPoint, SeenTable,
     reader::{PartId, Reader},
     scheduler::Purpose,

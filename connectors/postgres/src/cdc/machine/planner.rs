@@ -11,7 +11,7 @@ use crate::{
 };
 use levada_connector_api::Config;
 use levada_connector_debezium::redaction::Treatment;
-use levada_connector_mirror::source::Copies;
+use levada_table_sync::source::Copies;
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use levada_connector_api::ErrorKind;
-use levada_connector_mirror::source::scheduler::Failure;
+use levada_table_sync::source::scheduler::Failure;
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// The class of the SQLSTATEs for invalid values, such as a byte that is not UTF-8.

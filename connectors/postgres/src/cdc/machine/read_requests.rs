@@ -7,7 +7,7 @@ use super::{
     mirror_read::MirrorReads,
     part::{Parts, open_parts},
 };
-use levada_connector_mirror::source::{
+use levada_table_sync::source::{
     Phase,
     scheduler::{NextPart, Purpose, ReadRequests, waiting_copies},
 };

@@ -29,7 +29,7 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::{Bytes, ErrorKind, packed::RowBuffer};
-use levada_connector_mirror::{
+use levada_table_sync::{
     StreamEvent, Unlogged,
     source::{
         reader::PartId,

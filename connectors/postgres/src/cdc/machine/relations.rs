@@ -22,7 +22,7 @@ use crate::{
     table::{RowError, Table, with_text_for},
 };
 use levada_connector_api::Bytes;
-use levada_connector_mirror::StreamEvent;
+use levada_table_sync::StreamEvent;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// Time between two snapshots of step 2.

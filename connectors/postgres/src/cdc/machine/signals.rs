@@ -14,7 +14,7 @@ use crate::{
     signal::{Gathering, RequestContext, SignalColumns, SignalEffect, SignalExecutor},
 };
 use levada_connector_api::TaskSignal;
-use levada_connector_mirror::source::scheduler::Purpose;
+use levada_table_sync::source::scheduler::Purpose;
 
 /// The signals of one stream.
 #[derive(Debug, Default)]

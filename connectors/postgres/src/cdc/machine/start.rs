@@ -29,7 +29,7 @@ use crate::{
 };
 use levada_connector_api::{Remedy, SourceOffset, SourcePartition};
 use levada_connector_debezium::gap_wait::FoundGap;
-use levada_connector_mirror::{Continuity, StreamGap, source::Copies};
+use levada_table_sync::{Continuity, StreamGap, source::Copies};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 /// The interval between checks for commits that wait for a standby.

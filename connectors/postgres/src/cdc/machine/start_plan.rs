@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::verify::LostPosition;
 use levada_connector_debezium::gap_wait::FoundGap;
-use levada_connector_mirror::StreamGap;
+use levada_table_sync::StreamGap;
 
 /// What a reader does first.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -42,7 +42,7 @@ use crate::{
     table::{RowError, RowSource, Table},
 };
 use levada_connector_api::Bytes;
-use levada_connector_mirror::{consistency::Boundary, source::reader::PartId};
+use levada_table_sync::{consistency::Boundary, source::reader::PartId};
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,

@@ -15,7 +15,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, Schema};
 use levada_connector_debezium::progress::TableProgress;
-use levada_connector_mirror::source::reader::{PartId, StreamedKeys};
+use levada_table_sync::source::reader::{PartId, StreamedKeys};
 use std::sync::{Arc, atomic::Ordering};
 
 /// The stream waits while a part of a load is sent, so such a part is this many times smaller than a mirror's.

@@ -6,7 +6,7 @@ use crate::{
     lsn::Lsn,
     net::Sql,
 };
-use levada_connector_mirror::UnreadTables;
+use levada_table_sync::UnreadTables;
 use tokio::time::Instant;
 
 /// A standby knows its primary's position only while it streams, and must replay what it has received. The second column says

@@ -18,7 +18,7 @@ use crate::{
     net::Sql,
     table_reports::reports,
 };
-use levada_connector_mirror::Continuity;
+use levada_table_sync::Continuity;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -12,7 +12,7 @@ use crate::{
     slot_watch,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use levada_connector_mirror::Continuity;
+use levada_table_sync::Continuity;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

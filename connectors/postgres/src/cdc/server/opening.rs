@@ -18,7 +18,7 @@ use crate::{
     error::Result,
     net::Sql,
 };
-use levada_connector_mirror::source::ReadPoint;
+use levada_table_sync::source::ReadPoint;
 
 /// How long a part waits for a lock. The stream stalls meanwhile.
 const LOCK_TIMEOUT_MS: u32 = 100;

@@ -9,7 +9,7 @@ use crate::{
     error::Result,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind};
-use levada_connector_mirror::resync_remedy;
+use levada_table_sync::resync_remedy;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 

@@ -16,7 +16,7 @@ use crate::{
 };
 use futures_util::{TryStreamExt as _, future::join_all, stream::FuturesUnordered};
 use levada_connector_api::{Diagnostic, Remedy};
-use levada_connector_mirror::source::reader::RELEASE_AFTER;
+use levada_table_sync::source::reader::RELEASE_AFTER;
 use std::{
     cell::RefCell,
     collections::HashMap,

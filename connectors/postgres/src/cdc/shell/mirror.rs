@@ -8,7 +8,7 @@ use crate::{
     },
     error::Result,
 };
-use levada_connector_mirror::source::Observation;
+use levada_table_sync::source::Observation;
 use std::collections::HashSet;
 
 /// Executes a query.

@@ -9,7 +9,7 @@ use crate::{
     error::{Error, Result},
     net::Sql,
 };
-use levada_connector_mirror::source::reader::{KEYLESS_TIMEOUT, PartId, RELEASE_AFTER};
+use levada_table_sync::source::reader::{KEYLESS_TIMEOUT, PartId, RELEASE_AFTER};
 use std::{
     cell::RefCell, collections::BTreeMap, future::poll_fn, pin::pin, rc::Rc, sync::Arc, task::Poll, time::Duration,
 };

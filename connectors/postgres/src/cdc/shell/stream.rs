@@ -15,7 +15,7 @@ use crate::{
 };
 use futures_util::FutureExt as _;
 use levada_connector_api::Bytes;
-use levada_connector_mirror::{Continuity, source::reader::PartId};
+use levada_table_sync::{Continuity, source::reader::PartId};
 use std::{sync::Arc, time::Duration};
 use tokio::task::LocalSet;
 

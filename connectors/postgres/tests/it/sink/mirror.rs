@@ -6,11 +6,11 @@ use super::{
 };
 use crate::server::Server;
 use levada_connector_api::{Config, ConnectorError, ErrorKind, SinkConnector};
-use levada_connector_mirror::{
+use levada_mirror_conformance::{Target, Topic, conforms, scenarios::*};
+use levada_table_sync::{
     format::{DistinctRows, Reload},
     setup::survey::SourceTable,
 };
-use levada_mirror_conformance::{Target, Topic, conforms, scenarios::*};
 
 impl Target for Server {
     fn connector(&self) -> Box<dyn SinkConnector> {

@@ -1,7 +1,7 @@
 //! The key `preset`: the defaults that it selects, and the keys that contradict it.
 
 use levada_connector_api::{Config, ConnectorConfig, Preset, config::KeyError};
-use levada_connector_mirror::consistency::config::TRANSACTION;
+use levada_table_sync::consistency::config::TRANSACTION;
 
 /// The defaults of both presets, for every source.
 const EXACT: [(&str, &str); 6] = [

@@ -3,8 +3,8 @@
 use crate::pattern::{Patterns, check_patterns};
 use levada_connector_api::{ConnectorConfig, config::KeyFamily};
 use levada_connector_jdbc::TableId;
-use levada_connector_mirror::source::reader::Limits;
 use levada_java_compat::regex::PatternList;
+use levada_table_sync::source::reader::Limits;
 use std::time::Duration;
 
 fn check_table(name: &str) -> Result<(), String> {

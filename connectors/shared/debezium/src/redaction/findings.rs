@@ -11,8 +11,8 @@ use crate::{
     unmatched::qualified_forms,
 };
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind};
-use levada_connector_mirror::resync_remedy;
 use levada_java_compat::regex::split_list;
+use levada_table_sync::resync_remedy;
 
 /// The maximum number of columns that one finding names.
 const MAX_NAMES: usize = 20;

@@ -10,8 +10,8 @@ use crate::{
     config::SnapshotConfig, kinds::SIGNAL_IGNORED, pattern::Patterns, resync::Resync, unmatched::qualification,
 };
 use levada_connector_api::{Diagnostic, TaskSignal};
-use levada_connector_mirror::Resumption;
-use levada_connector_mirror::{
+use levada_table_sync::Resumption;
+use levada_table_sync::{
     LogRepair,
     source::{Copies, Resync as CopyResync},
 };

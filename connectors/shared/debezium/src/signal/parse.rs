@@ -1,6 +1,6 @@
 //! Parses signals, such as the rows of the signal table.
 
-use levada_connector_mirror::{LogRepair, target::Confirmation};
+use levada_table_sync::{LogRepair, target::Confirmation};
 use serde_json::{Value, json};
 
 /// The maximum number of tables that may wait to be read.

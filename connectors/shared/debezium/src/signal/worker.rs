@@ -3,7 +3,7 @@
 use super::parse::Signal;
 use crate::config::SnapshotConfig;
 use levada_connector_api::{self as api, ConnectorError, SignalTopic, SourceTaskContext};
-use levada_connector_mirror::Resumption;
+use levada_table_sync::Resumption;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,6 @@
 //! The source's database: its log, its catalog, and every version of every row.
 
-use levada_connector_mirror::{Column, Table, format::Layout, source::SeenTable};
+use levada_table_sync::{Column, Table, format::Layout, source::SeenTable};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first qualified names of the tables, which remain their topics. A rename adds a suffix.
@@ -177,9 +177,9 @@ impl Database {
         let key = if is_keyless { Vec::new() } else { vec![1] };
         let columns = vec![Column { number: 2, labels: [(1, label.to_string())].into(), ..Column::default() }];
         SeenTable {
-            probed: levada_connector_mirror::ProbedFiles::default(),
+            probed: levada_table_sync::ProbedFiles::default(),
             indexes: None,
-            constants: levada_connector_mirror::format::Constants::default(),
+            constants: levada_table_sync::format::Constants::default(),
             filled: BTreeSet::new(),
             schema: "s".to_owned(),
             name: self.tables[table].name.clone(),

@@ -8,7 +8,7 @@ use levada_connector_debezium::{
     pattern::Choice,
     redaction::{Redaction, SeenColumn, SeenTable},
 };
-use levada_connector_mirror::source::TableCopy;
+use levada_table_sync::source::TableCopy;
 
 const PREFIX: &str = "p";
 const MASKED: usize = 3;

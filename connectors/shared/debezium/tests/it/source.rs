@@ -6,11 +6,10 @@ use crate::{
     target::{Event, Target},
 };
 use levada_connector_api::{Checkpoint, SourceOffset, SourcePartition};
-use levada_connector_mirror::{
-    Probes, TABLE_KEY, Unlogged,
+use levada_table_sync::{
+    Probes, Review, TABLE_KEY, TableRecord, Unlogged,
     consistency::{Boundary, Cut, Cutter},
     format::Reload,
-    reconciler::{Review, TableRecord},
     source::{
         Copies, Observation, Phase, ReadPoint, Resync, TableCopy,
         reader::{Backlog, Block, Effect, Limits, PartId},

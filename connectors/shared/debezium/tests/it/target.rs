@@ -5,7 +5,7 @@ use crate::database::{KEYS, Row, Rows};
 use levada_connector_api::{
     Diagnostic, Header, Schema, SchemaType, SinkRecord, Value, testkit::record, verify::REPAIR_HEADER,
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{Description, Reload, announcement},
     target::follower::{Count, Follower, Outcome, Side, Standing, Step, Stop, TableError, TargetCopy},
 };

@@ -7,7 +7,7 @@ use crate::{
     target::Target,
     worker::Pipeline,
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     consistency::{Action, Obstacles, Reason, Record, Schedule, Stored},
     target::{Confirmation, DeleteLimit},
 };

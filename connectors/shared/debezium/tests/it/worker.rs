@@ -6,8 +6,9 @@ use crate::{
     target::Target,
 };
 use levada_connector_api::{DiagnosticKind, TopicPartition};
-use levada_connector_mirror::{
-    reconciler::*,
+use levada_reconciler::*;
+use levada_table_sync::{
+    Outcome, Review, Revision, Verdict,
     target::{Confirmation, DeleteLimit, DiscardedReload, follower::Warning},
 };
 use std::{collections::BTreeMap, time::Duration};

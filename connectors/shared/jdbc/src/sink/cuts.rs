@@ -5,12 +5,12 @@ use levada_connector_api::{
     Activity, Config, ConnectorError, Diagnostic, Remedy, Result, SinkRecord, SinkTaskContext, Str, TaskState,
     TopicPartition,
 };
-use levada_connector_mirror::consistency::{
+use levada_connector_support::{change_events::UNSENT, problems::Problems};
+use levada_table_sync::consistency::{
     Applied, Blame, Commit, Flow, Membership, RESELECTED_HEADER, Reason, Schedule, Stored, Wait,
     config::{KEY, PREFIX_KEY, TABLE, TRANSACTION, has_transforms},
     control,
 };
-use levada_connector_support::{change_events::UNSENT, problems::Problems};
 use std::{
     collections::BTreeMap,
     slice,

@@ -2,8 +2,8 @@
 
 use super::{Dialect, KeyNames, Settings, columns::Mismatch, naming::TableName, retry::ErrorClass};
 use levada_connector_api::{Config, ConnectorError, SinkTaskContext};
-use levada_connector_mirror::target::follower::TableError;
 use levada_connector_support::problems::Problems;
+use levada_table_sync::target::follower::TableError;
 use std::{fmt::Display, sync::Arc};
 
 /// The result of a driver's operation.

@@ -5,7 +5,7 @@
 use super::{Settings, database::DriverResult, naming::TableName, plan::Catalog};
 use crate::kinds::TYPE_LOST;
 use levada_connector_api::{Diagnostic, Remedy};
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{ColumnDescription, Description, Partition},
     setup::survey::SourceTable,
 };

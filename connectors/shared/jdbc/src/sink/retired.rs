@@ -11,8 +11,8 @@ use levada_connector_api::{
     Activity, Committed, Config, ConnectorError, Diagnostic, ErrorKind, Projection, Result, SinkRecord, SinkTask,
     SinkTaskContext, TaskState, TopicPartition,
 };
-use levada_connector_mirror::{cutover::Retirement, target::follower::source_table};
 use levada_connector_support::problems::Problems;
+use levada_table_sync::{cutover::Retirement, target::follower::source_table};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The tables whose late writes have a report of their own.

@@ -6,7 +6,7 @@
 use super::Settings;
 use crate::TableId;
 use levada_connector_api::Result;
-use levada_connector_mirror::cutover::Retirement;
+use levada_table_sync::cutover::Retirement;
 
 /// The constraint that retires one sink.
 #[derive(Debug)]

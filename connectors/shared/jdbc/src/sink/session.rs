@@ -16,8 +16,8 @@ use crate::{Backend, runtime::runtime};
 use levada_connector_api::{
     Config, ConnectorError, Diagnostic, ErrorKind, Result, SinkRecord, SinkTaskContext, TopicPartition,
 };
-use levada_connector_mirror::consistency::{Blame, Slice, Stored};
 use levada_connector_support::problems::Problems;
+use levada_table_sync::consistency::{Blame, Slice, Stored};
 use std::{cell::Cell, sync::Arc, time::Duration};
 use tokio::{
     runtime::Runtime,

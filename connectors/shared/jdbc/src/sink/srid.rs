@@ -10,8 +10,8 @@ use super::{
 };
 use crate::kinds::LOST_SRID;
 use levada_connector_api::{Diagnostic, SinkRecord, Struct, Value};
-use levada_connector_mirror::{format::Description, resync_remedy};
 use levada_connector_support::problems::Problems;
+use levada_table_sync::{format::Description, resync_remedy};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A column of a plan that receives geometries.

@@ -16,9 +16,9 @@ use levada_connector_api::{
     Activity, Committed, Config, ConnectorError, Diagnostic, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
     TaskState, TopicPartition,
 };
-use levada_connector_mirror::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
-use levada_connector_mirror::target::follower::is_announcement;
 use levada_connector_support::{TypingRule, problems::Problems};
+use levada_table_sync::consistency::{Action, Blame, Obstacles, Reason, Slice, config::cut_topic_of_sink};
+use levada_table_sync::target::follower::is_announcement;
 use std::{
     cell::Cell,
     collections::HashSet,

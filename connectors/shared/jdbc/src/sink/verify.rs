@@ -20,8 +20,8 @@ use levada_connector_api::{
     Config, ConnectorError, Result, SinkRecord, Value,
     verify::{CatalogFinding, Cell, Column, Effect, Kind, Layout, Row, Symptom, TargetCheck},
 };
-use levada_connector_mirror::format::{Reload, announced_schema};
 use levada_connector_support::problems::Problems;
+use levada_table_sync::format::{Reload, announced_schema};
 use std::{collections::HashMap, sync::Arc};
 use tokio::runtime::Runtime;
 

@@ -2,8 +2,8 @@
 
 use crate::{database::Database, records::debezium};
 use levada_connector_api::{Config, SinkConnector};
-use levada_connector_mirror::format::Reload;
 use levada_mirror_conformance::{Target, Topic, conforms, scenarios::*};
+use levada_table_sync::format::Reload;
 
 impl Target for Database {
     fn connector(&self) -> Box<dyn SinkConnector> {

@@ -10,11 +10,11 @@ use crate::{
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{Diagnostic, TopicPartition};
-use levada_connector_mirror::{consistency::config::cut_topic, source::trimming};
 use levada_env::{
     Instant,
     time::{self, Duration},
 };
+use levada_table_sync::{consistency::config::cut_topic, source::trimming};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@ use crate::{
     topic_claims::{Arbiter, TableTopics, Tables},
 };
 use levada_bus::{BoxFuture, BusError, Result};
-use levada_connector_mirror::reconciler::TableRecord;
+use levada_table_sync::TableRecord;
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},

@@ -7,11 +7,11 @@ use crate::{
 };
 use levada_bus::Result;
 use levada_connector_api::{Preset, TaskSignal, verify::StoredOffsets};
-use levada_connector_mirror::{reconciler::TableRecord, table_pattern};
 use levada_env::{
     Instant, Rng, SystemRng,
     time::{self, Duration},
 };
+use levada_table_sync::{TableRecord, table_pattern};
 use serde::Deserialize;
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};

@@ -16,7 +16,7 @@ use crate::{
     v1::{MirrorFinding, MirrorPlan, PlannedTable},
 };
 use levada_connector_api::{Diagnostic, Preset, Remedy};
-use levada_connector_mirror::setup::{
+use levada_table_sync::setup::{
     database::SourceDatabase,
     survey::{SourceSurvey, SourceTable},
 };

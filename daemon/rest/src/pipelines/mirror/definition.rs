@@ -9,7 +9,7 @@ use crate::{
     v1::{MirrorConnector, MirrorFinding, MirrorPlan, MirrorRequest},
 };
 use levada_connector_api::Config;
-use levada_connector_mirror::{
+use levada_table_sync::{
     consistency,
     format::indexes,
     setup::url::{InvalidMirror, Parser},

@@ -17,4 +17,4 @@ pub use super::{
     settings::RULE_KEYS,
 };
 pub use definition::Definition;
-pub use levada_connector_mirror::setup::url::InvalidMirror;
+pub use levada_table_sync::setup::url::InvalidMirror;

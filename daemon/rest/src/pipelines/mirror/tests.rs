@@ -9,7 +9,7 @@ use crate::{
 use axum::http::StatusCode;
 use levada_connect::pipeline::Wiring;
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Remedy};
-use levada_connector_mirror::setup::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
+use levada_table_sync::setup::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
 use serde_json::json;
 
 #[test]

@@ -6,9 +6,9 @@ use crate::{
     pipelines::{checks::other_connectors, members::Members, mirror_name::MirrorName, status},
 };
 use levada_connect::herder::{DeletedConnectors, GroupProgress};
-use levada_connector_mirror::{
+use levada_table_sync::{
+    TableRecord,
     consistency::config::cut_topic,
-    reconciler::TableRecord,
     setup::database::{Ownership, ServerObject, ServerObjectKind},
 };
 use std::collections::{BTreeMap, BTreeSet};

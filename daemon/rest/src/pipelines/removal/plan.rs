@@ -12,7 +12,7 @@ use crate::{
 };
 use levada_connect::pipeline::Wiring;
 use levada_connector_api::{Diagnostic, Remedy};
-use levada_connector_mirror::setup::database::{Ownership, ServerObject, ServerObjectKind};
+use levada_table_sync::setup::database::{Ownership, ServerObject, ServerObjectKind};
 use levada_telemetry::plural::counted;
 
 const DEAD_LETTERS_KEY: &str = "errors.deadletterqueue.topic.name";

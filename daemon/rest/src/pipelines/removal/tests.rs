@@ -7,7 +7,7 @@ use super::{
 use crate::{pipelines::members::derive, v1::ObjectKind};
 use levada_connect::pipeline::Wiring;
 use levada_connector_api::{Config, Diagnostic, Remedy};
-use levada_connector_mirror::setup::database::{Ownership, ServerObject, ServerObjectKind};
+use levada_table_sync::setup::database::{Ownership, ServerObject, ServerObjectKind};
 use std::collections::BTreeMap;
 
 const ORDERS: &str = "shop.public.orders";

@@ -5,7 +5,7 @@ use crate::{
     config::SourceConfig,
 };
 use levada_connector_api::{Checkpoint, SourceOffset, SourceRecord, TaskSignal, Value};
-use levada_connector_mirror::StreamEvent;
+use levada_table_sync::StreamEvent;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The parts of a record that tests check.

@@ -21,7 +21,7 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::Bytes;
-use levada_connector_mirror::source::{Observation, ReadPoint, reader::PartId};
+use levada_table_sync::source::{Observation, ReadPoint, reader::PartId};
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     time::Duration,

@@ -13,7 +13,7 @@ use crate::{
     offset::{self, Position},
 };
 use levada_connector_api::{Checkpoint, Config, ConnectorConfig, TaskSignal};
-use levada_connector_mirror::{TABLE_KEY, format::Reload};
+use levada_table_sync::{TABLE_KEY, format::Reload};
 use std::{collections::BTreeMap, time::Duration};
 
 pub(super) use super::shell::Step;

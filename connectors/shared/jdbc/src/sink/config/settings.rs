@@ -15,8 +15,8 @@ use crate::{
     },
 };
 use levada_connector_api::{Config, ConnectorConfig, ConnectorError, Result, config::Secret};
-use levada_connector_mirror::consistency;
 use levada_connector_support::TypingRule;
+use levada_table_sync::consistency;
 use std::time::Duration;
 
 /// How rows are written.

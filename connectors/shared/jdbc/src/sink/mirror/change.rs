@@ -25,7 +25,7 @@ use crate::{
     },
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, SinkRecord};
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{Constants, Description, DistinctRows, indexes::IndexList},
     resync_remedy,
     target::{

@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use levada_connector_api::Diagnostic;
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::{ColumnDescription, DeclaredType, Description},
     target::{
         follower::is_replay,

@@ -6,7 +6,7 @@ use crate::{
     sink::{batch::WritePath, database::DriverResult, declared::DeclaredTypes, naming::TableName},
 };
 use levada_connector_api::Remedy;
-use levada_connector_mirror::target::follower::{TableError, TableErrorKind};
+use levada_table_sync::target::follower::{TableError, TableErrorKind};
 
 /// The error for views that use a column which the source has changed. `drops` is the SQL that drops them.
 pub fn blocking_views(table: &TableName, column: &str, change: &str, drops: String) -> TableError {

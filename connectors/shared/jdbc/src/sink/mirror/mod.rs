@@ -26,7 +26,7 @@ mod transaction;
 pub use ddl::{Actual, ActualColumn, Alteration, Definition};
 pub use driver::{Mirroring, blocking_views};
 pub(super) use indexes::Indexer;
-pub use levada_connector_mirror::target::follower::{TableError, TableErrorKind};
+pub use levada_table_sync::target::follower::{TableError, TableErrorKind};
 pub(super) use position::Positions;
 pub(super) use state::{alter_offsets, quoted, read_retirement};
 pub(super) use stops::Stops;

@@ -12,7 +12,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use levada_connector_api::Result;
-use levada_connector_mirror::consistency::{Bookmark, Commit, Membership, Reason, Stored};
+use levada_table_sync::consistency::{Bookmark, Commit, Membership, Reason, Stored};
 
 /// A connector's rows in `levada_position` and `levada_consistency`.
 pub(in crate::sink) struct Positions {

@@ -5,7 +5,7 @@ use crate::sink::{
     database::{DriverResult, SinkError},
     naming::TableName,
 };
-use levada_connector_mirror::target::follower::{TableError, TableErrorKind};
+use levada_table_sync::target::follower::{TableError, TableErrorKind};
 
 /// Work whose time is proportional to a table's rows.
 #[derive(Clone, Copy, Debug)]

@@ -17,12 +17,12 @@ use crate::{
     },
 };
 use levada_connector_api::{Config, ConnectorError, Diagnostic, OffsetChange, Remedy, Result, SinkRecord};
-use levada_connector_mirror::{
+use levada_connector_support::problems::Problems;
+use levada_table_sync::{
     cutover::Retirement,
     format::{Description, DistinctRows},
     target::follower::{Side, Standing, TableError, TargetCopy},
 };
-use levada_connector_support::problems::Problems;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

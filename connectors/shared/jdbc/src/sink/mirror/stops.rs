@@ -1,7 +1,7 @@
 //! Schedules the attempts of a task's stopped tables. Pure state.
 
 use levada_connector_api::{Diagnostic, SinkRecord, TopicPartition};
-use levada_connector_mirror::target::follower::{Stop, TableError};
+use levada_table_sync::target::follower::{Stop, TableError};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},

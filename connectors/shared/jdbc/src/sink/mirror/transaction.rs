@@ -9,8 +9,8 @@ use crate::sink::{
     watchdog::Watchdog,
 };
 use levada_connector_api::{SinkRecord, TopicPartition};
-use levada_connector_mirror::consistency::Slice;
-use levada_connector_mirror::target::follower::run_length;
+use levada_table_sync::consistency::Slice;
+use levada_table_sync::target::follower::run_length;
 use std::sync::Arc;
 
 /// Encoded rows are sent once they have this size (invariant 9).

@@ -3,7 +3,7 @@
 use crate::v1::{Mirror, TableState};
 use levada_connect::herder::CutoverCheck;
 use levada_connector_api::{Action, Config, Impact};
-use levada_connector_mirror::cutover::{Activity, Finding, ObjectKind};
+use levada_table_sync::cutover::{Activity, Finding, ObjectKind};
 use levada_verify::{Report, State, Verdict};
 use std::collections::BTreeSet;
 

@@ -14,10 +14,10 @@ use levada_connect::{
     schemas::for_converters,
 };
 use levada_connector_api::{Config, Remedy};
-use levada_connector_mirror::cutover::{
+use levada_env::{Clock, RealClock};
+use levada_table_sync::cutover::{
     Activity, Comparison, CutoverSource, CutoverTarget, Finding, Inventory, Retirement, compare,
 };
-use levada_env::{Clock, RealClock};
 use levada_verify::Report;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::Arc;

@@ -15,7 +15,7 @@ use crate::sink::{
     naming::TableName,
     route::table_of,
 };
-use levada_connector_mirror::{
+use levada_table_sync::{
     format::Description,
     target::{
         follower::{Count, Outcome, ReloadEnd, Side, TableError, TargetCopy},

@@ -16,8 +16,8 @@ use crate::{
     },
 };
 use levada_connector_api::{Config, ConnectorError, Diagnostic, DiagnosticKind, Result, TopicPartition};
-use levada_connector_mirror::kinds::INDEXES_OMITTED;
 use levada_connector_support::problems::Problems;
+use levada_table_sync::kinds::INDEXES_OMITTED;
 use std::{
     collections::{BTreeMap, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},

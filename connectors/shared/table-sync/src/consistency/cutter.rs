@@ -1,0 +1,208 @@
+//! The source's side: decides when a cut is due, and what it says. Times are those of a monotonic clock.
+
+use super::{Boundary, Cut, Membership, Reason};
+use crate::{
+    Review, TableRecord,
+    change::Certainty,
+    source::{Phase, TableCopy},
+};
+use levada_connector_api::{Checkpoint, SourceOffset, SourcePartition};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The intervals of full cuts, where a sink can begin, while topics move and while none does.
+const BUSY_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the tables that are out of step are checked.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Follows a source task's checkpoints and acknowledgements.
+#[derive(Debug, Default)]
+pub struct Cutter {
+    prefix: String,
+    sequence: i64,
+    boundary: Boundary,
+    is_between: bool,
+    /// The copies by their tables' names.
+    copies: BTreeMap<String, (TableRecord, TableCopy)>,
+    /// The copies that have changed since the last review, without effect on any other.
+    unreviewed: BTreeSet<String>,
+    tables: BTreeMap<String, Membership>,
+    offsets: BTreeMap<String, i64>,
+    topic_ids: BTreeMap<String, String>,
+    /// What has changed since the last cut.
+    delta: Cut,
+    review_at: Duration,
+    full_at: Duration,
+}
+
+impl Cutter {
+    /// The cutter of a task that starts with these offsets. Its first cut is full, because earlier commits may have ended inside a
+    /// transaction. `last` is the last record of the cuts' topic: the numbers must grow even if the clock has stepped back.
+    pub fn new(prefix: String, stored: &[(SourcePartition, SourceOffset)], wall_ms: i64, last: Option<&[u8]>) -> Self {
+        let last: Cut = last.and_then(|value| serde_json::from_slice(value).ok()).unwrap_or_default();
+        let mut cutter = Self { prefix, sequence: wall_ms.saturating_mul(1000).max(last.sequence), ..Self::default() };
+        for (partition, offset) in stored {
+            cutter.note_copy(partition, offset);
+        }
+        cutter
+    }
+
+    fn note_copy(&mut self, partition: &SourcePartition, offset: &SourceOffset) {
+        if let Some(record) = TableRecord::parse(partition, offset).filter(|record| record.server == self.prefix) {
+            let copy = TableCopy::from_offset(offset.clone());
+            let keeps_topic = matches!(copy.phase(), Phase::Following | Phase::Reloading)
+                && self.tables.get(&record.topic).is_some_and(|known| known.table == record.table);
+            // A review of all tables after the read of each would have quadratic cost.
+            if keeps_topic {
+                self.unreviewed.insert(record.table.clone());
+            } else {
+                self.review_at = Duration::ZERO;
+            }
+            self.copies.insert(record.table.clone(), (record, copy));
+        }
+    }
+
+    /// Takes a checkpoint, and returns whether it only marks a boundary.
+    pub fn checkpoint(&mut self, checkpoint: &Checkpoint) -> bool {
+        let Some(boundary) = Boundary::of(checkpoint) else {
+            self.note_copy(&checkpoint.partition, &checkpoint.offset);
+            return false;
+        };
+        let Boundary { cascaded, incomplete, resending, .. } = &self.boundary;
+        if (cascaded, incomplete, resending) != (&boundary.cascaded, &boundary.incomplete, &boundary.resending) {
+            self.review_at = Duration::ZERO;
+        }
+        (self.boundary, self.is_between) = (boundary, true);
+        true
+    }
+
+    /// Notes that a record follows the last boundary.
+    #[inline]
+    pub fn appended(&mut self) {
+        self.is_between = false;
+    }
+
+    /// Notes the end of an acknowledged batch. A broker may not return it for a batch that was resent.
+    pub fn acknowledged(&mut self, topic: &str, end_offset: Option<i64>) {
+        let known = self.delta.offsets.entry(topic.to_owned()).or_default();
+        *known = end_offset.unwrap_or(0).max(*known);
+        // A topic that has not grown was recreated, and has a new id.
+        if end_offset <= self.offsets.get(topic).copied() {
+            self.full_at = Duration::ZERO;
+        }
+    }
+
+    /// Whether the records so far end with a transaction.
+    pub fn is_between(&self) -> bool {
+        self.is_between
+    }
+
+    /// Updates which tables are in step. Call it before each cut. `own` returns the source's review of a table.
+    pub fn review(&mut self, now: Duration, own: impl Fn(&TableRecord) -> Review) {
+        let is_full = now >= self.review_at;
+        if !self.is_between || (!is_full && self.unreviewed.is_empty()) {
+            return;
+        }
+        let (unreviewed, mut tables) = (std::mem::take(&mut self.unreviewed), BTreeMap::new());
+        let copies: Vec<_> = if is_full {
+            self.copies.values().collect()
+        } else {
+            unreviewed.iter().filter_map(|name| self.copies.get(name)).collect()
+        };
+        for (record, copy) in copies.into_iter().filter(|(_, copy)| copy.phase() != Phase::Vacated) {
+            let reason = self.reason(record, copy, &own);
+            if reason != Some(Reason::Detached) || !tables.contains_key(&record.topic) {
+                let table = Membership { table: record.table.clone(), reason, exceptions: copy.reselected_columns() };
+                tables.insert(record.topic.clone(), table);
+            }
+        }
+        let may_rejoin = |table: &Membership| !matches!(table.reason, None | Some(Reason::Detached | Reason::Cascade));
+        let review_at = if tables.values().any(may_rejoin) { now + REVIEW_INTERVAL } else { Duration::MAX };
+        if is_full && self.tables.keys().any(|topic| !tables.contains_key(topic)) {
+            self.full_at = Duration::ZERO;
+        }
+        let changed = tables.iter().filter(|(topic, table)| self.tables.get(*topic) != Some(*table));
+        self.delta.tables.extend(changed.map(|(topic, table)| (topic.clone(), table.clone())));
+        if is_full {
+            (self.tables, self.review_at) = (tables, review_at);
+        } else {
+            self.tables.extend(tables);
+            self.review_at = self.review_at.min(review_at);
+        }
+    }
+
+    fn reason(&self, record: &TableRecord, copy: &TableCopy, own: impl Fn(&TableRecord) -> Review) -> Option<Reason> {
+        match copy.phase() {
+            Phase::Following if self.boundary.reached.is_none_or(|reached| reached >= copy.read_until()) => {}
+            Phase::Following | Phase::Unread | Phase::Reloading | Phase::Awaiting => return Some(Reason::Copying),
+            _ => return Some(Reason::Detached),
+        }
+        match record.has_changes().then(|| record.doubt(&own(record))).flatten() {
+            Some(certainty) if certainty > Certainty::Possible => Some(Reason::Changed),
+            _ if self.boundary.resending.contains(&record.table) => Some(Reason::Resynchronizing),
+            _ if self.boundary.cascaded.contains(&copy.table_id) => Some(Reason::Cascade),
+            _ if self.boundary.incomplete.contains(&copy.table_id) => Some(Reason::Unverified),
+            doubt => (doubt.is_some() || copy.has_unreported_change()).then_some(Reason::Unverified),
+        }
+    }
+
+    /// Whether the next commit has to include a cut.
+    pub fn is_due(&self, now: Duration) -> bool {
+        self.is_between && (self.wants_ends(now) || !self.delta.offsets.is_empty() || !self.delta.tables.is_empty())
+    }
+
+    /// Whether the next cut is full, and so needs the end offsets of [`Self::topics`].
+    pub fn wants_ends(&self, now: Duration) -> bool {
+        now >= self.full_at
+    }
+
+    /// Whether the next cut would be wrong without those end offsets. Otherwise it is only due to be full.
+    pub fn needs_ends(&self) -> bool {
+        self.full_at.is_zero()
+    }
+
+    /// The topics that the source may have written, given the `existing` ones. Those may lack the newest.
+    pub fn topics(&self, mut existing: Vec<String>) -> Vec<String> {
+        let is_below = |topic: &str| topic.strip_prefix(&self.prefix).is_some_and(|rest| rest.starts_with('.'));
+        existing.retain(|topic| {
+            (is_below(topic) || self.tables.contains_key(topic)) && !self.delta.offsets.contains_key(topic)
+        });
+        existing.extend(self.delta.offsets.keys().cloned());
+        existing
+    }
+
+    /// The topics that the next cut lists for the first time.
+    pub fn new_topics(&self) -> Vec<String> {
+        self.delta.offsets.keys().filter(|topic| !self.offsets.contains_key(*topic)).cloned().collect()
+    }
+
+    /// Takes the ids of topics whose present end offsets the next cut has.
+    pub fn identify(&mut self, ids: Vec<(String, String)>) {
+        self.delta.topic_ids.extend(ids);
+    }
+
+    /// The cut at the last boundary. All records must be acknowledged, and `ends` read afterwards.
+    pub fn cut(&mut self, ends: Option<Vec<(String, i64)>>, now: Duration) -> Cut {
+        let mut cut = std::mem::take(&mut self.delta);
+        let interval = if cut.offsets.is_empty() { IDLE_INTERVAL } else { BUSY_INTERVAL };
+        self.offsets.extend(cut.offsets.clone());
+        self.topic_ids.extend(cut.topic_ids.clone());
+        if let Some(ends) = ends {
+            cut.topic_ids.clone_from(&self.topic_ids);
+            for (topic, end) in ends {
+                let end = end.max(cut.offsets.get(&topic).copied().unwrap_or(0));
+                self.offsets.insert(topic, end);
+            }
+            (cut.is_full, cut.offsets, cut.tables) = (true, self.offsets.clone(), self.tables.clone());
+        }
+        if cut.is_full || self.wants_ends(now) {
+            self.full_at = Duration::MAX;
+        }
+        self.full_at = self.full_at.min(now + interval);
+        self.sequence = self.sequence.saturating_add(1);
+        Cut { sequence: self.sequence, position: self.boundary.position.clone(), time_ms: self.boundary.time_ms, ..cut }
+    }
+}

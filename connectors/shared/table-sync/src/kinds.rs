@@ -1,0 +1,70 @@
+//! The kinds of report that this crate and the reconciler raise. Each doc comment is a paragraph of `docs/reference/findings.md`.
+
+levada_connector_api::declare_kinds! {
+    title = "Mirrors and change logs";
+    includes = [];
+
+    /// A copy may differ from its source although the sink has written all records: a reload was incomplete, the table
+    /// was created in the middle of its topic, or a table without a key already had rows. Run the `levada resync`
+    /// command in the report. A complete reload ends it.
+    pub(crate) COPY_IN_DOUBT = "copy_in_doubt", WrongData, WithCondition;
+
+    /// The target has gone back to a time before its cutover, as after a restore or a failover. It may lack rows and
+    /// the values of its sequences. Restore a later state of it.
+    pub(crate) CUTOVER_LOST = "cutover_lost", MissingData, WithCondition;
+
+    /// A copy lacks some indexes of its source table. Its rows are right, but queries may be slower. The report gives
+    /// the reason for each index; create those that you need in the target.
+    pub INDEXES_OMITTED = "indexes_omitted", None, WithCondition;
+
+    /// The source's tables are larger than the free space of the node's disk, so reading them may fill it. The command
+    /// in the report lets the node delete the records that all consumers have committed.
+    pub(crate) LARGER_THAN_DISK = "larger_than_disk", MissingData, WithCondition;
+
+    /// A change log needs a repair, and the worker does not start it by itself, for [the reason in the
+    /// report](table-changes.md#when-a-change-log-needs-a-user). Remove that reason, or run `levada resync`.
+    pub NEEDS_RESYNC = "needs_resync", None, WithCondition;
+
+    /// Some copies [are not known to be current](../guides/monitoring.md#mirror-not-current) within
+    /// `freshness.max.age.ms`. They are late, and nothing is lost. The report names the stage that they wait for, and
+    /// the command that shows more.
+    pub NOT_CURRENT = "not_current", None, WithCondition;
+
+    /// The earlier files of a table may have another key, so the usual query may not give its current rows. Use the
+    /// DuckDB query in the report, and then dismiss it. Other columns or types alone are only an event.
+    pub QUERY_CHANGED = "query_changed", None, WithCondition, notable;
+
+    /// A reload would have removed more rows from a copy than [its limit](table-changes.md#the-limit-on-deletes)
+    /// allows, so the copy keeps its old rows. Check that the source is the right database, and then run the `levada
+    /// resync` command in the report, which has a sufficient limit.
+    pub(crate) RELOAD_DISCARDED = "reload_discarded", WrongData, WithCondition;
+
+    /// Rows of a table have changed without row events, and the worker is correcting its copies. No command is needed.
+    pub RESYNCHRONIZING = "resynchronizing", None, WithCondition;
+
+    /// A [cutover](../guides/cutover.md#after-the-cutover) has retired the sink, which writes nothing any more. Remove
+    /// its mirror once the application has moved.
+    pub(crate) RETIRED = "retired", None, WithCondition;
+
+    /// An incremental snapshot has skipped a table, whose changes are still captured. Fix the cause that the report
+    /// names, and request the snapshot again.
+    pub(crate) SNAPSHOT_SKIPPED = "snapshot_skipped", None, WithCondition;
+
+    /// Rows [changed without row events](table-changes.md#what-is-reported), as in a migration, so a copy or the files
+    /// are out of date. It is only a finding if no copy is known to be affected. It ends with `levada resync`, with
+    /// that command's `--dismiss`, or with an equal verification.
+    pub TABLE_CHANGED = "table_changed", WrongData, WithCondition;
+
+    /// The worker is [repairing a table](table-changes.md#repairs-of-change-logs) in a sink with `preset=changes`, whose
+    /// target may be out of date until then. No command is needed: the report ends when the sink has the current rows.
+    pub TABLE_INCOMPLETE = "table_incomplete", None, WithCondition;
+
+    /// Something about a captured table limits its copies: it was dropped, its events omit a column, or its key is
+    /// deferrable, for example. The copies keep what they have. To accept it, run `levada resync` with `--dismiss`.
+    /// A change log is meant to keep what was dropped, so a drop is only an event unless a sink keeps the table by key.
+    pub TABLE_NOTICE = "table_notice", None, WithCondition;
+
+    /// A table was written to in the source after the cutover, and the target lacks these changes. Stop that writer.
+    /// The report names the topic and the offset from which you can recover the changes.
+    pub(crate) WRITE_AFTER_CUTOVER = "write_after_cutover", MissingData, WithCondition;
+}

@@ -1,0 +1,41 @@
+//! The rules that keep a copy of a table equal to its source. Nothing here knows a database or does I/O.
+//!
+//! A migration can change a table's rows without a row event. A source reads the identity of each [`Table`] from its catalog,
+//! and passes this [`Scan`] to [`Histories`], which records what has changed. The source stores each history as an offset, where
+//! the worker's reconciler finds the changes (ADR 17).
+
+pub mod change;
+pub mod consistency;
+pub mod cutover;
+mod diff;
+mod evidence;
+pub mod format;
+pub mod history;
+mod identity;
+pub mod kinds;
+mod log_repair;
+mod partitions;
+mod record;
+mod remedy;
+mod review;
+pub mod setup;
+pub mod source;
+mod stream_gap;
+pub mod table_pattern;
+pub mod target;
+#[cfg(test)]
+mod tests;
+mod topics;
+mod widening;
+
+pub use change::{LogRepair, Revision, StreamEvent, Unlogged};
+pub use evidence::{Probes, SourceEvidence, UnreadTables};
+pub use history::{Continuity, Histories, Scan, TABLE_KEY};
+pub use identity::{Column, ColumnId, ColumnRules, Table};
+pub use log_repair::UnitesTypes;
+pub use partitions::{NewFiles, ProbedFiles};
+pub use record::TableRecord;
+pub use remedy::{emptying_remedy, name_source, resync_remedy};
+pub use review::{FailedAttempt, Outcome, Review, Verdict};
+pub use stream_gap::{Resumption, StreamGap};
+pub use topics::UsedTopics;

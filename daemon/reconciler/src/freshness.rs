@@ -1,0 +1,472 @@
+//! The time as of which each copy of a table is known to be current, and the stage that it waits for (invariant 11).
+//!
+//! A copy is current as of a time if
+//! 1. the source has committed every change up to that time, and its topic has all rows of the table;
+//! 2. the sink has committed the topic up to an end offset that was listed afterwards; and
+//! 3. the changes without row events that the table had by then are settled, and nothing says that the copy differs.
+//!
+//! All times are milliseconds of one worker's monotonic clock.
+
+use crate::{
+    assessment::{KeyedSink, TableFacts},
+    change_log::ChangeLog,
+};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, TopicPartition};
+use levada_table_sync::{Probes, Revision, TableRecord, UnreadTables, kinds};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The tables that a report names.
+const NAMED_TABLES: usize = 5;
+
+/// The stage of a mirror that a copy waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// The replication into the source's server.
+    Upstream,
+    /// The source's stream.
+    Source,
+    /// The source's read of the table.
+    Read,
+    /// The comparison or repair of the copy.
+    Comparison,
+    /// The sink's writes.
+    Sink,
+}
+
+impl Stage {
+    /// The name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Upstream => "upstream",
+            Self::Source => "source",
+            Self::Read => "read",
+            Self::Comparison => "comparison",
+            Self::Sink => "sink",
+        }
+    }
+
+    fn explanation(self) -> &'static str {
+        match self {
+            Self::Upstream => "the source's server is a replica that has not applied its primary's changes",
+            Self::Source => "the source has not reached the end of the database's log",
+            Self::Read => "the source holds the table, or has not finished reading its rows again",
+            Self::Comparison => "a comparison or a repair has yet to find the rows equal",
+            Self::Sink => "the sink has not committed the records",
+        }
+    }
+}
+
+/// How current one copy is. An element of `GET /v1/connectors/{connector}/freshness`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CopyFreshness {
+    /// The sink that keeps it.
+    pub sink: String,
+    /// The table's qualified name in the source.
+    pub table: String,
+    /// The copy has every change up to this time, in milliseconds since the epoch. `None` without evidence.
+    pub current_as_of_ms: Option<i64>,
+    /// The age of that time, or else for how long there has been no evidence. It is 0 during the first read.
+    pub age_ms: u64,
+    /// The stage that it waits for, if the age exceeds the sink's limit.
+    pub waits_for: Option<Stage>,
+    /// The change that needs the comparison, if that is the stage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+}
+
+impl CopyFreshness {
+    /// The kind of the report on overdue copies. They are late, and nothing is lost.
+    pub const NOT_CURRENT: DiagnosticKind = kinds::NOT_CURRENT;
+    /// The sink's key that limits the age.
+    pub const LIMIT_KEY: &str = "freshness.max.age.ms";
+    /// Its default.
+    pub const DEFAULT_LIMIT_MS: u64 = 300_000;
+
+    /// What a sink's health says about its copies of the tables of `source`: one report for each stage that is waited for.
+    pub fn diagnostics(source: &str, copies: &[Self], limit_ms: u64) -> Vec<Diagnostic> {
+        let mut by_stage = BTreeMap::<_, Vec<_>>::new();
+        for (stage, copy) in copies.iter().filter_map(|copy| Some((copy.waits_for?, copy))) {
+            let cause = copy.cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
+            by_stage.entry((stage, &copy.sink)).or_default().push(format!("{}{cause}", copy.table));
+        }
+        let report = |((stage, sink), mut tables): ((Stage, &String), Vec<String>)| {
+            let more = tables.split_off(tables.len().min(NAMED_TABLES)).len();
+            let more = if more > 0 { format!(" and {more} more tables") } else { String::new() };
+            let text = format!(
+                "its copy of {}{more} is not known to be current within {}={limit_ms}, because {}",
+                tables.join(", "),
+                Self::LIMIT_KEY,
+                stage.explanation()
+            );
+            let connector = if stage == Stage::Sink { sink } else { source };
+            let remedy = match stage {
+                Stage::Comparison => Remedy::levada("to compare them now, run", "verify", &[sink], &[]),
+                _ => Remedy::levada("for that connector's state, run", "connectors get", &[connector], &[]),
+            };
+            Diagnostic::degraded(text).with_kind(Self::NOT_CURRENT).with_occurrence(stage.name()).with_remedy(remedy)
+        };
+        by_stage.into_iter().map(report).collect()
+    }
+}
+
+/// What the source's offsets and the reviews say about one copy.
+#[derive(Clone, Debug)]
+pub struct CopySample {
+    /// The table's qualified name.
+    pub table: String,
+    /// The topics that have its rows.
+    pub topics: Vec<String>,
+    followed_since: Option<u64>,
+    was_complete: bool,
+    revision: Revision,
+    settled: Revision,
+    /// The source has sent the rows again since this revision.
+    sent: Revision,
+    differs: bool,
+    /// The oldest change that is not settled.
+    cause: Option<String>,
+}
+
+impl CopySample {
+    /// The copy of a table in one of its sinks.
+    pub fn new(facts: &TableFacts, sink: &KeyedSink, topics: Vec<String>) -> Self {
+        Self {
+            table: facts.record.table.clone(),
+            topics,
+            followed_since: facts.record.followed_since,
+            was_complete: facts.record.was_complete,
+            // A deferred change will get a later revision.
+            revision: facts.record.revision.saturating_add(facts.record.has_deferred_change.into()),
+            settled: facts.settled_revision(sink),
+            sent: facts.own.sent,
+            cause: facts.pending(sink).next().map(|change| change.text.clone()),
+            // A reload removes the changes whose comparison has found a difference.
+            differs: (facts.differs(sink) && facts.pending(sink).next().is_some()) || sink.gap_end_offset.is_some(),
+        }
+    }
+
+    /// A table in one of its change logs. Nothing settles a change there, so an open one withdraws the time.
+    pub fn of_log(facts: &TableFacts, log: &ChangeLog, topics: Vec<String>, unread: &UnreadTables) -> Self {
+        let table = facts.record.table.clone();
+        let is_incomplete = facts.is_incomplete(log);
+        let has_all_rows = !is_incomplete && !unread.may_contain(&table);
+
+        Self {
+            table,
+            topics,
+            followed_since: has_all_rows.then_some(0),
+            was_complete: is_incomplete,
+            revision: 0,
+            settled: 0,
+            sent: facts.own.sent,
+            // After a truncation, the log has only a part of the table.
+            differs: !has_all_rows,
+            cause: None,
+        }
+    }
+
+    /// A selected table that the source does not capture. It never has a time.
+    pub fn uncaptured(table: &str) -> Self {
+        Self {
+            table: table.to_owned(),
+            topics: Vec::new(),
+            followed_since: None,
+            was_complete: false,
+            revision: 0,
+            settled: 0,
+            sent: 0,
+            differs: true,
+            cause: None,
+        }
+    }
+
+    /// Whether a record that was read after the sink's positions shows another read. The copy then counts as
+    /// [stopped](CopyCondition::Stopped), because its sink may have skipped to that reload before it reported a stop.
+    pub fn is_superseded_by(&self, later: &TableRecord) -> bool {
+        self.followed_since != later.followed_since
+    }
+}
+
+/// The source's side at one moment. Read `source_as_of_ms` before the copies, and the sink's positions after them.
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    /// The time up to which the source has committed all changes.
+    pub source_as_of_ms: Option<i64>,
+    /// Whether the source's server waits for its primary.
+    pub upstream_waits: bool,
+    /// The copies that the sink keeps.
+    pub copies: Vec<CopySample>,
+}
+
+/// A sink's position in one partition.
+#[derive(Clone, Debug)]
+pub struct SinkPosition {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset that the sink has committed.
+    pub committed: i64,
+    /// The offset after the last record, including those of open transactions.
+    pub end_offset: i64,
+}
+
+/// What a sink and its verifications report about a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyCondition {
+    /// Nothing.
+    Sound,
+    /// It has stopped. Its offset may then skip the records that a reload supersedes.
+    Stopped,
+    /// Its rows are wrong.
+    Differs,
+}
+
+#[derive(Debug, Default)]
+struct TrackedCopy {
+    as_of: Option<i64>,
+    /// Since when it has been waiting for evidence; `None` during its first read.
+    waiting_since: Option<i64>,
+    /// When the topic last lacked rows, or the copy was not sound. Only later evidence counts.
+    invalid_until: Option<i64>,
+    /// The last sample's `followed_since` and `sent`.
+    reads: (Option<u64>, Revision),
+    revisions: Probes<i64, Revision>,
+    /// The last sample's `cause`.
+    cause: Option<String>,
+    /// The stage after the source that is furthest behind.
+    slowest: Option<Stage>,
+}
+
+/// Follows the copies that one sink keeps of one source's tables.
+#[derive(Debug, Default)]
+pub struct Freshness {
+    source_as_of: Option<i64>,
+    upstream_waits: bool,
+    /// For each partition, the last committed offset and the probes.
+    partitions: BTreeMap<TopicPartition, (i64, Probes<i64, i64>)>,
+    copies: BTreeMap<String, TrackedCopy>,
+    /// Since when the copies have been waiting that an earlier worker has reported. It applies to the first sample.
+    inherited: BTreeMap<String, i64>,
+}
+
+impl Freshness {
+    /// Begins without evidence. A restart does not end a report, so the `inherited` tables have been waiting since these times.
+    pub fn new(inherited: BTreeMap<String, i64>) -> Self {
+        Self { inherited, ..Self::default() }
+    }
+
+    /// Takes a sample, and positions that were listed after it.
+    pub fn observe(
+        &mut self,
+        sample: &Sample,
+        positions: &[SinkPosition],
+        condition: impl Fn(&CopySample) -> CopyCondition,
+        now_ms: i64,
+    ) {
+        let before = self.source_as_of;
+        (self.source_as_of, self.upstream_waits) =
+            (self.source_as_of.max(sample.source_as_of_ms), sample.upstream_waits);
+        let (written, mut known) = (self.written(positions), std::mem::take(&mut self.copies));
+        for seen in &sample.copies {
+            let mut copy = known.remove(&seen.table).unwrap_or_default();
+            if let Some(at) = self.source_as_of {
+                copy.revisions.add(at, seen.revision);
+            }
+            let settled = copy.revisions.reach(seen.settled);
+            let written = seen.topics.iter().filter_map(|topic| written.get(topic.as_str()).copied()).min().flatten();
+            let condition = if seen.differs { CopyCondition::Differs } else { condition(seen) };
+            let differs = condition == CopyCondition::Differs;
+            let reads = (seen.followed_since, seen.sent);
+            let is_read_again = std::mem::replace(&mut copy.reads, reads) != reads;
+            if condition != CopyCondition::Sound || seen.followed_since.is_none() {
+                copy.invalid_until = Some(now_ms);
+            } else if is_read_again {
+                // A read can settle changes before the sink has its rows.
+                copy.invalid_until = copy.invalid_until.max(before);
+            }
+            let proven = settled.min(written).filter(|at| Some(*at) > copy.invalid_until);
+            // A sink that replays its topic has lost its evidence.
+            copy.as_of = copy.as_of.max(proven).min(written).filter(|_| !differs);
+            let has_rows = seen.followed_since.is_some() || seen.was_complete;
+            let since = self.inherited.remove(&seen.table).unwrap_or(now_ms);
+            copy.waiting_since = copy.as_of.or(copy.waiting_since).or(has_rows.then_some(since));
+            copy.cause.clone_from(&seen.cause);
+            copy.slowest = Some(match () {
+                () if seen.followed_since.is_none() => Stage::Read,
+                () if differs || settled < written => Stage::Comparison,
+                () => Stage::Sink,
+            });
+            self.copies.insert(seen.table.clone(), copy);
+        }
+        self.inherited.retain(|_, _| self.copies.is_empty());
+    }
+
+    /// For each topic, the source's time up to which the sink has committed it.
+    fn written<'a>(&mut self, positions: &'a [SinkPosition]) -> BTreeMap<&'a str, Option<i64>> {
+        let (mut known, mut topics) = (std::mem::take(&mut self.partitions), BTreeMap::new());
+        for SinkPosition { partition, committed, end_offset } in positions {
+            let (_, mut probes) = known.remove(partition).filter(|(before, _)| before <= committed).unwrap_or_default();
+            if let Some(at) = self.source_as_of {
+                probes.add(at, *end_offset);
+            }
+            let as_of = probes.reach(*committed);
+            let oldest = topics.entry(&*partition.topic).or_insert(as_of);
+            *oldest = as_of.min(*oldest);
+            self.partitions.insert(partition.clone(), (*committed, probes));
+        }
+        topics
+    }
+
+    /// The state of each copy, when the wall clock shows `wall_ms`. A `limit_ms` of 0 means no limit.
+    pub fn report(&self, sink: &str, limit_ms: u64, now_ms: i64, wall_ms: i64) -> Vec<CopyFreshness> {
+        let age = |at: i64| now_ms.saturating_sub(at).max(0).unsigned_abs();
+        let source = if self.upstream_waits { Stage::Upstream } else { Stage::Source };
+        let describe = |(table, copy): (&String, &TrackedCopy)| {
+            let age_ms = copy.waiting_since.map_or(0, age);
+            let is_overdue = limit_ms > 0 && age_ms > limit_ms;
+            // The source is named if it accounts for most of the age.
+            let is_source = self.source_as_of.is_none_or(|at| age(at) > age_ms.max(limit_ms) / 2);
+            let waits_for = is_overdue.then(|| copy.slowest.filter(|_| !is_source).unwrap_or(source));
+            CopyFreshness {
+                sink: sink.to_owned(),
+                table: table.clone(),
+                current_as_of_ms: copy.as_of.map(|at| wall_ms.saturating_sub_unsigned(age(at))),
+                age_ms,
+                waits_for,
+                cause: copy.cause.clone().filter(|_| waits_for == Some(Stage::Comparison)),
+            }
+        };
+        self.copies.iter().map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_table_sync::{
+        Review, TableRecord, Unlogged,
+        format::Layout,
+        source::{Copies, Observation, ReadPoint, SeenTable},
+    };
+
+    const LIMIT_MS: u64 = 100;
+
+    /// A copy that is current as of 10 is observed until 200, after `change`. Returns its time and the stage that it waits for.
+    fn after(change: impl Fn(&mut Sample, &mut SinkPosition)) -> (Option<i64>, Option<Stage>) {
+        let mut freshness = Freshness::default();
+        for now in (0..=200).step_by(10) {
+            let (mut sample, mut position) = idle(now);
+            if now > 10 {
+                change(&mut sample, &mut position);
+            }
+            freshness.observe(&sample, &[position], |_| CopyCondition::Sound, now);
+        }
+        let copy = freshness.report("s", LIMIT_MS, 200, 200).remove(0);
+        (copy.current_as_of_ms, copy.waits_for)
+    }
+
+    fn idle(now: i64) -> (Sample, SinkPosition) {
+        let (table, topics) = ("t".to_owned(), vec!["t".to_owned()]);
+        let copies = vec![CopySample {
+            table,
+            topics,
+            followed_since: Some(0),
+            was_complete: false,
+            revision: 0,
+            settled: 0,
+            sent: 0,
+            differs: false,
+            cause: None,
+        }];
+        let partition = TopicPartition { topic: "t".into(), partition: 0 };
+        (
+            Sample { source_as_of_ms: Some(now), upstream_waits: false, copies },
+            SinkPosition { partition, committed: 5, end_offset: 5 },
+        )
+    }
+
+    /// The sample of a table that was read completely, after `change`. Its reported changes are all settled.
+    fn stored_after(change: impl Fn(&mut Copies)) -> CopySample {
+        let table = SeenTable { layout: Layout { key: vec![1], ..Layout::default() }, ..SeenTable::default() };
+        let mut copies = Copies::default();
+        copies.observe(&Observation { tables: vec![table.clone()], ..Observation::default() }, |_| true, 1);
+        let before = copies.begin_read(&table, 1).unwrap();
+        assert!(!copies.fed_by(0).unwrap().was_complete());
+        copies.end_read(&before, ReadPoint { snapshot: String::new(), until: 0 }, 1);
+        change(&mut copies);
+        let offset = copies.take_unstored().remove(0).1;
+        let partition = serde_json::json!({ "server": "p", "levada_table": "t" });
+        let record = TableRecord::parse(partition.as_object().unwrap(), &offset).unwrap();
+        let review = Review::settled(record.revision);
+        let sink = KeyedSink { name: "s".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() };
+        let facts = TableFacts { record, is_mirror: true, own: Review::default(), sinks: Vec::new(), logs: Vec::new() };
+        CopySample::new(&facts, &sink, vec!["t".to_owned()])
+    }
+
+    #[test]
+    fn a_deferred_change_holds_the_time_back_until_it_is_settled() {
+        let deferred = stored_after(|copies| assert!(copies.defer_unlogged(0) && !copies.defer_unlogged(0)));
+        assert_eq!(after(|sample, _| sample.copies = vec![deferred.clone()]), (Some(10), Some(Stage::Comparison)));
+        let settled = stored_after(|copies| {
+            copies.defer_unlogged(0);
+            copies.unlogged(0, Unlogged::Cascade, 5);
+        });
+        assert_eq!(after(|sample, _| sample.copies = vec![settled.clone()]), (Some(200), None));
+    }
+
+    #[test]
+    fn a_reload_that_began_before_the_worker_becomes_overdue() {
+        let reloading = stored_after(|copies| {
+            copies.doubt(0);
+            *copies = Copies::load(copies.take_unstored());
+            copies.stamp(0, 7, 1);
+        });
+        let mut freshness = Freshness::default();
+        freshness.observe(&Sample { copies: vec![reloading], ..idle(900).0 }, &[], |_| CopyCondition::Sound, 0);
+        assert_eq!(freshness.report("s", LIMIT_MS, 900, 0)[0].waits_for, Some(Stage::Read));
+    }
+
+    #[test]
+    fn names_the_stage_that_waits() {
+        assert_eq!(after(|_, _| ()), (Some(200), None));
+        assert_eq!(after(|sample, _| sample.source_as_of_ms = None), (Some(10), Some(Stage::Source)));
+        let stopped = after(|sample, _| (sample.source_as_of_ms, sample.upstream_waits) = (Some(10), true));
+        assert_eq!(stopped, (Some(10), Some(Stage::Upstream)));
+        assert_eq!(after(|sample, _| sample.copies[0].followed_since = None), (Some(10), Some(Stage::Read)));
+        assert_eq!(after(|sample, _| sample.copies[0].revision = 1), (Some(10), Some(Stage::Comparison)));
+        assert_eq!(after(|_, position| position.end_offset = 6), (Some(10), Some(Stage::Sink)));
+    }
+
+    #[test]
+    fn a_difference_or_a_replay_withdraws_the_evidence() {
+        assert_eq!(after(|sample, _| sample.copies[0].differs = true), (None, Some(Stage::Comparison)));
+        assert_eq!(after(|_, position| position.committed = 0), (None, Some(Stage::Sink)));
+    }
+
+    #[test]
+    fn a_table_that_always_has_an_open_change_advances_with_its_comparisons() {
+        let busy = after(|sample, _| {
+            let now = sample.source_as_of_ms.unwrap();
+            (sample.copies[0].revision, sample.copies[0].settled) = (now, now - 30);
+        });
+        assert_eq!(busy, (Some(170), None));
+    }
+
+    #[test]
+    fn a_first_read_is_not_overdue_but_a_restart_ends_no_report() {
+        for (was_overdue, was_complete, expected) in
+            [(false, false, None), (true, false, None), (true, true, Some(Stage::Read))]
+        {
+            let inherited = BTreeMap::from_iter(was_overdue.then(|| ("t".to_owned(), 0)));
+            let (mut freshness, (mut sample, _)) = (Freshness::new(inherited), idle(900));
+            (sample.copies[0].followed_since, sample.copies[0].was_complete) = (None, was_complete);
+            freshness.observe(&sample, &[], |_| CopyCondition::Sound, if was_overdue { 900 } else { 0 });
+            sample.copies.push(CopySample { table: "u".to_owned(), ..idle(900).0.copies.remove(0) });
+            freshness.observe(&sample, &[], |_| CopyCondition::Sound, 900);
+            let stages: Vec<_> = freshness.report("s", LIMIT_MS, 900, 0).iter().map(|copy| copy.waits_for).collect();
+            assert_eq!(stages, [expected, None], "another table inherits no report");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Decides whether the copies of a source's tables are up to date, and how the worker corrects them (ADR 17). Pure.
+//!
+//! The worker gathers the [`Pipeline`] of a source, passes it to the [`Reconciler`], and executes the [`Command`]s that
+//! it gets. Slow commands run in the background, and their [`Response`]s go into a later step.
+//!
+//! | Type | Role |
+//! |---|---|
+//! | `TableRecord` | The changes without row events that a source has stored in its offsets |
+//! | `Review` | Up to which `Revision` they were sent again, compared or dismissed |
+//! | [`TableFacts`] | Both, for one table and its sinks. They yield its [`ChangedTable`] report and its next [`Step`]s. |
+//! | [`ResyncRequest`], [`RunReport`] | A user's resynchronization, and the progress of any |
+//! | [`ChangeLog`], [`Refill`] | A sink with `preset=changes`, and the rows that are on their way to it again |
+//! | [`Freshness`] | The time as of which each copy is known to be current |
+//! | [`TableStatus`] | What REST, the CLI and the web UI display for a mirror's table |
+//!
+//! A comparison covers the revision that its table had before it began. So no result depends on a clock, and since records,
+//! reviews and refills are stored, any worker can continue after a crash. `tests/simulation` crashes after each command.
+
+mod absence;
+mod assessment;
+mod change_log;
+mod closing;
+mod command;
+mod comparison;
+mod conditions;
+mod consumers;
+mod freshness;
+mod log_plan;
+mod machine;
+mod pipeline;
+mod plan;
+mod query;
+mod refill;
+mod refilling;
+mod rejection;
+mod report;
+mod resumption;
+mod run;
+mod sampling;
+mod schedule;
+mod status;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod turn;
+
+pub use assessment::{Assessment, KeyedSink, Obstacle, TableFacts};
+pub use change_log::{ChangeLog, ManualReason};
+pub use closing::Dismissal;
+pub use command::{Command, CompareRequest, Compared, Publication, Receipt, ReceiptRead, Response, Ticket};
+pub use comparison::Baseline;
+pub use consumers::Readers;
+pub use freshness::{CopyCondition, CopyFreshness, CopySample, Freshness, Sample, SinkPosition, Stage};
+pub use machine::Reconciler;
+pub use pipeline::{
+    Connector, Halt, PartitionPosition, Pipeline, Positions, Role, Sink, SinkGaps, Source, Subscription,
+};
+pub use plan::{ResyncRequest, ResyncSink, ResyncTable, RunPhase, RunReport};
+pub use query::{FileFormat, FolderFormat, LogFolder, LogQuery, Query};
+pub use refill::{LogRepairs, Refill, RefillStage, RefilledTable};
+pub use rejection::{Interruption, InvalidRequest, Rejection};
+pub use report::{ChangedTable, OutdatedCopy};
+pub use sampling::Samples;
+pub use schedule::{Batch, Check, Schedule, Step};
+pub use status::{MirrorFacts, TableState, TableStatus};

@@ -1,0 +1,297 @@
+//! Accepts or rejects a user's request for a resynchronization, and plans its repairs.
+
+use crate::{
+    comparison::Scope,
+    consumers::Consumers,
+    pipeline::Pipeline,
+    rejection::{Interruption, InvalidRequest},
+    schedule::Batch,
+    survey::Survey,
+};
+use levada_table_sync::{
+    TableRecord, Verdict,
+    target::{Confirmation, DeleteLimit},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The tables that the rejection of an unknown one names.
+const NAMED_TABLES: usize = 20;
+
+/// The body of `POST /v1/connectors/{connector}/resync`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ResyncRequest {
+    /// The source's tables, or their topics. An empty list selects those that it reports as changed.
+    pub tables: Vec<String>,
+    /// Whether all captured tables are selected. Earlier releases reject this member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
+    /// The most rows that may be deleted from one copy.
+    pub max_deletes: Option<u64>,
+    /// Whether only the plan is returned.
+    pub dry_run: bool,
+}
+
+impl ResyncRequest {
+    /// The most tables of one run.
+    pub const MAX_TABLES: usize = Batch::MAX_TABLES;
+}
+
+/// The plan, progress or result of a resynchronization.
+#[derive(Clone, Debug, Default)]
+pub struct RunReport {
+    /// Its id.
+    pub id: String,
+    /// Whether the worker has started it. It then only sends the rows, and yields to a user's request.
+    pub is_automatic: bool,
+    /// How far it is.
+    pub phase: RunPhase,
+    /// Its tables.
+    pub tables: Vec<ResyncTable>,
+    /// The topics that may receive their rows.
+    pub topics: Vec<String>,
+}
+
+/// How far a resynchronization is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum RunPhase {
+    /// The source reads the tables.
+    #[default]
+    Reading,
+    /// The copies in this sink are repaired.
+    Repairing(String),
+    /// It has ended, early if there is a reason.
+    Ended(Option<Interruption>),
+}
+
+/// One table of a resynchronization.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ResyncTable {
+    /// Its qualified name.
+    pub table: String,
+    /// Whether the source has seen it truncated, swapped or lose a partition, so that deletes are not limited to 1 %.
+    pub has_lost_rows: bool,
+    /// The sinks that keep it by key. A result also has those whose files were not corrected.
+    pub sinks: Vec<ResyncSink>,
+    /// The sinks that receive its rows again, but do not keep them by key.
+    pub other_sinks: Vec<String>,
+    /// Those of `other_sinks` whose files a truncation and the rows correct. The rest cannot be repaired.
+    pub reloaded_sinks: Vec<String>,
+    /// Why the source could not read it.
+    pub reason: Option<String>,
+    /// Whether it is resynchronized, and its report closed.
+    pub is_done: bool,
+}
+
+/// The repair of one copy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ResyncSink {
+    /// The sink.
+    pub sink: String,
+    /// The result of its last comparison; `None` before that.
+    pub verdict: Option<Verdict>,
+    /// Why it is not equal.
+    pub reason: Option<String>,
+}
+
+/// The tables that one verification repairs.
+pub(crate) struct Repair {
+    pub scope: Scope,
+    /// Whether the sink reads the tables' own topics, and so certainly has them.
+    pub is_direct: bool,
+}
+
+/// What a resynchronization will do.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// The tables as they are when it is planned.
+    pub records: Vec<TableRecord>,
+    pub tables: Vec<ResyncTable>,
+    pub topics: BTreeSet<String>,
+    pub repairs: Vec<Repair>,
+    /// The limits of a user's request. `None` for an automatic run.
+    pub confirmation: Option<Confirmation>,
+}
+
+impl Plan {
+    /// Only sends the rows. The repairs of a mirror's copies are separate steps, so that a sink that lags delays no
+    /// other table.
+    pub(crate) fn automatic(records: Vec<TableRecord>) -> Self {
+        let table = |record: &TableRecord| ResyncTable { table: record.table.clone(), ..ResyncTable::default() };
+        Self { tables: records.iter().map(table).collect(), records, ..Self::default() }
+    }
+
+    pub(crate) fn requested(pipeline: &Pipeline, request: &ResyncRequest) -> Result<Self, InvalidRequest> {
+        let consumers = Consumers::of(pipeline);
+
+        let mut plan = Self::default();
+        for record in select_tables(&consumers, request)? {
+            plan.add(&consumers, record, request.max_deletes)?;
+        }
+        Ok(plan)
+    }
+
+    fn add(
+        &mut self,
+        consumers: &Consumers<'_>,
+        record: &TableRecord,
+        max_deletes: Option<u64>,
+    ) -> Result<(), InvalidRequest> {
+        let pipeline = consumers.pipeline;
+        let facts = consumers.facts(record);
+        let has_lost_rows = facts.has_lost_rows();
+
+        // One limit holds for the plan, the reload and the repairs (invariant 15).
+        let limit = DeleteLimit::new(max_deletes, has_lost_rows);
+        self.confirmation.get_or_insert_default().0.insert(record.table.clone(), limit);
+        for sink in &facts.sinks {
+            check_enforceable(pipeline, &record.table, &sink.name, limit)?;
+            self.add_repair(&record.table, &sink.name, sink.is_direct, limit);
+        }
+
+        let unrepairable = consumers.unrepairable_logs(record);
+        let mut reloaded_sinks: Vec<_> = facts.logs.into_iter().map(|log| log.name).collect();
+        reloaded_sinks.retain(|log| !facts.is_mirror && unrepairable.iter().all(|(sink, _)| sink != log));
+
+        // Beside a keyed copy, the limit is that copy's, and its report has printed it.
+        let is_ignored = facts.sinks.is_empty() && limit != DeleteLimit::UNLIMITED;
+        if let Some((rows, log)) = max_deletes.zip(reloaded_sinks.first()).filter(|_| is_ignored) {
+            let source = pipeline.name().to_owned();
+            return Err(InvalidRequest::TruncatesLog(source, record.table.clone(), log.clone(), rows));
+        }
+
+        self.records.push(record.clone());
+        self.topics.extend(pipeline.topics(record));
+        self.tables.push(ResyncTable {
+            table: record.table.clone(),
+            has_lost_rows,
+            sinks: facts
+                .sinks
+                .into_iter()
+                .map(|sink| ResyncSink { sink: sink.name, ..ResyncSink::default() })
+                .collect(),
+            other_sinks: consumers.unkeyed(record).map(|sink| sink.name().to_owned()).collect(),
+            reloaded_sinks,
+            ..ResyncTable::default()
+        });
+        Ok(())
+    }
+
+    /// A table that the sink may lack is repaired alone, because it would fail a shared verification.
+    fn add_repair(&mut self, table: &str, sink: &str, is_direct: bool, limit: DeleteLimit) {
+        let is_alike = |repair: &&mut Repair| {
+            is_direct && repair.is_direct && repair.scope.sink == sink && repair.scope.limit == limit
+        };
+        if let Some(repair) = self.repairs.iter_mut().find(is_alike) {
+            repair.scope.tables.push(table.to_owned());
+            return;
+        }
+
+        let tables = vec![table.to_owned()];
+        let scope = Scope { sink: sink.to_owned(), tables, repairs: true, limit, is_requested: true };
+        self.repairs.push(Repair { scope, is_direct });
+    }
+}
+
+/// No sink can limit what a truncation deletes (invariant 15).
+fn check_enforceable(pipeline: &Pipeline, table: &str, sink: &str, limit: DeleteLimit) -> Result<(), InvalidRequest> {
+    let is_truncated = pipeline.source.connector.rows.truncates_before_snapshot
+        && pipeline.sink(sink).is_some_and(|sink| sink.connector.rows.applies_truncations);
+
+    if is_truncated && limit != DeleteLimit::UNLIMITED {
+        return Err(InvalidRequest::EmptiesCopy(pipeline.name().to_owned(), table.to_owned(), sink.to_owned()));
+    }
+    Ok(())
+}
+
+type Captured<'a> = BTreeMap<&'a str, &'a TableRecord>;
+
+/// The captured tables that a request means.
+fn select_tables<'a>(
+    consumers: &Consumers<'a>,
+    request: &ResyncRequest,
+) -> Result<Vec<&'a TableRecord>, InvalidRequest> {
+    let source = consumers.pipeline.name().to_owned();
+    let captured: Captured<'a> = consumers.pipeline.captured().map(|record| (record.table.as_str(), record)).collect();
+    if captured.is_empty() {
+        return Err(InvalidRequest::NoTables(source));
+    }
+    if request.all && !request.tables.is_empty() {
+        return Err(InvalidRequest::AllAndNamed(source));
+    }
+
+    // A plan lists all tables, so that a client can request them in parts.
+    let count = if request.all && !request.dry_run { captured.len() } else { request.tables.len() };
+    if count > Batch::MAX_TABLES {
+        return Err(InvalidRequest::TooManyTables(source));
+    }
+    if request.all {
+        return Ok(captured.into_values().collect());
+    }
+
+    let mut names = BTreeSet::new();
+    for wanted in &request.tables {
+        names.extend(named_tables(consumers, &captured, wanted)?);
+    }
+    if request.tables.is_empty() {
+        names.extend(reported_tables(consumers, &captured));
+    }
+
+    let selected: Vec<_> = names.iter().filter_map(|name| captured.get(name.as_str()).copied()).collect();
+    if selected.is_empty() {
+        return Err(InvalidRequest::NothingReported(source));
+    }
+    Ok(selected)
+}
+
+/// The table with this name, or else the tables of this topic. A sink's reports know only the topic.
+fn named_tables(
+    consumers: &Consumers<'_>,
+    captured: &Captured<'_>,
+    wanted: &str,
+) -> Result<Vec<String>, InvalidRequest> {
+    if let Some(table) = find_table(wanted, captured.keys().copied())? {
+        return Ok(vec![table]);
+    }
+
+    let pipeline = consumers.pipeline;
+    let is_routed = consumers.routed_topics().iter().any(|topic| topic == wanted);
+    let feeds = |record: &&TableRecord| record.topic == wanted || (is_routed && pipeline.is_routed(record));
+    let found: Vec<_> = captured.values().copied().filter(feeds).map(|record| record.table.clone()).collect();
+
+    if found.is_empty() {
+        let some: Vec<_> = captured.keys().take(NAMED_TABLES).copied().collect();
+        return Err(InvalidRequest::UnknownTable(pipeline.name().to_owned(), wanted.to_owned(), some.join(", ")));
+    }
+    Ok(found)
+}
+
+/// The tables that have an open change, or a gap in a change log.
+fn reported_tables(consumers: &Consumers<'_>, captured: &Captured<'_>) -> Vec<String> {
+    let changed = Survey::of(consumers).tables.into_iter().filter(|report| !report.causes.is_empty());
+    let with_gap = captured.values().filter(|record| consumers.facts(record).logs.iter().any(|log| log.has_gap));
+
+    let names = changed.map(|report| report.table).chain(with_gap.map(|record| record.table.clone()));
+    names.take(Batch::MAX_TABLES).collect()
+}
+
+/// The table with this qualified name, or the only one that has this name in any schema.
+pub(crate) fn find_table<'a>(
+    wanted: &str,
+    known: impl Iterator<Item = &'a str> + Clone,
+) -> Result<Option<String>, InvalidRequest> {
+    if known.clone().any(|name| name == wanted) {
+        return Ok(Some(wanted.to_owned()));
+    }
+
+    let mut found = known.filter(|name| name.split_once('.').is_some_and(|(_, short)| short == wanted));
+    match (found.next(), found.next()) {
+        (Some(one), Some(other)) => {
+            Err(InvalidRequest::AmbiguousTable(wanted.to_owned(), one.to_owned(), other.to_owned()))
+        }
+        (one, _) => Ok(one.map(str::to_owned)),
+    }
+}

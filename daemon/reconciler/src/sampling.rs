@@ -1,0 +1,141 @@
+//! Decides what the facts of a pipeline prove about how current its copies are (invariant 11).
+
+use crate::{
+    consumers::Consumers,
+    freshness::{CopyCondition, CopySample, Freshness, Sample, SinkPosition},
+    pipeline::{Pipeline, Role, Sink},
+};
+use levada_connector_api::{TableCondition, TopicPartition};
+use levada_table_sync::UnreadTables;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Stands for the tables of a fault that covers several.
+const UNCAPTURED_TABLES: &str = "(tables that are not captured)";
+
+/// The source's side of all copies at one moment.
+pub struct Samples {
+    /// The sample of each sink that keeps a copy.
+    pub by_sink: BTreeMap<String, Sample>,
+    /// Whether every sink of the tables has declared what it does. Otherwise one without a sample may keep a copy too.
+    pub is_complete: bool,
+}
+
+impl Samples {
+    /// `source` has the evidence of the source's task, which has to be older than `pipeline`. `unread` has the tables of
+    /// a change log that lacked rows then.
+    pub fn new(pipeline: &Pipeline, source: &Sample, unread: &UnreadTables) -> Self {
+        let consumers = Consumers::of(pipeline);
+        let is_mirror = |sink: &str| pipeline.sink(sink).is_some_and(|sink| sink.connector.is_mirror);
+
+        let mut by_sink = BTreeMap::new();
+        let mut add = |sink: &str, copy| {
+            by_sink.entry(sink.to_owned()).or_insert_with(|| source.clone()).copies.push(copy);
+        };
+        for record in pipeline.captured() {
+            let facts = consumers.facts(record);
+            for sink in facts.sinks.iter().filter(|sink| facts.is_mirror && is_mirror(&sink.name)) {
+                add(&sink.name, CopySample::new(&facts, sink, pipeline.topics(record)));
+            }
+            for log in facts.logs.iter().filter(|log| !facts.is_mirror && log.is_direct) {
+                add(&log.name, CopySample::of_log(&facts, log, pipeline.topics(record), unread));
+            }
+        }
+
+        for log in pipeline.sinks.iter().filter(|sink| !pipeline.is_mirror() && sink.role == Role::ChangeLog) {
+            if let Some(sample) = by_sink.get_mut(log.name()) {
+                add_uncaptured(pipeline, log, sample);
+            }
+        }
+        Self { by_sink, is_complete: pipeline.captured().all(|record| consumers.are_known(record)) }
+    }
+}
+
+/// Adds the selected tables that the source cannot capture. Without them, a change log would look complete.
+fn add_uncaptured(pipeline: &Pipeline, log: &Sink, sample: &mut Sample) {
+    let source = &pipeline.source;
+
+    for fault in source.connector.faults_of(TableCondition::NotCaptured) {
+        // Such a table has no topic yet. Without its name, it may be any table.
+        let topic = source.prefix.as_ref().zip(fault.table.as_ref()).map(|(prefix, table)| format!("{prefix}.{table}"));
+        let may_read = source.has_transforms || topic.is_none_or(|topic| log.subscription.contains(&topic));
+
+        let name = fault.table.as_deref().unwrap_or(UNCAPTURED_TABLES);
+        if may_read && sample.copies.iter().all(|copy| copy.table != name) {
+            sample.copies.push(CopySample::uncaptured(name));
+        }
+    }
+}
+
+impl Freshness {
+    /// Takes a sample, and facts whose positions of `sink` were listed after it. `differs` says whether the sink's last
+    /// verification has found a source table different.
+    pub fn observe_sink(
+        &mut self,
+        pipeline: &Pipeline,
+        sink: &str,
+        sample: &Sample,
+        differs: impl Fn(&str) -> bool,
+        now_ms: i64,
+    ) {
+        let Some(sink) = pipeline.sink(sink) else { return };
+        let Some(mut positions) = sink.positions.as_ref().map(|positions| positions.committed()) else { return };
+
+        let is_mirror = pipeline.is_mirror();
+        let reread = if is_mirror { reread_tables(pipeline, sample) } else { BTreeSet::new() };
+        if !is_mirror {
+            add_unused_topics(&mut positions, sample, &pipeline.source.connector.topics);
+        }
+
+        // Only a running sink checks that its offsets describe its present target.
+        let is_unchecked = !is_mirror && !sink.connector.is_working;
+        let condition = |copy: &CopySample| match reported(pipeline, sink, copy) {
+            // Users may remove the files of a change log, so a difference there is only a finding.
+            _ if is_mirror && differs(&copy.table) => CopyCondition::Differs,
+            CopyCondition::Sound if is_unchecked || reread.contains(copy.table.as_str()) => CopyCondition::Stopped,
+            condition => condition,
+        };
+        self.observe(sample, &positions, condition, now_ms);
+    }
+}
+
+/// The tables whose rows the source has begun to read again since the sample.
+fn reread_tables<'a>(pipeline: &'a Pipeline, sample: &Sample) -> BTreeSet<&'a str> {
+    let copies: BTreeMap<_, _> = sample.copies.iter().map(|copy| (copy.table.as_str(), copy)).collect();
+
+    let reread = pipeline.records.iter().filter(|record| {
+        let copy = copies.get(record.table.as_str());
+        copy.is_some_and(|copy| copy.topics.contains(&record.topic) && copy.is_superseded_by(record))
+    });
+    reread.map(|record| record.table.as_str()).collect()
+}
+
+/// A change log's table has no topic until its first row, and is complete without one. A deleted topic is `written`.
+fn add_unused_topics(positions: &mut Vec<SinkPosition>, sample: &Sample, written: &BTreeSet<String>) {
+    let mut unused: BTreeSet<_> = sample.copies.iter().flat_map(|copy| &copy.topics).map(String::as_str).collect();
+    for topic in positions.iter().map(|position| &*position.partition.topic).chain(written.iter().map(String::as_str)) {
+        unused.remove(topic);
+    }
+
+    for topic in unused {
+        let partition = TopicPartition { topic: topic.into(), partition: 0 };
+        positions.push(SinkPosition { partition, committed: 0, end_offset: 0 });
+    }
+}
+
+/// What the tasks of both connectors report about a copy.
+fn reported(pipeline: &Pipeline, sink: &Sink, copy: &CopySample) -> CopyCondition {
+    let connectors = [&pipeline.source.connector, &sink.connector];
+
+    // A list that may be cut proves nothing about the tables that it lacks.
+    let mut is_stopped = connectors.iter().any(|connector| connector.may_omit_faults);
+
+    let faults = connectors.iter().flat_map(|connector| &connector.faults);
+    for fault in faults.filter(|fault| fault.concerns(&copy.table, &copy.topics)) {
+        if fault.condition.is_damage() {
+            return CopyCondition::Differs;
+        }
+        is_stopped |= matches!(fault.condition, TableCondition::Stopped | TableCondition::Held);
+    }
+
+    if is_stopped { CopyCondition::Stopped } else { CopyCondition::Sound }
+}

@@ -1,0 +1,235 @@
+//! Single decisions of the reconciler, from the facts of a pipeline to its commands.
+
+use super::world::{Preset, SOURCE, World};
+use crate::*;
+use levada_connector_api::{Diagnostic, TableCondition, TableFault};
+use levada_table_sync::{
+    Review, TableRecord, Unlogged,
+    change::{Certainty, Change, DROPPED, GONE, RESTRICTED, UNPUBLISHED},
+    history::GAP,
+};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn step(pipeline: &Pipeline) -> Vec<Command> {
+    Reconciler::new(0, true).step(pipeline, &[], SECOND)
+}
+
+fn published(commands: &[Command]) -> &Publication {
+    let publication = commands.iter().find_map(|command| match command {
+        Command::Publish(publication) => Some(publication),
+        _ => None,
+    });
+    publication.unwrap()
+}
+
+/// Applies the source's reviews among the commands.
+fn store_reviews(pipeline: &mut Pipeline, commands: &[Command]) {
+    for command in commands {
+        if let Command::StoreReviews { reviews, .. } = command {
+            pipeline.source.connector.reviews.extend(reviews.clone());
+        }
+    }
+}
+
+/// A pipeline whose first table has this change.
+fn changed(preset: Preset, certainty: Certainty, subject: &str) -> Pipeline {
+    let mut pipeline = World::new(0, preset).pipeline();
+    pipeline.records[0].changes = vec![Change { revision: 10, ..Change::new(certainty, subject, "it happened") }];
+    pipeline.records[0].revision = 10;
+    pipeline
+}
+
+#[test]
+fn logs_that_are_found_equal_after_a_gap_keep_only_the_finding_of_their_lost_history() {
+    let mut pipeline = changed(Preset::Changes, Certainty::Likely, GAP);
+    pipeline.sinks[0].connector.reviews.insert("a".to_owned(), Review::settled(10));
+
+    let commands = step(&pipeline);
+    let report = &published(&commands).tables[0];
+    assert_eq!(report.outdated_sinks, ["lake"]);
+    assert!(report.remarks.is_empty(), "{report:?}");
+
+    pipeline.sinks[1].connector.reviews.insert("a".to_owned(), Review::settled(10));
+    let commands = step(&pipeline);
+    assert!(published(&commands).tables.is_empty());
+    assert!(published(&commands).logs.as_ref().unwrap().is_empty());
+
+    // A crash must not end the report before its successors are stored.
+    let settled_at = commands.iter().position(|command| matches!(command, Command::StoreReviews { .. })).unwrap();
+    let losses = commands[..settled_at].iter().filter(|command| matches!(command, Command::AddLostHistory { .. }));
+    assert_eq!(losses.count(), 2);
+}
+
+#[test]
+fn a_gap_that_was_dismissed_under_an_earlier_release_leaves_no_lost_history_but_the_next_one_does() {
+    let losses = |pipeline: &Pipeline| {
+        step(pipeline).iter().filter(|command| matches!(command, Command::AddLostHistory { .. })).count()
+    };
+    let mut pipeline = changed(Preset::Changes, Certainty::Likely, GAP);
+    pipeline.records[0].changes[0].has_own_id = false;
+
+    let report = ChangedTable::diagnostics(SOURCE, &published(&step(&pipeline)).tables).remove(0);
+    let dismissal = report.with_kind(ChangedTable::TABLE_CHANGED).id();
+    for sink in &mut pipeline.sinks {
+        sink.connector.reviews.insert("a".to_owned(), Review::settled(10));
+    }
+    assert_eq!(losses(&pipeline), 2);
+
+    pipeline.source.dismissals.push(dismissal);
+    assert_eq!(losses(&pipeline), 0);
+
+    pipeline.records[0].changes[0].has_own_id = true;
+    assert_eq!(losses(&pipeline), 2);
+}
+
+#[test]
+fn what_a_publication_has_omitted_is_lost_history_once_for_each_log() {
+    let losses =
+        |commands: &[Command]| commands.iter().filter(|one| matches!(one, Command::AddLostHistory { .. })).count();
+
+    for (certainty, subject, expected) in
+        [(Certainty::Notice, UNPUBLISHED, 2), (Certainty::Likely, RESTRICTED, 2), (Certainty::Possible, RESTRICTED, 0)]
+    {
+        let mut pipeline = changed(Preset::Changes, certainty, subject);
+        for sink in &mut pipeline.sinks {
+            sink.connector.reviews.insert("a".to_owned(), Review::settled(10));
+        }
+
+        let commands = step(&pipeline);
+        assert_eq!(losses(&commands), expected, "{subject}");
+        assert!(published(&commands).tables.is_empty(), "{subject}");
+
+        store_reviews(&mut pipeline, &commands);
+        assert_eq!(losses(&step(&pipeline)), 0, "{subject}");
+    }
+}
+
+#[test]
+fn a_drop_is_one_event_for_change_logs_and_a_finding_for_copies() {
+    let events = |commands: &[Command]| commands.iter().filter(|one| matches!(one, Command::Announce { .. })).count();
+
+    for subject in [GONE.to_owned(), format!("{DROPPED}c2")] {
+        let mut pipeline = changed(Preset::Changes, Certainty::Notice, &subject);
+        let mut reconciler = Reconciler::new(0, true);
+
+        let commands = reconciler.step(&pipeline, &[], SECOND);
+        assert!(published(&commands).tables.is_empty());
+        assert_eq!(events(&commands), 1);
+        assert_eq!(events(&reconciler.step(&pipeline, &[], SECOND)), 0);
+
+        store_reviews(&mut pipeline, &commands);
+        assert_eq!(events(&step(&pipeline)), 0, "a restart repeats it");
+
+        pipeline.sinks[0].role = Role::Keyed;
+        assert_eq!(published(&step(&pipeline)).tables[0].notices.len(), 1);
+    }
+
+    let risk = changed(Preset::Changes, Certainty::Notice, "later value");
+    assert_eq!(published(&step(&risk)).tables[0].notices.len(), 1);
+}
+
+#[test]
+fn none_of_150_stopped_tables_is_compared() {
+    let mut pipeline = changed(Preset::None, Certainty::Likely, "moved");
+    let record = |number| TableRecord {
+        table: format!("t{number}"),
+        topic: format!("t{number}"),
+        ..pipeline.records[0].clone()
+    };
+    pipeline.records = (0..=150).map(record).collect();
+    pipeline.sinks.truncate(1);
+
+    let stop = |number| Diagnostic::degraded("stopped").with_topic(format!("t{number}"));
+    pipeline.sinks[0].connector.faults =
+        (0..150).map(|number| TableFault::new(TableCondition::Stopped, &stop(number))).collect();
+
+    let compared = step(&pipeline).into_iter().find_map(|command| match command {
+        Command::Compare(request) => Some(request.tables),
+        _ => None,
+    });
+    assert_eq!(compared.unwrap(), ["t150"]);
+}
+
+#[test]
+fn a_repair_waits_for_the_new_configuration_and_for_no_time() {
+    let signals = |world: &World| world.executed.iter().filter(|one| matches!(one, Command::Signal { .. })).count();
+    let mut world = World::new(0, Preset::Changes);
+    world.add_default("lake", "a");
+
+    world.is_reconfiguring = true;
+    for _ in 0..5 {
+        world.tick(SECOND * 3600);
+    }
+    assert_eq!(signals(&world), 0);
+
+    // One tick lists the consumer groups.
+    world.is_reconfiguring = false;
+    world.tick(Duration::ZERO);
+    world.tick(Duration::ZERO);
+    assert_eq!(signals(&world), 1);
+}
+
+#[test]
+fn an_automatic_repair_yields_to_one_user() {
+    let mut world = World::new(0, Preset::Mirror);
+    world.unlogged("copy", "a", Unlogged::Cascade, true);
+    world.tick(SECOND);
+    assert!(matches!(world.executed.last(), Some(Command::Compare(request)) if request.repairs));
+
+    world.request("b").unwrap();
+    assert_eq!(world.request("c"), Err(Interruption::Busy(SOURCE.to_owned()).into()));
+
+    let pipeline = world.pipeline();
+    let commands = world.worker.reconciler.step(&pipeline, &[], world.worker.uptime);
+    assert!(commands.iter().any(|command| matches!(command, Command::CancelComparison(_))));
+
+    let moved = RunPhase::Ended(Some(Interruption::Moved(SOURCE.to_owned())));
+    assert!(matches!(world.worker.reconciler.forget(SOURCE).last(), Some(Command::ShowRun(run)) if run.phase == moved));
+}
+
+#[test]
+fn a_request_is_rejected_with_its_reason() {
+    type Edit = fn(&mut Pipeline, &mut ResyncRequest);
+    let cases: [(Edit, &str); 6] = [
+        (|pipeline, _| pipeline.source.connector.halt = Some(Halt::Paused), "is PAUSED"),
+        (|pipeline, _| pipeline.records.clear(), "has stored no tables"),
+        (|_, request| request.all = true, "either all tables or the named ones"),
+        (|_, request| request.tables[0].push('x'), "captures no table ax; its tables include a, b, c"),
+        (|_, request| request.tables.clear(), "reports no table that needs"),
+        (|pipeline, _| pipeline.source.connector.rows.truncates_before_snapshot = true, "empty the copy in sink copy"),
+    ];
+
+    for (edit, expected) in cases {
+        let mut pipeline = World::new(0, Preset::None).pipeline();
+        pipeline.sinks[0].connector.rows.applies_truncations = true;
+        let mut request = ResyncRequest { tables: vec!["a".to_owned()], ..ResyncRequest::default() };
+        assert!(Reconciler::new(0, true).request(&pipeline, &request, SECOND).is_ok());
+
+        edit(&mut pipeline, &mut request);
+        let rejection = Reconciler::new(0, true).request(&pipeline, &request, SECOND).unwrap_err().to_string();
+        assert!(rejection.contains(expected), "{rejection}");
+    }
+}
+
+#[test]
+fn a_topic_counts_as_deleted_only_if_later_positions_and_the_cluster_lack_it() {
+    let mut pipeline = World::new(0, Preset::Changes).pipeline();
+    pipeline.sinks.truncate(1);
+    pipeline.sinks[0].positions.as_mut().unwrap().partitions.remove(0);
+
+    let mut reconciler = Reconciler::new(0, true);
+    let mut actions = |pipeline: &Pipeline, responses: &[Response], seconds| {
+        let commands = reconciler.step(pipeline, responses, SECOND * seconds);
+        let finds = commands.iter().any(|command| matches!(command, Command::FindTopic(topic) if topic == "a"));
+        (finds, commands.iter().any(|command| matches!(command, Command::AddGap { .. })))
+    };
+
+    assert_eq!(actions(&pipeline, &[], 10), (false, false));
+    assert_eq!(actions(&pipeline, &[], 1000), (false, false));
+
+    pipeline.sinks[0].positions.as_mut().unwrap().requested_at = SECOND * 11;
+    assert_eq!(actions(&pipeline, &[], 2000), (true, false));
+    assert_eq!(actions(&pipeline, &[Response::MissingTopic("a".to_owned())], 2000), (false, true));
+}

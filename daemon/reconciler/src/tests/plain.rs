@@ -1,0 +1,152 @@
+//! The reports and comparisons of a source without `preset=mirror`.
+
+use crate::*;
+use levada_connector_api::Severity;
+use levada_table_sync::{
+    FailedAttempt, Review, TableRecord,
+    change::{
+        Certainty::{self, Certain, Likely, Notice, Possible},
+        Change,
+    },
+};
+
+fn record(certainty: Certainty) -> TableRecord {
+    let change = Change { revision: 10, ..Change::new(certainty, "", "it moved") };
+    TableRecord { table: "public.a b".to_owned(), changes: vec![change], ..TableRecord::default() }
+}
+
+fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
+    TableFacts { record: record.clone(), is_mirror: false, own: own.clone(), sinks: sinks.to_vec(), logs: Vec::new() }
+        .assess()
+}
+
+/// The source's diagnostics with this severity.
+pub(super) fn messages(assessment: &Assessment, severity: Severity) -> Vec<String> {
+    let all = ChangedTable::diagnostics("shop", std::slice::from_ref(&assessment.report));
+    all.iter().filter(|report| report.severity == severity).map(ToString::to_string).collect()
+}
+
+/// `D` for DEGRADED, `f` for a finding or `-` for nothing.
+pub(super) fn shown(assessment: &Assessment) -> &'static str {
+    match [Severity::Degraded, Severity::Note].map(|severity| messages(assessment, severity).len()) {
+        [0, 0] => "-",
+        [0, _] => "f",
+        _ => "D",
+    }
+}
+
+fn sink(review: Review) -> KeyedSink {
+    KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review, ..KeyedSink::default() }
+}
+
+/// For each certainty: what is shown, and `c` if a comparison is due.
+fn outcomes(own: &Review, sinks: &[KeyedSink]) -> String {
+    let outcome = |certainty| {
+        let assessment = assess(&record(certainty), own, sinks);
+        let shown = shown(&assessment);
+        format!("{shown}{}", if assessment.steps.is_empty() { "" } else { "c" })
+    };
+    [Certain, Likely, Possible, Notice].map(outcome).join(" ")
+}
+
+#[test]
+fn the_health_follows_the_certainty_and_the_comparisons() {
+    let none = Review::default;
+    let undecided = |revision, is_final| Review {
+        undecided: Some(FailedAttempt { revision, is_final, ..FailedAttempt::default() }),
+        ..none()
+    };
+    assert_eq!(outcomes(&none(), &[]), "f f - f");
+    for (sink, expected) in [
+        (sink(none()), "D fc -c f"),
+        (sink(Review { settled: 10, ..none() }), "- - - f"),
+        (sink(Review { settled: 9, ..none() }), "D fc -c f"),
+        (sink(Review { differed: 11, ..none() }), "D D D f"),
+        (sink(undecided(11, false)), "D fc fc f"),
+        (sink(undecided(11, true)), "D D f f"),
+        (sink(undecided(9, true)), "D fc -c f"),
+        (KeyedSink { compares: false, ..sink(none()) }, "D D - f"),
+        (KeyedSink { is_direct: false, ..sink(none()) }, "fc fc -c f"),
+        (KeyedSink { is_direct: false, ..sink(undecided(11, true)) }, "f f - f"),
+    ] {
+        assert_eq!(outcomes(&none(), std::slice::from_ref(&sink)), expected, "{sink:?}");
+    }
+}
+
+#[test]
+fn a_dismissal_covers_only_the_changes_and_differences_before_it() {
+    let differed = [sink(Review { differed: 7, ..Review::default() })];
+    let dismissed = |dismissed| Review { dismissed, accepted: dismissed + 3, ..Review::default() };
+    assert_eq!(outcomes(&dismissed(10), &differed), "- - - -");
+    assert_eq!(outcomes(&dismissed(5), &differed), "D fc -c f");
+}
+
+#[test]
+fn the_advice_allows_the_deletes_that_the_copies_need() {
+    let differing = |rows| sink(Review { differed: 11, max_deletes: Some(rows), ..Review::default() });
+    let repaired = sink(Review { settled: 12, ..differing(900).review });
+    let (mut record, sinks) = (record(Likely), [differing(200), differing(30), repaired]);
+    let assessment = assess(&record, &Review::default(), &sinks);
+    let mut causes = messages(&assessment, Severity::Degraded);
+    causes.push(OutdatedCopy::by_sink(&[assessment.report])["copy"][0].diagnostic("shop").to_string());
+    let command = "`levada resync shop 'public.a b' --max-deletes 200`";
+    assert!(causes.len() == 2 && causes.iter().all(|cause| cause.contains(command)), "{causes:?}");
+    record.changes[0].removes_rows = true;
+    assert_eq!(assess(&record, &Review::default(), &sinks).report.max_deletes, None, "the default has no limit then");
+}
+
+#[test]
+fn a_change_stays_open_until_every_sink_is_equal() {
+    let equal = sink(Review { settled: 12, ..Review::default() });
+    let other = KeyedSink { name: "lake".to_owned(), ..sink(Review::default()) };
+    let assessment = assess(&record(Certain), &Review::default(), &[equal.clone(), other]);
+    assert_eq!(assessment.settlement, None);
+    assert_eq!(
+        messages(&assessment, Severity::Degraded),
+        ["table public.a b changed without row events: it moved; the copy in sink lake is out of date. Run \
+              `levada resync shop 'public.a b'`. To accept this instead, run `levada resync shop 'public.a b' --dismiss`"]
+    );
+    assert_eq!(assess(&record(Certain), &Review::default(), &[equal]).settlement, Some(Review::settled(10)));
+}
+
+#[test]
+fn an_equal_copy_does_not_close_a_change_that_files_lack() {
+    for (certainty, sent, is_direct, expected) in [
+        (Certain, 9, true, "D"),
+        (Certain, 9, false, "f"),
+        (Likely, 9, true, "D"),
+        (Possible, 9, true, "-"),
+        (Certain, 10, true, "-"),
+    ] {
+        let sinks = vec![sink(Review::settled(10))];
+        let logs = vec![ChangeLog { name: "lake".to_owned(), is_direct, ..ChangeLog::default() }];
+        let facts = TableFacts { record: record(certainty), is_mirror: false, own: Review::sent(sent), sinks, logs };
+        let result = facts.assess();
+        assert_eq!((shown(&result), result.settlement.is_some()), (expected, expected == "-"), "{facts:?}");
+    }
+}
+
+#[test]
+fn a_risk_is_only_a_finding_of_files_and_a_reload_leaves_only_its_lost_history() {
+    use levada_table_sync::{change::CONVERTED, history::GAP};
+
+    for (subjects, is_reloaded_after_gap, expected) in [
+        (["cascade", CONVERTED], true, "f"),
+        (["added a", CONVERTED], true, "D"),
+        (["added a", GAP], true, "-"),
+        ([GAP, "added a"], true, "D"),
+        (["cascade", GAP], false, "D"),
+    ] {
+        let change = |(revision, subject)| Change { revision, ..Change::new(Likely, subject, "it moved") };
+        let record = TableRecord { changes: (1..).zip(subjects).map(change).collect(), ..TableRecord::default() };
+        let logs =
+            vec![ChangeLog { name: "lake".to_owned(), is_direct: true, is_reloaded_after_gap, ..ChangeLog::default() }];
+
+        let assessment = TableFacts { record, logs, ..TableFacts::default() }.assess();
+
+        assert_eq!(shown(&assessment), expected, "{subjects:?}");
+        assert_eq!(assessment.settlement.is_some(), expected == "-", "{subjects:?}");
+        let is_reloaded = is_reloaded_after_gap && subjects.contains(&GAP);
+        assert_eq!(assessment.lost_history.len(), usize::from(is_reloaded), "{subjects:?}");
+    }
+}
