@@ -1,0 +1,194 @@
+//! The part of a query that finds and reads the files of a folder.
+
+use super::{
+    ADDED, FileFormat, FolderFormat, LogQuery, Query,
+    sql::{distinct, list, literal, quoted, unused_name, with_columns},
+};
+use levada_table_sync::format::keyed_rows::FILE_COLUMNS;
+
+/// The only column by which DuckDB 1 skips a file without opening it.
+const FILE_NAME: &str = "filename";
+
+/// Where the records of a topic are.
+#[derive(Clone, Copy, Debug)]
+pub struct LogFolder<'a> {
+    /// Its path or URL.
+    pub path: &'a str,
+    /// How it stores them.
+    pub format: FolderFormat,
+    /// Whether it is known to have files. DuckDB fails on a folder without any, so otherwise the query checks first.
+    pub has_data: bool,
+    /// Distinguishes the query's variables from those of other queries, regardless of case.
+    pub label: &'a str,
+}
+
+impl LogFolder<'_> {
+    /// The query for all records.
+    pub fn all_records(self) -> Query {
+        self.query(format!("SELECT * FROM {}", self.relation(&["no_records".to_owned()])))
+    }
+
+    /// The query for the current rows in a folder of `preset=table`. Files from before that preset have no `__key`.
+    pub fn keyed_rows(self) -> Query {
+        let added = FILE_COLUMNS.map(str::to_owned);
+        let records = self.relation(&[added.as_slice(), &["no_records".to_owned()]].concat());
+
+        self.query(format!(
+            "SELECT * EXCLUDE ({})
+FROM {}
+QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offset DESC) = 1 AND __op <> 'd')",
+            FILE_COLUMNS.join(", "),
+            with_columns(&records, &added)
+        ))
+    }
+
+    /// The query for a folder that has the current rows of `table`. It may keep dropped columns too.
+    pub fn mirrored_rows(self, table: &LogQuery) -> Query {
+        let columns = distinct(table.columns.iter().cloned());
+        self.query(format!("SELECT {}\nFROM {}", list(&columns), with_columns(&self.relation(&columns), &columns)))
+    }
+
+    /// The query that rebuilds the current rows of `table` from its changes.
+    pub fn current_rows(self, table: &LogQuery) -> Query {
+        let stored = table.stored_names();
+        let empty = [stored.as_slice(), &ADDED.map(str::to_owned)].concat();
+
+        let format = match self.format {
+            FolderFormat::Files(format) if table.is_redefined => format,
+            _ => return self.query(table.current_rows(&self.relation(&empty))),
+        };
+
+        // DuckDB cannot unite all types with those of earlier files, and a view cannot choose its own files.
+        let files = format!("{} files", self.label);
+        let has_file_name = stored.iter().chain(&table.former).any(|name| name.eq_ignore_ascii_case(FILE_NAME));
+        let latest = self.since_truncation(format, &format!("getvariable({})", literal(&files)), has_file_name);
+        let mut query = self.query(table.current_rows(&self.unless_empty(latest, &empty)));
+
+        query.variables.push(set_variable(&files, &self.latest_files(format, &stored)));
+        Query { has_fixed_files: true, ..query }
+    }
+
+    fn query(self, select: String) -> Query {
+        let mut variables = Vec::new();
+        if !self.has_data {
+            let is_empty = format!("SELECT count(*) = 0 FROM glob({})", self.pattern());
+            variables.push(set_variable(&self.empty_variable(), &is_empty));
+        }
+        Query { variables, select, has_fixed_files: false }
+    }
+
+    fn empty_variable(self) -> String {
+        format!("{} is empty", self.label)
+    }
+
+    /// A literal with the pattern of its files, or of one that each Iceberg table has.
+    fn pattern(self) -> String {
+        // A wildcard in the directory's own name would select the files of other directories.
+        let directory = self.path.replace('[', "[[]").replace('*', "[*]").replace('?', "[?]");
+        let files = match self.format {
+            FolderFormat::Files(FileFormat::Parquet) => "**/*.parquet",
+            FolderFormat::Files(FileFormat::Json) => "**/*.json*",
+            FolderFormat::Iceberg => "metadata/version-hint.*",
+        };
+        literal(&format!("{directory}/{files}"))
+    }
+
+    /// All its records. Without files, the relation has the columns `empty`.
+    fn relation(self, empty: &[String]) -> String {
+        let records = match self.format {
+            FolderFormat::Files(format) => read_all(format, &self.pattern()),
+            FolderFormat::Iceberg => format!("iceberg_scan({})", literal(self.path)),
+        };
+        self.unless_empty(records, empty)
+    }
+
+    fn unless_empty(self, records: String, empty: &[String]) -> String {
+        if self.has_data {
+            return records;
+        }
+
+        let variable = literal(&self.empty_variable());
+        let no_records = literal(&self.no_records(empty));
+        format!("query(if(getvariable({variable}), {no_records}, {}))", literal(&format!("FROM {records}")))
+    }
+
+    /// A query without rows, which fails once the folder has a file. DuckDB would skip a mere condition if the user's query
+    /// compares a column that is a constant NULL.
+    fn no_records(self, columns: &[String]) -> String {
+        let columns: Vec<_> = columns.iter().map(|name| format!("error(message) AS {}", quoted(name))).collect();
+        let message = self.outdated("its first file");
+
+        format!(
+            "SELECT {} FROM (SELECT {message} AS message FROM glob({})) WHERE error(message)",
+            columns.join(", "),
+            self.pattern()
+        )
+    }
+
+    /// The records of the `files` that [`Self::latest_files`] has found, and those of later files. It fails rather than
+    /// omit a later file that it cannot read.
+    fn since_truncation(self, format: FileFormat, files: &str, has_file_name: bool) -> String {
+        let pattern = self.pattern();
+        let latest = read_all(format, &format!("{files}.latest"));
+        let is_later = |file: &str| format!("NOT list_contains({files}.known, {file})");
+
+        if format == FileFormat::Json || has_file_name {
+            let message = self.outdated("new files");
+            return format!(
+                "(FROM {latest}
+    WHERE (SELECT if(count(*) = 0, true, error({message})) FROM glob({pattern}) WHERE {}))",
+                is_later("file")
+            );
+        }
+
+        // Without `union_by_name`, the first file decides the columns, and DuckDB would drop or convert others silently.
+        let message = self.outdated("new files with other columns");
+        format!(
+            "(FROM (
+    FROM {latest}
+    UNION ALL BY NAME
+    FROM read_parquet([{files}.newest, {pattern}], filename = true, hive_partitioning = false)
+    WHERE {})
+  WHERE (SELECT if(count(DISTINCT fields) = 1, true, error({message})) FROM (
+    SELECT list_sort(list((name, type, converted_type, logical_type, scale)::varchar)) AS fields
+    FROM parquet_schema({pattern})
+    WHERE file_name = {files}.newest OR {} GROUP BY file_name)))",
+            is_later(FILE_NAME),
+            is_later("file_name")
+        )
+    }
+
+    /// A literal with the error of a query whose variables no longer describe the folder.
+    fn outdated(self, news: &str) -> String {
+        literal(&format!("{} has received {news} since the script ran. Run the script again.", self.label))
+    }
+
+    /// The query for a struct with the files from the last truncation on (`latest`), the `newest` one, and all that are
+    /// `known`. Without earlier files, `latest` is their pattern, which includes later ones, and `known` is NULL.
+    fn latest_files(self, format: FileFormat, columns: &[String]) -> String {
+        let file = unused_name("__file", columns);
+        let reader = format.reader();
+        let pattern = self.pattern();
+        let records = format!("{reader}({pattern}, filename = '{file}', hive_partitioning = false)");
+        let records = self.unless_empty(records, &[file.clone(), "__op".to_owned(), "__offset".to_owned()]);
+
+        format!(
+            "WITH files AS (
+    SELECT {file} AS file, max(__offset) AS last_offset,
+      max(__offset) >= coalesce(max(max(__offset) FILTER (__op = 't')) OVER (), 0) AS is_latest
+    FROM {records} GROUP BY {file})
+  SELECT {{
+    latest: if(bool_and(is_latest), [{pattern}], list(file) FILTER (is_latest)),
+    newest: arg_max(file, last_offset),
+    known: if(bool_and(is_latest), NULL, list(file))}} FROM files"
+        )
+    }
+}
+
+fn read_all(format: FileFormat, paths: &str) -> String {
+    format!("{}({paths}, union_by_name = true, hive_partitioning = false)", format.reader())
+}
+
+fn set_variable(name: &str, query: &str) -> String {
+    format!("SET VARIABLE {} = (\n  {query});\n", quoted(name))
+}
