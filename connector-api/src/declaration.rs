@@ -49,6 +49,33 @@ pub struct Declaration {
     pub upsert_key: Option<Vec<String>>,
     /// What it does with the rows of tables.
     pub rows: RowHandling,
+    /// Where its data is, as users see it, such as `s3://lake`. It must not contain credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    /// The database whose changes a source captures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub database: Option<CapturedDatabase>,
+    /// The files or the list that a source reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub input: Option<SourceInput>,
+    /// The key to which an edit of its pipeline writes a new password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_key: Option<String>,
+    /// Whether it has a verifier for this configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub can_verify: Option<bool>,
+    /// The keys whose values a source's offsets are stored under. After a change, it no longer finds them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub offset_keys: Vec<String>,
+    /// The further keys that decide what a source reads. After a change, it keeps offsets that may no longer fit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub input_keys: Vec<String>,
+    /// What separates the prefix, the schema and the table in a CDC source's topics.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_delimiter: Option<String>,
+    /// The topics that a CDC source may share with others, such as those of heartbeats. Set it with [`Self::topic_delimiter`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shared_topics: Vec<String>,
 }
 
 impl Declaration {
@@ -58,6 +85,65 @@ impl Declaration {
         let path = path.map(|path| path.as_ref().trim().to_owned());
         Self { local_path: path.filter(|path| !path.is_empty()), ..self }
     }
+
+    /// Sets [`Self::address`]. A blank address is none.
+    #[must_use]
+    pub fn with_address(self, address: Option<impl AsRef<str>>) -> Self {
+        let address = address.map(|address| address.as_ref().trim().to_owned());
+        Self { address: address.filter(|address| !address.is_empty()), ..self }
+    }
+
+    /// Adds to [`Self::offset_keys`].
+    #[must_use]
+    pub fn with_offset_keys(mut self, keys: &[&str]) -> Self {
+        self.offset_keys.extend(keys.iter().map(|key| (*key).to_owned()));
+        self
+    }
+
+    /// Adds to [`Self::input_keys`].
+    #[must_use]
+    pub fn with_input_keys(mut self, keys: &[&str]) -> Self {
+        self.input_keys.extend(keys.iter().map(|key| (*key).to_owned()));
+        self
+    }
+}
+
+/// The database of a CDC source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct CapturedDatabase {
+    /// The server's name or IP address. Commas separate several servers.
+    pub host: String,
+    /// The server's port, if that is known.
+    pub port: Option<u16>,
+    /// The database's name, unless the source reads the whole server's log.
+    pub name: Option<String>,
+}
+
+impl CapturedDatabase {
+    /// Describes a database.
+    pub fn new(host: &str, port: Option<u16>, name: Option<&str>) -> Self {
+        Self { host: host.to_owned(), port, name: name.map(str::to_owned) }
+    }
+}
+
+/// What a source reads, as it is configured. The worker compares it, and never shows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum SourceInput {
+    /// The files of a local directory.
+    Directory(String),
+    /// The objects of a bucket or a container.
+    Bucket {
+        /// The bucket's name.
+        name: String,
+        /// The directory within it, which may be empty.
+        directory: String,
+    },
+    /// The records at a URL, which may be a template.
+    Url(String),
 }
 
 /// What a CDC source or a sink does with the rows of tables. The worker derives from this which sinks keep a copy of a table, and
@@ -70,6 +156,12 @@ pub struct RowHandling {
     pub skips_rows: bool,
     /// Whether a source leaves out deletes, or a sink ignores them.
     pub skips_deletes: bool,
+    /// Whether a CDC source leaves out truncations.
+    pub skips_truncations: bool,
+    /// Whether a source reads nothing of its [input](Declaration::input) twice, and changes no earlier row.
+    pub consumes_input: bool,
+    /// Whether a source leaves the same rows however often it reads its input.
+    pub is_idempotent: bool,
     /// Whether a source sends a truncation before it sends a table's rows again.
     pub truncates_before_snapshot: bool,
     /// Whether a source reads its tables again after a gap in its stream.

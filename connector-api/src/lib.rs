@@ -56,7 +56,7 @@ pub use config::{Config, ConfigDef, ConnectorConfig};
 pub use connector::{
     ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange, PLUGIN_MANIFEST,
 };
-pub use declaration::{Declaration, RowHandling, Setting};
+pub use declaration::{CapturedDatabase, Declaration, RowHandling, Setting, SourceInput};
 pub use diagnostic::{
     Action, Diagnostic, DiagnosticKind, Ends, Fix, Impact, KindSpec, KindTable, Remedy, ResyncTables,
 };

@@ -174,6 +174,11 @@ impl Key {
     pub fn is_secret(&self) -> bool {
         self.kind == Type::Password
     }
+
+    /// Whether it is in the group `Local files`, whose values the node checks as paths on its machine.
+    pub fn is_local_path(&self) -> bool {
+        self.group.as_deref() == Some("Local files")
+    }
 }
 
 /// A rule over several keys. Its errors are reported with those of single keys.

@@ -22,6 +22,7 @@ use levada_iceberg::{
     Table,
     catalog::{Catalog, CatalogConfig, CatalogError, LoadedTable, TableIdent},
 };
+use levada_table_sync::setup::database::Endpoint;
 use std::sync::Arc;
 
 /// Attempts to change the offsets of a table that others commit to.
@@ -61,7 +62,9 @@ impl SinkConnector for IcebergSink {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        let mut declared = Declaration::default();
+        let mut declared = Declaration::default().with_address(crate::registration::MirrorTarget.address(config));
+        declared.can_verify = Some(true);
+
         // These also describe the Java original, whose other keys may be invalid here.
         let is = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
         declared.rows.upserts_records = is("iceberg.tables.upsert-mode-enabled", "true")

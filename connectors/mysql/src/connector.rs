@@ -14,6 +14,7 @@ use levada_connector_api::{
     verify::SourceCheck,
 };
 use levada_connector_support::preview::poll_task;
+use levada_table_sync::setup::database::Endpoint;
 use std::time::Duration;
 
 /// What a preview sets, so that it reads rows without a lock, a stream or a write.
@@ -83,7 +84,9 @@ impl SourceConnector for MySqlSource {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        levada_connector_debezium::declaration::declare(config, "database")
+        let mut declared = levada_connector_debezium::declaration::declare(config, "database");
+        declared.database = levada_connector_debezium::declaration::database(config, 3306, None);
+        declared.with_address(crate::registration::MirrorSource.address(config))
     }
 
     fn task(&self) -> Box<dyn SourceTask> {

@@ -16,6 +16,7 @@ use levada_connector_api::{
     ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
     extension::Response, verify::SourceCheck,
 };
+use levada_table_sync::setup::database::Endpoint;
 use levada_table_sync::setup::remote;
 
 /// Debezium's PostgreSQL connector.
@@ -66,7 +67,11 @@ impl SourceConnector for PostgresSource {
         let database = config.get("database.dbname").map_or("", |name| name.trim());
         declared.server_objects.push(doctor::slot_object(&SLOT.name_in(config)));
         declared.server_objects.push(doctor::publication_object(&PUBLICATION.name_in(config), database));
+
+        declared.database = levada_connector_debezium::declaration::database(config, 5432, Some(database));
         declared
+            .with_address(crate::registration::MirrorSource.address(config))
+            .with_input_keys(&["database.dbname", "slot.name"])
     }
 
     fn extension(&self, name: &str, request: &[u8]) -> Response {

@@ -1,10 +1,130 @@
 //! What the worker infers from the names of keys about a connector that does not declare it: a jar, or an older plugin. Pure.
 //!
-//! No other code may read a connector's own keys for these facts.
+//! It also has the keys that must be known before a plugin runs. `cargo xtask tidy` keeps connectors' keys out of the daemon's
+//! other files. A new connector adds nothing here: it implements `declare`.
 
-use crate::preset;
-use levada_connector_api::{Config, ConnectorKind, Declaration, Preset};
+use crate::preset::{self, PresetKind};
+use levada_connector_api::{CapturedDatabase, Config, ConnectorKind, Declaration, Preset, SourceInput};
 use levada_reconciler::FileFormat;
+use levada_table_sync::setup::url::for_display;
+use levada_transforms::aliases;
+
+/// Keys that name the topic of a source's records, before its transforms.
+pub(crate) const SOURCE_TOPIC_KEYS: [&str; 2] = ["topic", "kafka.topic"];
+/// Keys that name another topic that a connector writes to.
+pub(crate) const TARGET_KEYS: [&str; 6] = [
+    "errors.deadletterqueue.topic.name",
+    "reporter.error.topic.name",
+    "reporter.result.topic.name",
+    "notification.sink.topic.name",
+    "schema.changes.topic",
+    "signal.kafka.topic",
+];
+/// Lists the prefixes of the keys of Debezium's post-processors.
+pub(crate) const POST_PROCESSORS: &str = "post.processors";
+/// The keys that decide how a connector represents values, apart from those of its transforms.
+pub(crate) const FORMAT_KEYS: [&str; 9] = [
+    "bigint.unsigned.handling.mode",
+    "binary.handling.mode",
+    "decimal.handling.mode",
+    "hstore.handling.mode",
+    "interval.handling.mode",
+    "money.fraction.digits",
+    "native.types",
+    "time.precision.mode",
+    "transforms",
+];
+/// The keys of Levada's own classes that name a file, a directory or a pattern, where an older library or a Java original
+/// does not have them in the group `Local files`.
+pub const PATH_KEYS: [&str; 9] = [
+    "file",
+    "path",
+    "input.path",
+    "error.path",
+    "finished.path",
+    "signal.file",
+    "schemaless.schema.file",
+    "buffer.spill.directory",
+    "transaction.spill.directory",
+];
+/// Endings of the keys and JDBC URL parameters that name a certificate, a key store or Google's credentials.
+pub const TLS_ENDINGS: [&str; 9] = [
+    "gcs.credentials.path",
+    "keystore.location",
+    "truststore.location",
+    "http.client.keystore",
+    "database.ssl.keystore",
+    "database.ssl.truststore",
+    "sslcert",
+    "sslkey",
+    "sslrootcert",
+];
+/// The keys under which a check reports a server that does not respond. The configuration was accepted earlier, so such an
+/// error more likely means an outage.
+pub const ADDRESS_KEYS: [&str; 2] = ["database.hostname", JDBC_URL];
+/// The key of the JDBC connectors' URL.
+pub const JDBC_URL: &str = "connection.url";
+
+const S3_BUCKET: &[&str] = &["s3.bucket.name", "aws.s3.bucket.name", "aws_s3_bucket"];
+const GCS_BUCKET: &[&str] = &["gcs.bucket.name"];
+const AZURE_CONTAINER: &[&str] = &["azblob.container.name", "azure.storage.container.name"];
+const BUCKET_KEYS: [(&str, &[&str]); 3] = [("s3", S3_BUCKET), ("gs", GCS_BUCKET), ("az", AZURE_CONTAINER)];
+
+/// The keys that identify the position of a family of sources.
+struct Family {
+    /// Parts of the class name, in lower case and without `-`.
+    classes: &'static [&'static str],
+    invalidating: &'static [&'static str],
+    uncertain: &'static [&'static str],
+}
+
+/// The first family that matches applies.
+const SOURCES: &[Family] = &[
+    Family {
+        classes: &["jdbcsource", "querysource"],
+        invalidating: &[],
+        uncertain: &[
+            JDBC_URL,
+            "mode",
+            "query",
+            "query.masked",
+            "schema.pattern",
+            "incrementing.column.name",
+            "incrementing.column.mapping",
+            "timestamp.column.name",
+            "timestamp.columns.mapping",
+            "db.timezone",
+        ],
+    },
+    Family {
+        classes: &["debezium", "postgres", "mysql", "mariadb"],
+        invalidating: &["topic.prefix", "database.server.name"],
+        uncertain: &["database.hostname", "database.port", "database.dbname", "slot.name"],
+    },
+    Family { classes: &["filestreamsource"], invalidating: &["file"], uncertain: &[] },
+    Family { classes: &["filesource"], invalidating: &[], uncertain: &["path"] },
+    Family { classes: &["spooldir", "directorysource"], invalidating: &[], uncertain: &["input.path"] },
+    Family {
+        classes: &["httpsource"],
+        invalidating: &[],
+        uncertain: &["url", "http.request.url", "entity.names", "pagination.mode", "http.offset.mode"],
+    },
+    Family {
+        classes: &["s3source"],
+        invalidating: S3_BUCKET,
+        uncertain: &["aws.s3.prefix", "topics.dir", "folders", "mode", "store.url", "aws.s3.endpoint"],
+    },
+    Family {
+        classes: &["gcssource"],
+        invalidating: GCS_BUCKET,
+        uncertain: &["topics.dir", "folders", "mode", "gcs.endpoint"],
+    },
+    Family {
+        classes: &["azureblobsource", "azureblobstoragesource"],
+        invalidating: AZURE_CONTAINER,
+        uncertain: &["azure.blob.prefix", "topics.dir", "folders", "mode", "store.url", "azblob.account.name"],
+    },
+];
 
 /// The first of `keys` that has a value.
 fn value<'a>(config: &'a Config, keys: &[&str]) -> Option<&'a str> {
@@ -17,20 +137,122 @@ fn is(config: &Config, keys: &[&str], wanted: &str) -> bool {
 
 /// Adds the guesses for what a declaration leaves open.
 pub(crate) fn complete(mut declaration: Declaration, kind: ConnectorKind, config: &Config) -> Declaration {
-    match kind {
-        ConnectorKind::Source => {
-            declaration.cdc_prefix = declaration.cdc_prefix.take().or_else(|| cdc_prefix(config));
+    declaration.address =
+        declaration.address.take().or_else(|| declaration.local_path.clone()).or_else(|| address(config));
+    declaration.can_verify.get_or_insert_with(|| can_verify(kind, config));
 
-            if declaration.topics.is_empty() && declaration.topic_prefixes.is_empty() {
-                // Most sources of Kafka Connect name their topics with one of these keys.
-                let topics = ["topic", "kafka.topic"].into_iter().filter_map(|key| value(config, &[key]));
-                declaration.topics.extend(topics.map(str::to_owned));
-                declaration.topic_prefixes.extend(value(config, &["topic.prefix"]).map(str::to_owned));
-            }
-        }
+    match kind {
+        ConnectorKind::Source => complete_source(&mut declaration, config),
         ConnectorKind::Sink => declaration.upsert_key = declaration.upsert_key.take().or_else(|| upsert_key(config)),
     }
     declaration
+}
+
+fn complete_source(declaration: &mut Declaration, config: &Config) {
+    declaration.cdc_prefix = declaration.cdc_prefix.take().or_else(|| cdc_prefix(config));
+    declaration.database = declaration.database.take().or_else(|| database(config));
+
+    if declaration.topics.is_empty() && declaration.topic_prefixes.is_empty() {
+        let topics = SOURCE_TOPIC_KEYS.into_iter().filter_map(|key| value(config, &[key]));
+        declaration.topics.extend(topics.map(str::to_owned));
+        declaration.topic_prefixes.extend(value(config, &["topic.prefix"]).map(str::to_owned));
+    }
+
+    if let Some(prefix) = &declaration.cdc_prefix
+        && declaration.topic_delimiter.is_none()
+    {
+        let delimiter = value(config, &["topic.delimiter"]).unwrap_or(".");
+        declaration.shared_topics = shared_topics(config, prefix, delimiter);
+        declaration.topic_delimiter = Some(delimiter.to_owned());
+        declaration.rows.skips_truncations |= aliases(config, "skipped.operations").contains(&"t");
+    }
+
+    if declaration.input.is_none() {
+        let removes_files = config.contains_key("cleanup.policy") && !is(config, &["cleanup.policy"], "NONE");
+        declaration.input = input(config);
+        declaration.rows.consumes_input |= removes_files && is(config, &["file.on.change"], "add");
+        declaration.rows.is_idempotent |= is(config, &["sync.deletes"], "false");
+    }
+
+    if declaration.offset_keys.is_empty()
+        && declaration.input_keys.is_empty()
+        && let Some(family) = SOURCES.iter().find(|family| has_class(config, family.classes))
+    {
+        *declaration =
+            std::mem::take(declaration).with_offset_keys(family.invalidating).with_input_keys(family.uncertain);
+    }
+}
+
+/// Whether the class has one of these words, in lower case and without `-`.
+fn has_class(config: &Config, words: &[&str]) -> bool {
+    let class = value(config, &["connector.class"]).unwrap_or_default().to_ascii_lowercase().replace('-', "");
+    words.iter().any(|word| class.contains(word))
+}
+
+/// Levada's older libraries have verifiers without declaring them.
+fn can_verify(kind: ConnectorKind, config: &Config) -> bool {
+    match kind {
+        ConnectorKind::Source => database(config).is_some() && has_class(config, &["postgres", "mysql", "mariadb"]),
+        ConnectorKind::Sink => {
+            let writes_change_files = Preset::Changes.is_selected(config)
+                && has_class(config, &["directorysink", "s3sink", "gcssink", "azureblob"]);
+            writes_change_files || has_class(config, &["jdbc", "postgres", "iceberg"])
+        }
+    }
+}
+
+fn database(config: &Config) -> Option<CapturedDatabase> {
+    let port = value(config, &["database.port"]).and_then(|port| port.parse().ok());
+    Some(CapturedDatabase::new(value(config, &["database.hostname"])?, port, value(config, &["database.dbname"])))
+}
+
+/// The scheme of a connector's cloud, and its bucket.
+fn bucket(config: &Config) -> Option<(&str, &str)> {
+    BUCKET_KEYS.into_iter().find_map(|(scheme, keys)| Some((scheme, value(config, keys)?)))
+}
+
+fn address(config: &Config) -> Option<String> {
+    let bucket = bucket(config).map(|(scheme, name)| format!("{scheme}://{name}"));
+    bucket.or_else(|| value(config, &["path", "file", "input.path"]).map(for_display))
+}
+
+fn input(config: &Config) -> Option<SourceInput> {
+    if let Some(path) = value(config, &["input.path"]) {
+        return Some(SourceInput::Directory(path.to_owned()));
+    }
+    if let Some((_, name)) = bucket(config) {
+        let directory = value(config, &["topics.dir"]).unwrap_or_default().to_owned();
+        return Some(SourceInput::Bucket { name: name.to_owned(), directory });
+    }
+    value(config, &["url", "http.request.url"]).map(|url| SourceInput::Url(url.to_owned()))
+}
+
+/// Debezium's topics of signals, transactions and heartbeats, if their keys are set.
+fn shared_topics(config: &Config, prefix: &str, delimiter: &str) -> Vec<String> {
+    let signals = value(config, &["signal.data.collection"]).map(|table| table.replacen('.', delimiter, 1));
+    let endings = signals.as_deref().into_iter().chain(value(config, &["topic.transaction"]));
+    let beginnings =
+        ["topic.heartbeat.prefix", "heartbeat.topics.prefix"].into_iter().filter_map(|key| value(config, &[key]));
+
+    let mut topics: Vec<_> = endings.map(|ending| [prefix, ending].join(delimiter)).collect();
+    topics.extend(beginnings.map(|beginning| [beginning, prefix].join(delimiter)));
+    topics.extend(value(config, &["topic.heartbeat.name"]).map(str::to_owned));
+    topics
+}
+
+/// Whether a sink infers the types of plain JSON. Its converter is chosen before the sink can be asked.
+pub(crate) fn infers_types(config: &Config) -> bool {
+    is(config, &["schemaless.schema.infer"], "true")
+        || matches!(PresetKind::of(config), Some(PresetKind::Json | PresetKind::Table))
+}
+
+/// The path in a value that can name a server too. Its connector applies the policy itself.
+pub fn target_path<'a>(key: &str, value: &'a str) -> Option<&'a str> {
+    match key {
+        "iceberg.catalog.warehouse" => Some(value),
+        JDBC_URL => value.strip_prefix("jdbc:sqlite:").map(|path| path.trim_start_matches("file:")),
+        _ => None,
+    }
 }
 
 /// Debezium's key. The JDBC query sources also have a `topic.prefix`, but send no change events.

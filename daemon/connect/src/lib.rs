@@ -7,7 +7,7 @@ mod cause;
 pub mod config_provider;
 pub mod facts;
 pub mod group;
-mod guesses;
+pub mod guesses;
 pub mod health;
 pub mod herder;
 pub mod hiding;

@@ -26,10 +26,6 @@ const MAX_HEALTH_AGE: Duration = Duration::from_secs(1);
 /// How long to wait for the state of the connectors while the cluster, which stores it, has a critical problem.
 const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The keys under which a check reports a server that does not respond. The configuration was accepted earlier, so such an
-/// error more likely means an outage.
-const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
-
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -288,7 +284,9 @@ fn advice(found: &Overview, errors: &[&Finding]) -> Vec<String> {
         _ => {
             // A task retries only transient errors, and the check then fails for the same reason.
             let is_outage = (!failed && cause_kinds(found).contains(&CauseKind::Retrying))
-                || of_keys.iter().all(|error| ADDRESS_KEYS.contains(&error.key.as_deref().unwrap_or_default()));
+                || of_keys.iter().all(|error| {
+                    levada_connect::guesses::ADDRESS_KEYS.contains(&error.key.as_deref().unwrap_or_default())
+                });
             let change = command("connectors config", &["--set", "KEY=VALUE"]);
             if of_keys.is_empty() {
                 steps.extend((errors.is_empty() && !has_remedies).then(|| "Fix the cause above.".to_owned()));

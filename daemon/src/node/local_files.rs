@@ -4,6 +4,7 @@ use super::{crash_loop, group, jaas_file::file_of_connect, plugins, security};
 use crate::config::{Key, List, Settings, StoreLocation, USUAL_FILE, keys};
 use levada_connect::{
     config_provider::{Reader, SystemReader},
+    guesses::{PATH_KEYS, TLS_ENDINGS, target_path},
     plugin::{Plugin, host_files},
     validate::LocalFiles,
 };
@@ -21,32 +22,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Keys of built-in connectors whose value is a file or directory, or for `FileSource` a pattern.
-const DATA_KEYS: [&str; 9] = [
-    "file",
-    "path",
-    "input.path",
-    "error.path",
-    "finished.path",
-    "signal.file",
-    "schemaless.schema.file",
-    "buffer.spill.directory",
-    "transaction.spill.directory",
-];
-/// The group in which any plugin declares its keys of that kind.
-const DATA_GROUP: &str = "Local files";
-/// Endings of the keys and JDBC URL parameters that name a certificate, a key store or Google's credentials.
-const TLS_ENDINGS: [&str; 9] = [
-    "gcs.credentials.path",
-    "keystore.location",
-    "truststore.location",
-    "http.client.keystore",
-    "database.ssl.keystore",
-    "database.ssl.truststore",
-    "sslcert",
-    "sslkey",
-    "sslrootcert",
-];
 /// Ending of the client override whose value may be a `file:` URL.
 const TOKEN_URL: &str = ".sasl.oauthbearer.token.endpoint.url";
 
@@ -115,7 +90,7 @@ impl NodeFiles {
         let is_own = plugin.own_form().is_some_and(|own| own.info.config_def.key(key).is_some());
         let is_workers = key.contains(".converter.") || key.contains(".override.");
         let is_tls = |name: &str| TLS_ENDINGS.iter().any(|end| name.ends_with(end));
-        let declared = plugin.info.config_def.key(key).filter(|key| key.group.as_deref() == Some(DATA_GROUP));
+        let declared = plugin.info.config_def.key(key).filter(|key| key.is_local_path());
 
         if let Some(declared) = declared {
             let items = value.split(|character: char| character == ',' && declared.kind == Type::List);
@@ -123,7 +98,7 @@ impl NodeFiles {
             let is_blank = |character: char| character.is_whitespace() || character.is_control();
             let forms: BTreeSet<_> = items.flat_map(|item| [item.trim(), item.trim_matches(is_blank)]).collect();
             forms.into_iter().map(|path| (&self.data, PathBuf::from(path))).collect()
-        } else if is_own && DATA_KEYS.contains(&key) {
+        } else if is_own && PATH_KEYS.contains(&key) {
             let is_pattern = key == "path" && plugin.info.class == "FileSource";
             vec![(&self.data, if is_pattern { before_wildcards(value) } else { value.into() })]
         } else if (is_own || is_workers) && is_tls(key) {
@@ -159,15 +134,6 @@ impl LocalFiles for NodeFiles {
                 || target_path(key, value).is_some_and(|path| path.starts_with('~'))
         };
         config.iter().filter(|(key, value)| has_tilde(key, value.trim())).map(|(key, _)| key.clone()).collect()
-    }
-}
-
-/// The path in a value that can name a server too. Its connector applies the policy itself.
-fn target_path<'a>(key: &str, value: &'a str) -> Option<&'a str> {
-    match key {
-        "iceberg.catalog.warehouse" => Some(value),
-        "connection.url" => value.strip_prefix("jdbc:sqlite:").map(|path| path.trim_start_matches("file:")),
-        _ => None,
     }
 }
 
@@ -246,7 +212,7 @@ mod tests {
                 }
             }
         }
-        assert!(unchecked.is_empty(), "add these to DATA_KEYS, TLS_ENDINGS or NOT_LOCAL: {unchecked:?}");
+        assert!(unchecked.is_empty(), "add these to the group `Local files`, TLS_ENDINGS or NOT_LOCAL: {unchecked:?}");
     }
 
     #[test]

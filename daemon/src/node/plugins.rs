@@ -167,7 +167,7 @@ fn built_in(info: ConnectorInfo, factory: Factory) -> Plugin {
 
 /// The JDBC-compatible classes of the PostgreSQL library have only that driver. A placeholder may name any database.
 fn jdbc_library_limit(config: &Config) -> Option<&'static str> {
-    let backend = Backend::of_url(config.get("connection.url")?);
+    let backend = Backend::of_url(config.get(levada_connect::guesses::JDBC_URL)?);
     (backend != Some(Backend::Postgres))
         .then_some("the library needs a connection.url that starts with jdbc:postgresql:")
 }

@@ -67,6 +67,7 @@ impl SinkConnector for DirectorySink {
         let Ok((root, settings)) = config::read(config) else { return Declaration::default() };
 
         let mut declared = settings.declaration().with_local_path(root.path.to_str());
+        declared.can_verify = Some(sink::can_verify(&settings, config));
         if let Some((folders, path)) = Folders::of(&settings, config).zip(root.absolute().ok()) {
             declared.exclusive_output = Some(folders.location(&normalized(&path)));
         }

@@ -31,7 +31,7 @@ pub(super) struct FileStreamSinkConfig {
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct FileSinkConfig {
     /// Destination file. Its directory must exist.
-    #[config(importance = "high", non_empty, required)]
+    #[config(importance = "high", non_empty, required, group = "Local files")]
     pub path: String,
     /// Whether lines are written exactly once, even after a crash: the length of the file is stored with the offsets,
     /// and on start the file is truncated to that length. No other program may write to the file then.

@@ -40,7 +40,7 @@ impl SourceConnector for FileStreamSource {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        Declaration::default().with_local_path(config.get("file"))
+        Declaration::default().with_local_path(config.get("file")).with_offset_keys(&["file"])
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {
@@ -115,7 +115,10 @@ impl SourceConnector for FileSource {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        Declaration::default().with_local_path(config.get("path").map(String::as_str).map(before_wildcards))
+        Declaration::default()
+            .with_local_path(config.get("path").map(String::as_str).map(before_wildcards))
+            .with_address(config.get("path"))
+            .with_input_keys(&["path"])
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {

@@ -11,7 +11,8 @@ use super::{
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, Declaration,
-    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourcePreview, SourceRecord, SourceTask,
+    ExactlyOnceSupport, OffsetChange, PreviewLimits, Result, SourceConnector, SourceInput, SourcePreview, SourceRecord,
+    SourceTask,
     config::{ConfigDef, Rule},
     inventory::FileFilter,
 };
@@ -141,7 +142,14 @@ impl SourceConnector for SpoolDir {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        preset::declaration(config).with_local_path(config.get("input.path"))
+        let mut declared =
+            preset::declaration(config).with_local_path(config.get("input.path")).with_input_keys(&["input.path"]);
+        declared.input = declared.local_path.clone().map(SourceInput::Directory);
+
+        let removes_files =
+            config.get("cleanup.policy").is_some_and(|policy| !policy.trim().eq_ignore_ascii_case("NONE"));
+        declared.rows.consumes_input = removes_files && !declared.writes_tombstones;
+        declared
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {

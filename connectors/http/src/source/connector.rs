@@ -8,7 +8,7 @@ use super::{
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, OffsetChange, PreviewLimits, Result,
-    SourceConnector, SourceRecord, SourceTask, config::Rule,
+    SourceConnector, SourceInput, SourceRecord, SourceTask, config::Rule,
 };
 use levada_connector_support::preview::poll_task;
 use reqwest::Method;
@@ -90,7 +90,13 @@ impl SourceConnector for HttpSource {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        let mut declared = Declaration::default();
+        let url_key = if matches!(self.dialect, Dialect::Castorm) { "http.request.url" } else { "url" };
+        let mut declared =
+            Declaration::default().with_input_keys(&[url_key, "entity.names", "pagination.mode", "http.offset.mode"]);
+        declared.input = config.get(url_key).cloned().map(SourceInput::Url);
+        declared.rows.is_idempotent =
+            config.get("sync.deletes").is_some_and(|deletes| deletes.trim().eq_ignore_ascii_case("false"));
+
         if let Ok(Settings { sync: Some(sync), endpoints, .. }) = Settings::read(self.dialect, config, now_ms())
             && sync.deletes.is_some()
         {

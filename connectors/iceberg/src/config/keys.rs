@@ -167,7 +167,7 @@ pub(crate) struct Keys {
     #[config(key = "buffer.memory.bytes", default = "67108864", min = 65536, group = "Commits")]
     pub buffer_bytes: i64,
     /// Directory of the key index; by default the node's data directory. Specific to Levada.
-    #[config(key = "buffer.spill.directory", default = "", importance = "low", group = "Commits")]
+    #[config(key = "buffer.spill.directory", default = "", importance = "low", group = "Local files")]
     pub spill_directory: String,
     /// Whether small data files, and files whose rows are mostly deleted, are rewritten after a commit. Specific to
     /// Levada.

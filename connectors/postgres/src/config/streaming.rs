@@ -54,7 +54,7 @@ pub(crate) struct StreamingConfig {
     #[config(key = "slot.hold.for.checkpoints", default = "true", importance = "low", group = "Streaming")]
     pub holds_for_checkpoints: bool,
     /// Directory to which large transactions are spilled until they commit. By default, the node's data directory.
-    #[config(key = "transaction.spill.directory", importance = "low", group = "Streaming")]
+    #[config(key = "transaction.spill.directory", importance = "low", group = "Local files")]
     pub spill_directory: Option<String>,
     /// Name of the PostgreSQL publication from which changes are streamed.
     #[config(key = "publication.name", default = "dbz_publication", check = check_publication, group = "Streaming")]

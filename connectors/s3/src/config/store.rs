@@ -37,6 +37,16 @@ pub(crate) struct StoreSettings {
 }
 
 impl StoreSettings {
+    /// The bucket as users see it.
+    pub(crate) fn address(&self) -> String {
+        // An `abfss` URL would need the account's host.
+        let scheme = match self.options.cloud() {
+            levada_clouds::Cloud::Azure => "az",
+            other => other.scheme(),
+        };
+        format!("{scheme}://{}", self.options.bucket())
+    }
+
     /// A client for a task.
     pub(crate) fn client(&self) -> levada_store::Result<Arc<dyn Store>> {
         levada_clouds::open(self.options.clone())

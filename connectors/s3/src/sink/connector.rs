@@ -94,7 +94,8 @@ impl SinkConnector for BucketSink {
             return Declaration::default();
         };
 
-        let mut declared = files.declaration();
+        let mut declared = files.declaration().with_address(Some(store.address()));
+        declared.can_verify = Some(sink::can_verify(&files, config));
         declared.exclusive_output = Folders::of(&files, config).map(|folders| folders.location(&store.options.root()));
         declared
     }

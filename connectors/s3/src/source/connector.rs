@@ -5,9 +5,10 @@ use crate::{
     config::{Dialect, SourceClass, SourceSettings, TASK, TASKS, unknown_provider},
     doctor,
 };
+use levada_clouds::Cloud;
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, ExactlyOnceSupport, OffsetChange,
-    PreviewLimits, Result, SourceConnector, SourcePreview, SourceRecord, SourceTask,
+    PreviewLimits, Result, SourceConnector, SourceInput, SourcePreview, SourceRecord, SourceTask,
     config::{KeyError, Rule},
     inventory::FileFilter,
 };
@@ -84,7 +85,28 @@ impl SourceConnector for BucketSource {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        preset::declaration(config)
+        let mut declared = preset::declaration(config);
+        let Ok(SourceSettings { store, .. }) = SourceSettings::read(self.class, config) else { return declared };
+
+        let directory = config.get("topics.dir").cloned().unwrap_or_default();
+        declared.input = Some(SourceInput::Bucket { name: store.options.bucket().to_owned(), directory });
+
+        let (offset_keys, input_keys): (&[_], &[_]) = match self.class.cloud {
+            Cloud::S3 => (
+                &["s3.bucket.name", "aws.s3.bucket.name", "aws_s3_bucket"],
+                &["aws.s3.prefix", "store.url", "aws.s3.endpoint"],
+            ),
+            Cloud::Gcs => (&["gcs.bucket.name"], &["gcs.endpoint"]),
+            Cloud::Azure => (
+                &["azblob.container.name", "azure.storage.container.name"],
+                &["azure.blob.prefix", "store.url", "azblob.account.name"],
+            ),
+        };
+        declared
+            .with_address(Some(store.address()))
+            .with_offset_keys(offset_keys)
+            .with_input_keys(input_keys)
+            .with_input_keys(&["topics.dir", "folders", "mode"])
     }
 
     fn input_files(&self, config: &Config) -> Option<FileFilter> {

@@ -1,7 +1,7 @@
 //! What the JDBC sink's drivers share in their registrations for `levada mirror`. Pure.
 
 use super::url::JdbcUrl;
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Declaration};
 use levada_table_sync::setup::{
     database::keys,
     url::{Parser, Result, Url, encoded, for_display, query, unknown_security},
@@ -30,6 +30,19 @@ pub fn server_keys(parser: Parser<'_>, scheme: &str, url: Url) -> Result<Config>
 /// The address in a sink's configuration, with the scheme of its JDBC driver.
 pub fn address(config: &Config) -> Option<String> {
     config.get("connection.url").map(|url| for_display(url.trim().trim_start_matches("jdbc:")))
+}
+
+/// What a source and a sink declare about their connection.
+pub(crate) fn declaration(config: &Config) -> Declaration {
+    let shown = address(config).map(|address| address.replacen("postgresql://", "postgres://", 1));
+    let mut declared = Declaration::default().with_address(shown);
+
+    // A password in the URL would remain, and a file has none.
+    let url = config.get("connection.url").filter(|url| !url.contains("sqlite:") && !url.contains('@'));
+    if url.is_some_and(|url| JdbcUrl::parse(url).is_ok_and(|url| url.get("password").is_none())) {
+        declared.password_key = Some("connection.password".to_owned());
+    }
+    declared
 }
 
 /// Why the sink would ignore a security parameter of its URL. `of_driver` examines those that it knows.

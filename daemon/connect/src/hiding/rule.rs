@@ -1,11 +1,10 @@
 //! The keys that select and hide data, in every accepted spelling, and their patterns.
 
-use crate::preset::present_key;
+use crate::preset::{present_key, spellings::EXEMPTIONS_KEY};
 use levada_connector_api::Config;
 use levada_java_compat::regex::split_list;
 use std::{cmp::Reverse, collections::BTreeSet, fmt};
 
-const EXEMPTIONS_KEY: &str = "masking.exempt.list";
 const BEFORE_SALT: &str = ".with.salt.";
 /// Gives a CDC source's validation the hiding patterns that a save adds, one on each line. It is never stored.
 const ADDED_PATTERNS_KEY: &str = "levada.added.patterns";

@@ -1,9 +1,11 @@
 //! What a connector's own transforms are known to do to its topics and its rows. Pure.
 
 use super::profile::Profile;
-use crate::routers::{REGEX_ROUTER, Routers};
-use levada_connector_api::{ConnectorKind, Preset};
-use levada_table_sync::format::keyed_rows;
+use crate::{
+    preset::PresetKind,
+    routers::{REGEX_ROUTER, Routers},
+};
+use levada_connector_api::ConnectorKind;
 use levada_transforms::aliases;
 
 /// The alias of the transform that `preset=changes` gives a sink.
@@ -26,9 +28,9 @@ impl Chain {
 
         // An empty list turns the preset's transform off.
         let is_off = own.is_empty() && stored.contains_key("transforms");
-        let adds_row_keys = keyed_rows::is_selected(stored) && !is_off;
+        let adds_row_keys = connector.has_preset(PresetKind::Table) && !is_off;
 
-        if connector.kind == ConnectorKind::Sink && Preset::Changes.is_selected(stored) {
+        if connector.kind == ConnectorKind::Sink && connector.has_preset(PresetKind::Changes) {
             let prefix = format!("transforms.{PRESET_ALIAS}.");
             keeps_preset = !is_off && !stored.keys().any(|key| key.starts_with(&prefix));
             own.retain(|alias| *alias != PRESET_ALIAS);

@@ -1,22 +1,13 @@
 //! Whether a source sends all that a sink with `preset=changes` needs. Pure.
 
 use super::profile::Profile;
-use crate::kinds::{INCOMPLETE_CHANGES, MIXED_FORMATS};
+use crate::{
+    guesses::FORMAT_KEYS,
+    kinds::{INCOMPLETE_CHANGES, MIXED_FORMATS},
+    preset::PresetKind,
+};
 use levada_connector_api::{Diagnostic, DiagnosticKind, Fix, Preset, Remedy, ResyncTables};
 use levada_table_sync::TableRecord;
-
-/// The keys that decide how a connector represents values, apart from those of its transforms.
-const FORMAT_KEYS: [&str; 9] = [
-    "bigint.unsigned.handling.mode",
-    "binary.handling.mode",
-    "decimal.handling.mode",
-    "hstore.handling.mode",
-    "interval.handling.mode",
-    "money.fraction.digits",
-    "native.types",
-    "time.precision.mode",
-    "transforms",
-];
 
 /// The finding of a change log after its own or its source's configuration has changed how rows are written. The
 /// affected tables are unknown, so only a user decides to read them all.
@@ -34,13 +25,13 @@ pub(crate) fn mixed_formats(before: &Profile, after: &Profile, source: &str) -> 
 pub(crate) fn incomplete_changes(source: &Profile, sink: &Profile) -> Option<Diagnostic> {
     let needs = &source.declaration.change_log_needs;
     // The sink rejects a mirror's records itself.
-    if needs.is_empty() || !sink.is_change_log(Some(source)) || Preset::Mirror.is_selected(&source.stored) {
+    if needs.is_empty() || !sink.is_change_log(Some(source)) || source.has_preset(PresetKind::Mirror) {
         return None;
     }
 
     let name = &source.name;
     let consequence = "the target can keep rows that were removed, or get placeholders for large values";
-    let report = if Preset::Changes.is_selected(&source.stored) {
+    let report = if source.has_preset(PresetKind::Changes) {
         // The user has configured this loss.
         Diagnostic::note(format!("source {name} overrides defaults of preset=changes, so {consequence}"))
     } else {

@@ -5,10 +5,9 @@ use super::{
     profile::{Codec, Profile},
 };
 use crate::kinds::{CONVERTER_MISMATCH, DELETIONS_IGNORED, NO_TIMER, TOMBSTONES_FAIL};
-use crate::preset;
+use crate::preset::PresetKind;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Preset, Setting};
 use levada_converters::{Compatibility, JsonConverter, full_name};
-use levada_table_sync::format::keyed_rows;
 use levada_transforms::Effects;
 
 /// The findings of a sink about one of its sources. `nullable` names a nullable column with a default, if the source has one.
@@ -52,7 +51,7 @@ fn mismatch(source: &Profile, sink: &Profile) -> Option<Diagnostic> {
 
 /// In general, a string may be JSON. The keys with which an import identifies its rows never are.
 fn fails_on_keys(source: &Profile, (writer, reader): &(&Codec, &Codec)) -> bool {
-    let parses_row_keys = preset::imports_files(&source.stored)
+    let parses_row_keys = source.summary.imports_files
         && full_name("StringConverter") == Some(writer.encoding.class())
         && reader.encoding.class() == JsonConverter::CLASS;
 
@@ -60,8 +59,8 @@ fn fails_on_keys(source: &Profile, (writer, reader): &(&Codec, &Codec)) -> bool 
 }
 
 fn deletions(source: &Profile, sink: &Profile) -> Option<Diagnostic> {
-    let deletes = keyed_rows::is_selected(&source.stored) && source.declaration.writes_tombstones;
-    let appends = preset::is(&sink.stored, Preset::KEY, "json") && !sink.keeps_by_key(Some(source));
+    let deletes = source.has_preset(PresetKind::Table) && source.declaration.writes_tombstones;
+    let appends = sink.has_preset(PresetKind::Json) && !sink.keeps_by_key(Some(source));
     if !deletes || !appends {
         return None;
     }

@@ -12,6 +12,7 @@ mod hiding;
 mod imported_output;
 mod profile;
 mod shared_output;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -23,6 +24,7 @@ pub(crate) use change_log::{earlier_files, incomplete_changes, mixed_formats};
 pub(crate) use imported_output::{UnknownInput, imported_output};
 pub use profile::Profile;
 pub(crate) use shared_output::shared_output;
+pub use summary::ProfileSummary;
 pub(crate) use topology::known_sources;
 pub use topology::{End, check};
 pub use wiring::Wiring;

@@ -1,13 +1,15 @@
 //! Collects what one configuration of a connector writes or expects.
 
-use super::{converter_keys, guesses, hiding};
+use super::{converter_keys, hiding, summary::ProfileSummary};
 use crate::{
+    guesses,
     plugin::{Factory, InputFilter, Placement, Plugin},
+    preset::{self, PresetKind},
     validate::{self, Converters},
     worker::{ConverterDefaults, WorkerOptions, converter_of},
 };
 use levada_connector_api::{
-    Config, ConnectorKind, Declaration, Diagnostic, Preset, Remedy, Result, RowHandling, Setting,
+    Config, ConnectorKind, Declaration, Diagnostic, Remedy, Result, RowHandling, Setting,
     extension::{
         Extension,
         calls::{ExampleFile, InputFiles},
@@ -72,7 +74,11 @@ pub struct Profile {
     pub(crate) name: String,
     /// The configuration that it describes, as it is stored.
     pub(crate) stored: Config,
+    /// The stored configuration with the present spellings of its keys.
+    pub(crate) translated: Config,
     pub(crate) kind: ConnectorKind,
+    pub(crate) summary: ProfileSummary,
+    /// What it declares for the resolved configuration.
     pub(crate) declaration: Declaration,
     /// False if the connector could not be asked.
     pub(crate) is_declared: bool,
@@ -151,6 +157,7 @@ impl Statement {
             self.declaration.rows = built_in.declaration.rows;
         }
         self.declaration.server_objects.extend(built_in.declaration.server_objects);
+        self.declaration.can_verify = self.declaration.can_verify.or(built_in.declaration.can_verify);
         self.input_files = built_in.input_files;
         self.example_file = built_in.example_file;
     }
@@ -166,7 +173,7 @@ impl Profile {
     ) -> Result<Self> {
         let resolved = options.providers.resolve(stored).map_or_else(|_| stored.clone(), |resolved| resolved.config);
         let _masks = Masks::of_config(&plugin.info.config_def, &resolved).scoped();
-        let config = options.policy.admit(plugin, stored, resolved)?.config;
+        let mut config = options.policy.admit(plugin, stored, resolved)?.config;
 
         let mut statement = Statement::of(plugin, &config)?;
         if let Some(namesake) = plugin.built_in_namesake().filter(|_| !plugin.has_extensions()) {
@@ -177,6 +184,15 @@ impl Profile {
         let mut profile =
             Self::new(plugin.info.kind, declaration, options, stored, &config).with_key_findings(plugin, converters);
         profile.findings.extend(converter_keys::findings(options, &config));
+
+        // The summary must not show a provider's values. A plugin may fail on their placeholders.
+        let placeholders = options.providers.entries_with_placeholders(&profile.translated);
+        if !placeholders.is_empty() {
+            config.extend(placeholders);
+            let unresolved = Statement::of(plugin, &config).unwrap_or_default().declaration;
+            let unresolved = guesses::complete(unresolved, profile.kind, &config);
+            profile.summary = ProfileSummary::new(profile.summary.preset, &profile.declaration, &unresolved);
+        }
         Ok(Self { input_files, example_file, ..profile })
     }
 
@@ -200,11 +216,15 @@ impl Profile {
         config: &Config,
     ) -> Self {
         let value = |key: &str| config.get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
+        let declaration = guesses::complete(declaration, kind, config);
+
         Self {
             name: stored.get("name").cloned().unwrap_or_else(|| "NAME".to_owned()),
             stored: stored.clone(),
             kind,
-            declaration: guesses::complete(declaration, kind, config),
+            translated: stored.clone(),
+            summary: ProfileSummary::new(PresetKind::of(config), &declaration, &declaration),
+            declaration,
             is_declared: true,
             key: Codec::of(config, stored, "key.converter", &options.key_converter),
             value: Codec::of(config, stored, "value.converter", &options.value_converter),
@@ -214,7 +234,7 @@ impl Profile {
             cluster: value("producer.override.bootstrap.servers")
                 .or_else(|| value("consumer.override.bootstrap.servers")),
             tolerates_errors: value("errors.tolerance").is_some_and(|tolerance| tolerance.eq_ignore_ascii_case("all")),
-            allows_resync: crate::preset::is(config, ChangeLog::AUTOMATIC_KEY, "true"),
+            allows_resync: preset::is(config, ChangeLog::AUTOMATIC_KEY, "true"),
             file_format: guesses::file_format(config),
             input_files: None,
             example_file: None,
@@ -223,11 +243,16 @@ impl Profile {
     }
 
     fn with_key_findings(mut self, plugin: &Plugin, converters: &dyn Converters) -> Self {
-        let unknown =
-            validate::unknown_keys(plugin, converters, &crate::preset::modernized(plugin, self.stored.clone()));
+        self.translated = preset::modernized(plugin, self.translated);
+
+        let unknown = validate::unknown_keys(plugin, converters, &self.translated);
         self.findings = hiding::findings(&self.name, &self.stored, &self.declaration.hiding_keys, unknown);
         self.findings.extend(validate::placement_findings(plugin, &self.stored).into_iter().map(Diagnostic::note));
         self
+    }
+
+    pub(crate) fn has_preset(&self, preset: PresetKind) -> bool {
+        self.summary.preset == Some(preset)
     }
 
     /// Whether this sink replaces rows by their key, after the transforms of `source` and its own.
@@ -245,7 +270,7 @@ impl Profile {
 
     /// Whether this sink writes each change of `source` in order, so that its target can rebuild the tables.
     pub(crate) fn is_change_log(&self, source: Option<&Self>) -> bool {
-        self.kind == ConnectorKind::Sink && Preset::Changes.is_selected(&self.stored) && !self.keeps_by_key(source)
+        self.kind == ConnectorKind::Sink && self.has_preset(PresetKind::Changes) && !self.keeps_by_key(source)
     }
 
     /// The command that changes this connector's configuration.

@@ -42,7 +42,8 @@ pub(crate) fn is_mirror(config: &Config) -> bool {
 
 /// Whether a source's configuration selects the import of a directory, a bucket or a container.
 pub fn imports_files(config: &Config) -> bool {
-    let names_files = |key: &String| key == "input.path" || crate::row_claims::names_bucket(key);
+    let names_files =
+        |key: &String| key == "input.path" || key.ends_with(".bucket.name") || key.ends_with(".container.name");
     is(config, Preset::KEY, "import") || (keyed_rows::is_selected(config) && config.keys().any(names_files))
 }
 

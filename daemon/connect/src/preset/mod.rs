@@ -4,7 +4,8 @@
 
 mod checks;
 mod defaults;
-mod spellings;
+mod kind;
+pub mod spellings;
 #[cfg(test)]
 mod tests;
 
@@ -12,5 +13,6 @@ pub use crate::kept_formats::KeptFormats;
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
 pub use defaults::{Effective, Presets, imports_files, supplied_keys};
+pub use kind::PresetKind;
 pub use spellings::present_key;
 pub(crate) use spellings::{modernized, setting};

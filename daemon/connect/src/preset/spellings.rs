@@ -1,20 +1,29 @@
-//! Translates the spellings of Debezium 1.x for the native CDC sources, where the meaning is the same.
+//! The keys that all native CDC sources share with the worker, which sets or edits them, and the translation of their spellings
+//! in Debezium 1.x where the meaning is the same.
 
 use crate::plugin::{Placement, Plugin};
 use levada_connector_api::{Config, ConfigDef};
 
-const PREFIX: &str = "topic.prefix";
+/// Begins the names of a source's topics.
+pub const TOPIC_PREFIX: &str = "topic.prefix";
+/// Selects tables.
+pub const TABLES_KEY: &str = "table.include.list";
+pub(crate) const TOPIC_DELIMITER: &str = "topic.delimiter";
+pub(crate) const EXEMPTIONS_KEY: &str = "masking.exempt.list";
+/// Makes a snapshot begin with truncations.
+pub const RELOAD_KEY: &str = "snapshot.reload";
+
 const SERVER_NAME: &str = "database.server.name";
 const CAPTURED_DDL: &str = "schema.history.internal.store.only.captured.tables.ddl";
 
 /// Old keys, and their present names.
 const KEYS: [(&str, &str); 13] = [
-    (SERVER_NAME, PREFIX),
+    (SERVER_NAME, TOPIC_PREFIX),
     ("database.whitelist", "database.include.list"),
     ("database.blacklist", "database.exclude.list"),
     ("schema.whitelist", "schema.include.list"),
     ("schema.blacklist", "schema.exclude.list"),
-    ("table.whitelist", "table.include.list"),
+    ("table.whitelist", TABLES_KEY),
     ("table.blacklist", "table.exclude.list"),
     ("column.whitelist", "column.include.list"),
     ("column.blacklist", "column.exclude.list"),
@@ -51,16 +60,16 @@ pub fn present_key(key: &str) -> &str {
 
 /// The value of a key in a stored configuration, whose topic prefix may have its old name.
 pub(crate) fn setting<'a>(config: &'a Config, key: &str) -> Option<&'a String> {
-    config.get(key).or_else(|| config.get(SERVER_NAME).filter(|_| key == PREFIX))
+    config.get(key).or_else(|| config.get(SERVER_NAME).filter(|_| key == TOPIC_PREFIX))
 }
 
 /// An old list that contradicts a present one stays, so that the connector rejects it.
 fn translate(definition: &ConfigDef, mut config: Config) -> Config {
     let has = |key: &str| definition.key(key).is_some();
-    if !(has(PREFIX) && has("database.hostname") && has("snapshot.mode")) {
+    if !(has(TOPIC_PREFIX) && has("database.hostname") && has("snapshot.mode")) {
         return config;
     }
-    let is_old = config.contains_key(SERVER_NAME) && !config.contains_key(PREFIX);
+    let is_old = config.contains_key(SERVER_NAME) && !config.contains_key(TOPIC_PREFIX);
     for (old, new) in KEYS.into_iter().filter(|(old, new)| has(new) && !has(old)) {
         let Some(value) = config.get(old).cloned() else { continue };
         let lists = old

@@ -5,6 +5,7 @@ use super::{
     model::JsonRecord,
     record::{PLAIN_JSON, json_converter},
 };
+use crate::guesses::SOURCE_TOPIC_KEYS;
 use levada_connector_api::{Config, Header, SinkRecord, SourceRecord, TimestampType};
 use levada_converters::{ConvertError, Converter, SchemaAndValue};
 use levada_env::{Clock, RealClock};
@@ -12,11 +13,13 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::HashMap;
 
-/// The keys whose first topic is the default for a sample without a topic.
-const TOPIC_KEYS: [&str; 3] = ["topics", "topic", "kafka.topic"];
-
 pub(super) fn source_records(config: &Config, input: &[Json]) -> Result<Vec<SourceRecord>, PreviewError> {
-    let configured = TOPIC_KEYS.iter().filter_map(|key| config.get(*key)?.split(',').next()).map(str::trim);
+    // The first topic of the configuration is the default for a sample without one.
+    let configured = ["topics"]
+        .iter()
+        .chain(&SOURCE_TOPIC_KEYS)
+        .filter_map(|key| config.get(*key)?.split(',').next())
+        .map(str::trim);
     let topic = configured.into_iter().find(|topic| !topic.is_empty()).unwrap_or("sample");
     let read = |(index, sample): (usize, &Json)| {
         record(topic, sample).map_err(|error| PreviewError::Invalid(format!("input record {}: {error}", index + 1)))

@@ -1,9 +1,11 @@
 //! Which sources keep a table, and what they read. Pure.
 
 use const_fnv1a_hash::fnv1a_hash_str_64;
-use levada_connector_api::{Config, cluster::ACCEPT_KEY};
+use levada_connector_api::{Config, Declaration, SourceInput, cluster::ACCEPT_KEY};
 use levada_table_sync::format::keyed_rows;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::path::{Component, Path, PathBuf};
+use url::Url;
 
 /// A source whose table depends on its offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,52 +22,50 @@ pub struct Claimant {
 }
 
 impl Claimant {
-    /// Reads the effective configuration of one of Levada's own sources. `None` if it needs no claims.
-    pub(crate) fn of(name: &str, config: &Config) -> Option<Self> {
-        let is = |key: &str, value: &str| config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value));
-
-        // Such a source reads no file twice, and changes no earlier row.
-        let consumes_files =
-            config.contains_key("cleanup.policy") && !is("cleanup.policy", "NONE") && is("file.on.change", "add");
-        if !keyed_rows::is_selected(config) || consumes_files {
+    /// Describes one of Levada's own sources with its effective configuration. `None` if it needs no claims.
+    pub(crate) fn of(name: &str, config: &Config, declaration: &Declaration) -> Option<Self> {
+        if !keyed_rows::is_selected(config) || declaration.rows.consumes_input {
             return None;
         }
 
         Some(Self {
             name: name.to_owned(),
-            input: fnv1a_hash_str_64(&input(config)?),
-            is_idempotent: is("sync.deletes", "false"),
+            input: fnv1a_hash_str_64(&identity(declaration.input.as_ref()?)?),
+            is_idempotent: declaration.rows.is_idempotent,
             accepted: config.get(ACCEPT_KEY).map_or("", |value| value.trim()).to_owned(),
             recoveries: 0,
         })
     }
 }
 
-/// Whether a key names the bucket or the container of a connector.
-pub(crate) fn names_bucket(key: &str) -> bool {
-    key.ends_with(".bucket.name") || key.ends_with(".container.name")
+/// The string whose hash is stored, so its form must not change. It omits what selects within the input, because two
+/// selections may overlap.
+fn identity(input: &SourceInput) -> Option<String> {
+    match input {
+        SourceInput::Directory(path) => {
+            let path: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
+            Some(path.display().to_string())
+        }
+        SourceInput::Bucket { name, directory } => {
+            Some(format!("{}/{}", name.trim(), directory.trim().trim_matches('/')))
+        }
+        SourceInput::Url(url) => host_and_path(url.trim()),
+        _ => None,
+    }
 }
 
-/// Ignores the keys that select within the input, because two selections may overlap.
-fn input(config: &Config) -> Option<String> {
-    let value = |key: &str| config.get(key).map(|value| value.trim());
+/// Omits the credentials, because a reader of the hash could guess a password (invariant 12).
+fn host_and_path(url: &str) -> Option<String> {
+    // The parser must neither reject a template nor normalize anything, so it sees only the delimiters. It would
+    // recognize a `..` that is escaped only once.
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'?').remove(b'@');
+    let escape = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
+    let unescape = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
 
-    if let Some(path) = value("input.path") {
-        let path: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
-        return Some(path.display().to_string());
-    }
-    if let Some((_, bucket)) = config.iter().find(|(key, _)| names_bucket(key)) {
-        return Some(format!("{}/{}", bucket.trim(), value("topics.dir").unwrap_or_default().trim_matches('/')));
-    }
-
-    let url = value("url").or_else(|| value("http.request.url"))?;
-    let url = url.split_once('?').map_or(url, |(before, _)| before);
-    let url = url.split_once("://").map_or(url, |(_, after)| after);
-    let (authority, path) = url.split_once('/').unwrap_or((url, ""));
-
-    // A reader of the hash could guess a password (invariant 12).
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-    Some(format!("{host}/{}", path.trim_end_matches('/')))
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let url = Url::parse(&format!("input://{}", escape(&escape(rest)))).ok()?;
+    let path = url.path().strip_prefix('/').unwrap_or_default().trim_end_matches('/');
+    Some(unescape(&unescape(&format!("{}/{path}", url.host_str()?))))
 }
 
 /// Whether two stored configurations differ only in what a copy of a connector must change.
@@ -84,7 +84,21 @@ mod tests {
     }
 
     fn input_of(pairs: &[(&str, &str)]) -> Option<u64> {
-        Claimant::of("in", &config(pairs)).map(|source| source.input)
+        let config = config(pairs);
+        let declaration =
+            crate::guesses::complete(Declaration::default(), levada_connector_api::ConnectorKind::Source, &config);
+        Claimant::of("in", &config, &declaration).map(|source| source.input)
+    }
+
+    #[test]
+    fn a_url_keeps_the_hash_that_earlier_releases_have_stored() {
+        for (url, hashed) in [
+            ("https://API.example:443", "API.example:443/"),
+            ("http://ann:p@ss@[::1]:80/a/../b%20c//?d=/e", "[::1]:80/a/../b%20c"),
+            ("https://${entityName}.example/é/{{ page }}#top", "${entityName}.example/é/{{ page }}#top"),
+        ] {
+            assert_eq!(input_of(&[("url", url)]), Some(fnv1a_hash_str_64(hashed)), "{url}");
+        }
     }
 
     #[test]

@@ -4,13 +4,12 @@
 //! another name never had them. No source can repair that: rows that it does not know may be duplicates, or the only
 //! copy of a file that is gone. So the worker notes outside the offsets who has written what, and the user decides.
 //!
-//! [`claimant`] reads a configuration, [`rules`] decides, and [`store`] keeps the notes.
+//! [`claimant`] reads a declaration, [`rules`] decides, and [`store`] keeps the notes.
 
 mod claimant;
 mod rules;
 mod store;
 
 pub use claimant::Claimant;
-pub(crate) use claimant::names_bucket;
 pub(crate) use rules::Conflict;
 pub use store::RowClaims;

@@ -76,7 +76,7 @@ impl SourceTaskOptions {
             "zstd".clone_into(&mut options.producer.compression);
         }
         options.cut_prefix = config
-            .get("topic.prefix")
+            .get(preset::spellings::TOPIC_PREFIX)
             .filter(|_| consistency::is_selected(config))
             .map(|prefix| prefix.trim().to_owned());
         if let Some(interval) = consistency::commit_interval(config) {

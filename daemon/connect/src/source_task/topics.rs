@@ -1,6 +1,7 @@
 //! Creates a source task's missing topics when their first record arrives, and checks the existing ones for its preset.
 
 use super::{SourceTaskOptions, SourceTaskSpec, claims, options::TopicCreation, upcoming::Upcoming};
+use crate::preset::spellings::{RELOAD_KEY, TOPIC_DELIMITER, TOPIC_PREFIX};
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
 use levada_connector_api::{Config, Preset};
@@ -149,8 +150,8 @@ async fn further_topics(
 /// begins with truncations. After a reset of its offsets or a removal, the source itself cannot know that. With
 /// `preset=mirror`, that key would lift the limit on deletes, so the source is only told of its predecessor.
 pub(super) fn note_earlier_rows(shared: &SharedTaskState, options: &SourceTaskOptions, config: &mut Config) {
-    let Some(prefix) = config.get("topic.prefix") else { return };
-    let prefix = [prefix.trim(), config.get("topic.delimiter").map_or(".", |delimiter| delimiter.trim())].concat();
+    let Some(prefix) = config.get(TOPIC_PREFIX) else { return };
+    let prefix = [prefix.trim(), config.get(TOPIC_DELIMITER).map_or(".", |delimiter| delimiter.trim())].concat();
     let had_tables = shared.runtime.listener.had_tables(&shared.id, &prefix);
     if had_tables && options.preset == Some(Preset::Mirror) {
         mark_as_successor(config);
@@ -162,7 +163,7 @@ pub(super) fn note_earlier_rows(shared: &SharedTaskState, options: &SourceTaskOp
     let topics = shared.wait_or_stop(shared.runtime.bus.list_topics()).and_then(Result::ok);
     let has_topics = topics.is_none_or(|topics| topics.iter().any(|topic| topic.starts_with(&prefix)));
     if has_topics || had_tables {
-        config.entry("snapshot.reload".to_owned()).or_insert_with(|| "true".to_owned());
+        config.entry(RELOAD_KEY.to_owned()).or_insert_with(|| "true".to_owned());
     }
 }
 

@@ -5,12 +5,16 @@ use super::{
     rules::{holder, next_state},
 };
 use crate::store::{ClaimState, TopicClaim};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, ConnectorKind, Declaration};
 use levada_table_sync::TableRecord;
 
 fn config(keys: &str) -> Config {
     let pairs = "topic.prefix=p database.hostname=db".split(' ').chain(keys.split_whitespace());
     pairs.map(|pair| pair.split_once('=').unwrap()).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn declaration(keys: &str) -> Declaration {
+    crate::guesses::complete(Declaration::default(), ConnectorKind::Source, &config(keys))
 }
 
 fn writer(keys: &str) -> Writer {
@@ -64,7 +68,7 @@ fn the_tables_beside_an_outbox_need_their_topics_for_themselves() {
 #[test]
 fn topics_without_a_table_are_not_claimed() {
     let topics =
-        TableTopics::of(&config("topic.heartbeat.name=p.heart.beat signal.data.collection=s.signals")).unwrap();
+        TableTopics::of(&declaration("topic.heartbeat.name=p.heart.beat signal.data.collection=s.signals")).unwrap();
 
     assert!(topics.contains("p.s.t"));
     for topic in ["p", "p.transaction", "p.message", "p.heart.beat", "p.s.signals", "__debezium-heartbeat.p"] {

@@ -6,7 +6,7 @@ use crate::{
     preset,
     routers::{REGEX_ROUTER, Routers, TABLE_ROUTER},
 };
-use levada_connector_api::{Config, Preset};
+use levada_connector_api::{Config, Declaration, Preset};
 use levada_transforms::{Effects, aliases};
 
 fn value<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
@@ -104,20 +104,14 @@ pub struct TableTopics {
 }
 
 impl TableTopics {
-    /// Reads the effective configuration of one of Levada's own sources. `None` unless it is a CDC source.
-    pub(crate) fn of(config: &Config) -> Option<Self> {
-        let prefix = value(config, "database.hostname").and(value(config, "topic.prefix"))?;
-        let delimiter = value(config, "topic.delimiter").unwrap_or(".");
-
-        let signals = value(config, "signal.data.collection").map(|table| table.replacen('.', delimiter, 1));
-        let endings = signals.as_deref().into_iter().chain(value(config, "topic.transaction"));
-        let beginnings =
-            ["topic.heartbeat.prefix", "heartbeat.topics.prefix"].into_iter().filter_map(|key| value(config, key));
-
-        let mut others: Vec<_> = endings.map(|ending| [prefix, ending].join(delimiter)).collect();
-        others.extend(beginnings.map(|beginning| [beginning, prefix].join(delimiter)));
-        others.extend(value(config, "topic.heartbeat.name").map(str::to_owned));
-        Some(Self { prefix: prefix.to_owned(), delimiter: delimiter.to_owned(), others })
+    /// `None` unless the declaration is that of a CDC source.
+    pub(crate) fn of(declaration: &Declaration) -> Option<Self> {
+        declaration.database.as_ref()?;
+        Some(Self {
+            prefix: declaration.cdc_prefix.clone()?,
+            delimiter: declaration.topic_delimiter.clone()?,
+            others: declaration.shared_topics.clone(),
+        })
     }
 
     /// Takes a topic's name before transforms.

@@ -1,6 +1,7 @@
 //! The errors and warnings of a validation, as the REST API and `levada doctor` report them.
 
 use super::RawConfig;
+use crate::preset::spellings::TABLES_KEY;
 use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Remedy};
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +25,7 @@ impl FindingList {
     pub fn reject_ineffective_rules(&mut self, config: &RawConfig) {
         for finding in &mut self.findings {
             // A selection of tables is no rule that hides data.
-            let key = finding.key.as_ref().filter(|key| config.contains_key(*key) && *key != "table.include.list");
+            let key = finding.key.as_ref().filter(|key| config.contains_key(*key) && *key != TABLES_KEY);
             let Some(key) = key.filter(|_| finding.kind.impact() == Impact::ExposedData) else { continue };
 
             let explain = |text: &str| format!("`{key}` would let data reach the target that it should hide: {text}");

@@ -6,6 +6,7 @@
 
 use super::Policy;
 use crate::{
+    guesses::{SOURCE_TOPIC_KEYS, TARGET_KEYS},
     plugin::Plugin,
     preset::{self, Effective, Presets},
 };
@@ -20,18 +21,6 @@ pub const USUAL_CONFIG_TOPIC: &str = "connect-configs";
 const TASKS_MAX_LIMIT: usize = 1000;
 /// The limit for the total size of the tasks' copies of a connector's configuration (invariant 9).
 const TASK_CONFIGS_BYTES: usize = 32 << 20;
-
-/// Keys that name the topic of a source's records, before its transforms.
-const SOURCE_TOPIC_KEYS: [&str; 2] = ["topic", "kafka.topic"];
-/// Keys that name another topic that a connector writes to.
-const TARGET_KEYS: [&str; 6] = [
-    "errors.deadletterqueue.topic.name",
-    "reporter.error.topic.name",
-    "reporter.result.topic.name",
-    "notification.sink.topic.name",
-    "schema.changes.topic",
-    "signal.kafka.topic",
-];
 
 /// Knows which keys name local files, and which files connectors may use.
 pub trait LocalFiles: Debug + Send + Sync {

@@ -2,13 +2,11 @@
 
 use super::{Converters, all_keys, base_def, is_worker_key};
 use crate::{
+    guesses::POST_PROCESSORS,
     kinds::UNKNOWN_KEY,
     plugin::{Placement, Plugin},
 };
 use levada_connector_api::{Config, Diagnostic, config::UnknownKey};
-
-/// Lists the prefixes of the keys of Debezium's post-processors.
-const POST_PROCESSORS: &str = "post.processors";
 
 /// Whether a user who has just stored a configuration should see this finding.
 pub fn needs_attention(finding: &Diagnostic) -> bool {

@@ -25,8 +25,8 @@ use crate::{
 use levada_bus::BoxFuture;
 use levada_client::{Transport, cluster::Dial};
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorKind, Diagnostic, ErrorKind, OffsetChange, Preset, Progress,
-    SinkTask, SourceTask, TaskSignal, cluster::Cluster,
+    Config, ConnectorContext, ConnectorError, ConnectorKind, Declaration, Diagnostic, ErrorKind, OffsetChange, Preset,
+    Progress, SinkTask, SourceTask, TaskSignal, cluster::Cluster,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
@@ -50,6 +50,13 @@ pub struct ConnectWorker {
 enum NewTask {
     Source { task: Box<dyn SourceTask>, transactions: Transactions },
     Sink(Box<dyn SinkTask>),
+}
+
+/// What a source must claim before it writes (invariant 15).
+#[derive(Default)]
+struct Claims {
+    rows: Option<Claimant>,
+    topics: Option<TableTopics>,
 }
 
 /// Whether a plugin is one of Levada's own classes, or a library that replaces one.
@@ -129,20 +136,13 @@ impl ConnectWorker {
         stored: &Config,
         effective: &Config,
     ) -> Result<bool, Failure> {
-        let Factory::Source(create) = plugin.factory.clone() else { return Ok(false) };
         let gets_avro = |key: &&str| Format::chosen(stored, effective, key) == Some(Format::Avro);
         let Some(key) = CONVERTERS.into_iter().find(gets_avro) else { return Ok(false) };
         if !self.options.policy.formats.is_new(name) {
             return Ok(false);
         }
 
-        let name = name.to_owned();
-        let config = effective.clone();
-        let declare = move || {
-            let _label = ThreadLabel::new(&name);
-            Ok(guesses::complete(create()?.declare(&config), ConnectorKind::Source, &config))
-        };
-        let declaration = self.calls.in_placement(plugin.placement).call("declare", declare).await?;
+        let Some(declaration) = self.source_declaration(name, plugin, effective).await? else { return Ok(false) };
 
         let bus = self.runtime.bus.for_connector(effective).unwrap_or_else(|| Arc::clone(&self.runtime.bus));
         match source_task::last_format(&*bus, &declaration, key == KEY_CONVERTER).await {
@@ -177,7 +177,7 @@ impl ConnectWorker {
         // A task may start from an older configuration than its connector's.
         secrets::add_config(&launch.plugin.info.config_def, &launch.config);
         self.add_cluster(&mut launch).await?;
-        let claimant = self.claimant(&launch).await?;
+        let claims = self.claims(&launch).await?;
 
         let (setup, rest) = self.setup(&launch);
         let (plugin, name) = (Arc::clone(&launch.plugin), Arc::clone(&launch.id.connector));
@@ -212,7 +212,7 @@ impl ConnectWorker {
         let stages = PluginStages::for_task(&launch.registry);
         let handle = match task {
             NewTask::Source { task, transactions } => {
-                self.source(task, &transactions, &launch, &stages, unresolved, claimant)?
+                self.source(task, &transactions, &launch, &stages, unresolved, claims)?
             }
             NewTask::Sink(task) => self.sink(task, &launch, &stages)?,
         };
@@ -231,15 +231,37 @@ impl ConnectWorker {
         Ok(())
     }
 
-    /// Describes a source with `preset=table` for the check of its earlier rows.
-    async fn claimant(&self, launch: &TaskLaunch) -> Result<Option<Claimant>, Failure> {
-        let is_own_source = launch.plugin.info.kind == ConnectorKind::Source && is_own(&launch.plugin);
-        let mut claimant = Claimant::of(&launch.id.connector, &launch.connector).filter(|_| is_own_source);
+    /// Asks a source for its declaration, because a task may start before the worker has its profile. `None` for a sink.
+    async fn source_declaration(
+        &self,
+        name: &str,
+        plugin: &Plugin,
+        effective: &Config,
+    ) -> Result<Option<Declaration>, Failure> {
+        let Factory::Source(create) = plugin.factory.clone() else { return Ok(None) };
 
-        if let Some(claimant) = &mut claimant {
+        let name = name.to_owned();
+        let config = effective.clone();
+        let declare = move || {
+            let _label = ThreadLabel::new(&name);
+            Ok(Some(guesses::complete(create()?.declare(&config), ConnectorKind::Source, &config)))
+        };
+        self.calls.in_placement(plugin.placement).call("declare", declare).await
+    }
+
+    /// Only Levada's own sources claim anything.
+    async fn claims(&self, launch: &TaskLaunch) -> Result<Claims, Failure> {
+        if !is_own(&launch.plugin) {
+            return Ok(Claims::default());
+        }
+
+        let name = &launch.id.connector;
+        let declaration = self.source_declaration(name, &launch.plugin, &launch.connector).await?.unwrap_or_default();
+        let mut rows = Claimant::of(name, &launch.connector, &declaration);
+        if let Some(claimant) = &mut rows {
             claimant.recoveries = self.cluster().await?.recoveries;
         }
-        Ok(claimant)
+        Ok(Claims { rows, topics: TableTopics::of(&declaration) })
     }
 
     async fn cluster(&self) -> Result<Cluster, Failure> {
@@ -274,7 +296,7 @@ impl ConnectWorker {
         launch: &TaskLaunch,
         stages: &PluginStages<'_>,
         unresolved: Config,
-        claimant: Option<Claimant>,
+        claims: Claims,
     ) -> Result<TaskHandle, Failure> {
         let client = format!("connector-producer-{}", launch.id);
         let creation = self.options.policy.topic_creation;
@@ -285,8 +307,8 @@ impl ConnectWorker {
         // Compression would delay the compaction of the offset topic, which each start replays.
         options.producer.uncompressed_topics.clone_from(&options.reserved_topics);
         options.unresolved = unresolved;
-        options.claimant = claimant;
-        options.table_topics = TableTopics::of(&launch.connector).filter(|_| is_own(&launch.plugin));
+        options.claimant = claims.rows;
+        options.table_topics = claims.topics;
         options.writes_last_poll = launch.plugin.placement == Placement::Java;
         match transactions {
             Transactions::Preferred | Transactions::Required => {
@@ -454,8 +476,6 @@ pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaul
     };
 
     // An inference must get every digit. A plugin's transform would not recognize such a long number.
-    let infers = crate::preset::is(config, "schemaless.schema.infer", "true")
-        || ["json", "table"].iter().any(|preset| crate::preset::is(config, Preset::KEY, preset));
     let is_json = || levada_converters::full_name(&class) == Some(levada_converters::JsonConverter::CLASS);
     let has_only_builtin_transforms = || {
         levada_transforms::aliases(config, "transforms").iter().all(|alias| {
@@ -463,7 +483,7 @@ pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaul
             class.is_some_and(|class| levada_transforms::find(class.trim()).is_some())
         })
     };
-    if infers && is_json() && has_only_builtin_transforms() {
+    if guesses::infers_types(config) && is_json() && has_only_builtin_transforms() {
         own.entry("exact.numbers".to_owned()).or_insert_with(|| "true".to_owned());
     }
     (class, own)

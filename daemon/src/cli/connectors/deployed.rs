@@ -5,8 +5,12 @@ use crate::cli::{
     remote::{Rest, RestFailure, decode},
 };
 use crate::connector_files::parse_state;
-use levada_connect::{store::TargetState, validate::RawConfig};
-use levada_connector_api::config::HIDDEN;
+use levada_connect::{
+    pipeline::ProfileSummary,
+    store::TargetState,
+    validate::{RawConfig, without_nulls},
+};
+use levada_connector_api::{ConnectorKind, config::HIDDEN};
 use levada_rest::parse_config;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -19,8 +23,7 @@ pub(in crate::cli) struct Deployed {
     pub(super) state: TargetState,
     /// `source`, `sink` or `unknown`.
     pub(super) kind: String,
-    /// The full class name, if the node resolves aliases.
-    pub(super) class: String,
+    pub(super) profile: ProfileSummary,
     /// The sources that the node knows to feed a sink.
     pub(super) sources: Vec<String>,
     /// The entity tag of `config`.
@@ -52,7 +55,14 @@ pub(in crate::cli) async fn fetch(rest: &Rest, name: &str) -> Result<Option<Depl
     let (state, kind, class) = (parse_state(&text("state")).unwrap_or_default(), text("type"), text("class"));
     let config = found.get_mut("config").map(Json::take).unwrap_or_default();
     let config = parse_config(config).map_err(|error| CliError::runtime(error.message()))?;
-    Ok(Some(Deployed { config, state, kind, class, sources: decode(&found["sources"]).unwrap_or_default(), tag }))
+
+    // Apache Kafka's workers and older nodes return no profile. The latter resolve an alias of the class.
+    let profile = decode::<Option<ProfileSummary>>(&found["profile"])?.unwrap_or_else(|| {
+        let mut stored = without_nulls(&config);
+        stored.insert("connector.class".to_owned(), class);
+        ProfileSummary::guessed(if kind == "sink" { ConnectorKind::Sink } else { ConnectorKind::Source }, &stored)
+    });
+    Ok(Some(Deployed { config, state, kind, profile, sources: decode(&found["sources"]).unwrap_or_default(), tag }))
 }
 
 /// As [`fetch`], for a connector that must exist.

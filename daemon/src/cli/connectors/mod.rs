@@ -11,6 +11,7 @@ mod lifecycle;
 mod overview;
 mod plan;
 mod preview;
+mod renames;
 mod reveals;
 mod secrets;
 mod show;

@@ -69,7 +69,7 @@ impl Plan {
                 old: before.map(|value| secrets.shown(key, value)),
                 new: after.map(|value| secrets.shown(key, value)),
                 restarts_tasks,
-                offsets: old.map_or(OffsetEffect::Kept, |old| on_offsets(&old.kind, &old.class, key)),
+                offsets: old.map_or(OffsetEffect::Kept, |old| on_offsets(&old.kind, &old.profile, key)),
             })
         };
         let changes: Vec<Change> = keys.into_iter().filter_map(change).collect();
@@ -176,7 +176,9 @@ mod tests {
 
     fn deployed(state: TargetState) -> Deployed {
         let config = config(&[("file", "a"), ("same", "1"), ("gone", "2")]);
-        Deployed { config, state, kind: "source".into(), class: "FileStreamSource".into(), ..Deployed::default() }
+        let profile =
+            levada_connect::pipeline::ProfileSummary { offset_keys: vec!["file".into()], ..Default::default() };
+        Deployed { config, state, kind: "source".into(), profile, ..Deployed::default() }
     }
 
     #[test]

@@ -3,20 +3,21 @@
 use super::{
     deployed,
     plan::{Action, Plan},
+    renames,
 };
 use crate::cli::{
     CliError,
     output::confirm_strictly,
     remote::{Rest, RestFailure, decode},
 };
-use levada_connect::validate::RawConfig;
+use levada_connect::{
+    pipeline::ProfileSummary,
+    validate::{RawConfig, without_nulls},
+};
+use levada_connector_api::ConnectorKind;
 use levada_rest::v1::{Reveal, Reveals};
 use reqwest::Method;
 use serde_json::json;
-
-const HOST_KEY: &str = "database.hostname";
-/// The keys in which two CDC sources of one database agree.
-const DATABASE_KEYS: [&str; 3] = [HOST_KEY, "database.port", "database.dbname"];
 
 /// What `config` would reveal in place of the configuration of the connector `name`.
 pub(super) async fn of(rest: &Rest, name: &str, config: &RawConfig) -> Result<Vec<Reveal>, CliError> {
@@ -33,17 +34,33 @@ pub(super) async fn add_renames(
     plans: &mut [(Plan, RawConfig)],
     deletions: &[Plan],
 ) -> Result<(), CliError> {
-    let new_sources =
-        plans.iter_mut().filter(|(plan, config)| plan.action == Action::Create && config.contains_key(HOST_KEY));
-    for (plan, config) in new_sources {
-        for deletion in deletions {
-            let old = deployed::fetch(rest, &deletion.name).await?;
-            if old.is_some_and(|old| DATABASE_KEYS.iter().all(|key| old.config.get(*key) == config.get(*key))) {
-                plan.reveals.extend(of(rest, &deletion.name, config).await?);
+    let mut deleted_sources = Vec::new();
+    for deletion in deletions {
+        let old = deployed::fetch(rest, &deletion.name).await?.filter(|old| renames::is_cdc_source(&old.profile));
+        deleted_sources.extend(old.map(|old| (&deletion.name, old.profile)));
+    }
+    if deleted_sources.is_empty() {
+        return Ok(());
+    }
+
+    for (plan, config) in plans.iter_mut().filter(|(plan, _)| plan.action == Action::Create) {
+        let new = profile_of(rest, config).await?;
+        for (name, old) in &deleted_sources {
+            if renames::may_replace(&new, old) {
+                plan.reveals.extend(of(rest, name, config).await?);
             }
         }
     }
     Ok(())
+}
+
+/// The profile of a connector that does not exist yet. Only an admin gets one, and not from an older node.
+async fn profile_of(rest: &Rest, config: &RawConfig) -> Result<ProfileSummary, CliError> {
+    let declared = match rest.call(Method::POST, &["v1", "drafts", "describe"], &[], Some(&json!(config))).await {
+        Err(RestFailure::Rejected { .. }) => None,
+        response => decode(&response?["profile"])?,
+    };
+    Ok(declared.unwrap_or_else(|| ProfileSummary::guessed(ConnectorKind::Source, &without_nulls(config))))
 }
 
 /// Asks about a plan that undoes an edit. Without a terminal, it needs `--yes`.

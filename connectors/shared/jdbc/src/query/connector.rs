@@ -109,7 +109,19 @@ impl SourceConnector for QuerySource {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        let mut declared = Declaration::default();
+        let mut declared = crate::registration::declaration(config).with_input_keys(&[
+            "connection.url",
+            "mode",
+            "query",
+            "query.masked",
+            "schema.pattern",
+            "incrementing.column.name",
+            "incrementing.column.mapping",
+            "timestamp.column.name",
+            "timestamp.columns.mapping",
+            "db.timezone",
+        ]);
+
         let Ok(Settings { prefix, query, .. }) = Settings::read(self.dialect, config) else { return declared };
         if query.is_some() {
             declared.topics.push(prefix);

@@ -113,7 +113,9 @@ impl SinkConnector for JdbcSink {
     }
 
     fn declare(&self, config: &Config) -> Declaration {
-        let mut declared = Declaration::default();
+        let mut declared = crate::registration::declaration(config);
+        declared.can_verify = Some(true);
+
         let setting = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let is_debezium = self.dialect == Dialect::Debezium;
         let lists: &[&str] =

@@ -242,11 +242,11 @@ pub struct OwnKeys {
     #[config(key = "buffer.spill.max.bytes", default = "10737418240", min = 0, importance = "low", group = "Levada")]
     pub spill: i64,
     /// Directory for buffered records that are spilled to disk. By default, the node's data directory.
-    #[config(key = "buffer.spill.directory", importance = "low", group = "Levada")]
+    #[config(key = "buffer.spill.directory", importance = "low", group = "Local files")]
     pub spill_directory: Option<String>,
     /// Path of a JSON Schema file that provides the schema for schemaless values, so that plain JSON can be written as
     /// Parquet or Avro.
-    #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Levada")]
+    #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Local files")]
     pub schema_file: Option<String>,
     /// Whether each value is validated against `schemaless.schema.file` before it is written. Invalid records are
     /// handled according to `errors.tolerance`.

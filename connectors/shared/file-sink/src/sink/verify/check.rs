@@ -33,6 +33,17 @@ pub fn verifier(
     config: &Config,
     files: Box<dyn StoredFiles>,
 ) -> Result<Box<dyn TargetCheck>> {
+    let (format, rewriter) = row_form(&settings, config)?;
+    Ok(Box::new(Verifier { files, naming: settings.layout, format, rewriter, changes: RecordedChanges::new(config) }))
+}
+
+/// Whether [`verifier`] accepts these settings.
+pub fn can_verify(settings: &settings::Settings, config: &Config) -> bool {
+    row_form(settings, config).is_ok()
+}
+
+/// How the files hold rows, or the key that prevents reading them back.
+fn row_form(settings: &settings::Settings, config: &Config) -> Result<(RowFormat, Rewriter)> {
     let needs = |what: &str| ConnectorError::config(format!("files can be verified only with {what}"));
     if !Preset::Changes.is_selected(config) {
         return Err(needs("preset=changes"));
@@ -43,7 +54,7 @@ pub fn verifier(
     let format = RowFormat::of(&kind.format).ok_or_else(|| needs("the formats Parquet, Avro and JSON Lines"))?;
     let rewriter = settings.rewriter(kind).ok_or_else(|| needs("native.types=true"))?;
 
-    Ok(Box::new(Verifier { files, naming: settings.layout, format, rewriter, changes: RecordedChanges::new(config) }))
+    Ok((format, rewriter))
 }
 
 fn is_bare_value(content: &Content) -> bool {

@@ -11,5 +11,5 @@ mod shape;
 
 pub use cells::push as push_cell;
 pub use changes::{Image, RecordedChange, RecordedChanges, StoredChanges};
-pub use check::{StoredFiles, verifier};
+pub use check::{StoredFiles, can_verify, verifier};
 pub use shape::AddedColumns;

@@ -123,7 +123,7 @@ pub(crate) struct OwnConfig {
     pub defer: bool,
     /// Path of a JSON Schema file that provides the schema for schemaless values, so that plain JSON can be written as
     /// rows.
-    #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Levada")]
+    #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Local files")]
     pub schema_file: Option<String>,
     /// Whether each value is validated against `schemaless.schema.file` before it is written. Invalid records are
     /// handled according to `errors.tolerance`.
