@@ -2,12 +2,8 @@
 //!
 //! It samples the herder's view every [`INTERVAL`]. The `/v1` routes read the samples.
 
-use super::{
-    health::HealthState,
-    herder::{HerderHandle, View},
-    task::TaskId,
-    worker::RunningTask,
-};
+use super::{health::HealthState, task::TaskId, worker::RunningTask};
+use crate::monitor::Monitor;
 use levada_env::{
     Clock, Instant,
     time::{self, Duration},
@@ -84,15 +80,16 @@ impl History {
     }
 
     /// Samples the herder's connectors on the current runtime until the history is dropped.
-    pub fn follow(herder: HerderHandle, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub fn follow(monitor: Arc<Monitor>, clock: Arc<dyn Clock>) -> Arc<Self> {
         let history = Self::new(clock);
-        let watch = tokio::spawn(watch(Arc::downgrade(&history), herder));
+        let watch = tokio::spawn(watch(Arc::downgrade(&history), monitor));
         *history.watch.lock() = Some(watch);
         history
     }
 
     /// Takes one sample.
-    pub fn sample(&self, view: &View) {
+    pub fn sample(&self, monitor: &Monitor) {
+        let view = monitor.view();
         let now = self.clock.wall_ms();
         let sampled_at = self.sampled_at.lock().replace(now);
         let names = view.names();
@@ -102,8 +99,8 @@ impl History {
         self.tracks.lock().retain(|name, _| names.binary_search(name).is_ok());
         for name in names {
             let tasks = by_connector.get(name.as_str()).copied().unwrap_or_default();
-            let (_, health) = view.health(&name, view.status(&name).as_ref(), tasks);
-            let lag = view.positions(&name).map(|positions| positions.lag());
+            let (_, health) = monitor.health(&name, view.status(&name).as_ref(), tasks);
+            let lag = monitor.positions(&name).map(|positions| positions.lag());
             let counted = tasks.iter().filter_map(|(id, task)| Some((id.task, counts(&**task)?))).collect();
             let mut tracks = self.tracks.lock();
             tracks.entry(name).or_insert_with(|| Track::new(sampled_at)).add(now, health.state, lag, counted);
@@ -126,12 +123,12 @@ impl History {
     }
 }
 
-async fn watch(history: Weak<History>, herder: HerderHandle) {
-    herder.view().wait_ready().await;
+async fn watch(history: Weak<History>, monitor: Arc<Monitor>) {
+    monitor.view().wait_ready().await;
     loop {
         let began = Instant::now();
         match history.upgrade() {
-            Some(history) => history.sample(herder.view()),
+            Some(history) => history.sample(&monitor),
             None => return,
         }
         time::sleep(INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;

@@ -5,7 +5,9 @@
 pub mod catalogue;
 mod cause;
 pub mod config_provider;
+pub mod control;
 pub mod facts;
+mod gaps;
 pub mod group;
 pub mod guesses;
 pub mod health;
@@ -16,6 +18,7 @@ mod home;
 mod kept_formats;
 mod kinds;
 pub mod metrics;
+pub mod monitor;
 pub mod pipeline;
 pub mod plugin;
 pub mod preset;

@@ -9,7 +9,7 @@ use crate::{
     v1::{ConfigHistory, ConfigVersion},
 };
 use axum::{Json, extract::State, response::Response};
-use levada_connect::{herder::EditedRules, store};
+use levada_connect::{control::EditedRules, store};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -61,6 +61,6 @@ pub(crate) async fn roll_back(
     let config = entry.config.into_iter().map(|(key, value)| (key, Some(value))).collect();
     // An earlier release may have stored the marker itself.
     let config = auth::reveal(&rest, name, config)?;
-    let (_, info) = rest.herder.put_config(name, &config, expected).await?;
+    let (_, info) = rest.connectors.put_config(name, &config, expected).await?;
     Ok(saved(&rest, info))
 }

@@ -16,7 +16,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use levada_connect::{
-    herder::{ConnectorDescription, Cutover, RestartRequest},
+    control::Cutover,
+    herder::{ConnectorDescription, RestartRequest},
     validate::RawConfig,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -71,7 +72,7 @@ pub(crate) async fn create(
 ) -> Result<Response> {
     let request = dto::parse_create(body)?;
     let config = auth::reveal(&rest, &request.name, with_name(request.config, &request.name)?)?;
-    let info = rest.herder.replacing(query.all("replaces")).create(&request.name, &config, request.target).await?;
+    let info = rest.connectors.replacing(query.all("replaces")).create(&request.name, &config, request.target).await?;
     Ok(created(&rest, &headers, info))
 }
 
@@ -131,7 +132,7 @@ pub(crate) async fn findings(
     let config = info.config.into_iter().map(|(key, value)| (key, Some(value))).collect();
     let findings = match role {
         Some(Extension(auth::Role::Read)) => rest.herder.offline_findings(&config).await?,
-        _ => rest.herder.findings(&config).await?,
+        _ => rest.connectors.findings(&config).await?,
     };
     Ok(Json(auth::redact_findings(&rest, &config, findings)))
 }
@@ -147,7 +148,7 @@ pub(crate) async fn put_config(
 ) -> Result<Response> {
     let name = params.get(0);
     let config = auth::reveal(&rest, name, with_name(dto::parse_config(body)?, name)?)?;
-    let (new, info) = rest.herder.replacing(query.all("replaces")).put_config(name, &config, expected).await?;
+    let (new, info) = rest.connectors.replacing(query.all("replaces")).put_config(name, &config, expected).await?;
     Ok(if new { created(&rest, &headers, info) } else { saved(&rest, info) })
 }
 
@@ -163,7 +164,7 @@ pub(crate) async fn patch_config(
     if patch.contains_key("name") {
         with_name(patch.clone(), name)?;
     }
-    let info = rest.herder.patch_config(name, &patch, expected).await?;
+    let info = rest.connectors.patch_config(name, &patch, expected).await?;
     Ok(saved(&rest, info))
 }
 
@@ -175,7 +176,7 @@ pub(crate) async fn delete(
     IfMatch(expected): IfMatch,
 ) -> Result<StatusCode> {
     let deletion = leftovers::Deletion::of(&rest, params.get(0));
-    rest.herder.delete(params.get(0), expected).await?;
+    rest.connectors.delete(params.get(0), expected).await?;
 
     if let Some(deletion) = deletion {
         deletion.note(&rest, query.flag("slot_dropped", false)).await;

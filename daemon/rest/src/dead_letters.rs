@@ -17,7 +17,6 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use levada_connect::herder::View;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -46,10 +45,12 @@ fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
 }
 
 /// Determines from the connectors' declarations in which topics resending an old record would overwrite a newer one.
-fn key_order(view: &View, sink: &str) -> KeyOrder {
-    let upsert_key = view.upsert_key(sink);
-    let cdc_source =
-        |name: String| Some(CdcSource { prefix: view.cdc_prefix(&name)?, topics: view.topics(&name), name });
+fn key_order(rest: &RestState, sink: &str) -> KeyOrder {
+    let view = rest.herder.view();
+    let upsert_key = rest.monitor.profiles.upsert_key(sink);
+    let cdc_source = |name: String| {
+        Some(CdcSource { prefix: rest.monitor.profiles.cdc_prefix(&name)?, topics: view.topics(&name), name })
+    };
 
     KeyOrder {
         sink_overwrites: upsert_key.is_some(),
@@ -107,7 +108,7 @@ pub(crate) async fn resend(
         rate: body.rate,
         topic: body.topic,
         include_superseded: body.include_superseded,
-        order: key_order(rest.herder.view(), name),
+        order: key_order(&rest, name),
     };
     let (status, dry_run) = if request.dry_run { (StatusCode::OK, true) } else { (StatusCode::ACCEPTED, false) };
     let resend = rest.admin.resender.start(name, &queue, request).await?;

@@ -10,7 +10,7 @@ use crate::{
     v1::Reveals,
 };
 use axum::{Json, extract::State, http::StatusCode};
-use levada_connect::{herder::EditedRules, store::TargetState, validate::without_nulls};
+use levada_connect::{control::EditedRules, store::TargetState, validate::without_nulls};
 use levada_connector_api::config::HIDDEN;
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
         definition["preset_defaults"] = json!(defaults);
     }
     if definition["type"] == "sink" {
-        definition["sources"] = json!(view.known_sources(name));
+        definition["sources"] = json!(rest.monitor.profiles.known_sources(name));
     }
     Ok((entity_tag::headers(&info.revision), Json(definition)))
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use levada_connect::{
-    herder::{Draft, NewPipeline},
+    control::{Draft, NewPipeline},
     validate::{FindingList, RawConfig, without_nulls},
 };
 use serde_json::Value;
@@ -27,7 +27,7 @@ pub(crate) async fn describe(
     JsonBody(body): JsonBody,
 ) -> Result<Json<DraftDescription>> {
     let config = config_of(&rest, body)?;
-    let draft = Draft::of(&rest.herder, &config).await?;
+    let draft = Draft::of(&rest.monitor, &config).await?;
 
     // The defaults do not name the plugins that they belong to.
     let mut defaults = without_nulls(&config);
@@ -50,7 +50,7 @@ pub(crate) async fn pipeline(State(rest): State<RestState>, JsonBody(body): Json
     let end = |config: Option<Value>| config.map(|config| config_of(&rest, config)).transpose();
 
     let pipeline = NewPipeline { name, source: end(source)?, sink: end(sink)? };
-    Ok(Json(pipeline.check(&rest.herder).await?))
+    Ok(Json(pipeline.check(&rest.monitor).await?))
 }
 
 /// `POST /v1/drafts/secrets`. It reads no stored configuration, and runs no plugin.

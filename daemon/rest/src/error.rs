@@ -8,7 +8,8 @@ use axum::{
 };
 use levada_bus::BusError;
 use levada_connect::{
-    herder::{HerderError, VerifyError},
+    herder::HerderError,
+    monitor::VerifyError,
     preview::PreviewError,
     repair::{Rejection, RepairError},
 };

@@ -5,7 +5,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, HeaderValue, StatusCode},
 };
-use levada_connect::herder::Cutover;
+use levada_connect::control::Cutover;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Reverse proxies commonly reject a response with more than 4 KiB of headers.
@@ -14,7 +14,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The headers for a connector whose configuration was just stored.
 pub(crate) fn headers(rest: &RestState, name: &str) -> HeaderMap {
-    let mut found = rest.herder.view().configuration_findings(name);
+    let mut found = rest.monitor.configuration_findings(name);
     found.sort_by_key(|(_, one)| (std::cmp::Reverse(one.severity), !one.has_impact()));
     encode(found.iter().map(|(connector, one)| format!("{} in {connector}: {one}", one.id())))
 }
@@ -37,13 +37,13 @@ fn encode(lines: impl Iterator<Item = String>) -> HeaderMap {
 /// `PUT /v1/connectors/{connector}/dismissals/{finding}`.
 pub(crate) async fn dismiss(State(rest): State<RestState>, params: Params) -> Result<StatusCode, RestError> {
     Cutover::expire_checks(&rest.herder, params.get(0)).await?;
-    rest.herder.set_dismissed(params.get(0), params.get(1), true).await?;
+    rest.connectors.set_dismissed(params.get(0), params.get(1), true).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// `DELETE /v1/connectors/{connector}/dismissals/{finding}`.
 pub(crate) async fn restore(State(rest): State<RestState>, params: Params) -> Result<StatusCode, RestError> {
-    rest.herder.set_dismissed(params.get(0), params.get(1), false).await?;
+    rest.connectors.set_dismissed(params.get(0), params.get(1), false).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

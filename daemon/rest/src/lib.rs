@@ -64,7 +64,8 @@ pub use tls::RestTls;
 
 use crate::admin::{AdminServices, LagHistory, UnsentCounts};
 use levada_connect::{
-    herder::HerderHandle, history::History, repair::Repairs, schemas::SchemaRegistry, validate::Converters,
+    control::Connectors, herder::HerderHandle, history::History, monitor::Monitor, repair::Repairs,
+    schemas::SchemaRegistry, validate::Converters,
 };
 use levada_env::time::Duration;
 use levada_telemetry::LogControl;
@@ -81,6 +82,10 @@ pub type Report<T> = Arc<dyn Fn() -> levada_client::BoxFuture<'static, T> + Send
 pub struct RestState {
     /// The herder.
     pub herder: HerderHandle,
+    /// The profiles, positions and health of its connectors.
+    pub monitor: Arc<Monitor>,
+    /// Saves and deletes them.
+    pub connectors: Connectors,
     /// The repairs of changed tables.
     pub repairs: Repairs,
     /// The other workers of the group.

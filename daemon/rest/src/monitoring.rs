@@ -25,7 +25,7 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
     let of = |name: String| {
         let tasks = by_connector.get(name.as_str()).copied().unwrap_or_default();
         let status = view.status(&name);
-        let (_, health) = view.health(&name, status.as_ref(), tasks);
+        let (_, health) = rest.monitor.health(&name, status.as_ref(), tasks);
         let latest = rest.history.latest(&name, health.state);
         let config = view.describe(&name).map(|connector| connector.config).unwrap_or_default();
         let (placement, location) = placement(&rest, &name);
@@ -44,10 +44,10 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
             findings: health.finding_messages(),
             tasks: status.map_or(0, |status| status.tasks.len()),
             records_per_second: latest.records_per_second.map(rounded),
-            lag: view.positions(&name).map(|positions| positions.lag()),
+            lag: rest.monitor.positions(&name).map(|positions| positions.lag()),
             dead_letters: queue_of(view, &name),
             unsent_dead_letters: rest.unsent.of(&name),
-            changed_tables: view.changed_tables(&name).len(),
+            changed_tables: rest.monitor.changed_tables(&name).len(),
             name,
         }
     };
@@ -58,7 +58,7 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
 /// it is the topics that it has written.
 fn topics(rest: &RestState, name: &str) -> Vec<String> {
     let view = rest.herder.view();
-    let Some(positions) = view.positions(name) else { return view.topics(name) };
+    let Some(positions) = rest.monitor.positions(name) else { return view.topics(name) };
     let existing = positions.partitions.iter().map(|position| &*position.partition.topic);
     let all: BTreeSet<&str> = existing.chain(positions.missing.iter().map(String::as_str)).collect();
     all.into_iter().map(str::to_owned).collect()

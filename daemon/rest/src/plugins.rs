@@ -132,7 +132,7 @@ pub(crate) async fn findings(
     JsonBody(body): JsonBody,
 ) -> Result<Json<FindingList>> {
     let config = config_of(&rest, params.get(0), body)?;
-    let mut findings = rest.herder.findings(&config).await?;
+    let mut findings = rest.connectors.findings(&config).await?;
     if query.flag("strict", false) {
         findings.reject_ineffective_rules(&config);
     }
@@ -206,7 +206,7 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
 
 /// `POST /v1/plugins/reload`.
 pub(crate) async fn reload(State(rest): State<RestState>) -> Result<Json<PluginReload>> {
-    let reloaded = rest.herder.reload_plugins().await?;
+    let reloaded = levada_connect::herder::reload_plugins(&rest.herder).await?;
     let changes = reloaded.changes.into_iter().map(|change| PluginChange {
         path: change.path.to_string_lossy().into_owned(),
         change: change.kind.name().to_owned(),

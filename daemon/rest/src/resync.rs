@@ -16,7 +16,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use levada_connect::herder::{Cutover, SinkFiles};
+use levada_connect::control::{Cutover, SinkFiles};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -24,7 +24,7 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 /// `GET /v1/connectors/{connector}/table-changes`.
 pub(crate) async fn changes(State(rest): State<RestState>, params: Params) -> Result<Json<Vec<ChangedTable>>> {
     let (view, name) = (rest.herder.view(), params.get(0));
-    view.contains(name).then(|| Json(view.changed_tables(name))).ok_or_else(|| not_found(name))
+    view.contains(name).then(|| Json(rest.monitor.changed_tables(name))).ok_or_else(|| not_found(name))
 }
 
 /// `GET /v1/connectors/{connector}/files`.
@@ -34,7 +34,7 @@ pub(crate) async fn files(State(rest): State<RestState>, params: Params) -> Resu
         return Err(not_found(name));
     }
 
-    SinkFiles::of(&rest.herder, name).await?.map(Json).ok_or_else(|| {
+    SinkFiles::of(&rest.monitor, name).await?.map(Json).ok_or_else(|| {
         RestError::not_found(format!(
             "Connector {name} is not a directory sink, a sink to a bucket or an Iceberg sink with a preset"
         ))
@@ -49,13 +49,13 @@ pub(crate) async fn freshness(
 ) -> Result<Json<Vec<CopyFreshness>>> {
     let (view, name) = (rest.herder.view(), params.get(0));
     if view.describe(name).ok_or_else(|| not_found(name))?.kind != "sink" {
-        return Ok(Json(view.freshness(name)));
+        return Ok(Json(rest.monitor.freshness(name)));
     }
 
     // Only the owners of a sink's sources have the evidence.
     let api = Api::new(&rest, &headers);
     let mut copies = Vec::new();
-    for source in &view.sources_with_evidence(name) {
+    for source in &rest.monitor.sources_with_freshness(name) {
         let path = format!("/v1/connectors/{}/freshness", utf8_percent_encode(source, NON_ALPHANUMERIC));
         let mut found: Vec<CopyFreshness> = api.get(&path).await?;
         found.retain(|copy| copy.sink == name);

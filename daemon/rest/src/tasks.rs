@@ -8,7 +8,7 @@ use super::{
     extract::{JsonBody, Params, Query},
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
-use levada_connect::herder::Cutover;
+use levada_connect::control::Cutover;
 use serde_json::{Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -47,7 +47,7 @@ pub(crate) async fn offsets(
     params: Params,
     role: Option<Extension<auth::Role>>,
 ) -> Result<Json<Value>> {
-    let mut offsets = dto::offsets(&rest.herder.offsets(params.get(0)).await?);
+    let mut offsets = dto::offsets(&rest.connectors.offsets(params.get(0)).await?);
     if matches!(role, Some(Extension(auth::Role::Read | auth::Role::Operate))) {
         auth::redact_urls(&mut offsets);
     }
@@ -61,7 +61,7 @@ pub(crate) async fn alter_offsets(
     JsonBody(body): JsonBody,
 ) -> Result<Json<Value>> {
     Cutover::expire_checks(&rest.herder, params.get(0)).await?;
-    let message = rest.herder.alter_offsets(params.get(0), dto::parse_offsets(body)?).await?;
+    let message = rest.connectors.alter_offsets(params.get(0), dto::parse_offsets(body)?).await?;
     Ok(Json(json!({ "message": message })))
 }
 
@@ -71,6 +71,6 @@ pub(crate) async fn reset_offsets(State(rest): State<RestState>, params: Params,
         rest.repairs.check_reset(params.get(0)).await?;
     }
     Cutover::expire_checks(&rest.herder, params.get(0)).await?;
-    let message = rest.herder.reset_offsets(params.get(0), rest.repairs.remember_reset(params.get(0))).await?;
+    let message = rest.connectors.reset_offsets(params.get(0), rest.repairs.remember_reset(params.get(0))).await?;
     Ok(Json(json!({ "message": message })))
 }

@@ -10,7 +10,7 @@ use axum::{
     http::{Request, header},
 };
 use levada_connect::{
-    testing::{FakeConverters, FakeWorker, MemoryBus, eventually, herder_with, options},
+    testing::{FakeConverters, FakeWorker, MemoryBus, TestHerder, eventually, herder_with, options},
     worker::WorkerOptions,
 };
 use levada_env::RealClock;
@@ -42,7 +42,7 @@ impl levada_client::Transport for NoLog {
 
 struct Api {
     router: Router,
-    herder: HerderHandle,
+    herder: TestHerder,
     worker: Arc<FakeWorker>,
     log_health: Arc<Mutex<LogHealth>>,
 }
@@ -109,9 +109,11 @@ impl Api {
             unsent: Arc::default(),
             peers: Arc::default(),
             mirrors: Arc::new(crate::mirrors::Mirrors::new(crate::router, crate::mirrors::Databases::default())),
-            repairs: Repairs::start(herder.clone(), registry, admin.groups.clone(), false),
+            repairs: Repairs::start(herder.monitor.clone(), registry, admin.groups.clone(), false),
             admin,
-            herder: herder.clone(),
+            herder: herder.monitor.herder().clone(),
+            monitor: herder.monitor.clone(),
+            connectors: herder.connectors.clone(),
             schemas,
             converters: Arc::new(FakeConverters),
             logs: LogControl::detached(Arc::new(RealClock)),

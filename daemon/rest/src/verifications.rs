@@ -19,7 +19,7 @@ pub(crate) async fn start(
 ) -> Result<(StatusCode, Json<Report>), RestError> {
     let request: Option<Request> = body::typed(body.unwrap_or_default())?;
     let schemas = for_converters(Arc::clone(&rest.schemas), tokio::runtime::Handle::current());
-    let run = rest.herder.verify(params.get(0), request.unwrap_or_default(), schemas)?;
+    let run = levada_connect::monitor::verify(&rest.monitor, params.get(0), request.unwrap_or_default(), schemas)?;
     Ok((StatusCode::ACCEPTED, Json(run.report())))
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn get(
         return Ok(Json(find(&rest, params.get(0), Some(id))?.report()));
     }
     let (run, stored) =
-        (find(&rest, params.get(0), None).map(|run| run.report()), rest.herder.stored_verification(params.get(0)));
+        (find(&rest, params.get(0), None).map(|run| run.report()), rest.monitor.stored_verification(params.get(0)));
     let is_newer = |stored: &Report| {
         run.as_ref().ok().is_none_or(|run| run.finished_ms.is_some() && run.finished_ms < stored.finished_ms)
     };
@@ -57,5 +57,5 @@ fn find(rest: &RestState, sink: &str, id: Option<&str>) -> Result<Arc<Control>, 
     }
     let named = id.map(|id| format!(" {id}")).unwrap_or_default();
     let none = || RestError::not_found(format!("Connector {sink} has no verification{named} on its worker"));
-    rest.herder.verification(sink, id).ok_or_else(none)
+    rest.monitor.verification(sink, id).ok_or_else(none)
 }

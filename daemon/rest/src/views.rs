@@ -13,7 +13,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use levada_connect::herder::SinkFiles;
+use levada_connect::control::SinkFiles;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
@@ -28,7 +28,7 @@ pub(crate) async fn of_sink(State(rest): State<RestState>, params: Params, query
         return Err(not_found(unknown));
     }
 
-    let views = SinkFiles::views(&rest.herder, name, source).await?;
+    let views = SinkFiles::views(&rest.monitor, name, source).await?;
     let views = views.ok_or_else(|| RestError::not_found(format!("Connector {name} is not {READABLE}")))?;
     Ok(Json(PipelineSql::of_sink(name, views)))
 }

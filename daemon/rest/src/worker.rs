@@ -86,14 +86,14 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
     let name = params.get(0);
     let view = rest.herder.view();
     // This is read first, so that the health describes no earlier configuration.
-    let configuration = view.configuration(name);
+    let configuration = rest.monitor.configuration(name);
     let status = view.status(name);
     if status.is_none() && !view.contains(name) {
         return Err(not_found(name));
     }
     let running = view.running_tasks();
-    let (all, health) = view.health(name, status.as_ref(), &running);
-    let positions = view.positions(name);
+    let (all, health) = rest.monitor.health(name, status.as_ref(), &running);
+    let positions = rest.monitor.positions(name);
     let tasks = all
         .iter()
         .map(|(number, health)| TaskHealth {
@@ -107,7 +107,7 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         })
         .collect();
     let (placement, location) = monitoring::placement(&rest, name);
-    let verification = rest.herder.stored_verification(name).map(|last| crate::v1::VerificationSummary {
+    let verification = rest.monitor.stored_verification(name).map(|last| crate::v1::VerificationSummary {
         verdict: last.verdict.unwrap_or_default(),
         finished_ms: last.finished_ms.unwrap_or_default(),
     });
@@ -128,7 +128,7 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         problems: health.diagnostics().map(crate::v1::Problem::from).collect(),
         findings: health.finding_messages(),
         unsent_dead_letters: rest.unsent.of(name),
-        changed_tables: rest.herder.view().changed_tables(name).len(),
+        changed_tables: rest.monitor.changed_tables(name).len(),
         lag: positions.map(|positions| positions.lag()),
         tasks,
         progress: monitoring::snapshot_progress(&running, name),
@@ -144,7 +144,7 @@ pub(crate) async fn progress(State(rest): State<RestState>, params: Params) -> R
     }
     let running: Vec<_> = view.running_tasks().into_iter().filter(|(id, _)| &*id.connector == name).collect();
     let all: Vec<_> = running.iter().map(|(id, task)| (id.task, task.health())).collect();
-    let positions = view.positions(name);
+    let positions = rest.monitor.positions(name);
     let tasks = running
         .iter()
         .zip(&all)

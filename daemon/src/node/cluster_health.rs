@@ -5,19 +5,19 @@ use levada_broker::{
     Broker,
     cluster::{ClusterHealth, ProblemKind},
 };
-use levada_connect::herder::HerderHandle;
+use levada_connect::monitor::Monitor;
 use levada_rest::Report;
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// `broker` is empty until the log is open, and on an external cluster. `progress` is given during the start, and
-/// `herder` after it.
+/// `monitor` after it.
 pub(super) fn report(
     broker: watch::Receiver<Option<Broker>>,
     progress: Option<watch::Receiver<String>>,
-    herder: Option<HerderHandle>,
+    monitor: Option<Arc<Monitor>>,
 ) -> Report<serde_json::Value> {
-    let reports = herder.map(Reports::new);
+    let reports = monitor.map(Reports::new);
     Arc::new(move || {
         let broker = broker.borrow().clone();
         let step = progress.as_ref().map(|progress| progress.borrow().clone());

@@ -9,7 +9,8 @@ use crate::config::{Settings, keys};
 use levada_broker::Broker;
 use levada_connect::{
     group::{self, GroupOptions, Member},
-    herder::{HerderHandle, Workload},
+    herder::Workload,
+    monitor::Monitor,
 };
 use levada_env::{
     Disk, Env,
@@ -39,10 +40,11 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn start(env: &Env, settings: &Settings, log: &Log, worker_id: &str, herder: HerderHandle) -> Self {
+    pub(super) fn start(env: &Env, settings: &Settings, log: &Log, worker_id: &str, monitor: Arc<Monitor>) -> Self {
+        let herder = monitor.herder().clone();
         let options = options(settings, worker_id);
         let group_id = options.group_id.clone();
-        let member = Arc::new(Member::new((log.transports)(CLIENT_ID), options, herder.clone()));
+        let member = Arc::new(Member::new((log.transports)(CLIENT_ID), options, monitor));
         let (running, broker, disk, marker) = (member.clone(), log.broker.clone(), env.disk.clone(), marker(settings));
         let task = tokio::spawn(async move {
             if let Some(broker) = broker {

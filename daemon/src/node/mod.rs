@@ -42,8 +42,10 @@ use levada_broker::{
     quorum::recovered,
 };
 use levada_connect::{
+    control::Connectors,
     herder::{ConnectorFilter, Herder, HerderHandle, Workload},
     history::History,
+    monitor,
     repair::Repairs,
     schemas::SchemaRegistry,
     task::{AbandonedThreads, TaskRuntime},
@@ -193,7 +195,9 @@ impl Node {
         let offsets = herder.offsets();
         let worker = ConnectWorker::new(options, tasks, offsets).with_schemas(schemas.clone());
         let herder = herder.start(Arc::new(worker.with_broker(log.nearest_broker(), log.dial.clone())));
-        let membership = group::Membership::start(&env, &settings, &log, &advertised, herder.clone());
+        let monitor = monitor::start(&herder);
+        let control = Connectors::new(monitor.clone());
+        let membership = group::Membership::start(&env, &settings, &log, &advertised, monitor.clone());
 
         // Offsets of a sink that exists must not expire while it is stopped or paused.
         if let Some(broker) = &broker {
@@ -207,35 +211,38 @@ impl Node {
         // Repairs would write to the real targets.
         let is_rehearsal = recovered::rehearsal(&image).is_some();
         if !is_rehearsal {
-            herder.schedule_verifications(registry.clone());
-            herder.watch_slots(
+            monitor::schedule_verifications(&monitor, registry.clone());
+            monitor::watch_slots(
+                &monitor,
                 plugins::databases(&settings).sources.iter().filter_map(|database| database.slot()).collect(),
             );
         }
-        let repairs = Repairs::start(herder.clone(), registry, admin.groups.clone(), !is_rehearsal);
-        herder.watch_pipelines();
+        let repairs = Repairs::start(monitor.clone(), registry, admin.groups.clone(), !is_rehearsal);
+        monitor::watch_pipelines(&monitor);
         if let Some(trimmed) = log.for_trimming() {
-            herder.watch_disk(Arc::new(trimmed));
+            monitor::watch_disk(&monitor, Arc::new(trimmed));
         }
         let log_health = log_health(broker.clone(), herder.clone());
         let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
-        let sources = metrics::WorkerSources { herder: herder.clone(), abandoned, unsent: Arc::clone(&unsent) };
+        let sources = metrics::WorkerSources { monitor: monitor.clone(), abandoned, unsent: Arc::clone(&unsent) };
         let page = metrics::page(&env, &settings, own_broker.clone(), Some(sources));
         let state = RestState {
-            history: History::follow(herder.clone(), env.clock.clone()),
+            history: History::follow(monitor.clone(), env.clock.clone()),
             lags: LagHistory::follow(admin.groups.clone(), env.clock.clone()),
             unsent,
             admin,
             repairs,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),
+            monitor: monitor.clone(),
+            connectors: control.clone(),
             mirrors: Arc::new(levada_rest::mirrors::Mirrors::new(levada_rest::router, plugins::databases(&settings))),
             schemas,
             converters,
             logs,
             log_health,
             metrics: page,
-            cluster_health: cluster_health::report(own_broker, None, Some(herder.clone())),
+            cluster_health: cluster_health::report(own_broker, None, Some(monitor.clone())),
             backups: broker.clone().map(|broker| backups::routes(broker, herder.clone())),
             version: CONNECT_VERSION.to_owned(),
             commit: format!("levada-{}", env!("CARGO_PKG_VERSION")),
@@ -257,7 +264,7 @@ impl Node {
             log.addresses,
             address.scheme()
         );
-        let mut background = startup_connectors::apply(connectors, &herder, broker.as_ref());
+        let mut background = startup_connectors::apply(connectors, &control, broker.as_ref());
         background.spawn(backups::checkpoint_connector_changes(broker.clone(), herder.clone()));
         if let Some(broker) = &broker {
             let log_dir = PathBuf::from(settings.get(keys::node::DATA_DIR)).join("log");

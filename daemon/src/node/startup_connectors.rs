@@ -11,7 +11,8 @@ use crate::{
 use levada_backoff::Backoff;
 use levada_broker::{Broker, quorum::recovered::Suspension};
 use levada_connect::{
-    herder::{EditedRules, HerderError, HerderHandle, Precondition},
+    control::{Connectors, EditedRules},
+    herder::{HerderError, HerderHandle, Precondition},
     store::TargetState,
     validate::{RawConfig, without_nulls},
 };
@@ -43,17 +44,18 @@ pub(super) fn load(settings: &Settings) -> Result<Vec<Definition>, NodeError> {
 }
 
 /// Applies the definitions in the background. Dropping the result ends the attempts.
-pub(super) fn apply(definitions: Vec<Definition>, herder: &HerderHandle, broker: Option<&Broker>) -> JoinSet<()> {
+pub(super) fn apply(definitions: Vec<Definition>, connectors: &Connectors, broker: Option<&Broker>) -> JoinSet<()> {
     definitions
         .into_iter()
-        .map(|definition| apply_until_accepted(definition, herder.clone(), broker.cloned()))
+        .map(|definition| apply_until_accepted(definition, connectors.clone(), broker.cloned()))
         .collect()
 }
 
-async fn apply_until_accepted(definition: Definition, herder: HerderHandle, broker: Option<Broker>) {
+async fn apply_until_accepted(definition: Definition, connectors: Connectors, broker: Option<Broker>) {
+    let herder = connectors.herder();
     herder.view().wait_ready().await;
     let (connector, file) = (&definition.name, &definition.origin);
-    let first = stored(&herder, connector);
+    let first = stored(herder, connector);
     // The file could start a connector that a recovery has stopped. The suspension of a rehearsal never ends.
     let is_suspended =
         || broker.as_ref().and_then(|broker| Suspension::of(&broker.image())).is_some_and(|it| !it.is_copy);
@@ -64,8 +66,8 @@ async fn apply_until_accepted(definition: Definition, herder: HerderHandle, brok
         time::sleep(SUSPENSION_POLL).await;
     }
     for retries in 0..u32::MAX {
-        let current = stored(&herder, connector);
-        match apply_once(&definition, &herder, current.as_ref(), current != first).await {
+        let current = stored(herder, connector);
+        match apply_once(&definition, &connectors, current.as_ref(), current != first).await {
             Ok(()) | Err(ApplyError::Herder(HerderError::Stopped)) => return,
             Err(ApplyError::Herder(HerderError::AlreadyExists(_) | HerderError::Conflict)) => {}
             Err(error) => tracing::error!(connector, file, %error, "cannot apply the connector file; retrying"),
@@ -78,10 +80,11 @@ async fn apply_until_accepted(definition: Definition, herder: HerderHandle, brok
 /// kept.
 async fn apply_once(
     definition: &Definition,
-    herder: &HerderHandle,
+    connectors: &Connectors,
     stored: Option<&RawConfig>,
     was_changed: bool,
 ) -> Result<(), ApplyError> {
+    let herder = connectors.herder();
     let (connector, file) = (&definition.name, &definition.origin);
     if was_changed && stored.is_none() {
         return Ok(());
@@ -89,7 +92,7 @@ async fn apply_once(
     let wanted = definition.with_stored_secrets(stored)?;
     match stored {
         None => {
-            herder.create(connector, &wanted, definition.state.or(definition.initial_state)).await?;
+            connectors.create(connector, &wanted, definition.state.or(definition.initial_state)).await?;
             tracing::info!(connector, file, "created the connector from its file");
             return Ok(());
         }
@@ -105,7 +108,7 @@ async fn apply_once(
                 return Err(ApplyError::UndoesEdit(reveal.message));
             }
 
-            herder.put_config(connector, &wanted, Precondition::Unconditional).await?;
+            connectors.put_config(connector, &wanted, Precondition::Unconditional).await?;
             tracing::info!(connector, file, "updated the connector from its file");
         }
     }

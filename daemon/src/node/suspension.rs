@@ -8,7 +8,9 @@ use levada_broker::{
     },
 };
 use levada_connect::{
-    herder::{Divergence, HerderError, HerderHandle, RestoreCheck, View},
+    control::{Divergence, RestoreCheck},
+    herder::{HerderError, View},
+    monitor::Monitor,
     store::TargetState,
 };
 use levada_connector_api::{Action, Fix, Preset, Remedy, ResyncTables, verify::LostPosition};
@@ -66,14 +68,14 @@ pub(super) fn predecessors(image: &MetadataImage) -> impl Iterator<Item = Proble
 
 /// The reports of one node.
 pub(super) struct Reports {
-    herder: HerderHandle,
+    monitor: Arc<Monitor>,
     checks: Mutex<BTreeMap<String, Check>>,
     permits: Arc<Semaphore>,
 }
 
 impl Reports {
-    pub(super) fn new(herder: HerderHandle) -> Arc<Self> {
-        Arc::new(Self { herder, checks: Mutex::default(), permits: Arc::new(Semaphore::new(CONCURRENCY)) })
+    pub(super) fn new(monitor: Arc<Monitor>) -> Arc<Self> {
+        Arc::new(Self { monitor, checks: Mutex::default(), permits: Arc::new(Semaphore::new(CONCURRENCY)) })
     }
 
     pub(super) async fn problems(&self, image: &MetadataImage) -> Vec<Problem> {
@@ -87,7 +89,7 @@ impl Reports {
                 "Delete its data directory when you are done. `levada restore --takeover` replaces the original.";
             return vec![ProblemKind::Restored.with(message, advice)];
         }
-        let view = self.herder.view();
+        let view = self.monitor.view();
         if !suspension.connectors.is_empty() {
             let _ = timeout(WAIT / 2, view.wait_ready()).await;
         }
@@ -128,7 +130,8 @@ impl Reports {
 
     /// Starts the checks that are missing or outdated. The outcome is `None` for those that do not end in time.
     async fn check(&self, suspension: &Suspension, names: Vec<String>) -> Vec<(String, Option<Outcome>)> {
-        let check = Arc::new(RestoreCheck { herder: self.herder.clone(), end_offsets: suspension.end_offsets.clone() });
+        let check =
+            Arc::new(RestoreCheck { monitor: self.monitor.clone(), end_offsets: suspension.end_offsets.clone() });
         let mut known = self.checks.lock().await;
         known.retain(|name, it| {
             names.contains(name) && it.borrow().as_ref().is_none_or(|(_, at)| at.elapsed() < MAX_AGE)

@@ -6,6 +6,7 @@
 //! (invariant 12, see [`secrets`](levada_telemetry::secrets)).
 
 mod in_use;
+pub(crate) mod partial;
 mod placeholder;
 mod properties;
 mod providers;

@@ -11,7 +11,11 @@ use super::{
     protocol::Claim,
 };
 use crate::{
-    herder::{Assignment, FORMAT_LEVEL, HerderHandle, PathScan, Placement, Plan, TaskSet, Workload},
+    herder::{
+        Assignment, FORMAT_LEVEL, HerderHandle, Placement, Plan, TaskSet, Workload, failed_tasks, plugin_support,
+        wait_for_plugin_support,
+    },
+    monitor::{Monitor, PathScan, scan_local_paths},
     store::{OwnerCheck, WriteLease, fence_producer},
 };
 use levada_backoff::Backoff;
@@ -39,18 +43,25 @@ const SCAN_WAIT: Duration = Duration::from_secs(1);
 pub struct Member {
     coordinator: Arc<Coordinator>,
     herder: HerderHandle,
+    monitor: Arc<Monitor>,
     scans: watch::Sender<PathScan>,
 }
 
 impl Member {
     /// A member that has not joined yet. `transport` finds the group's coordinator.
-    pub fn new(transport: Arc<dyn Transport>, options: GroupOptions, herder: HerderHandle) -> Self {
-        Self { coordinator: Arc::new(Coordinator::new(transport, options)), herder, scans: watch::Sender::default() }
+    pub fn new(transport: Arc<dyn Transport>, options: GroupOptions, monitor: Arc<Monitor>) -> Self {
+        let herder = monitor.herder().clone();
+        Self {
+            coordinator: Arc::new(Coordinator::new(transport, options)),
+            herder,
+            monitor,
+            scans: watch::Sender::default(),
+        }
     }
 
     /// Takes part in the group until the future is dropped.
     pub async fn run(&self) {
-        tokio::join!(self.herder.scan_local_paths(&self.scans), self.sessions());
+        tokio::join!(scan_local_paths(&self.monitor, &self.scans), self.sessions());
     }
 
     async fn sessions(&self) {
@@ -164,7 +175,7 @@ impl Member {
         let mut scans = self.scans.subscribe();
         let _ = time::timeout(SCAN_WAIT, scans.wait_for(|scan| scan.connectors == self.herder.view().names())).await;
         claim.set_paths(&scans.borrow().paths);
-        claim.plugins = self.herder.plugin_support();
+        claim.plugins = plugin_support(&self.herder);
 
         let backoff = Backoff::new(FIRST_RETRY, LONGEST_RETRY);
         let (mut retries, mut logged) = (0, String::new());
@@ -189,7 +200,7 @@ impl Member {
         let Some(claims) = self.coordinator.join(claim).await? else { return self.coordinator.sync(None).await };
         self.herder.catch_up().await;
         let tasks = self.herder.view().configured_tasks();
-        let failed = self.herder.failed_tasks(&tasks);
+        let failed = failed_tasks(&self.herder, &tasks);
         self.coordinator.sync(Some(assignor::assign(&tasks, &failed, &claims))).await
     }
 
@@ -233,7 +244,7 @@ impl Member {
             () = others_can_take_over => {}
             () = self.herder.view().wait_for_tasks(|tasks| !assignment.plan.covers(tasks)) => {}
             _ = scans.wait_for(|scan| claimed.is_outdated_by(&scan.paths)) => {}
-            () = self.herder.wait_for_plugin_support(|plugins| claimed.has_other_plugins(plugins)) => {}
+            () = wait_for_plugin_support(&self.herder, |plugins| claimed.has_other_plugins(plugins)) => {}
             _ = ended_generation.wait_for(|ended| *ended == Some(generation)) => {}
         }
     }

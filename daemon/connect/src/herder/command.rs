@@ -16,7 +16,7 @@ use tokio::sync::{mpsc::OwnedPermit, oneshot};
 pub(super) type Reply<T> = oneshot::Sender<Result<T, HerderError>>;
 
 /// The result of [`Command::Put`].
-pub(super) struct Saved {
+pub(crate) struct Saved {
     /// Whether it created the connector.
     pub is_new: bool,
     pub revision: String,
@@ -133,10 +133,10 @@ pub(super) struct StartedTask {
 }
 
 /// A guard that keeps the connector stopped until it is dropped.
-pub(super) struct Held {
+pub(crate) struct Held {
     pub name: String,
     pub config: Config,
-    pub permit: Option<OwnedPermit<Done>>,
+    pub(super) permit: Option<OwnedPermit<Done>>,
 }
 
 impl Drop for Held {

@@ -28,7 +28,7 @@ pub struct Event {
 
 /// The events of all connectors.
 pub struct EventLog {
-    pub(super) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     events: Mutex<BTreeMap<String, VecDeque<Event>>>,
 }
 

@@ -10,12 +10,11 @@
 
 use super::{
     command::{Done, Outcome},
-    health_monitor::resolved,
     slot::Slot,
     view::View,
 };
 use crate::{
-    config_provider::Providers,
+    config_provider::{Providers, partial::resolved},
     plugin::Failure,
     store::{ConnectorEntry, State, StatusKey, WriteMode, fence_producer},
     task::TaskId,

@@ -1,83 +1,54 @@
 //! The client interface of the herder.
 
 use super::{
-    command::{Command, Reply},
+    command::{Command, Done, Held, Outcome, Reply, Saved},
     error::HerderError,
-    model::{ConnectorDescription, RestartRequest},
+    model::RestartRequest,
     precondition::Precondition,
-    remains, reviews, table_collisions,
     view::View,
+    workload::Workload,
 };
 use crate::{
-    pipeline::{End, Profile, imported_output, shared_output},
-    plugin::{Lifetime, Origin},
-    preview::{self, Preview, PreviewError},
-    store::{ConnectorStatus, OffsetStore, StatusKey, TargetState},
-    validate::{self, Converters, Policy, RawConfig, Validation},
-    worker::{VALIDATION_LABEL, Worker, WorkerOptions},
+    preview,
+    store::{ConnectorStatus, OffsetStore, State, StatusKey, TargetState},
+    validate::Converters,
+    worker::{Worker, WorkerOptions},
 };
-use levada_bus::{BoxFuture, Bus};
-use levada_connector_api::{Config, Preset};
-use levada_converters::BuiltinRegistry;
-use levada_env::crash::ThreadLabel;
-use levada_table_sync::consistency::config as consistency;
+use levada_bus::Bus;
+use levada_connector_api::Config;
+use levada_env::time::{self, Duration};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// The maximum attempts of a patch's read-validate-write cycle.
-const PATCH_TRIES: usize = 5;
+/// The longest wait for the end of the config topic when slightly stale data is acceptable.
+const CATCH_UP: Duration = Duration::from_secs(2);
+/// Longest wait for the last statuses of tasks that go to other workers.
+const LAST_STATUSES: Duration = Duration::from_secs(2);
+/// The longest wait for tasks on other workers to stop, and the interval at which their statuses are polled.
+const REMOTE_STOP: Duration = Duration::from_secs(30);
+const REMOTE_STOP_POLL: Duration = Duration::from_millis(20);
 
 /// Sends requests to the herder. Cheap to clone.
 #[derive(Clone)]
 pub struct HerderHandle {
-    commands: mpsc::Sender<Command>,
-    pub(super) view: Arc<View>,
-    pub(super) worker: Arc<dyn Worker>,
-    pub(super) bus: Arc<dyn Bus>,
-    pub(super) offset_store: Arc<OffsetStore>,
-    pub(super) converters: Arc<dyn Converters>,
-    pub(super) options: Arc<WorkerOptions>,
-    previews: preview::Slots,
-    /// See [`Self::replacing`].
-    pub(super) replaced: Vec<String>,
+    pub(super) commands: mpsc::Sender<Command>,
+    pub(super) done: mpsc::Sender<Done>,
+    pub(crate) view: Arc<View>,
+    pub(crate) worker: Arc<dyn Worker>,
+    pub(crate) bus: Arc<dyn Bus>,
+    pub(crate) offset_store: Arc<OffsetStore>,
+    pub(crate) converters: Arc<dyn Converters>,
+    pub(crate) options: Arc<WorkerOptions>,
+    pub(super) previews: preview::Slots,
 }
 
 impl HerderHandle {
-    pub(super) fn new(
-        commands: mpsc::Sender<Command>,
-        view: Arc<View>,
-        worker: Arc<dyn Worker>,
-        bus: Arc<dyn Bus>,
-        offset_store: Arc<OffsetStore>,
-        converters: Arc<dyn Converters>,
-        options: Arc<WorkerOptions>,
-    ) -> Self {
-        Self {
-            commands,
-            view,
-            worker,
-            bus,
-            offset_store,
-            converters,
-            options,
-            previews: preview::Slots::default(),
-            replaced: Vec::new(),
-        }
-    }
-
-    /// A handle that saves a source although these sources have the topics of its tables, because the caller is about to
-    /// delete or change them. The tables wait until then.
-    #[must_use]
-    pub fn replacing<'a>(&self, sources: impl Iterator<Item = &'a str>) -> Self {
-        Self { replaced: sources.map(str::to_owned).collect(), ..self.clone() }
-    }
-
     /// The state that can be read without waiting for the herder.
     pub fn view(&self) -> &View {
         &self.view
     }
 
-    pub(super) fn has_stopped(&self) -> bool {
+    pub(crate) fn has_stopped(&self) -> bool {
         self.commands.is_closed()
     }
 
@@ -87,216 +58,55 @@ impl HerderHandle {
         response.await.map_err(|_| HerderError::Stopped)?
     }
 
-    /// A connector's configuration with the defaults of its preset, which a library is asked for. Placeholders are not
-    /// resolved. `None` if the connector does not exist or its library fails.
-    pub async fn effective_config(&self, name: &str) -> Option<Config> {
-        let config = self.view.effective_config(name)?;
-        let placed = self.view.registry().placed(&config, Lifetime::Request).ok();
-        let library = placed.filter(|plugin| matches!(plugin.origin, Origin::Library(_)));
-        let Some(plugin) = library.filter(|_| config.contains_key(Preset::KEY)) else { return Some(config) };
-        let (presets, calls) = (self.view.presets.clone(), self.worker.calls().in_placement(plugin.placement));
-        let applied = calls.call("preset_defaults", move || presets.apply(&plugin, config)).await;
-        applied.ok().map(|effective| effective.config)
-    }
-
-    /// Validates a configuration without applying it.
-    pub async fn validate(&self, config: &RawConfig) -> Result<Validation, HerderError> {
-        self.validate_under(self.options.policy.clone(), config).await
-    }
-
-    pub(super) async fn validate_under(&self, policy: Policy, config: &RawConfig) -> Result<Validation, HerderError> {
-        let registry = self.view.registry();
-        let converters = Arc::clone(&self.converters);
-        let providers = self.options.providers.clone();
-        let raw = config.clone();
-        let config = validate::without_nulls(config);
-        let stored = config.get("name").and_then(|name| self.view.config_of(name).ok()).unwrap_or_default();
-        let replaced = stored.clone();
-
-        // Config definitions call plugin code, so this may hang (invariant 10).
-        let check = move || {
-            let _label = ThreadLabel::new(VALIDATION_LABEL);
-            Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw, Some(&replaced)))
-        };
-        let checked = self.worker.calls().call("validate", check).await;
-        let mut validation = checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??;
-
-        validation.reject_new_tildes(&stored, &config);
-        if self.view.workload().has_older_workers()
-            && let Some(error) = consistency::conflict_with_older_workers(&stored, &config)
-        {
-            validation.reject(&error.key, error.message);
-        }
-        Ok(validation)
-    }
-
-    /// The findings that need no connection to a server.
-    pub async fn offline_findings(&self, config: &RawConfig) -> Result<validate::FindingList, HerderError> {
-        let mut validation = self.validate_under(self.options.policy.offline(), config).await?;
-        let definition = &validation.plugin.info.config_def;
-        if !definition.rules.is_empty() || !definition.advice.is_empty() {
-            let text = "the connector's own checks were skipped: they may connect to its servers, which needs the role operate";
-            validation.warnings.push(text.to_owned());
-        }
-        Ok(validation.findings(&[]))
-    }
-
-    /// Shows what a connector would produce or write, without side effects. `schemas` is only read.
-    pub fn preview(
-        &self,
-        request: preview::Request,
-        schemas: BuiltinRegistry,
-    ) -> BoxFuture<'_, Result<Preview, PreviewError>> {
-        Box::pin(async move {
-            let state = self.redaction_state(&validate::without_nulls(&request.config)).await;
-            let node = preview::Node {
-                plugins: self.view.registry(),
-                converters: Arc::clone(&self.converters),
-                options: Arc::clone(&self.options),
-                bus: Arc::clone(&self.bus),
-                schemas,
-                source_state: state.map_err(|error| PreviewError::Failed(error.to_string()))?,
-            };
-            self.previews.run(self.worker.calls(), node, request).await
-        })
-    }
-
-    async fn checked(&self, name: &str, raw: &RawConfig) -> Result<(Config, Option<End>), HerderError> {
-        let validation = self.validate(raw).await?;
-        if let Some(rejection) = validation.rejection() {
-            return Err(HerderError::BadRequest(rejection));
-        }
-        for warning in &validation.warnings {
-            tracing::warn!(connector = name, "{warning}");
-            self.view.events.add(name, "warning", None, warning.clone());
-        }
-        let config = validate::without_nulls(raw);
-        let examined = self.examine(&config).await;
-        if let Some(end) = &examined {
-            self.reject_collision(&end.profile)?;
-            table_collisions::reject(self, &end.profile).await?;
-        }
-        Ok((config, examined))
-    }
-
-    /// Rejects a second sink on a folder, and a source that would import its own records. Connectors that already
-    /// collide may still be changed, and the sink stays DEGRADED.
-    fn reject_collision(&self, connector: &Profile) -> Result<(), HerderError> {
-        let before = self.view.profile(&connector.name);
-        let own_topics = self.view.topics(&connector.name);
-
-        for other in self.view.names().iter().filter_map(|name| self.view.profile(name)) {
-            let topics = self.view.topics(&other.name);
-            let collision = |own: &Profile| {
-                // A connector is a source or a sink, so at most one direction calls a library.
-                let imported = imported_output(&other, &topics, own)?.or(imported_output(own, &own_topics, &other)?);
-                Ok::<_, HerderError>(shared_output(own, &other, &topics).or(imported))
-            };
-            if let Some(report) = collision(connector)?
-                && before.as_deref().map(collision).transpose()?.flatten().is_none()
-            {
-                return Err(HerderError::BadRequest(report.to_string()));
+    /// Runs a loop in the background, and cancels it when the herder stops.
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let commands = self.commands.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = commands.closed() => {}
+                () = work => {}
             }
-        }
-        Ok(())
+        });
     }
 
-    /// Creates a connector.
-    pub async fn create(
+    /// Stores the validated configuration of a connector that must not exist yet.
+    pub(crate) async fn insert(
         &self,
         name: &str,
-        config: &RawConfig,
+        config: Config,
         target: Option<TargetState>,
-    ) -> Result<ConnectorDescription, HerderError> {
-        let (config, examined) = self.checked(name, config).await?;
-        let inherited = remains::inherited_offsets(self, name, &config).await;
-        let put = |reply| Command::Put {
-            name: name.to_owned(),
-            config,
-            target,
-            create_only: true,
-            expected: Precondition::Unconditional,
-            reply,
-        };
-        let saved = self.request(put).await?;
-        remains::note_inheritance(&self.view, name, inherited).await;
-        self.adopt(examined).await;
-        self.describe_saved(name, saved.revision)
+    ) -> Result<Saved, HerderError> {
+        let name = name.to_owned();
+        let expected = Precondition::Unconditional;
+        self.request(|reply| Command::Put { name, config, target, create_only: true, expected, reply }).await
     }
 
-    /// Creates a connector or replaces its configuration. The flag is true if it was created.
-    pub async fn put_config(
+    /// Stores the validated configuration of a new or existing connector.
+    pub(crate) async fn upsert(
         &self,
         name: &str,
-        config: &RawConfig,
+        config: Config,
         expected: Precondition,
-    ) -> Result<(bool, ConnectorDescription), HerderError> {
-        // An outdated configuration may be invalid by now, which would hide the actual cause.
-        expected.check(name, self.view.revision(name))?;
-        let (config, examined) = self.checked(name, config).await?;
-        let inherited = remains::inherited_offsets(self, name, &config).await;
-
-        let put =
-            |reply| Command::Put { name: name.to_owned(), config, target: None, create_only: false, expected, reply };
-        let saved = self.request(put).await?;
-        remains::note_inheritance(&self.view, name, inherited).await;
-        self.adopt(examined).await;
-        Ok((saved.is_new, self.describe_saved(name, saved.revision)?))
+    ) -> Result<Saved, HerderError> {
+        let name = name.to_owned();
+        self.request(|reply| Command::Put { name, config, target: None, create_only: false, expected, reply }).await
     }
 
-    /// Changes some keys of a configuration; null removes one.
-    pub async fn patch_config(
-        &self,
-        name: &str,
-        patch: &RawConfig,
-        expected: Precondition,
-    ) -> Result<ConnectorDescription, HerderError> {
-        for _ in 0..PATCH_TRIES {
-            let known = self.describe(name)?;
-            expected.check(name, Some(known.revision.clone()))?;
-
-            let merged = merge(&known.config, patch);
-            let (config, examined) = self.checked(name, &merged).await?;
-
-            let put = |reply| Command::Put {
-                name: name.to_owned(),
-                config,
-                target: None,
-                create_only: false,
-                expected: expected.after_merge(known.revision),
-                reply,
-            };
-            match self.request(put).await {
-                Err(HerderError::Changed(_)) => {}
-                Err(error) => return Err(error),
-                Ok(saved) => {
-                    self.adopt(examined).await;
-                    return self.describe_saved(name, saved.revision);
-                }
-            }
-        }
-        Err(HerderError::Conflict)
+    /// Removes a connector's configuration, and stops it.
+    pub(crate) async fn remove(&self, name: &str, expected: Precondition) -> Result<(), HerderError> {
+        self.request(|reply| Command::Delete { name: name.to_owned(), expected, reply }).await
     }
 
-    /// Another save may have followed. Its revision would let this client overwrite it unseen.
-    fn describe_saved(&self, name: &str, revision: String) -> Result<ConnectorDescription, HerderError> {
-        Ok(ConnectorDescription { revision, ..self.describe(name)? })
+    /// Keeps a stopped connector stopped until the guard is dropped.
+    pub(crate) async fn hold(&self, name: &str) -> Result<Held, HerderError> {
+        self.wait_for_remote_tasks(name).await?;
+        self.request(|reply| Command::HoldStopped { name: name.to_owned(), reply }).await
     }
 
-    fn describe(&self, name: &str) -> Result<ConnectorDescription, HerderError> {
-        self.view.describe(name).ok_or_else(|| HerderError::connector_not_found(name))
-    }
-
-    /// Removes a connector; its offsets stay.
-    pub async fn delete(&self, name: &str, expected: Precondition) -> Result<(), HerderError> {
-        let is_sink = self.view.describe(name).is_some_and(|connector| connector.kind == "sink");
-        self.request(|reply| Command::Delete { name: name.to_owned(), expected, reply }).await?;
-        self.forget_findings(name).await;
-        self.forget_verifications(name).await;
-        if is_sink {
-            reviews::forget(&self.view, name).await;
-        }
-        Ok(())
+    /// Restarts the tasks whose config providers have new values. `None` stands for the instance.
+    pub(crate) async fn restart_for_new_values(&self, name: String, parts: Vec<Option<usize>>) {
+        // The send fails only after the herder has shut down.
+        let _ = self.done.send(Done { name, outcome: Outcome::ValuesChanged(parts) }).await;
     }
 
     /// Pauses a connector.
@@ -347,6 +157,63 @@ impl HerderHandle {
         Ok(())
     }
 
+    /// Changes this worker's assignment. Returns when everything that was revoked has stopped.
+    pub async fn assign(&self, workload: Workload) {
+        // This fails only if the herder has stopped, and then nothing runs.
+        let _ = self.request(|reply| Command::Assign { workload, reply }).await;
+    }
+
+    /// Waits briefly until the statuses are written, so that they precede those of a task's next owner.
+    pub(crate) async fn flush_statuses(&self) {
+        let _ = time::timeout(LAST_STATUSES, self.view().statuses.flush()).await;
+    }
+
+    /// The worker that has reported all running connectors and tasks, if there is exactly one.
+    pub(crate) fn sole_running_worker(&self) -> Option<String> {
+        let connectors = self.view().names();
+        self.view().statuses.read(|all| {
+            let statuses =
+                connectors.iter().flat_map(|name| all.tasks(name).map(|(_, task)| task).chain(all.connector(name)));
+            let mut workers = statuses.filter(|status| status.state == State::Running).map(|status| &status.worker_id);
+            workers.next().filter(|first| workers.all(|other| other == *first)).cloned()
+        })
+    }
+
+    /// The log that the herder uses.
+    pub fn bus(&self) -> Arc<dyn Bus> {
+        Arc::clone(&self.bus)
+    }
+
+    /// Revokes the write access of all tasks immediately, even while the herder waits for an unresponsive log.
+    pub(crate) async fn abandon_tasks(&self) {
+        let mut stops = tokio::task::JoinSet::new();
+        for (_, task) in self.view().running_tasks() {
+            stops.spawn(async move { task.stop(Duration::ZERO).await });
+        }
+        while stops.join_next().await.is_some() {}
+    }
+
+    /// Reads what other workers have written to the config topic, with a short timeout.
+    pub async fn catch_up(&self) {
+        let _ = time::timeout(CATCH_UP, self.request(|reply| Command::CatchUp { reply })).await;
+    }
+
+    /// Waits until the tasks of a stopped connector have ended on the other workers too. Each removes its status when it ends.
+    async fn wait_for_remote_tasks(&self, name: &str) -> Result<(), HerderError> {
+        let view = self.view();
+        let is_stopped =
+            || view.config.read().connector(name).is_some_and(|entry| entry.target == TargetState::Stopped);
+        let ended = async {
+            while !view.workload().is_alone()
+                && is_stopped()
+                && view.statuses.read(|all| all.tasks(name).next().is_some())
+            {
+                time::sleep(REMOTE_STOP_POLL).await;
+            }
+        };
+        time::timeout(REMOTE_STOP, ended).await.map_err(|_| HerderError::Conflict)
+    }
+
     /// Succeeds if the herder is responsive.
     pub async fn ping(&self) -> Result<(), HerderError> {
         self.request(|reply| Command::Ping { reply }).await
@@ -358,16 +225,4 @@ impl HerderHandle {
             tracing::debug!(%error, "herder had already stopped");
         }
     }
-}
-
-/// Applies a patch to a configuration (KIP-477).
-fn merge(known: &Config, patch: &RawConfig) -> RawConfig {
-    let mut merged: RawConfig = known.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-    for (key, value) in patch {
-        match value {
-            Some(value) => drop(merged.insert(key.clone(), Some(value.clone()))),
-            None => drop(merged.shift_remove(key)),
-        }
-    }
-    merged
 }

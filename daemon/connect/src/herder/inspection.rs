@@ -1,12 +1,22 @@
-//! Runs a connector's function outside its tasks.
+//! Runs a connector's code outside its tasks: validations, previews and single calls.
 
 use super::{error::HerderError, handle::HerderHandle};
 use crate::{
     config_provider::Resolved,
-    plugin::{Factory, Lifetime},
+    plugin::{Factory, Lifetime, Origin},
+    preview::{self, Preview, PreviewError},
+    store::REDACTION_KEY,
+    validate::{self, Policy, RawConfig, Validation},
+    worker::VALIDATION_LABEL,
 };
-use levada_connector_api::{Config, ConnectorError};
+use levada_bus::BoxFuture;
+use levada_connector_api::{Config, ConnectorError, Preset};
+use levada_converters::BuiltinRegistry;
+use levada_env::{crash::ThreadLabel, time};
+use levada_table_sync::consistency::config as consistency;
 use levada_telemetry::secrets::{self, Masks};
+use serde_json::json;
+use std::sync::Arc;
 
 impl HerderHandle {
     /// Passes `call` the configuration as a task would get it, after the same checks. The call may block, and has the timeout of
@@ -36,7 +46,7 @@ impl HerderHandle {
     }
 
     /// Runs connector code with the configuration that its tasks would get. `None` if it lacks the extension calls.
-    pub(super) async fn call_connector<T: Send + 'static>(
+    pub(crate) async fn call_connector<T: Send + 'static>(
         &self,
         name: &str,
         read: impl FnOnce(&Factory, &Config, &Resolved) -> Result<Option<T>, ConnectorError> + Send + 'static,
@@ -56,5 +66,93 @@ impl HerderHandle {
         };
         let outcome = calls.call("check", run).await;
         outcome.map_err(|failure| HerderError::Plugin(secrets::masked(failure.text()).into_owned()))
+    }
+
+    /// A connector's configuration with the defaults of its preset, which a library is asked for. Placeholders are not
+    /// resolved. `None` if the connector does not exist or its library fails.
+    pub async fn effective_config(&self, name: &str) -> Option<Config> {
+        let config = self.view.effective_config(name)?;
+        let placed = self.view.registry().placed(&config, Lifetime::Request).ok();
+        let library = placed.filter(|plugin| matches!(plugin.origin, Origin::Library(_)));
+        let Some(plugin) = library.filter(|_| config.contains_key(Preset::KEY)) else { return Some(config) };
+        let (presets, calls) = (self.view.presets.clone(), self.worker.calls().in_placement(plugin.placement));
+        let applied = calls.call("preset_defaults", move || presets.apply(&plugin, config)).await;
+        applied.ok().map(|effective| effective.config)
+    }
+
+    /// Validates a configuration without applying it.
+    pub async fn validate(&self, config: &RawConfig) -> Result<Validation, HerderError> {
+        self.validate_under(self.options.policy.clone(), config).await
+    }
+
+    pub(crate) async fn validate_under(&self, policy: Policy, config: &RawConfig) -> Result<Validation, HerderError> {
+        let registry = self.view.registry();
+        let converters = Arc::clone(&self.converters);
+        let providers = self.options.providers.clone();
+        let raw = config.clone();
+        let config = validate::without_nulls(config);
+        let stored = config.get("name").and_then(|name| self.view.config_of(name).ok()).unwrap_or_default();
+        let replaced = stored.clone();
+
+        // Config definitions call plugin code, so this may hang (invariant 10).
+        let check = move || {
+            let _label = ThreadLabel::new(VALIDATION_LABEL);
+            Ok(validate::validate(&registry, &*converters, &policy, &providers, &raw, Some(&replaced)))
+        };
+        let checked = self.worker.calls().call("validate", check).await;
+        let mut validation = checked.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))??;
+
+        validation.reject_new_tildes(&stored, &config);
+        if self.view.workload().has_older_workers()
+            && let Some(error) = consistency::conflict_with_older_workers(&stored, &config)
+        {
+            validation.reject(&error.key, error.message);
+        }
+        Ok(validation)
+    }
+
+    /// The findings that need no connection to a server.
+    pub async fn offline_findings(&self, config: &RawConfig) -> Result<validate::FindingList, HerderError> {
+        let mut validation = self.validate_under(self.options.policy.offline(), config).await?;
+        let definition = &validation.plugin.info.config_def;
+        if !definition.rules.is_empty() || !definition.advice.is_empty() {
+            let text = "the connector's own checks were skipped: they may connect to its servers, which needs the role operate";
+            validation.warnings.push(text.to_owned());
+        }
+        Ok(validation.findings(&[]))
+    }
+
+    /// Shows what a connector would produce or write, without side effects. `schemas` is only read.
+    pub fn preview(
+        &self,
+        request: preview::Request,
+        schemas: BuiltinRegistry,
+    ) -> BoxFuture<'_, Result<Preview, PreviewError>> {
+        Box::pin(async move {
+            let state = self.redaction_state(&validate::without_nulls(&request.config)).await;
+            let node = preview::Node {
+                plugins: self.view.registry(),
+                converters: Arc::clone(&self.converters),
+                options: Arc::clone(&self.options),
+                bus: Arc::clone(&self.bus),
+                schemas,
+                source_state: state.map_err(|error| PreviewError::Failed(error.to_string()))?,
+            };
+            self.previews.run(self.worker.calls(), node, request).await
+        })
+    }
+
+    /// The key that shows a CDC source's preview and checks which former names its masks follow (invariant 16). It is empty for any
+    /// other connector.
+    pub(crate) async fn redaction_state(&self, config: &Config) -> Result<Config, HerderError> {
+        let is_rule = |key: &String| ["column.", ".exclude.list", ".blacklist"].iter().any(|part| key.contains(part));
+        let Some(name) = config.get("name").filter(|_| config.keys().any(is_rule)) else { return Ok(Config::new()) };
+        let read = time::timeout(self.options.call_timeout, self.offset_store.all(name)).await;
+        let mut offsets =
+            read.map_err(|_| HerderError::Plugin(format!("the offsets of {name} were not read in time")))??;
+        offsets.retain(|(partition, _)| partition.contains_key(REDACTION_KEY));
+        // A table's name must not be resolved as a placeholder.
+        let state = (!offsets.is_empty()).then(|| json!(offsets).to_string().replace('$', r"\u0024"));
+        Ok(state.map(|state| ("levada.redaction.offsets".to_owned(), state)).into_iter().collect())
     }
 }

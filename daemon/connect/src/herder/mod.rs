@@ -2,104 +2,62 @@
 //! match.
 //!
 //! [`Herder::start`] spawns an actor and returns a [`HerderHandle`] that is cheap to clone. Reads use a shared [`View`]
-//! and never wait for the actor. Changes go through its queue.
+//! and never wait for the actor. Changes go through its queue. It knows nothing of [`crate::monitor`] and
+//! [`crate::control`], which build on it.
 
 mod actor;
-mod adoption;
-mod ages;
-mod change_logs;
 mod command;
 mod config_log;
 mod convergence;
-mod cutover;
-mod draft;
-mod edited_rules;
 mod error;
 mod events;
 mod fencing;
-mod gaps;
-mod gathering;
 mod handle;
-mod health_inputs;
-mod health_monitor;
 mod inspection;
 mod launcher;
-mod local_paths;
 mod model;
-mod new_pipeline;
-mod offsets;
 mod operation;
 mod outage;
-mod pipeline_checks;
 mod plan;
 mod plugin_support;
-mod positions;
 mod precondition;
 mod progress;
 mod raised;
 mod rebalance;
 mod rejections;
 mod reload;
-mod remains;
-mod repair_host;
 mod reports;
 mod restarts;
-mod restored;
-mod retention;
-mod reviews;
-mod rotation;
-mod runs;
-mod shared_health;
-mod sink_files;
 mod slot;
-mod slot_watch;
-mod table_collisions;
 #[cfg(test)]
-mod tests;
-mod trimming;
-mod truncations;
-mod verdicts;
-mod verifications;
-mod verify_host;
+pub(crate) mod tests;
 mod view;
 mod waiters;
 mod workload;
 
-pub use crate::store::CutoverCheck;
 pub use crate::{
     store::ConnectorStatus,
     worker::{Holds, VALIDATION_LABEL},
 };
+pub(crate) use command::Held;
 pub use config_log::ConnectorFilter;
-pub use cutover::Cutover;
-pub use draft::Draft;
-pub use edited_rules::EditedRules;
 pub use error::HerderError;
 pub use handle::HerderHandle;
-pub(crate) use local_paths::PathScan;
 pub use model::{ConnectorDescription, Offsets, RestartRequest};
-pub use new_pipeline::NewPipeline;
 pub use plan::Placement;
 pub(crate) use plan::{FORMAT_LEVEL, Plan, TaskSet};
-pub(crate) use plugin_support::PluginSupport;
-pub(crate) use positions::SinkPositions;
+pub(crate) use plugin_support::{PluginSupport, failed_tasks, plugin_support, wait_for_plugin_support};
 pub use precondition::Precondition;
-pub use reload::Reloaded;
-pub use remains::DeletedConnectors;
-pub(crate) use repair_host::RepairHost;
+pub(crate) use rejections::rejections;
+pub use reload::{Reloaded, reload_plugins};
 pub(crate) use reports::TaskReports;
-pub use restored::{Divergence, RestoreCheck};
-pub(crate) use reviews::outcome;
-pub(crate) use runs::Runs;
-pub use sink_files::{SinkFiles, TableFiles};
-pub use trimming::{DiskUsage, GroupProgress, TrimmedLog};
-pub use verifications::VerifyError;
 pub use view::View;
 pub(crate) use workload::Assignment;
 pub use workload::Workload;
 
 use super::{
     plugin::Registry,
+    preview,
     store::{ConfigStore, InternalTopic, OffsetStore, StatusStore},
     validate::Converters,
     worker::{Worker, WorkerOptions},
@@ -108,7 +66,10 @@ use levada_bus::Bus;
 use levada_env::Clock;
 use parking_lot::RwLock;
 use std::sync::Arc;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::{
+    sync::{Notify, mpsc, watch},
+    task::JoinSet,
+};
 
 /// The capacity of the herder's queues.
 const QUEUE: usize = 256;
@@ -180,7 +141,8 @@ impl Herder {
         config.write().formats = self.options.policy.formats.clone();
         let topic = || InternalTopic::new(Arc::clone(&self.bus), self.options.config_topic.clone());
         let written = Arc::new(Notify::new());
-        let follower = tokio::spawn(topic().follow(Arc::clone(&written)));
+        let mut loops = JoinSet::new();
+        loops.spawn(topic().follow(Arc::clone(&written)));
         self.statuses.set_write_mode(self.workload.write_mode());
         self.offsets.set_write_mode(self.workload.write_mode());
         let view = Arc::new(View {
@@ -197,18 +159,7 @@ impl Herder {
             config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
             settled: RwLock::default(),
-            positions: RwLock::default(),
-            verifications: parking_lot::Mutex::default(),
-            verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),
-            changed_tables: RwLock::default(),
-            ages: ages::Ages::default(),
-            change_logs: change_logs::ChangeLogs::default(),
-            profiles: RwLock::default(),
-            pipeline_findings: RwLock::default(),
-            disk_findings: RwLock::default(),
-            slot_gauges: RwLock::default(),
-            restart_policy: self.options.restart,
-            dismissing: tokio::sync::Mutex::default(),
+            polled_sinks: RwLock::default(),
             outage: outage::Outage::default(),
             presets: self.options.policy.presets(),
         });
@@ -240,23 +191,24 @@ impl Herder {
             waiters: waiters::Waiters::new(done.clone()),
             ownership: rebalance::Ownership::new(Arc::clone(&view), Arc::clone(&self.offsets), self.reports),
         };
-        let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
-        let status_follower = tokio::spawn(rebalance::follow_statuses(Arc::clone(&view)));
-        let sharing = tokio::spawn(shared_health::run(Arc::clone(&view)));
-        let requests = tokio::spawn(verifications::serve_requests(Arc::clone(&view)));
-        let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), Arc::clone(&options)));
-        let rotations =
-            tokio::spawn(rotation::run(Arc::clone(&view), Arc::clone(&options), worker.values_in_use(), done));
+
+        loops.spawn(Arc::clone(&self.statuses).run_writer());
+        loops.spawn(rebalance::follow_statuses(Arc::clone(&view)));
         tokio::spawn(async move {
             actor.run().await;
-            writer.abort();
-            watch.abort();
-            rotations.abort();
-            requests.abort();
-            sharing.abort();
-            follower.abort();
-            status_follower.abort();
+            loops.abort_all();
         });
-        HerderHandle::new(commands, view, worker, self.bus, self.offsets, self.converters, options)
+
+        HerderHandle {
+            commands,
+            done,
+            view,
+            worker,
+            bus: self.bus,
+            offset_store: self.offsets,
+            converters: self.converters,
+            options,
+            previews: preview::Slots::default(),
+        }
     }
 }

@@ -41,39 +41,40 @@ impl PluginSupport {
     }
 }
 
-impl HerderHandle {
-    /// This worker's support of each connector.
-    pub(crate) fn plugin_support(&self) -> BTreeMap<String, PluginSupport> {
-        let registry = self.view.registry();
-        let support = |name: String| {
-            let config = self.view.config_of(&name).ok()?;
-            Some((name, PluginSupport::of(&registry, &self.options.policy.restrictions, &config)))
-        };
-        self.view.names().into_iter().filter_map(support).collect()
-    }
+/// This worker's support of each connector.
+pub(crate) fn plugin_support(herder: &HerderHandle) -> BTreeMap<String, PluginSupport> {
+    let registry = herder.view.registry();
+    let support = |name: String| {
+        let config = herder.view.config_of(&name).ok()?;
+        Some((name, PluginSupport::of(&registry, &herder.options.policy.restrictions, &config)))
+    };
+    herder.view.names().into_iter().filter_map(support).collect()
+}
 
-    /// Waits until `condition` holds for [`Self::plugin_support`].
-    pub(crate) async fn wait_for_plugin_support(&self, condition: impl Fn(&BTreeMap<String, PluginSupport>) -> bool) {
-        let mut configs = self.view.config_changed.subscribe();
-        loop {
-            let registry = Arc::downgrade(&self.view.registry());
-            if condition(&self.plugin_support()) {
-                return;
-            }
-
-            let is_same = || registry.ptr_eq(&Arc::downgrade(&self.view.registry()));
-            while time::timeout(RELOAD_POLL, configs.changed()).await.is_err() && is_same() {}
+/// Waits until `condition` holds for [`plugin_support`].
+pub(crate) async fn wait_for_plugin_support(
+    herder: &HerderHandle,
+    condition: impl Fn(&BTreeMap<String, PluginSupport>) -> bool,
+) {
+    let mut configs = herder.view.config_changed.subscribe();
+    loop {
+        let registry = Arc::downgrade(&herder.view.registry());
+        if condition(&plugin_support(herder)) {
+            return;
         }
-    }
 
-    /// Those of `tasks` that have failed, or whose connector has.
-    pub(crate) fn failed_tasks(&self, tasks: &TaskSet) -> TaskSet {
-        let has_failed = |(connector, number): &&(String, usize)| {
-            self.view.status(connector).is_some_and(|status| {
-                let own = status.tasks.iter().filter(|(own, _)| own == number).map(|(_, task)| task);
-                own.chain((*number == 0).then_some(&status.connector)).any(|one| one.state == State::Failed)
-            })
-        };
-        tasks.iter().filter(has_failed).cloned().collect()
+        let is_same = || registry.ptr_eq(&Arc::downgrade(&herder.view.registry()));
+        while time::timeout(RELOAD_POLL, configs.changed()).await.is_err() && is_same() {}
     }
+}
+
+/// Those of `tasks` that have failed, or whose connector has.
+pub(crate) fn failed_tasks(herder: &HerderHandle, tasks: &TaskSet) -> TaskSet {
+    let has_failed = |(connector, number): &&(String, usize)| {
+        herder.view.status(connector).is_some_and(|status| {
+            let own = status.tasks.iter().filter(|(own, _)| own == number).map(|(_, task)| task);
+            own.chain((*number == 0).then_some(&status.connector)).any(|one| one.state == State::Failed)
+        })
+    };
+    tasks.iter().filter(has_failed).cloned().collect()
 }

@@ -27,16 +27,16 @@ impl Precondition {
     }
 
     /// Whether the client relies on it, so that the check and the write must exclude all other workers.
-    pub(super) fn needs_owner(&self) -> bool {
+    pub(crate) fn needs_owner(&self) -> bool {
         matches!(self, Self::Exists | Self::OneOf(_))
     }
 
     /// The condition for storing the result of a patch that was merged into `revision`.
-    pub(super) fn after_merge(&self, revision: String) -> Self {
+    pub(crate) fn after_merge(&self, revision: String) -> Self {
         if self.needs_owner() { Self::OneOf(vec![revision]) } else { Self::MergedInto(revision) }
     }
 
-    pub(super) fn check(&self, connector: &str, revision: Option<String>) -> Result<(), HerderError> {
+    pub(crate) fn check(&self, connector: &str, revision: Option<String>) -> Result<(), HerderError> {
         if self.holds_for(revision.as_deref()) { Ok(()) } else { Err(HerderError::Changed(connector.to_owned())) }
     }
 }

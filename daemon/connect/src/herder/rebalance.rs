@@ -1,24 +1,8 @@
 //! Workload changes: which connectors and tasks this worker owns, and when other workers may take over those it has lost.
 
-use super::{
-    HerderError, HerderHandle,
-    command::{Command, Reply},
-    reports::TaskReports,
-    view::View,
-    workload::Workload,
-};
+use super::{command::Reply, error::HerderError, reports::TaskReports, view::View, workload::Workload};
 use crate::store::{OffsetStore, State, StatusKey, TargetState};
-use levada_bus::Bus;
-use levada_env::time::{self, Duration};
 use std::{collections::BTreeSet, sync::Arc};
-
-/// The longest wait for the end of the config topic when slightly stale data is acceptable.
-const CATCH_UP: Duration = Duration::from_secs(2);
-/// Longest wait for the last statuses of tasks that go to other workers.
-const LAST_STATUSES: Duration = Duration::from_secs(2);
-/// The longest wait for tasks on other workers to stop, and the interval at which their statuses are polled.
-const REMOTE_STOP: Duration = Duration::from_secs(30);
-const REMOTE_STOP_POLL: Duration = Duration::from_millis(20);
 
 /// Applies workload changes to the stores, and tracks the handover that is in progress.
 pub(super) struct Ownership {
@@ -122,63 +106,4 @@ pub(super) async fn follow_statuses(view: Arc<View>) {
     view.wait_ready().await;
     view.wait_for_workload(|workload| !workload.is_alone()).await;
     view.statuses.follow(|key| view.workload().owns(key)).await;
-}
-
-impl HerderHandle {
-    /// Changes this worker's assignment. Returns when everything that was revoked has stopped.
-    pub async fn assign(&self, workload: Workload) {
-        // This fails only if the herder has stopped, and then nothing runs.
-        let _ = self.request(|reply| Command::Assign { workload, reply }).await;
-    }
-
-    /// Waits briefly until the statuses are written, so that they precede those of a task's next owner.
-    pub(crate) async fn flush_statuses(&self) {
-        let _ = time::timeout(LAST_STATUSES, self.view().statuses.flush()).await;
-    }
-
-    /// The worker that has reported all running connectors and tasks, if there is exactly one.
-    pub(crate) fn sole_running_worker(&self) -> Option<String> {
-        let connectors = self.view().names();
-        self.view().statuses.read(|all| {
-            let statuses =
-                connectors.iter().flat_map(|name| all.tasks(name).map(|(_, task)| task).chain(all.connector(name)));
-            let mut workers = statuses.filter(|status| status.state == State::Running).map(|status| &status.worker_id);
-            workers.next().filter(|first| workers.all(|other| other == *first)).cloned()
-        })
-    }
-
-    /// The log that the herder uses.
-    pub fn bus(&self) -> Arc<dyn Bus> {
-        Arc::clone(&self.bus)
-    }
-
-    /// Revokes the write access of all tasks immediately, even while the herder waits for an unresponsive log.
-    pub(crate) async fn abandon_tasks(&self) {
-        let mut stops = tokio::task::JoinSet::new();
-        for (_, task) in self.view().running_tasks() {
-            stops.spawn(async move { task.stop(Duration::ZERO).await });
-        }
-        while stops.join_next().await.is_some() {}
-    }
-
-    /// Reads what other workers have written to the config topic, with a short timeout.
-    pub async fn catch_up(&self) {
-        let _ = time::timeout(CATCH_UP, self.request(|reply| Command::CatchUp { reply })).await;
-    }
-
-    /// Waits until the tasks of a stopped connector have ended on the other workers too. Each removes its status when it ends.
-    pub(super) async fn wait_for_remote_tasks(&self, name: &str) -> Result<(), HerderError> {
-        let view = self.view();
-        let is_stopped =
-            || view.config.read().connector(name).is_some_and(|entry| entry.target == TargetState::Stopped);
-        let ended = async {
-            while !view.workload().is_alone()
-                && is_stopped()
-                && view.statuses.read(|all| all.tasks(name).next().is_some())
-            {
-                time::sleep(REMOTE_STOP_POLL).await;
-            }
-        };
-        time::timeout(REMOTE_STOP, ended).await.map_err(|_| HerderError::Conflict)
-    }
 }

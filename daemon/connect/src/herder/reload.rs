@@ -18,39 +18,37 @@ pub struct Reloaded {
     pub restarted: Vec<String>,
 }
 
-impl HerderHandle {
-    /// Scans `plugin.path` again. Returns when the restarts have begun.
-    pub async fn reload_plugins(&self) -> Result<Reloaded, HerderError> {
-        // Run in a separate task, so that a cancelled caller cannot leave the new plugins installed without the
-        // restarts.
-        let herder = self.clone();
-        let reloaded = tokio::spawn(async move { herder.reload().await }).await;
-        reloaded.map_err(|cause| HerderError::Plugin(format!("the reload failed: {cause}")))?
-    }
+/// Scans `plugin.path` again. Returns when the restarts have begun.
+pub async fn reload_plugins(herder: &HerderHandle) -> Result<Reloaded, HerderError> {
+    // Run in a separate task, so that a cancelled caller cannot leave the new plugins installed without the
+    // restarts.
+    let herder = herder.clone();
+    let reloaded = tokio::spawn(async move { reload(&herder).await }).await;
+    reloaded.map_err(|cause| HerderError::Plugin(format!("the reload failed: {cause}")))?
+}
 
-    async fn reload(&self) -> Result<Reloaded, HerderError> {
-        let view = self.view();
-        view.wait_ready().await;
-        let _turn = view.reloading.lock().await;
-        let previous = view.registry();
-        let Some(loader) = previous.loader().cloned() else { return Ok(Reloaded::default()) };
-        let loaded = Arc::clone(&loader).load(Arc::clone(&previous)).await;
-        let (next, changes) = loaded.map_err(|error| HerderError::Plugin(error.to_string()))?;
-        let next = Arc::new(next);
-        *view.registry.write() = Arc::clone(&next);
-        for Change { path, kind, reason, .. } in &changes {
-            tracing::info!(path = %path.display(), change = kind.name(), reason, "plugin reloaded");
-        }
-        // List the connectors after the swap, so that none starts from the old registry unnoticed.
-        let mut names = view.names();
-        names.retain(|name| {
-            view.config_of(name)
-                .is_ok_and(|config| previous.differs_for(&next, &config, &components(&next, &config, &self.options)))
-        });
-        let restarted = self.request(|reply| Command::PluginsChanged { names, reply }).await?;
-        let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
-        Ok(Reloaded { changes, restarted })
+async fn reload(herder: &HerderHandle) -> Result<Reloaded, HerderError> {
+    let view = herder.view();
+    view.wait_ready().await;
+    let _turn = view.reloading.lock().await;
+    let previous = view.registry();
+    let Some(loader) = previous.loader().cloned() else { return Ok(Reloaded::default()) };
+    let loaded = Arc::clone(&loader).load(Arc::clone(&previous)).await;
+    let (next, changes) = loaded.map_err(|error| HerderError::Plugin(error.to_string()))?;
+    let next = Arc::new(next);
+    *view.registry.write() = Arc::clone(&next);
+    for Change { path, kind, reason, .. } in &changes {
+        tracing::info!(path = %path.display(), change = kind.name(), reason, "plugin reloaded");
     }
+    // List the connectors after the swap, so that none starts from the old registry unnoticed.
+    let mut names = view.names();
+    names.retain(|name| {
+        view.config_of(name)
+            .is_ok_and(|config| previous.differs_for(&next, &config, &components(&next, &config, &herder.options)))
+    });
+    let restarted = herder.request(|reply| Command::PluginsChanged { names, reply }).await?;
+    let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
+    Ok(Reloaded { changes, restarted })
 }
 
 /// The classes of a connector's transforms, predicates and converters that are not built in.

@@ -3,8 +3,9 @@
 //! Task threads call this and must not block. Only the latest report of each task is queued, so the backlog is bounded
 //! by the number of tasks (invariant 9).
 
-use super::{events::EventLog, gaps::Gaps};
+use super::events::EventLog;
 use crate::{
+    gaps::Gaps,
     row_claims::RowClaims,
     store::{ConfigState, State, StatusKey, StatusStore, TopicClaims},
     task::{TaskId, TaskStatus, TaskStatusListener},

@@ -4,7 +4,7 @@ use super::{
     command::{Done, Outcome},
     error::HerderError,
     model::RestartRequest,
-    rotation::retry_of_new_values,
+    rejections::retry_of_new_values,
     slot::Slot,
     view::View,
 };

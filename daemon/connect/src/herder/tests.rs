@@ -4,7 +4,7 @@ use super::Precondition::Unconditional;
 use super::*;
 use crate::{
     store::{OwnerCheck, State, StatusKey, WriteLease},
-    testing::{FakeWorker, MAX_HANGING, MemoryBus, eventually, herder_with, herder_with_workload, options},
+    testing::{FakeWorker, MAX_HANGING, MemoryBus, TestHerder, eventually, herder_with, herder_with_workload, options},
     validate::RawConfig,
     worker::RestartPolicy,
 };
@@ -15,16 +15,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const CONFIGS: &str = "connect-configs";
 
-pub(super) fn config(name: &str, more: &[(&str, &str)]) -> RawConfig {
+pub(crate) fn config(name: &str, more: &[(&str, &str)]) -> RawConfig {
     let base = [("name", name), ("connector.class", "FakeSource"), ("tasks.max", "4"), ("file", "/a")];
     base.iter().chain(more).map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect()
 }
 
-fn state(handle: &HerderHandle, name: &str) -> Option<State> {
+fn state(handle: &TestHerder, name: &str) -> Option<State> {
     handle.view().status(name).map(|status| status.connector.state)
 }
 
-fn task_states(handle: &HerderHandle, name: &str) -> Vec<State> {
+fn task_states(handle: &TestHerder, name: &str) -> Vec<State> {
     handle
         .view()
         .status(name)
@@ -32,14 +32,14 @@ fn task_states(handle: &HerderHandle, name: &str) -> Vec<State> {
         .unwrap_or_default()
 }
 
-pub(super) async fn runs(handle: &HerderHandle, name: &str, tasks: usize) {
+pub(crate) async fn runs(handle: &TestHerder, name: &str, tasks: usize) {
     eventually(|| {
         state(handle, name) == Some(State::Running) && task_states(handle, name) == vec![State::Running; tasks]
     })
     .await;
 }
 
-async fn start() -> (Arc<MemoryBus>, HerderHandle, Arc<FakeWorker>) {
+async fn start() -> (Arc<MemoryBus>, TestHerder, Arc<FakeWorker>) {
     let bus = MemoryBus::new();
     let (handle, worker) = herder_with(&bus, options()).await;
     (bus, handle, worker)
@@ -55,7 +55,7 @@ async fn creates_no_topic_before_it_is_needed() {
 #[tokio::test]
 async fn a_new_connector_is_written_in_connects_order_and_runs() {
     let (bus, handle, worker) = start().await;
-    let made = handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    let made = handle.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     assert_eq!((made.name.as_str(), made.kind), ("c", "source"));
     runs(&handle, "c", 2).await;
     let keys: Vec<String> = bus.records(CONFIGS).into_iter().map(|(key, _)| key).collect();
@@ -69,7 +69,7 @@ async fn a_new_connector_is_written_in_connects_order_and_runs() {
 }
 
 /// The workload of a member that runs these tasks of the connector `c`.
-pub(super) fn workload(numbers: &[usize]) -> Workload {
+pub(crate) fn workload(numbers: &[usize]) -> Workload {
     let tasks = numbers.iter().map(|number| ("c".to_owned(), *number)).collect();
     let plan = Plan { workers: vec![Placement { tasks, ..Placement::default() }], ..Plan::default() };
     Workload::Member(Arc::new(Assignment { plan, ..Assignment::default() }))
@@ -81,7 +81,7 @@ async fn two_workers_run_their_shares_and_hand_them_over() {
     let (first, first_worker) = herder_with_workload(&bus, options(), workload(&[0])).await;
     let elsewhere = WorkerOptions { worker_id: "127.0.0.1:8084".to_owned(), ..options() };
     let (second, second_worker) = herder_with_workload(&bus, elsewhere, workload(&[1])).await;
-    second.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    second.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     runs(&first, "c", 2).await;
     runs(&second, "c", 2).await;
     assert_eq!(first_worker.take_log(), ["start c", "start c-0"]);
@@ -104,7 +104,7 @@ async fn two_workers_run_their_shares_and_hand_them_over() {
 async fn only_the_current_owner_saves_conditionally() {
     let bus = MemoryBus::new();
     let (handle, _worker) = herder_with_workload(&bus, options(), workload(&[])).await;
-    let created = handle.create("c", &config("c", &[]), None).await.unwrap();
+    let created = handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     let seen = || Precondition::OneOf(vec![created.revision.clone()]);
     let edited = config("c", &[("file", "/b")]);
 
@@ -114,19 +114,19 @@ async fn only_the_current_owner_saves_conditionally() {
 
     for not_the_owner in [workload(&[]), dropped, Workload::Waiting] {
         handle.assign(not_the_owner).await;
-        assert_eq!(handle.put_config("c", &edited, seen()).await.err(), Some(HerderError::Conflict));
-        assert_eq!(handle.patch_config("c", &edited, seen()).await.err(), Some(HerderError::Conflict));
-        assert_eq!(handle.delete("c", seen()).await, Err(HerderError::Conflict));
-        handle.patch_config("c", &RawConfig::new(), Unconditional).await.unwrap();
+        assert_eq!(handle.connectors.put_config("c", &edited, seen()).await.err(), Some(HerderError::Conflict));
+        assert_eq!(handle.connectors.patch_config("c", &edited, seen()).await.err(), Some(HerderError::Conflict));
+        assert_eq!(handle.connectors.delete("c", seen()).await, Err(HerderError::Conflict));
+        handle.connectors.patch_config("c", &RawConfig::new(), Unconditional).await.unwrap();
     }
 
     handle.assign(workload(&[0])).await;
     bus.cut_reads(true);
-    assert_eq!(handle.delete("c", seen()).await, Err(HerderError::NotReady));
+    assert_eq!(handle.connectors.delete("c", seen()).await, Err(HerderError::NotReady));
 
     bus.cut_reads(false);
-    handle.put_config("c", &edited, seen()).await.unwrap();
-    assert_eq!(handle.delete("c", seen()).await, Err(HerderError::Changed("c".to_owned())));
+    handle.connectors.put_config("c", &edited, seen()).await.unwrap();
+    assert_eq!(handle.connectors.delete("c", seen()).await, Err(HerderError::Changed("c".to_owned())));
 }
 
 /// `MemoryBus` has no transactions, like a cluster that rejects them.
@@ -154,7 +154,7 @@ async fn a_worker_that_its_group_has_dropped_writes_nothing_as_an_owner() {
         topics[2].retain(|(key, _)| !key.starts_with("levada-problems-"));
         topics
     };
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     commit(1).await.unwrap();
     let before = written().await;
@@ -180,54 +180,65 @@ async fn no_exactly_once_task_starts_while_the_former_ones_are_not_fenced() {
     let (bus, mut options) = (MemoryBus::new(), options());
     options.policy.exactly_once_sources = crate::validate::ExactlyOnceSources::Enabled;
     let (handle, worker) = herder_with(&bus, options).await;
-    handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     runs(&handle, "c", 2).await;
     assert_eq!(bus.records(CONFIGS).pop(), Some(("tasks-fencing-c".into(), Some(r#"{"task-count":2}"#.into()))));
     worker.take_log();
     worker.reconfigure_to(1);
     eventually(|| task_states(&handle, "c") == [State::Failed]).await;
     assert_eq!(worker.take_log(), ["stop c-0", "stop c-1"]);
-    handle.delete("c", Unconditional).await.unwrap();
+    handle.connectors.delete("c", Unconditional).await.unwrap();
 }
 
 #[tokio::test]
 async fn rejects_an_invalid_or_existing_connector_without_writing() {
     let (bus, handle, _) = start().await;
-    let error = handle.create("c", &config("c", &[("batch.size", "0"), ("tasks.max", "x")]), None).await.unwrap_err();
+    let error = handle
+        .connectors
+        .create("c", &config("c", &[("batch.size", "0"), ("tasks.max", "x")]), None)
+        .await
+        .unwrap_err();
     let text = error.to_string();
     assert!(matches!(error, HerderError::BadRequest(_)), "{text}");
     assert!(text.starts_with("Connector configuration is invalid and contains the following 2 error(s):"), "{text}");
     assert!(bus.records(CONFIGS).is_empty());
-    handle.create("c", &config("c", &[]), None).await.unwrap();
-    let again = handle.create("c", &config("c", &[]), None).await.unwrap_err();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
+    let again = handle.connectors.create("c", &config("c", &[]), None).await.unwrap_err();
     assert_eq!(again, HerderError::AlreadyExists("c".into()));
 }
 
 #[tokio::test]
 async fn an_update_restarts_the_connector_and_its_changed_tasks_only() {
     let (_, handle, worker) = start().await;
-    handle.create("c", &config("c", &[("task.count", "3")]), None).await.unwrap();
-    handle.create("other", &config("other", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("task.count", "3")]), None).await.unwrap();
+    handle.connectors.create("other", &config("other", &[]), None).await.unwrap();
     runs(&handle, "c", 3).await;
     runs(&handle, "other", 1).await;
     worker.take_log();
-    let (created, _) =
-        handle.put_config("c", &config("c", &[("task.count", "3"), ("task.1", "new")]), Unconditional).await.unwrap();
+    let (created, _) = handle
+        .connectors
+        .put_config("c", &config("c", &[("task.count", "3"), ("task.1", "new")]), Unconditional)
+        .await
+        .unwrap();
     assert!(!created);
     eventually(|| worker.log().len() == 4).await;
     assert_eq!(worker.take_log(), ["stop c", "start c", "stop c-1", "start c-1"]);
     runs(&handle, "c", 3).await;
     // An identical configuration changes nothing, and removed tasks leave no status behind.
-    handle.put_config("c", &config("c", &[("task.count", "3"), ("task.1", "new")]), Unconditional).await.unwrap();
+    handle
+        .connectors
+        .put_config("c", &config("c", &[("task.count", "3"), ("task.1", "new")]), Unconditional)
+        .await
+        .unwrap();
     assert!(worker.log().is_empty());
-    handle.put_config("c", &config("c", &[("task.count", "1")]), Unconditional).await.unwrap();
+    handle.connectors.put_config("c", &config("c", &[("task.count", "1")]), Unconditional).await.unwrap();
     eventually(|| task_states(&handle, "c") == [State::Running]).await;
 }
 
 #[tokio::test]
 async fn reconfigures_tasks_on_request_without_a_restart() {
     let (_, handle, worker) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     worker.take_log();
     worker.reconfigure_to(3);
@@ -252,14 +263,14 @@ async fn reconfigures_tasks_on_request_without_a_restart() {
 #[tokio::test]
 async fn a_restarted_worker_resumes_from_the_topics_alone() {
     let (bus, handle, _) = start().await;
-    handle.create("a", &config("a", &[("task.count", "2")]), None).await.unwrap();
-    handle.create("b", &config("b", &[]), None).await.unwrap();
-    handle.create("gone", &config("gone", &[]), None).await.unwrap();
+    handle.connectors.create("a", &config("a", &[("task.count", "2")]), None).await.unwrap();
+    handle.connectors.create("b", &config("b", &[]), None).await.unwrap();
+    handle.connectors.create("gone", &config("gone", &[]), None).await.unwrap();
     runs(&handle, "a", 2).await;
     runs(&handle, "b", 1).await;
     handle.pause("b").await.unwrap();
     eventually(|| task_states(&handle, "b") == [State::Paused]).await;
-    handle.delete("gone", Unconditional).await.unwrap();
+    handle.connectors.delete("gone", Unconditional).await.unwrap();
     let before = bus.records(CONFIGS).len();
     handle.shutdown().await;
 
@@ -278,7 +289,7 @@ async fn a_restarted_worker_resumes_from_the_topics_alone() {
 #[tokio::test]
 async fn statuses_that_a_crash_left_behind_are_dropped() {
     let (bus, handle, _) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     handle.shutdown().await;
     let dead: Arc<dyn Bus> = bus.clone();
@@ -299,7 +310,7 @@ async fn statuses_that_a_crash_left_behind_are_dropped() {
 #[tokio::test]
 async fn shutdown_shows_that_nothing_runs_any_more() {
     let (bus, handle, worker) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     worker.take_log();
     handle.shutdown().await;
@@ -313,7 +324,7 @@ async fn shutdown_shows_that_nothing_runs_any_more() {
 #[tokio::test]
 async fn pause_resume_and_stop_move_targets_and_survive() {
     let (bus, handle, worker) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     worker.take_log();
     handle.pause("c").await.unwrap();
@@ -335,7 +346,7 @@ async fn pause_resume_and_stop_move_targets_and_survive() {
 #[tokio::test]
 async fn an_initial_state_is_kept() {
     let (_, handle, worker) = start().await;
-    handle.create("c", &config("c", &[]), Some(crate::store::TargetState::Stopped)).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), Some(crate::store::TargetState::Stopped)).await.unwrap();
     eventually(|| state(&handle, "c") == Some(State::Stopped)).await;
     assert!(worker.log().is_empty());
 }
@@ -343,9 +354,9 @@ async fn an_initial_state_is_kept() {
 #[tokio::test]
 async fn delete_leaves_nothing_and_the_name_is_free() {
     let (bus, handle, _) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
-    handle.delete("c", Unconditional).await.unwrap();
+    handle.connectors.delete("c", Unconditional).await.unwrap();
     assert!(handle.view().status("c").is_none());
     assert!(handle.view().describe("c").is_none());
     handle.shutdown().await;
@@ -353,13 +364,13 @@ async fn delete_leaves_nothing_and_the_name_is_free() {
     left.extend(bus.records(CONFIGS));
     left.extend(bus.records("connect-status"));
     assert!(left.values().all(Option::is_none), "{left:?}");
-    assert_eq!(handle.delete("c", Unconditional).await, Err(HerderError::Stopped));
+    assert_eq!(handle.connectors.delete("c", Unconditional).await, Err(HerderError::Stopped));
 }
 
 #[tokio::test]
 async fn a_failed_connector_shows_its_trace_and_restarts_on_demand_only() {
     let (_, handle, worker) = start().await;
-    handle.create("c", &config("c", &[("fail", "java.Oops: no\n\tat start")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("fail", "java.Oops: no\n\tat start")]), None).await.unwrap();
     eventually(|| state(&handle, "c") == Some(State::Failed)).await;
     let trace = handle.view().status("c").unwrap().connector.trace;
     assert_eq!(trace.as_deref(), Some("java.Oops: no\n\tat start"));
@@ -367,26 +378,26 @@ async fn a_failed_connector_shows_its_trace_and_restarts_on_demand_only() {
     let error = handle.restart_connector("c").await.unwrap_err();
     assert_eq!(error, HerderError::Plugin("Failed to start connector: c".into()));
     assert_eq!(worker.take_log(), ["start c"]);
-    handle.put_config("c", &config("c", &[]), Unconditional).await.unwrap();
+    handle.connectors.put_config("c", &config("c", &[]), Unconditional).await.unwrap();
     runs(&handle, "c", 1).await;
 }
 
 #[tokio::test]
 async fn too_many_tasks_fail_the_connector_unless_that_is_not_enforced() {
     let (_, handle, _) = start().await;
-    handle.create("c", &config("c", &[("task.count", "5")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("task.count", "5")]), None).await.unwrap();
     eventually(|| state(&handle, "c") == Some(State::Failed)).await;
     let trace = handle.view().status("c").unwrap().connector.trace.unwrap();
     assert!(trace.contains("has generated 5 tasks, which is greater than 4"), "{trace}");
     let loose = config("c", &[("task.count", "5"), ("tasks.max.enforce", "false")]);
-    handle.put_config("c", &loose, Unconditional).await.unwrap();
+    handle.connectors.put_config("c", &loose, Unconditional).await.unwrap();
     runs(&handle, "c", 5).await;
 }
 
 #[tokio::test]
 async fn a_failed_task_restarts_individually_or_with_only_failed() {
     let (bus, handle, worker) = start().await;
-    handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     runs(&handle, "c", 2).await;
     worker.take_log();
     worker.fail_task("c", 1, "java.Oops: bad row");
@@ -415,7 +426,7 @@ async fn only_transient_failures_restart_automatically() {
     let bus = MemoryBus::new();
     let retry = RestartPolicy::Retry { initial: Duration::from_millis(1), max: Duration::from_millis(5) };
     let (handle, worker) = herder_with(&bus, WorkerOptions { restart: retry, ..options() }).await;
-    handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     runs(&handle, "c", 2).await;
     worker.take_log();
     worker.fail_task("c", 0, "org.apache.kafka.common.config.ConfigException: wrong");
@@ -431,7 +442,7 @@ async fn a_raised_error_fails_only_its_own_instance_and_follows_the_restart_poli
     let retry = RestartPolicy::Retry { initial: Duration::from_millis(1), max: Duration::from_millis(5) };
     let (handle, worker) = herder_with(&bus, WorkerOptions { restart: retry, ..options() }).await;
     let trace = |name: &str| handle.view().status(name).and_then(|status| status.connector.trace).unwrap_or_default();
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     worker.contexts()[0].raise_error(ConnectorError::retries_used_up("host died", ConnectorError::retriable("signal")));
     eventually(|| worker.contexts().len() == 2).await;
@@ -447,7 +458,7 @@ async fn a_raised_error_fails_only_its_own_instance_and_follows_the_restart_poli
     );
     assert_eq!(task_states(&handle, "c"), [State::Running]);
 
-    handle.create("early", &config("early", &[("raise", "during start")]), None).await.unwrap();
+    handle.connectors.create("early", &config("early", &[("raise", "during start")]), None).await.unwrap();
     eventually(|| trace("early").contains("during start")).await;
     assert_eq!(worker.contexts().len(), 3, "fatal errors are not retried");
 }
@@ -455,22 +466,29 @@ async fn a_raised_error_fails_only_its_own_instance_and_follows_the_restart_poli
 #[tokio::test]
 async fn offsets_change_only_while_the_connector_is_stopped() {
     let (bus, handle, _) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     let map = |text: &str| serde_json::from_str::<levada_connector_api::OffsetMap>(text).unwrap();
     let change = vec![(map(r#"{"b":1,"a":2}"#), Some(map(r#"{"position":7}"#)))];
-    let rejected = handle.alter_offsets("c", change.clone()).await.unwrap_err();
+    let rejected = handle.connectors.alter_offsets("c", change.clone()).await.unwrap_err();
     assert!(rejected.to_string().contains("/connectors/c/stop"), "{rejected}");
     handle.stop("c").await.unwrap();
-    let text = handle.alter_offsets("c", change).await.unwrap();
+    let text = handle.connectors.alter_offsets("c", change).await.unwrap();
     assert_eq!(text, "The offsets for this connector have been altered successfully");
     assert_eq!(bus.records("connect-offsets"), [(r#"["c",{"b":1,"a":2}]"#.into(), Some(r#"{"position":7}"#.into()))]);
     // The same partition with its fields in another order is the same partition.
-    handle.alter_offsets("c", vec![(map(r#"{"a":2,"b":1}"#), Some(map(r#"{"position":8}"#)))]).await.unwrap();
-    assert_eq!(handle.offsets("c").await.unwrap(), [(map(r#"{"a":2,"b":1}"#), Some(map(r#"{"position":8}"#)))]);
-    handle.reset_offsets("c", Box::pin(async { Ok(()) })).await.unwrap();
-    assert!(handle.offsets("c").await.unwrap().is_empty());
-    assert!(matches!(handle.alter_offsets("c", Vec::new()).await, Err(HerderError::BadRequest(_))));
+    handle
+        .connectors
+        .alter_offsets("c", vec![(map(r#"{"a":2,"b":1}"#), Some(map(r#"{"position":8}"#)))])
+        .await
+        .unwrap();
+    assert_eq!(
+        handle.connectors.offsets("c").await.unwrap(),
+        [(map(r#"{"a":2,"b":1}"#), Some(map(r#"{"position":8}"#)))]
+    );
+    handle.connectors.reset_offsets("c", Box::pin(async { Ok(()) })).await.unwrap();
+    assert!(handle.connectors.offsets("c").await.unwrap().is_empty());
+    assert!(matches!(handle.connectors.alter_offsets("c", Vec::new()).await, Err(HerderError::BadRequest(_))));
     handle.resume("c").await.unwrap();
     runs(&handle, "c", 1).await;
 }
@@ -480,23 +498,23 @@ async fn sink_offsets_are_those_of_the_consumer_group() {
     let (bus, handle, _) = start().await;
     let mut sink = config("s", &[("topics", "t")]);
     sink.insert("connector.class".into(), Some("FakeSink".into()));
-    handle.create("s", &sink, None).await.unwrap();
+    handle.connectors.create("s", &sink, None).await.unwrap();
     runs(&handle, "s", 1).await;
     assert_eq!(handle.view().task_configs("s").unwrap()[0].get("topics").map(String::as_str), Some("t"));
     bus.commit("connect-s", "t", 0, 42);
-    let shown = handle.offsets("s").await.unwrap();
+    let shown = handle.connectors.offsets("s").await.unwrap();
     assert_eq!(serde_json::to_string(&shown[0].0).unwrap(), r#"{"kafka_topic":"t","kafka_partition":0}"#);
     assert_eq!(serde_json::to_string(&shown[0].1).unwrap(), r#"{"kafka_offset":42}"#);
     handle.stop("s").await.unwrap();
     let partition = shown[0].0.clone();
-    handle.alter_offsets("s", vec![(partition, None)]).await.unwrap();
-    assert!(handle.offsets("s").await.unwrap().is_empty());
+    handle.connectors.alter_offsets("s", vec![(partition, None)]).await.unwrap();
+    assert!(handle.connectors.offsets("s").await.unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn a_rejected_write_is_an_error_and_statuses_are_written_later() {
     let (bus, handle, worker) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     bus.reject_writes(true);
     assert!(matches!(handle.pause("c").await, Err(HerderError::Log(_))));
@@ -514,12 +532,12 @@ async fn a_rejected_write_is_an_error_and_statuses_are_written_later() {
 #[tokio::test]
 async fn a_start_that_panics_is_a_failure_and_the_connector_can_still_be_deleted() {
     let (_, handle, _) = start().await;
-    handle.create("c", &config("c", &[("panic", "yes")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("panic", "yes")]), None).await.unwrap();
     eventually(|| state(&handle, "c") == Some(State::Failed)).await;
-    handle.delete("c", Unconditional).await.unwrap();
-    handle.create("t", &config("t", &[("panic.task", "yes")]), None).await.unwrap();
+    handle.connectors.delete("c", Unconditional).await.unwrap();
+    handle.connectors.create("t", &config("t", &[("panic.task", "yes")]), None).await.unwrap();
     eventually(|| task_states(&handle, "t") == [State::Failed]).await;
-    handle.delete("t", Unconditional).await.unwrap();
+    handle.connectors.delete("t", Unconditional).await.unwrap();
 }
 
 #[tokio::test]
@@ -539,11 +557,11 @@ async fn a_hanging_validation_abandons_one_thread_up_to_the_limit() {
 #[tokio::test]
 async fn a_start_that_hangs_is_seen_before_its_deadline() {
     let (_, handle, _) = start().await;
-    handle.create("c", &config("c", &[("hang", "yes")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("hang", "yes")]), None).await.unwrap();
     eventually(|| handle.view().operation("c").is_some()).await;
     assert_eq!(handle.view().operation("c").map(|(what, _)| what), Some("start"));
     assert!(handle.view().status("c").is_none());
-    handle.create("d", &config("d", &[]), None).await.unwrap();
+    handle.connectors.create("d", &config("d", &[]), None).await.unwrap();
     runs(&handle, "d", 1).await;
     assert!(handle.view().operation("d").is_none());
 }
@@ -554,7 +572,7 @@ async fn a_connector_stopped_and_resumed_during_a_start_gets_its_tasks() {
     let busy = || handle.view().operation("c").map(|(what, _)| what) == Some("start of its tasks");
 
     let held = worker.hold_tasks().await;
-    handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
     eventually(busy).await;
     let (stopped, ()) = tokio::join!(handle.stop("c"), async {
         eventually(|| bus.records(CONFIGS).iter().filter(|(key, _)| key == "target-state-c").count() == 1).await;
@@ -568,9 +586,9 @@ async fn a_connector_stopped_and_resumed_during_a_start_gets_its_tasks() {
     let restarting = handle.clone();
     tokio::spawn(async move { restarting.restart_task("c", 0).await });
     eventually(busy).await;
-    let (deleted, ()) = tokio::join!(handle.delete("c", Unconditional), async {
+    let (deleted, ()) = tokio::join!(handle.connectors.delete("c", Unconditional), async {
         eventually(|| !handle.view().contains("c")).await;
-        handle.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
+        handle.connectors.create("c", &config("c", &[("task.count", "2")]), None).await.unwrap();
         drop(held);
     });
     deleted.unwrap();
@@ -581,7 +599,7 @@ async fn a_connector_stopped_and_resumed_during_a_start_gets_its_tasks() {
 #[tokio::test]
 async fn a_configuration_that_others_write_takes_effect() {
     let (bus, handle, _) = start().await;
-    handle.create("c", &config("c", &[]), None).await.unwrap();
+    handle.connectors.create("c", &config("c", &[]), None).await.unwrap();
     runs(&handle, "c", 1).await;
     let properties = r#"{"properties":{"name":"d","connector.class":"FakeSource","file":"/b"}}"#;
     let write = async |key: &'static str, value: Option<&'static str>| {
@@ -600,7 +618,7 @@ async fn a_configuration_that_others_write_takes_effect() {
 async fn held_connectors_are_failed_until_they_are_restarted_or_changed() {
     let (bus, handle, _) = start().await;
     for name in ["a", "b"] {
-        handle.create(name, &config(name, &[]), None).await.unwrap();
+        handle.connectors.create(name, &config(name, &[]), None).await.unwrap();
         runs(&handle, name, 1).await;
     }
     handle.shutdown().await;
@@ -610,11 +628,11 @@ async fn held_connectors_are_failed_until_they_are_restarted_or_changed() {
         eventually(|| state(&handle, name) == Some(State::Failed) && task_states(&handle, name) == [State::Failed])
             .await;
     }
-    handle.create("new", &config("new", &[]), None).await.unwrap();
+    handle.connectors.create("new", &config("new", &[]), None).await.unwrap();
     runs(&handle, "new", 1).await;
     handle.restart_connector("a").await.unwrap();
     runs(&handle, "a", 1).await;
     assert!(holds.held().keys().eq(["b"]));
-    handle.put_config("b", &config("b", &[("batch.size", "7")]), Unconditional).await.unwrap();
+    handle.connectors.put_config("b", &config("b", &[("batch.size", "7")]), Unconditional).await.unwrap();
     runs(&handle, "b", 1).await;
 }

@@ -32,14 +32,14 @@ pub struct Assignment {
 
 /// The tasks of one connector that run on this worker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Share {
+pub(crate) enum Share {
     #[default]
     All,
     Only(BTreeSet<usize>),
 }
 
 impl Share {
-    pub(super) fn has_task(&self, number: usize) -> bool {
+    pub(crate) fn has_task(&self, number: usize) -> bool {
         match self {
             Self::All => true,
             Self::Only(numbers) => numbers.contains(&number),
@@ -47,7 +47,7 @@ impl Share {
     }
 
     /// The connector's instance runs with task 0.
-    pub(super) fn has_instance(&self) -> bool {
+    pub(crate) fn has_instance(&self) -> bool {
         self.has_task(0)
     }
 }
@@ -90,7 +90,7 @@ impl Workload {
         }
     }
 
-    pub(super) fn share(&self, connector: &str) -> Share {
+    pub(crate) fn share(&self, connector: &str) -> Share {
         if self.is_alone() {
             return Share::All;
         }
@@ -100,7 +100,7 @@ impl Workload {
     }
 
     /// Whether a status belongs to a connector or task that this worker runs.
-    pub(super) fn owns(&self, key: &StatusKey) -> bool {
+    pub(crate) fn owns(&self, key: &StatusKey) -> bool {
         match key {
             StatusKey::Connector(name) => self.share(name).has_instance(),
             StatusKey::Task(name, number) => self.share(name).has_task(*number),

@@ -3,7 +3,8 @@
 use super::{cdc, progress, tasks};
 use crate::{
     health::Health,
-    herder::{ConnectorStatus, SinkPositions, View, Workload},
+    herder::{ConnectorStatus, Workload},
+    monitor::{Monitor, SinkPositions},
     store::State,
     task::{TaskHealth, TaskId},
 };
@@ -78,20 +79,21 @@ levada_telemetry::metrics! {
 }
 
 /// Adds the metrics of the worker, its connectors and its tasks to `page`.
-pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
+pub fn write(monitor: &Monitor, abandoned_threads: usize, page: &mut MetricsPage) {
+    let view = monitor.view();
     let (names, running, workload) = (view.names(), view.running_tasks(), view.workload());
     let (mut own_connectors, mut assigned_tasks) = (0_usize, 0_usize);
     let mut watched = BTreeSet::new();
     for name in &names {
         let status = view.status(name);
-        let (tasks, health) = view.health(name, status.as_ref(), &running);
+        let (tasks, health) = monitor.health(name, status.as_ref(), &running);
         page.add(&HEALTH, [name, &health.state.name()], 1);
         write_data_problems(name, &health, page);
-        if let Some(gauges) = view.slot_gauges(name) {
+        if let Some(gauges) = monitor.slot_gauges(name) {
             progress::write_gauges(&TaskId { connector: name.as_str().into(), task: 0 }, &gauges, page);
             watched.insert(name.as_str());
         }
-        if let Some(positions) = view.positions(name) {
+        if let Some(positions) = monitor.positions(name) {
             write_lag(name, &positions, &tasks, page);
         }
         // A connector's instance runs with its task 0.
@@ -108,7 +110,7 @@ pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
             }
         }
         if is_owner {
-            write_owned(view, &status, page);
+            write_owned(monitor, &status, page);
         }
     }
     page.add(&ALL_CONNECTORS, [], names.len());
@@ -130,7 +132,7 @@ pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
             let kind = view.describe(&id.connector).map_or("unknown", |connector| connector.kind);
             tasks::write(kind, id, &metrics, page);
         }
-        if let Some((reported, prefix)) = reported.zip(view.cdc_prefix(&id.connector)) {
+        if let Some((reported, prefix)) = reported.zip(monitor.profiles.cdc_prefix(&id.connector)) {
             let class = view.plugin_of(&id.connector).map(|(plugin, _)| plugin.info.class.clone()).unwrap_or_default();
             cdc::write(&id.connector, &prefix, &class, &reported, task.state().state.activity, &health, page);
         }
@@ -162,7 +164,8 @@ fn is_assigned(workload: &Workload, connector: &str, task: usize) -> bool {
 }
 
 /// Series that exactly one worker reports, so that dashboards can sum and join them.
-fn write_owned(view: &View, status: &ConnectorStatus, page: &mut MetricsPage) {
+fn write_owned(monitor: &Monitor, status: &ConnectorStatus, page: &mut MetricsPage) {
+    let view = monitor.view();
     let name = &status.name;
     page.add(&OWN_STATUS, [name, &status.connector.state.name().to_lowercase()], 1);
     page.add(&TYPE, [name, &status.kind], 1);
@@ -170,14 +173,14 @@ fn write_owned(view: &View, status: &ConnectorStatus, page: &mut MetricsPage) {
         page.add(&CLASS, [name, &plugin.info.class], 1);
         page.add(&VERSION, [name, &plugin.info.version], 1);
     }
-    if let Some(last) = view.last_verification(name) {
+    if let Some(last) = monitor.last_verification(name) {
         page.add(&VERIFIED_AT, [name], last.finished_ms / 1000);
         for verdict in [Verdict::Equal, Verdict::Different, Verdict::Inconclusive, Verdict::NotVerifiable] {
             let tables = last.tables.values().filter(|own| **own == verdict).count();
             page.add(&VERIFIED_TABLES, [name, &verdict.name().replace(' ', "_")], tables);
         }
     }
-    for copies in view.freshness(name).chunk_by(|one, other| one.sink == other.sink) {
+    for copies in monitor.freshness(name).chunk_by(|one, other| one.sink == other.sink) {
         if !view.is_mirror(name) {
             for copy in copies {
                 page.add(&COMPLETE_UNTIL, [&copy.sink, name, &copy.table], copy.current_as_of_ms.unwrap_or(0) / 1000);

@@ -27,8 +27,7 @@ pub(crate) fn imported_output(
     let Some((input, example)) = source.input_files.as_ref().zip(example) else { return Ok(None) };
 
     // The observed topics include those of earlier configurations.
-    let source_chain = Chain::of(source);
-    let mut topics: Vec<_> = source.declaration.topics.iter().filter_map(|topic| source_chain.route(topic)).collect();
+    let mut topics = routed_topics(source);
     if topics.is_empty() {
         topics = observed.to_vec();
     }
@@ -51,4 +50,10 @@ pub(crate) fn imported_output(
         sink.name, source.name
     );
     Ok(Some(Diagnostic::degraded(message).with_kind(IMPORTED_OUTPUT).with_occurrence(source.name.clone())))
+}
+
+/// The declared topics of a source, as far as their names after its transforms are known.
+pub(super) fn routed_topics(source: &Profile) -> Vec<String> {
+    let chain = Chain::of(source);
+    source.declaration.topics.iter().filter_map(|topic| chain.route(topic)).collect()
 }

@@ -1,15 +1,20 @@
 //! Checks whole pipelines: each source together with the sinks that read its topics.
 //!
-//! A [`Profile`] holds what a connector, its transforms and its converters declare for one configuration. [`check`] compares
-//! profiles without I/O. A finding belongs to the connector whose configuration should change.
+//! A [`Profile`] holds what a connector, its transforms and its converters declare for one configuration. The `Topology`
+//! indexes the profiles, and [`check`] compares them. A finding belongs to the connector whose configuration should change.
 //! Only a [`shared_output`] or an [`imported_output`] rejects one.
 
 mod chain;
 mod change_log;
+mod checks;
 mod compare;
 mod converter_keys;
+mod findings;
 mod hiding;
 mod imported_output;
+mod index;
+#[cfg(test)]
+pub(crate) mod lookups;
 mod profile;
 mod shared_output;
 mod summary;
@@ -21,11 +26,14 @@ mod wiring;
 pub(crate) use crate::guesses;
 pub(crate) use chain::Chain;
 pub(crate) use change_log::{earlier_files, incomplete_changes, mixed_formats};
+pub use checks::check;
+pub(crate) use checks::findings_of;
+pub(crate) use findings::Findings;
 pub(crate) use imported_output::{UnknownInput, imported_output};
 pub use profile::Profile;
 pub(crate) use shared_output::shared_output;
 pub use summary::ProfileSummary;
-pub(crate) use topology::known_sources;
-pub use topology::{End, check};
+pub use topology::End;
+pub(crate) use topology::Topology;
 pub use wiring::Wiring;
 pub(crate) use wiring::{connect, old_offsets};

@@ -1,6 +1,6 @@
 //! The findings of typical pipelines, and that each remedy clears its finding.
 
-use super::{End, Profile, Wiring, check, connect, hiding, imported_output};
+use super::{End, Profile, Topology, Wiring, check, connect, hiding, imported_output};
 use crate::{plugin::InputFilter, worker::WorkerOptions};
 use levada_connector_api::{
     Action, Config, ConfigDef, ConnectorKind, Declaration, Diagnostic, DiagnosticKind, Severity,
@@ -17,7 +17,7 @@ fn config(text: &str) -> Config {
         .collect()
 }
 
-fn end(kind: ConnectorKind, declaration: Declaration, keys: &str) -> End {
+pub(super) fn end(kind: ConnectorKind, declaration: Declaration, keys: &str) -> End {
     let config = config(keys);
     End::new(Arc::new(Profile::new(kind, declaration, &WorkerOptions::default(), &config, &config)), Vec::new())
 }
@@ -270,7 +270,7 @@ fn the_wiring_has_the_declared_prefix_of_a_cdc_source_and_guesses_only_without_a
         let ends = Vec::from_iter(declared.map(|_| end(ConnectorKind::Source, declaration, keys)));
 
         let wiring = Wiring::new("shop".to_owned(), config(keys), true, Vec::new());
-        connect(vec![wiring], &ends).remove(0).cdc_prefix
+        connect(vec![wiring], &Topology::of(&ends)).remove(0).cdc_prefix
     };
 
     assert_eq!(prefix("name=shop server=own", Some("own")).as_deref(), Some("own"));

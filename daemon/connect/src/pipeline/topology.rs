@@ -1,9 +1,17 @@
-//! Finds which sources feed each sink, and applies the rules to them. Pure.
+//! The profiled connectors, indexed so that one finds its neighbours without a scan of all others. Pure.
 
-use super::{compare, imported_output::imported_output, profile::Profile, shared_output::shared_output};
-use crate::kinds::UNWRITTEN_TOPIC;
-use levada_connector_api::{ConnectorKind, Diagnostic, DiagnosticKind, config::nearest};
-use std::{collections::BTreeMap, sync::Arc};
+use super::{
+    imported_output::routed_topics,
+    index::{Index, literal_prefix},
+    profile::Profile,
+};
+use crate::topic_claims::Writer;
+use levada_connector_api::{ConnectorKind, Diagnostic, DiagnosticKind};
+use levada_java_compat::regex::JavaRegex;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A connector, with what the worker has observed of it.
 #[derive(Clone, Debug)]
@@ -23,7 +31,7 @@ impl End {
         Self { profile, warnings, topics: None, table_topics: Vec::new() }
     }
 
-    fn nullable(&self) -> Option<&Diagnostic> {
+    pub(super) fn nullable(&self) -> Option<&Diagnostic> {
         self.warnings.iter().find(|warning| warning.kind == DiagnosticKind::NULLABLE_DEFAULT)
     }
 
@@ -41,140 +49,272 @@ impl End {
     pub(super) fn prefixes(&self) -> &[String] {
         if self.table_topics.is_empty() && !self.may_route() { &self.profile.declaration.topic_prefixes } else { &[] }
     }
+
+    pub(super) fn observed(&self) -> &[String] {
+        self.topics.as_deref().unwrap_or_default()
+    }
+
+    /// What begins all topics of a source whose topics cannot be listed in advance.
+    fn namespace(&self) -> Option<String> {
+        if self.may_route() {
+            return Some(String::new());
+        }
+
+        self.profile.declaration.cdc_prefix.as_ref()?;
+        Some(Writer::of(&self.profile.stored)?.namespace().to_owned())
+    }
+
+    /// What a sink reads.
+    pub(crate) fn subscription(&self) -> Subscription<'_> {
+        let Profile { topics, pattern, cluster, .. } = &*self.profile;
+        Subscription { named: topics, existing: self.observed(), pattern: pattern.as_ref(), cluster: cluster.as_ref() }
+    }
 }
 
-/// The sources, by their topics.
-struct Writers<'a> {
-    exact: BTreeMap<&'a str, Vec<&'a End>>,
-    prefixes: Vec<(&'a str, &'a End)>,
+/// What a sink reads, whether or not it has a profile.
+#[derive(Clone, Copy)]
+pub(crate) struct Subscription<'a> {
+    pub(super) named: &'a [String],
+    pub(super) existing: &'a [String],
+    pub(super) pattern: Option<&'a JavaRegex>,
+    pub(super) cluster: Option<&'a String>,
+}
+
+/// Which connectors write and read which topics.
+#[derive(Clone, Default)]
+pub(crate) struct Topology {
+    /// Increases with each change of `ends`.
+    generation: u64,
+    ends: BTreeMap<String, Arc<End>>,
+    /// The sources by [`End::written`], by [`End::prefixes`] and by [`End::namespace`].
+    writers: Index,
+    prefixes: Index,
+    namespaces: Index,
+    /// The sources about whose topics nothing is known yet.
+    unknown: BTreeSet<String>,
+    /// The sinks by their named and existing topics, and by the beginnings of their patterns.
+    readers: Index,
+    patterns: Index,
+    /// The connectors by the objects that they need on a server, and by those that they report as idle.
+    objects: Index,
+    idle_objects: Index,
+    /// The topics that each connector has used, even without a profile, and the connectors by those topics.
+    used: BTreeMap<String, Vec<String>>,
+    users: Index,
+}
+
+impl Topology {
+    pub(super) fn of(ends: &[End]) -> Self {
+        let mut topology = Self::default();
+        for end in ends {
+            topology.insert(end.clone());
+        }
+        topology
+    }
+
+    /// Adds a connector, or replaces the one with its name.
+    pub(crate) fn insert(&mut self, end: End) {
+        let name = end.profile.name.clone();
+        self.remove(&name);
+
+        self.index(&end, true);
+        if end.profile.kind == ConnectorKind::Source && end.written().next().is_none() && end.prefixes().is_empty() {
+            self.unknown.insert(name.clone());
+        }
+        self.ends.insert(name, Arc::new(end));
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.generation += 1;
+        self.unknown.remove(name);
+        if let Some(end) = self.ends.remove(name) {
+            self.index(&end, false);
+        }
+    }
+
+    fn index(&mut self, end: &End, is_listed: bool) {
+        let Profile { name, kind, declaration, topics, pattern, .. } = &*end.profile;
+
+        let idle = end.warnings.iter().filter(|warning| warning.kind == DiagnosticKind::IDLE_OBJECT);
+        self.idle_objects.set(idle.filter_map(|warning| warning.occurrence.as_ref()), name, is_listed);
+        self.objects.set(&declaration.server_objects, name, is_listed);
+
+        if *kind == ConnectorKind::Source {
+            self.writers.set(end.written(), name, is_listed);
+            self.prefixes.set(end.prefixes(), name, is_listed);
+            self.namespaces.set(end.namespace(), name, is_listed);
+        } else {
+            self.readers.set(topics.iter().chain(end.observed()), name, is_listed);
+            self.patterns.set(pattern.iter().map(|regex| literal_prefix(regex.pattern())), name, is_listed);
+        }
+    }
+
+    /// Replaces the topics that a connector has used.
+    pub(crate) fn set_used(&mut self, name: &str, topics: Vec<String>) {
+        self.users.set(self.used.remove(name).unwrap_or_default(), name, false);
+        self.users.set(&topics, name, true);
+        if !topics.is_empty() {
+            self.used.insert(name.to_owned(), topics);
+        }
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&End> {
+        #[cfg(test)]
+        super::lookups::count();
+
+        self.ends.get(name).map(Arc::as_ref)
+    }
+
+    /// All connectors, sorted by name.
+    pub(crate) fn all(&self) -> Vec<&End> {
+        self.resolve(self.ends.keys())
+    }
+
+    /// The connectors with these names, sorted and each once.
+    fn resolve<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> Vec<&End> {
+        BTreeSet::from_iter(names).into_iter().filter_map(|name| self.get(name)).collect()
+    }
+
     /// Whether nothing is known yet about the topics of some source.
-    is_incomplete: bool,
-}
-
-impl<'a> Writers<'a> {
-    fn of(ends: &'a [End]) -> Self {
-        let mut writers = Self { exact: BTreeMap::new(), prefixes: Vec::new(), is_incomplete: false };
-        for source in ends.iter().filter(|end| end.profile.kind == ConnectorKind::Source) {
-            for topic in source.written() {
-                writers.exact.entry(topic).or_default().push(source);
-            }
-            writers.prefixes.extend(source.prefixes().iter().map(|prefix| (prefix.as_str(), source)));
-            writers.is_incomplete |= source.written().next().is_none() && source.prefixes().is_empty();
-        }
-        writers
+    pub(super) fn is_incomplete(&self) -> bool {
+        !self.unknown.is_empty()
     }
 
-    fn of_topic(&self, topic: &str) -> Vec<&'a End> {
-        self.exact.get(topic).cloned().unwrap_or_else(|| {
-            let fitting = self.prefixes.iter().filter(|(prefix, _)| topic.starts_with(prefix));
-            fitting.max_by_key(|(prefix, _)| prefix.len()).map(|(_, source)| *source).into_iter().collect()
-        })
+    pub(super) fn written_topics(&self) -> impl Iterator<Item = &str> {
+        self.writers.keys()
     }
 
-    /// The sources that feed a sink, each once.
-    fn of_sink(&self, sink: &End) -> Vec<&'a End> {
-        let named = sink.profile.topics.iter().chain(sink.topics.iter().flatten());
-        let mut sources: Vec<_> = named.flat_map(|topic| self.of_topic(topic)).collect();
-        if let Some(pattern) = sink.profile.pattern.as_ref().filter(|_| sources.is_empty()) {
-            let matches = |topic: &str| pattern.matches(topic).unwrap_or(false);
-            let literal = sink
-                .profile
-                .stored
-                .get("topics.regex")
-                .map(|text| text.replace(['\\', '^', '[', ']'], ""))
-                .unwrap_or_default();
-            sources.extend(self.exact.iter().filter(|(topic, _)| matches(topic)).flat_map(|(_, sources)| sources));
-            let fitting = self
-                .prefixes
-                .iter()
-                .filter(|(prefix, _)| literal.starts_with(prefix) || matches(&format!("{prefix}schema.table")));
-            sources.extend(fitting.map(|(_, source)| *source));
-        }
-        sources.retain(|source| source.profile.cluster == sink.profile.cluster);
-        sources.sort_by_key(|source| &source.profile.name);
-        sources.dedup_by_key(|source| &source.profile.name);
+    pub(super) fn users_of_object(&self, object: &str) -> impl Iterator<Item = &String> {
+        self.objects.get(object)
+    }
+
+    /// The connectors that have written or read one of these topics.
+    pub(crate) fn users_of(&self, topics: &[String]) -> BTreeSet<String> {
+        topics.iter().flat_map(|topic| self.users.get(topic)).cloned().collect()
+    }
+
+    /// The known writers of a topic, or else the source with the longest prefix of it.
+    pub(super) fn writers_of(&self, topic: &str) -> Vec<&String> {
+        let known: Vec<_> = self.writers.get(topic).collect();
+        if known.is_empty() { Vec::from_iter(self.prefixes.prefixes_of(topic).pop()) } else { known }
+    }
+
+    /// The sources that write a topic of a sink, or declare that they will. A prefix does not count for a named topic,
+    /// which may be mistyped.
+    pub(crate) fn sources(&self, sink: Subscription<'_>) -> Vec<&End> {
+        let mut sources = match sink.pattern {
+            Some(pattern) => self.sources_of_pattern(pattern, sink.existing),
+            None => self.resolve(sink.named.iter().chain(sink.existing).flat_map(|topic| self.writers.get(topic))),
+        };
+
+        sources.retain(|source| source.profile.cluster.as_ref() == sink.cluster);
         sources
     }
 
-    /// The parts of a sink's subscription for which there is no topic.
-    fn missing(&self, sink: &End, has_sources: bool) -> Vec<Diagnostic> {
-        let Some(existing) = &sink.topics else { return Vec::new() };
-        let missing = sink.profile.topics.iter().filter(|topic| !existing.contains(topic));
-        let mut found: Vec<_> =
-            missing.map(|topic| self.missing_topic(topic).with_key("topics").with_topic(topic)).collect();
-        if sink.profile.pattern.is_some() && existing.is_empty() && !has_sources && !self.is_incomplete {
-            let pattern = sink.profile.stored.get("topics.regex").map_or("", String::as_str);
-            let message = format!(
-                "topics.regex={pattern} matches no topic, and no connector writes one that it would match; it must match a whole name"
-            );
-            found.push(Diagnostic::note(message).with_kind(UNWRITTEN_TOPIC).with_key("topics.regex"));
+    fn sources_of_pattern(&self, pattern: &JavaRegex, existing: &[String]) -> Vec<&End> {
+        let matches = |topic: &String| pattern.matches(topic).unwrap_or(false);
+        let beginning = literal_prefix(pattern.pattern());
+
+        let mut names: Vec<_> = existing.iter().flat_map(|topic| self.writers_of(topic)).collect();
+        let has_topics = !names.is_empty();
+        for source in self.resolve(self.writers.starting_with(&beginning)) {
+            if source.written().any(matches) {
+                names.push(&source.profile.name);
+            }
         }
+
+        // The names of future tables are unknown, so a source's prefix has to show whether the pattern is meant for it.
+        let text = pattern.pattern().replace(['\\', '^', '[', ']'], "");
+        let fits_tables =
+            |prefix: &String| ["schema", "public"].iter().any(|schema| matches(&format!("{prefix}{schema}.table")));
+        for source in self.resolve(self.prefixes.overlapping(&beginning)) {
+            let is_meant = if has_topics {
+                source.written().next().is_none() && source.prefixes().iter().any(fits_tables)
+            } else {
+                source.prefixes().iter().any(|prefix| text.starts_with(prefix) || fits_tables(prefix))
+            };
+            if is_meant {
+                names.push(&source.profile.name);
+            }
+        }
+        self.resolve(names)
+    }
+
+    /// [`Self::sources`], and those whose prefixes fit a named topic that nobody is known to write.
+    pub(super) fn possible_sources(&self, sink: &End) -> Vec<&End> {
+        let own = &sink.profile;
+        let known = self.sources(sink.subscription()).into_iter().map(|source| &source.profile.name);
+
+        let mut sources = self.resolve(known.chain(own.topics.iter().flat_map(|topic| self.writers_of(topic))));
+        sources.retain(|source| source.profile.cluster == own.cluster && source.profile.name != own.name);
+        sources
+    }
+
+    /// At least the sources that may write a topic with one of these beginnings.
+    pub(crate) fn candidate_writers(&self, beginnings: &[String]) -> Vec<&End> {
+        let names =
+            beginnings.iter().flat_map(|text| [self.writers.starting_with(text), self.namespaces.overlapping(text)]);
+        self.resolve(names.flatten())
+    }
+
+    /// At least the sinks that read one of these topics, or one with such a prefix.
+    pub(crate) fn candidate_readers(&self, topics: &[String], prefixes: &[String]) -> Vec<&End> {
+        let mut names = Vec::new();
+        for topic in topics {
+            names.extend(self.readers.get(topic));
+            names.extend(self.patterns.prefixes_of(topic));
+        }
+        for prefix in prefixes {
+            names.extend(self.readers.starting_with(prefix));
+            names.extend(self.patterns.overlapping(prefix));
+        }
+        self.resolve(names)
+    }
+
+    /// The sinks with the same exclusive output that may share a topic with this one.
+    pub(super) fn with_same_output(&self, sink: &End) -> Vec<&End> {
+        let Profile { declaration, topics, pattern, .. } = &*sink.profile;
+        if declaration.exclusive_output.is_none() {
+            return Vec::new();
+        }
+
+        let beginning = pattern.as_ref().map(|regex| literal_prefix(regex.pattern()));
+        let mut others = self.candidate_readers(topics, beginning.as_slice());
+        others.retain(|other| other.profile.declaration.exclusive_output == declaration.exclusive_output);
+        others
+    }
+
+    /// At least the other connectors that have a finding about this one.
+    pub(crate) fn dependents(&self, end: &End) -> Vec<&End> {
+        let own = &end.profile;
+        let mut found = if own.kind == ConnectorKind::Source {
+            let topics: Vec<_> = end.written().cloned().chain(routed_topics(own)).collect();
+            self.candidate_readers(&topics, end.prefixes())
+        } else {
+            self.with_same_output(end)
+        };
+
+        found.extend(
+            self.resolve(own.declaration.server_objects.iter().flat_map(|object| self.idle_objects.get(object))),
+        );
+        found.retain(|other| other.profile.name != own.name);
         found
     }
 
-    fn missing_topic(&self, topic: &str) -> Diagnostic {
-        let waits = format!("topic {topic} does not exist; the sink waits for it");
-        if self.is_incomplete || !self.of_topic(topic).is_empty() {
-            return Diagnostic::note(waits);
+    /// At least the other connectors that share this one's output, or whose files it would import or supply.
+    pub(crate) fn neighbours(&self, end: &End) -> Vec<&End> {
+        let own = &end.profile;
+        let mut found = self.dependents(end);
+
+        if own.example_file.is_some() {
+            let beginning = own.pattern.iter().map(|regex| literal_prefix(regex.pattern()));
+            let beginnings: Vec<_> = own.topics.iter().cloned().chain(beginning).collect();
+            found.extend(self.candidate_writers(&beginnings));
         }
-        let known = || self.exact.keys().copied();
-        let same_table = known().find(|known| known.rsplit('.').next() == topic.rsplit('.').next());
-        let hint = same_table.or_else(|| nearest(topic, known())).map(|meant| format!(": did you mean {meant}?"));
-        Diagnostic::note(format!("{waits}, but no connector writes it{}", hint.unwrap_or_default()))
-            .with_kind(UNWRITTEN_TOPIC)
+        found
     }
-}
-
-/// The sources that are known to write a topic of a sink. A prefix does not count for a named topic, which may be mistyped.
-pub(crate) fn known_sources(ends: &[End], sink: &str) -> Vec<String> {
-    let Some(sink) = ends.iter().find(|end| end.profile.name == sink) else { return Vec::new() };
-    let mut writers = Writers::of(ends);
-    writers.prefixes.retain(|_| sink.profile.pattern.is_some());
-    writers.of_sink(sink).into_iter().map(|source| source.profile.name.clone()).collect()
-}
-
-/// The findings of each connector, in the order of `ends`.
-pub fn check(ends: &[End]) -> Vec<Vec<Diagnostic>> {
-    let writers = Writers::of(ends);
-    let of = |end: &End| {
-        let mut found = end.profile.findings.clone();
-        found.extend(end.warnings.iter().filter(|warning| warning.kind != DiagnosticKind::NULLABLE_DEFAULT).cloned());
-        for idle in found.iter_mut().filter(|warning| warning.kind == DiagnosticKind::IDLE_OBJECT) {
-            protect_if_needed(idle, &end.profile.name, ends);
-        }
-
-        if end.profile.kind == ConnectorKind::Source {
-            found.extend(end.nullable().and_then(|nullable| compare::nulls_in_source(&end.profile, nullable)));
-            found.extend(compare::nulls_in_protobuf(&end.profile));
-        } else {
-            let sources = writers.of_sink(end);
-            found.extend(
-                sources.iter().flat_map(|source| compare::pair(&source.profile, &end.profile, source.nullable())),
-            );
-            found.extend(ends.iter().find_map(|other| {
-                shared_output(&end.profile, &other.profile, other.topics.as_deref().unwrap_or_default())
-            }));
-            found.extend(sources.iter().filter_map(|source| {
-                imported_output(&source.profile, source.topics.as_deref().unwrap_or_default(), &end.profile)
-                    .unwrap_or_else(|error| {
-                        Some(Diagnostic::note(error.to_string()).with_occurrence(&source.profile.name))
-                    })
-            }));
-            found.extend(compare::timer(&end.profile));
-            found.extend(writers.missing(end, !sources.is_empty()));
-        }
-        Diagnostic::bounded(found)
-    };
-    ends.iter().map(of).collect()
-}
-
-/// Withdraws the advice to drop an object that another connector needs. The servers are not compared, because one
-/// server can have many addresses.
-fn protect_if_needed(idle: &mut Diagnostic, reporter: &str, ends: &[End]) {
-    let Some(object) = &idle.occurrence else { return };
-    let mut others = ends.iter().filter(|end| end.profile.name != reporter);
-    let Some(owner) = others.find(|end| end.profile.declaration.server_objects.contains(object)) else { return };
-
-    idle.message = format!("{}; connector {} uses one with this name", idle.message, owner.profile.name);
-    idle.remedies.clear();
 }

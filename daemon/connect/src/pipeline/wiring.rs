@@ -2,7 +2,7 @@
 
 use super::{
     guesses,
-    topology::{End, known_sources},
+    topology::{End, Subscription, Topology},
 };
 use crate::{kinds::OLD_OFFSETS, sink_task::SinkTaskOptions};
 use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Remedy};
@@ -101,29 +101,39 @@ impl Wiring {
             self.pattern.clone_from(&end.profile.pattern);
         }
     }
-
-    /// Whether this sink reads a topic of `source`, or will read those of its tables.
-    fn reads_from(&self, source: &Self) -> bool {
-        let awaits_tables = source.written.is_empty()
-            && source.prefixes.iter().any(|prefix| self.subscribes(&format!("{prefix}public.table")));
-        self.cluster == source.cluster && (awaits_tables || source.written.iter().any(|topic| self.subscribes(topic)))
-    }
 }
 
 /// Completes the `connectors` with their profiles, and finds the sources of each sink.
-pub(crate) fn connect(mut connectors: Vec<Wiring>, ends: &[End]) -> Vec<Wiring> {
+pub(crate) fn connect(mut connectors: Vec<Wiring>, topology: &Topology) -> Vec<Wiring> {
+    let current =
+        |connector: &Wiring| topology.get(&connector.name).filter(|end| end.profile.stored == connector.config);
     for connector in &mut connectors {
-        let is_current = |end: &&End| end.profile.name == connector.name && end.profile.stored == connector.config;
-        if let Some(end) = ends.iter().find(is_current) {
+        if let Some(end) = current(connector) {
             connector.add_profile(end);
         }
     }
 
     let (sources, mut sinks): (Vec<_>, Vec<_>) = connectors.into_iter().partition(|connector| connector.is_source);
+    let names: BTreeSet<_> = sources.iter().map(|source| &source.name).collect();
     for sink in &mut sinks {
-        let known = known_sources(ends, &sink.name);
-        let feeding = sources.iter().filter(|source| known.contains(&source.name) || sink.reads_from(source));
-        sink.sources = feeding.map(|source| source.name.clone()).collect();
+        let stored = Subscription {
+            named: &sink.named,
+            existing: &[],
+            pattern: sink.pattern.as_ref(),
+            cluster: sink.cluster.as_ref(),
+        };
+        let feeding = topology.sources(current(sink).map_or(stored, End::subscription));
+        sink.sources =
+            feeding.iter().map(|source| source.profile.name.clone()).filter(|name| names.contains(name)).collect();
+    }
+
+    // This worker may lack the class of a source. Only the topics that it has written are known then.
+    for source in sources.iter().filter(|source| current(source).is_none()) {
+        for sink in &mut sinks {
+            if sink.cluster == source.cluster && source.written.iter().any(|topic| sink.subscribes(topic)) {
+                sink.sources.insert(source.name.clone());
+            }
+        }
     }
     sources.into_iter().chain(sinks).collect()
 }

@@ -84,6 +84,16 @@ impl InputFilter {
         Self(Box::new(move |_| Err(ConnectorError::fatal(message))))
     }
 
+    /// Each call waits at the barrier twice, and then selects the file.
+    #[cfg(test)]
+    pub(crate) fn hanging(barrier: std::sync::Arc<std::sync::Barrier>) -> Self {
+        Self(Box::new(move |_| {
+            barrier.wait();
+            barrier.wait();
+            Ok(true)
+        }))
+    }
+
     pub(crate) fn of_built_in(filter: FileFilter) -> Self {
         Self(Box::new(move |names| Ok(names.iter().any(|name| filter.selects(name)))))
     }

@@ -1,9 +1,7 @@
 //! Runs a verification of some tables. It runs on the source's owner, and does not replace the sink's last verification.
 
-use crate::{
-    herder::{RepairHost, outcome},
-    store::LastVerification,
-};
+use super::host::RepairHost;
+use crate::{monitor::reviews::outcome, store::LastVerification};
 use levada_connector_api::ErrorKind;
 use levada_converters::BuiltinRegistry;
 use levada_env::{Clock, RealClock};
@@ -24,7 +22,8 @@ pub(super) fn control(host: &RepairHost, source: &str, order: &CompareRequest) -
         is_automatic: !order.is_requested,
         timeout_ms: order.is_requested.then_some(REPAIR_TIMEOUT_MS),
         rows_per_second: host.verification_rate(&order.sink),
-        source_rows_per_second: snapshot_rate(host, source).filter(|_| host.view().is_change_log(&order.sink)),
+        source_rows_per_second: snapshot_rate(host, source)
+            .filter(|_| host.monitor.profiles.is_change_log(&order.sink)),
         ..Request::default()
     };
 
@@ -74,7 +73,7 @@ pub(super) async fn run(
 /// mirror has altered, because no review has that difference, and no repair corrects it.
 async fn update_verdicts(host: &RepairHost, sink: &str, tables: &[TableReport]) {
     let statuses = host.statuses();
-    let before = host.view().last_verification(sink).unwrap_or_else(|| LastVerification {
+    let before = host.monitor.last_verification(sink).unwrap_or_else(|| LastVerification {
         finished_ms: RealClock.wall_ms(),
         verdict: Verdict::Different,
         ..LastVerification::default()

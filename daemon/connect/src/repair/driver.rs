@@ -1,7 +1,6 @@
 //! Connects the reconciler with its facts and its executor.
 
-use super::{executor::Executor, facts::Sinks};
-use crate::herder::RepairHost;
+use super::{executor::Executor, facts::Sinks, host::RepairHost};
 use levada_reconciler::Reconciler;
 use parking_lot::Mutex;
 
@@ -17,7 +16,8 @@ pub(super) struct Driver {
 impl Driver {
     /// Whether the reconciler has to follow a connector.
     pub(super) fn is_followed(&self, name: &str) -> bool {
-        let is_candidate = self.host.view().cdc_prefix(name).is_some() || self.reconciler.lock().has_run(name);
+        let is_candidate =
+            self.host.monitor.profiles.cdc_prefix(name).is_some() || self.reconciler.lock().has_run(name);
         is_candidate && self.host.owns(name)
     }
 

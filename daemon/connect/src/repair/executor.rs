@@ -1,10 +1,7 @@
 //! Executes the reconciler's commands, and collects the responses of those that run in the background.
 
-use super::{comparison, model::Resync};
-use crate::{
-    herder::{HerderError, RepairHost, Runs},
-    store::TaskRequest,
-};
+use super::{comparison, host::RepairHost, model::Resync};
+use crate::{herder::HerderError, monitor::Runs, store::TaskRequest};
 use levada_bus::BoxFuture;
 use levada_connector_api::SourcePartition;
 use levada_converters::BuiltinRegistry;
@@ -269,7 +266,7 @@ pub(super) mod tests {
         let (herder, _) = herder_with(&bus, options()).await;
         let registry = Arc::new(SchemaRegistry::new(Arc::<MemoryBus>::clone(&bus), 1));
         let schemas = for_converters(registry, tokio::runtime::Handle::current());
-        let executor = Executor::new(RepairHost::new(herder), schemas, Arc::new(NoReaders));
+        let executor = Executor::new(RepairHost::new(herder.monitor.clone()), schemas, Arc::new(NoReaders));
 
         let loss = Command::AddLostHistory { sink: "lake".to_owned(), topic: None, occurrence: "1".to_owned() };
         let reviews = vec![("t".to_owned(), Review::settled(1))];

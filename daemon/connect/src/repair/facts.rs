@@ -1,8 +1,9 @@
 //! Gathers the facts of a source for the reconciler.
 
+use super::host::RepairHost;
 use crate::{
     facts::{Configuration, ConnectorFacts, RunState},
-    herder::{HerderError, RepairHost},
+    herder::HerderError,
     pipeline::Profile,
     preset,
     sink_task::SinkTaskOptions,
@@ -11,7 +12,10 @@ use levada_connector_api::{Config, cluster::ACCEPT_KEY};
 use levada_env::{Clock, RealClock};
 use levada_reconciler::{Connector, Halt, Pipeline, Positions, Role, Sink, Source, Subscription};
 use levada_table_sync::{StreamGap, TableRecord};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The sink's key that allows automatic comparisons.
 const COMPARE_KEY: &str = "verify.table.changes";
@@ -27,10 +31,14 @@ pub(super) struct Sinks {
 impl Sinks {
     /// Reads the positions, because the evidence needs everything else to be newer.
     pub(super) fn list(host: &RepairHost) -> Self {
+        Self::among(host, host.view().names())
+    }
+
+    fn among(host: &RepairHost, names: impl IntoIterator<Item = String>) -> Self {
         let view = host.view();
         let mut listed = Vec::new();
 
-        for name in view.names() {
+        for name in names {
             if view.describe(&name).is_some_and(|connector| connector.kind == "sink")
                 && let Some(config) = view.effective_config(&name)
             {
@@ -69,6 +77,19 @@ pub(super) async fn gather(host: &RepairHost, name: &str) -> Pipeline {
     Sinks::list(host).pipeline(host, name).await
 }
 
+/// The same with only the sinks that may read the source's tables. That suffices for their freshness, whereas a repair
+/// has to recognize the consumer groups of all sinks. The topology does not show what the `unprofiled` connectors read.
+pub(super) async fn gather_readers(host: &RepairHost, name: &str, unprofiled: &[String]) -> Pipeline {
+    let mut topics = host.view().topics(name);
+    topics.extend(host.offsets().tables.select(name, |_| true).into_iter().map(|record| record.topic));
+
+    let mut names: BTreeSet<_> = unprofiled.iter().cloned().collect();
+    names.extend(
+        host.monitor.profiles.topology().candidate_readers(&topics, &[]).iter().map(|end| end.profile.name.clone()),
+    );
+    Sinks::among(host, names).pipeline(host, name).await
+}
+
 /// The facts with the tables of the stored offsets, which any worker can read.
 pub(super) async fn gather_stored(host: &RepairHost, name: &str) -> Result<Pipeline, HerderError> {
     let stored = host.offsets().all(name).await?;
@@ -79,8 +100,8 @@ pub(super) async fn gather_stored(host: &RepairHost, name: &str) -> Result<Pipel
 
 fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
     let config = host.view().effective_config(name).unwrap_or_default();
-    let prefix = host.view().cdc_prefix(name).filter(|prefix| !host.has_placeholder(prefix));
-    let facts = host.view().facts(name);
+    let prefix = host.monitor.profiles.cdc_prefix(name).filter(|prefix| !host.has_placeholder(prefix));
+    let facts = host.monitor.facts(name);
 
     Source {
         prefix,
@@ -124,7 +145,7 @@ async fn describe_sink(
         compares: !preset::is(&config, COMPARE_KEY, "false"),
         file_format: profile.as_ref().and_then(|profile| profile.file_format),
         subscription: subscription(host, name, config).await,
-        connector: connector(host, name, profile.as_deref(), host.view().facts(name)),
+        connector: connector(host, name, profile.as_deref(), host.monitor.facts(name)),
         gaps: host.gaps(name),
         dismissals: host.view().dismissals(name),
         positions,

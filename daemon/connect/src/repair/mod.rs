@@ -1,14 +1,15 @@
 //! The I/O of the repairs of tables that changed without row events (ADR 17). All of it runs on the source's owner.
 //!
 //! `levada_table_sync::reconciler` makes every decision. [`facts`] gathers its input, and [`executor`] executes its
-//! commands. [`watch`] does both in a loop, and [`requests`] for a user. [`evidence`] finds the time as of which each
-//! copy is current. They reach the herder only through its `RepairHost`.
+//! commands. [`watch`] does both in a loop, and [`requests`] for a user. [`freshness`] finds the time as of which each
+//! copy is current. They reach the monitor and the herder through the `RepairHost`.
 
 mod comparison;
 mod driver;
-mod evidence;
 mod executor;
 mod facts;
+mod freshness;
+mod host;
 mod model;
 mod requests;
 mod watch;

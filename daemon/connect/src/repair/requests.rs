@@ -2,13 +2,13 @@
 
 use super::{
     driver::Driver,
-    evidence,
     executor::{Executor, TopicReaders},
-    facts,
+    facts, freshness,
+    host::RepairHost,
     model::Resync,
     watch,
 };
-use crate::herder::{HerderError, HerderHandle, RepairHost};
+use crate::{herder::HerderError, monitor::Monitor};
 use levada_bus::BoxFuture;
 use levada_converters::BuiltinRegistry;
 use levada_env::{Rng, SystemRng};
@@ -36,12 +36,12 @@ impl Repairs {
     /// Starts to follow the tables of the worker's CDC sources, until the herder stops. Unless it `is_automatic`, it does
     /// only what users request.
     pub fn start(
-        herder: HerderHandle,
+        monitor: Arc<Monitor>,
         schemas: BuiltinRegistry,
         readers: Arc<dyn TopicReaders>,
         is_automatic: bool,
     ) -> Self {
-        let host = RepairHost::new(herder);
+        let host = RepairHost::new(monitor);
         let driver = Arc::new(Driver {
             executor: Executor::new(host.clone(), schemas, readers),
             reconciler: Reconciler::new(SystemRng.next_u64(), is_automatic).into(),
@@ -51,7 +51,7 @@ impl Repairs {
 
         tokio::spawn(watch::run(Arc::clone(&driver), is_automatic));
         if is_automatic {
-            tokio::spawn(evidence::run(host));
+            host.monitor.herder.spawn(freshness::run(host.clone()));
         }
         Self(driver)
     }
@@ -177,10 +177,10 @@ mod tests {
         let config = [("name", "c"), ("connector.class", "FakeSource"), ("file", "/a")];
         let config = config.into_iter().chain([("topic.prefix", "shop"), ("database.hostname", "db")]);
         let config = config.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
-        herder.create("c", &config, None).await.unwrap();
+        herder.connectors.create("c", &config, None).await.unwrap();
 
         let schemas = for_converters(Arc::new(SchemaRegistry::new(bus, 1)), tokio::runtime::Handle::current());
-        let repairs = Repairs::start(herder.clone(), schemas, Arc::new(NoReaders), false);
+        let repairs = Repairs::start(herder.monitor.clone(), schemas, Arc::new(NoReaders), false);
         let turn = repairs.0.turn.lock().await;
 
         let client = repairs.clone();

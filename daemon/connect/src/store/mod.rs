@@ -7,6 +7,7 @@ mod config_history;
 mod config_state;
 mod config_store;
 mod fenced_writer;
+mod note_map;
 mod notes;
 mod offset_delta;
 mod offset_store;

@@ -2,7 +2,10 @@
 //! connector, outdated and overdue copies, the problems of tasks, and requests to tasks on other workers.
 //! Earlier releases skip their keys.
 
-use super::config_state::ConfigMark;
+use super::{
+    config_state::ConfigMark,
+    note_map::{AnyNotes, NoteMap, record},
+};
 use crate::{
     cause::{CauseKind, TaskProblems},
     home::Home,
@@ -11,14 +14,11 @@ use levada_bus::WriteRecord;
 use levada_connector_api::{Config, Diagnostic, TaskState};
 use levada_reconciler::{LogRepairs, OutdatedCopy};
 use levada_verify::{TableReport, Verdict};
-use parking_lot::{Mutex, RwLock};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::broadcast;
 
 const REQUEST: &str = "levada-request-";
-/// How many of its own records of dismissals a worker recognizes in the replay.
-const MAX_UNREPLAYED: usize = 32;
 
 /// What the verifications of a sink have found. It has no keys or values of rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,161 +203,95 @@ pub(crate) struct TaskRequest {
     pub signal: Option<(String, String)>,
 }
 
-/// One kind of note, of which each connector has at most one.
-pub(crate) struct PerConnector<T> {
-    prefix: &'static str,
-    values: RwLock<BTreeMap<String, T>>,
+/// When a note is removed, unless its writer withdraws it sooner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lifetime {
+    /// When its connector is deleted.
+    Connector,
+    /// Like offsets, it stays for the next connector with that name.
+    Name,
+    /// Its key names a task or a topic, and its writer removes it when that has ended.
+    Subject,
 }
 
-impl<T: Clone + PartialEq + Serialize + DeserializeOwned> PerConnector<T> {
-    fn new(prefix: &'static str) -> Self {
-        Self { prefix, values: RwLock::default() }
-    }
-
-    fn apply(&self, key: &str, value: Option<&[u8]>) {
-        if let Some(connector) = key.strip_prefix(self.prefix) {
-            self.set(connector, value.and_then(|value| serde_json::from_slice(value).ok()));
+/// Declares each kind of note as `field: Value = "prefix of its keys", Lifetime;`. A prefix must never change.
+macro_rules! declare_notes {
+    ($($(#[$doc:meta])* $field:ident: $value:ty = $prefix:literal, $lifetime:ident;)*) => {
+        /// The replayed notes.
+        pub(crate) struct Notes {
+            $($(#[$doc])* pub $field: NoteMap<$value>,)*
+            /// The requests that have arrived. A slow receiver loses some.
+            pub requests: broadcast::Sender<TaskRequest>,
         }
-    }
 
-    pub(crate) fn get(&self, connector: &str) -> Option<T> {
-        self.values.read().get(connector).cloned()
-    }
+        impl Default for Notes {
+            fn default() -> Self {
+                Self { $($field: NoteMap::new($prefix),)* requests: broadcast::Sender::new(64) }
+            }
+        }
 
-    pub(crate) fn all(&self) -> BTreeMap<String, T> {
-        self.values.read().clone()
-    }
-
-    pub(super) fn select(&self, is_wanted: impl Fn(&T) -> bool) -> Vec<T> {
-        self.values.read().values().filter(|value| is_wanted(value)).cloned().collect()
-    }
-
-    /// The record that stores or removes a note.
-    pub(super) fn record(&self, connector: &str, value: Option<&T>) -> WriteRecord {
-        record(self.prefix, connector, value)
-    }
-
-    /// Sets or removes a note, and returns the record that stores this.
-    pub(crate) fn set(&self, connector: &str, value: Option<T>) -> WriteRecord {
-        let stored = self.record(connector, value.as_ref());
-        match value {
-            Some(value) => self.values.write().insert(connector.to_owned(), value),
-            None => self.values.write().remove(connector),
-        };
-        stored
-    }
-
-    /// As [`Self::set`], without a record if the note is unchanged.
-    pub(crate) fn change(&self, connector: &str, value: Option<T>) -> Option<WriteRecord> {
-        (self.get(connector) != value).then(|| self.set(connector, value))
-    }
+        impl Notes {
+            fn kinds(&self) -> impl Iterator<Item = (&dyn AnyNotes, Lifetime)> {
+                [$((&self.$field as &dyn AnyNotes, Lifetime::$lifetime),)*].into_iter()
+            }
+        }
+    };
 }
 
-/// The replayed notes.
-pub(crate) struct Notes {
-    pub results: PerConnector<LastVerification>,
-    pub cutover_checks: PerConnector<CutoverCheck>,
+declare_notes! {
+    results: LastVerification = "levada-verification-", Connector;
+    cutover_checks: CutoverCheck = "levada-cutover-", Connector;
     /// The rules that edits of its pipeline have added to a source, each as a key without its salt and a pattern.
-    pub edited_rules: PerConnector<Vec<(String, String)>>,
+    edited_rules: Vec<(String, String)> = "levada-edited-rules-", Connector;
     /// Where each connector's local files are. Like its offsets, this outlives the connector.
-    pub homes: PerConnector<Home>,
+    homes: Home = "levada-home-", Name;
     /// What the connector's advice last found on its servers.
-    pub warnings: PerConnector<Vec<Diagnostic>>,
+    warnings: Vec<Diagnostic> = "levada-warnings-", Connector;
     /// The finding about the slot of a source that does not stream.
-    pub slots: PerConnector<Diagnostic>,
+    slots: Diagnostic = "levada-slot-", Connector;
     /// The ids of the dismissed findings, oldest first.
-    pub dismissals: PerConnector<Vec<String>>,
-    /// This worker's records of them that the replay has yet to deliver, oldest first.
-    unreplayed: Mutex<VecDeque<WriteRecord>>,
+    dismissals: Vec<String> = "levada-dismissals-", Connector;
     /// The copies of a source's tables that are out of date, by sink.
-    pub outdated: PerConnector<BTreeMap<String, Vec<OutdatedCopy>>>,
+    outdated: BTreeMap<String, Vec<OutdatedCopy>> = "levada-outdated-", Connector;
     /// What the health of a source's change logs says about its tables, by sink.
-    pub log_reports: PerConnector<BTreeMap<String, Vec<Diagnostic>>>,
-    pub log_repairs: PerConnector<LogRepairs>,
+    log_reports: BTreeMap<String, Vec<Diagnostic>> = "levada-log-reports-", Connector;
+    log_repairs: LogRepairs = "levada-log-repairs-", Connector;
     /// The reports on the copies of a source's tables that are not known to be current, by sink.
-    pub overdue: PerConnector<BTreeMap<String, Vec<Diagnostic>>>,
+    overdue: BTreeMap<String, Vec<Diagnostic>> = "levada-overdue-", Connector;
     /// Since when each of those copies has had no evidence, by sink and table, in milliseconds since the epoch.
-    pub waiting: PerConnector<BTreeMap<String, BTreeMap<String, i64>>>,
+    waiting: BTreeMap<String, BTreeMap<String, i64>> = "levada-waiting-", Connector;
     /// The problems and the state of each task, under its id in place of a connector's name.
-    pub tasks: PerConnector<TaskNote>,
+    tasks: TaskNote = "levada-problems-", Subject;
     /// The id of the topic from which a source last read signals. Like its offsets, this outlives the connector.
-    pub signal_topics: PerConnector<String>,
+    signal_topics: String = "levada-signal-topic-", Name;
     /// What each deleted connector has left behind.
-    pub remains: PerConnector<Remains>,
+    remains: Remains = "levada-remains-", Name;
     /// The tables of a CDC source whose offsets were removed, by topic, each with its `LogQuery::definition`. Like the
     /// files that sinks have written of them, this outlives the connector.
-    pub former_tables: PerConnector<BTreeMap<String, Option<u64>>>,
+    former_tables: BTreeMap<String, Option<u64>> = "levada-former-tables-", Name;
     /// For an import that was created with the offsets of a deleted one, how many there were.
-    pub inherited_offsets: PerConnector<usize>,
+    inherited_offsets: usize = "levada-inherited-", Connector;
     /// The claims of CDC sources to their tables' topics, under `TOPIC/SOURCE`.
-    pub topic_claims: PerConnector<TopicClaim>,
+    topic_claims: TopicClaim = "levada-topic-claim-", Subject;
     /// What the sources with `preset=table` have written, under `TOPIC/SOURCE`. Like their rows, this outlives them.
-    pub row_claims: PerConnector<Claim>,
+    row_claims: Claim = "levada-row-claim-", Subject;
     /// The cluster's number of recoveries when such a source last started.
-    pub row_recoveries: PerConnector<u16>,
-    /// The requests that have arrived. A slow receiver loses some.
-    pub requests: broadcast::Sender<TaskRequest>,
-}
-
-impl Default for Notes {
-    fn default() -> Self {
-        Self {
-            results: PerConnector::new("levada-verification-"),
-            cutover_checks: PerConnector::new("levada-cutover-"),
-            edited_rules: PerConnector::new("levada-edited-rules-"),
-            homes: PerConnector::new("levada-home-"),
-            warnings: PerConnector::new("levada-warnings-"),
-            slots: PerConnector::new("levada-slot-"),
-            dismissals: PerConnector::new("levada-dismissals-"),
-            unreplayed: Mutex::default(),
-            outdated: PerConnector::new("levada-outdated-"),
-            log_reports: PerConnector::new("levada-log-reports-"),
-            log_repairs: PerConnector::new("levada-log-repairs-"),
-            overdue: PerConnector::new("levada-overdue-"),
-            waiting: PerConnector::new("levada-waiting-"),
-            tasks: PerConnector::new("levada-problems-"),
-            signal_topics: PerConnector::new("levada-signal-topic-"),
-            remains: PerConnector::new("levada-remains-"),
-            former_tables: PerConnector::new("levada-former-tables-"),
-            inherited_offsets: PerConnector::new("levada-inherited-"),
-            topic_claims: PerConnector::new("levada-topic-claim-"),
-            row_claims: PerConnector::new("levada-row-claim-"),
-            row_recoveries: PerConnector::new("levada-row-recoveries-"),
-            requests: broadcast::Sender::new(64),
-        }
-    }
-}
-
-fn record(prefix: &str, connector: &str, value: Option<&impl Serialize>) -> WriteRecord {
-    let value = value.and_then(|value| serde_json::to_vec(value).ok()).map(Into::into);
-    WriteRecord { partition: None, key: format!("{prefix}{connector}").into(), value }
+    row_recoveries: u16 = "levada-row-recoveries-", Name;
 }
 
 impl Notes {
+    /// The kind of note to which a record's key belongs, and the name in that key.
+    fn find<'a>(&self, key: &'a [u8]) -> Option<(&dyn AnyNotes, &'a str)> {
+        let key = std::str::from_utf8(key).ok()?;
+        self.kinds().find_map(|(notes, _)| Some((notes, key.strip_prefix(notes.prefix())?)))
+    }
+
     /// Applies a record of the status topic, if it is a note.
     pub(super) fn apply(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
-        let Some(key) = key.and_then(|key| std::str::from_utf8(key).ok()) else { return };
-        self.results.apply(key, value);
-        self.cutover_checks.apply(key, value);
-        self.edited_rules.apply(key, value);
-        self.homes.apply(key, value);
-        self.warnings.apply(key, value);
-        self.slots.apply(key, value);
-        self.apply_dismissals(key, value);
-        self.outdated.apply(key, value);
-        self.log_reports.apply(key, value);
-        self.log_repairs.apply(key, value);
-        self.overdue.apply(key, value);
-        self.waiting.apply(key, value);
-        self.tasks.apply(key, value);
-        self.signal_topics.apply(key, value);
-        self.remains.apply(key, value);
-        self.former_tables.apply(key, value);
-        self.inherited_offsets.apply(key, value);
-        self.topic_claims.apply(key, value);
-        self.row_claims.apply(key, value);
-        self.row_recoveries.apply(key, value);
-        if key.starts_with(REQUEST)
+        let key = key.unwrap_or_default();
+        if let Some((notes, name)) = self.find(key) {
+            notes.replay(name, value);
+        } else if key.starts_with(REQUEST.as_bytes())
             && let Some(request) = value.and_then(|value| serde_json::from_slice(value).ok())
         {
             // It fails only while the herder starts or stops.
@@ -365,33 +299,36 @@ impl Notes {
         }
     }
 
-    /// Sets a connector's dismissals, and returns the record that stores them.
-    pub(crate) fn set_dismissals(&self, connector: &str, ids: Vec<String>) -> WriteRecord {
-        let mut unreplayed = self.unreplayed.lock();
-        if unreplayed.len() >= MAX_UNREPLAYED {
-            unreplayed.pop_front();
-        }
-
-        let record = self.dismissals.set(connector, Some(ids));
-        unreplayed.push_back(record.clone());
-        record
+    /// Removes the notes that end with a connector, and returns the records that store this.
+    pub(crate) fn remove_connector(&self, name: &str) -> Vec<WriteRecord> {
+        let ending = self.kinds().filter(|(_, lifetime)| *lifetime == Lifetime::Connector);
+        ending.filter_map(|(notes, _)| notes.remove(name)).collect()
     }
 
-    /// Skips a record that this worker has since replaced. Its next dismissal would extend that outdated list.
-    fn apply_dismissals(&self, key: &str, value: Option<&[u8]>) {
-        let mut unreplayed = self.unreplayed.lock();
-        let has_key = |record: &WriteRecord| record.key == key.as_bytes();
+    pub(super) fn begin_write(&self, records: Vec<WriteRecord>) -> PendingWrite<'_> {
+        PendingWrite { notes: self, records }
+    }
+}
 
-        if let Some(own) = unreplayed.iter().rposition(|record| has_key(record) && record.value.as_deref() == value) {
-            let later = unreplayed.split_off(own + 1);
-            unreplayed.retain(|record| !has_key(record));
-            unreplayed.extend(later);
+/// An append of notes. If it fails or is cancelled, the replay no longer expects its records.
+pub(super) struct PendingWrite<'a> {
+    notes: &'a Notes,
+    records: Vec<WriteRecord>,
+}
 
-            if unreplayed.iter().any(has_key) {
-                return;
+impl PendingWrite<'_> {
+    pub(super) fn confirm(&mut self) {
+        self.records.clear();
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        for record in &self.records {
+            if let Some((notes, name)) = self.notes.find(&record.key) {
+                notes.abandon(name, record.value.as_deref());
             }
         }
-        self.dismissals.apply(key, value);
     }
 }
 
@@ -412,8 +349,8 @@ mod tests {
         let ids = |ids: &[&str]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
         let replay = |record: &WriteRecord| notes.apply(Some(&record.key), record.value.as_deref());
 
-        let first = notes.set_dismissals("c", ids(&["a"]));
-        let second = notes.set_dismissals("c", ids(&["a", "b"]));
+        let first = notes.dismissals.set("c", Some(ids(&["a"])));
+        let second = notes.dismissals.set("c", Some(ids(&["a", "b"])));
         replay(&first);
         assert_eq!(notes.dismissals.get("c"), Some(ids(&["a", "b"])));
 
@@ -421,5 +358,39 @@ mod tests {
         replay(&second);
         replay(&first);
         assert_eq!(notes.dismissals.get("c"), Some(ids(&["a"])));
+    }
+
+    #[test]
+    fn a_late_replay_restores_no_note_of_a_deleted_connector() {
+        let notes = Notes::default();
+        let stored = notes.inherited_offsets.set("c", Some(1));
+        notes.row_recoveries.set("c", Some(2));
+
+        assert_eq!(notes.remove_connector("c").len(), 1);
+        notes.apply(Some(&stored.key), stored.value.as_deref());
+
+        assert_eq!(notes.inherited_offsets.get("c"), None);
+        assert_eq!(notes.row_recoveries.get("c"), Some(2));
+    }
+
+    #[test]
+    fn a_failed_write_hides_no_stored_record() {
+        let notes = Notes::default();
+        let stored = notes.inherited_offsets.set("c", Some(1));
+        drop(notes.begin_write(vec![notes.inherited_offsets.set("c", Some(2))]));
+
+        notes.apply(Some(&stored.key), stored.value.as_deref());
+
+        assert_eq!(notes.inherited_offsets.get("c"), Some(1));
+    }
+
+    #[test]
+    fn no_prefix_begins_another() {
+        let notes = Notes::default();
+        let prefixes: Vec<_> = notes.kinds().map(|(kind, _)| kind.prefix()).chain([REQUEST]).collect();
+
+        for prefix in &prefixes {
+            assert_eq!(prefixes.iter().filter(|other| other.starts_with(prefix)).count(), 1, "{prefix}");
+        }
     }
 }

@@ -8,7 +8,8 @@
 //! discarded when it joins.
 
 use super::{
-    notes::{Notes, PerConnector},
+    note_map::NoteMap,
+    notes::Notes,
     reviews::Reviews,
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     stored_report::{Admission, admit},
@@ -44,6 +45,8 @@ pub struct StatusStore {
     logged: Mutex<StatusState>,
     generation: AtomicI64,
     backlog: Mutex<Backlog>,
+    /// The connectors whose used topics have changed since [`Self::take_topic_changes`].
+    topic_changes: Mutex<BTreeSet<String>>,
     wake: Notify,
     drained: Notify,
     /// The records that are not statuses.
@@ -96,6 +99,7 @@ impl StatusStore {
             logged: Mutex::default(),
             generation: AtomicI64::new(1),
             backlog: Mutex::default(),
+            topic_changes: Mutex::default(),
             wake: Notify::new(),
             drained: Notify::new(),
             notes: Notes::default(),
@@ -119,7 +123,7 @@ impl StatusStore {
         });
         self.generation.store(newest.max().unwrap_or_default().saturating_add(1), Ordering::Release);
         self.logged.lock().clone_from(&loaded);
-        *self.state.write() = loaded;
+        self.replace(&mut self.state.write(), loaded);
         Ok(())
     }
 
@@ -128,7 +132,7 @@ impl StatusStore {
         let mut all = self.state.write();
         let mut backlog = self.backlog.lock();
         if backlog.write_mode.has_ended() && !write_mode.has_ended() {
-            all.clone_from(&self.logged.lock());
+            self.replace(&mut all, self.logged.lock().clone());
             backlog.dirty.clear();
         }
         backlog.write_mode = write_mode;
@@ -161,6 +165,8 @@ impl StatusStore {
         if all.get(&key) == value.as_ref() || self.backlog.lock().dirty.contains(&key) {
             return;
         }
+
+        self.track_change(&key);
         match value {
             _ if owns(&key) => self.mark(key),
             Some(value) => all.put(key, value),
@@ -177,16 +183,15 @@ impl StatusStore {
 
     /// Appends the records of [`Self::notes`] and [`Self::reviews`].
     pub(crate) async fn write_notes(&self, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
-        self.topic.write(records).await
+        let mut pending = self.notes.begin_write(records.clone());
+        self.topic.write(records).await?;
+
+        pending.confirm();
+        Ok(())
     }
 
     /// Stores a note if it has changed. After a failure the old one stays, so that the next call tries again.
-    pub(crate) async fn store_note<T>(
-        &self,
-        notes: &PerConnector<T>,
-        name: &str,
-        value: Option<T>,
-    ) -> levada_bus::Result<()>
+    pub(crate) async fn store_note<T>(&self, notes: &NoteMap<T>, name: &str, value: Option<T>) -> levada_bus::Result<()>
     where
         T: Clone + PartialEq + Send + Sync + serde::Serialize + serde::de::DeserializeOwned,
     {
@@ -195,13 +200,13 @@ impl StatusStore {
 
         let written = self.write_notes(vec![record]).await;
         if written.is_err() {
-            notes.set(name, before);
+            notes.put(name, before);
         }
         written
     }
 
     /// [`Self::store_note`] for a caller that continues after a failure.
-    pub(crate) async fn share<T>(&self, notes: &PerConnector<T>, name: &str, value: Option<T>)
+    pub(crate) async fn share<T>(&self, notes: &NoteMap<T>, name: &str, value: Option<T>)
     where
         T: Clone + PartialEq + Send + Sync + serde::Serialize + serde::de::DeserializeOwned,
     {
@@ -326,8 +331,28 @@ impl StatusStore {
         matches!(known, Some(StatusValue::Status(known)) if known.worker_id != self.worker_id && known.generation > own)
     }
 
+    /// The connectors whose used topics have changed since the last call.
+    pub(crate) fn take_topic_changes(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.topic_changes.lock())
+    }
+
+    fn replace(&self, state: &mut StatusState, new: StatusState) {
+        for (key, _) in state.iter().chain(new.iter()) {
+            self.track_change(key);
+        }
+        *state = new;
+    }
+
+    /// Called with the state locked, so that whoever takes the change also reads its result.
+    fn track_change(&self, key: &StatusKey) {
+        if let StatusKey::Topic { connector, .. } = key {
+            self.topic_changes.lock().insert(connector.clone());
+        }
+    }
+
     /// Called with the state locked.
     fn mark(&self, key: StatusKey) {
+        self.track_change(&key);
         self.backlog.lock().dirty.insert(key);
         self.wake.notify_one();
     }

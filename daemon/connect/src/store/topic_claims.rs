@@ -130,10 +130,10 @@ impl TopicClaims {
         changes.retain(|(key, claim)| notes.get(key) != *claim);
 
         for batch in changes.chunks(BATCH) {
-            let records = batch.iter().map(|(key, claim)| notes.record(key, claim.as_ref())).collect();
+            let records = batch.iter().map(|(key, claim)| notes.prepare(key, claim.as_ref())).collect();
             self.statuses.write_notes(records).await?;
             for (key, claim) in batch {
-                notes.set(key, claim.clone());
+                notes.put(key, claim.clone());
             }
         }
         Ok(())

@@ -7,13 +7,15 @@ pub use bus::MemoryBus;
 pub use worker::{FakeWorker, MAX_HANGING, registry};
 
 use super::{
+    control::Connectors,
     herder::{Herder, HerderHandle, Workload},
+    monitor::{self, Monitor},
     validate::Converters,
     worker::{RestartPolicy, WorkerOptions},
 };
 use levada_connector_api::ConfigDef;
 use levada_env::{RealClock, time::Duration};
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 /// Knows `StringConverter` and `JsonConverter`.
 pub struct FakeConverters;
@@ -32,6 +34,23 @@ impl Converters for FakeConverters {
     }
 }
 
+/// A herder with the parts that build on it.
+#[derive(Clone)]
+pub struct TestHerder {
+    /// Its monitor.
+    pub monitor: Arc<Monitor>,
+    /// Its connectors.
+    pub connectors: Connectors,
+}
+
+impl Deref for TestHerder {
+    type Target = HerderHandle;
+
+    fn deref(&self) -> &HerderHandle {
+        self.monitor.herder()
+    }
+}
+
 /// Options without automatic restarts.
 pub fn options() -> WorkerOptions {
     WorkerOptions {
@@ -42,7 +61,7 @@ pub fn options() -> WorkerOptions {
 }
 
 /// A herder on `bus` with a fake worker. A second herder on the same bus simulates a restart.
-pub async fn herder_with(bus: &Arc<MemoryBus>, options: WorkerOptions) -> (HerderHandle, Arc<FakeWorker>) {
+pub async fn herder_with(bus: &Arc<MemoryBus>, options: WorkerOptions) -> (TestHerder, Arc<FakeWorker>) {
     herder_with_workload(bus, options, Workload::Alone).await
 }
 
@@ -51,15 +70,17 @@ pub async fn herder_with_workload(
     bus: &Arc<MemoryBus>,
     options: WorkerOptions,
     workload: Workload,
-) -> (HerderHandle, Arc<FakeWorker>) {
+) -> (TestHerder, Arc<FakeWorker>) {
     let bus: Arc<dyn levada_bus::Bus> = bus.clone();
     let call_timeout = options.call_timeout;
     let herder = Herder::prepare(options, bus, Arc::new(registry()), Arc::new(FakeConverters), Arc::new(RealClock));
     let herder = herder.on_workload(workload);
     let worker = Arc::new(FakeWorker::new(herder.reports(), call_timeout));
     let handle = herder.start(Arc::clone(&worker) as Arc<dyn super::worker::Worker>);
+    let monitor = monitor::start(&handle);
+
     eventually(|| handle.view().is_ready()).await;
-    (handle, worker)
+    (TestHerder { connectors: Connectors::new(Arc::clone(&monitor)), monitor }, worker)
 }
 
 /// Waits until `condition` holds. The test's own timeout bounds the wait.

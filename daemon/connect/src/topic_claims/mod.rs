@@ -4,7 +4,7 @@
 //! records and reports that. Once the topic is free, the source reads the table again.
 //!
 //! [`writer`] reads a configuration, [`rules`] decides, and [`arbiter`] applies those decisions to the stored claims.
-//! A task's side is in `source_task/topic_gate`, and the check of a save in `herder/table_collisions.rs`.
+//! A task's side is in `source_task/topic_gate`, and the check of a save in `control/table_collisions.rs`.
 
 mod arbiter;
 mod rules;

@@ -72,7 +72,12 @@ impl Writer {
 
     /// Whether its prefix allows it to write a topic.
     pub(crate) fn may_write(&self, topic: &str) -> bool {
-        !self.routers.keeps_topics() || self.prefix.as_ref().is_none_or(|prefix| topic.starts_with(prefix))
+        topic.starts_with(self.namespace())
+    }
+
+    /// What begins all its topics. It is empty if they may have any name.
+    pub(crate) fn namespace(&self) -> &str {
+        if self.routers.keeps_topics() { self.prefix.as_deref().unwrap_or_default() } else { "" }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{ClusterAdmin, DEADLINE, Result, cluster_admin::led, error::check, usage};
 use levada_bus::BoxFuture;
 use levada_client::{Transport, admin::EARLIEST, call};
-use levada_connect::herder::{DiskUsage, GroupProgress, TrimmedLog};
+use levada_connect::monitor::{DiskUsage, GroupProgress, TrimmedLog};
 use levada_connector_api::TopicPartition;
 use levada_kafka_wire::messages::describe_log_dirs::DescribeLogDirsRequest;
 use std::{collections::BTreeMap, sync::Arc};

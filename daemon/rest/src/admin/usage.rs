@@ -7,7 +7,7 @@ use super::{
     records::{RecordCounter, Span},
 };
 use levada_client::{TopicName, offsets};
-use levada_connect::herder::GroupProgress;
+use levada_connect::monitor::GroupProgress;
 use levada_connector_api::TopicPartition;
 use levada_kafka_wire::{
     messages::{

@@ -54,7 +54,7 @@ pub(super) async fn doctor(
 ) -> Result<Vec<MirrorFinding>> {
     let entries = config.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
     let raw = entries.chain([("name".to_owned(), Some(name.to_owned()))]).collect();
-    let mut found = rest.herder.findings(&raw).await?.findings;
+    let mut found = rest.connectors.findings(&raw).await?.findings;
     found.retain(|one| {
         explained.is_none() || one.key.as_deref() != explained || one.kind == DiagnosticKind::UNMATCHED_PATTERN
     });

@@ -47,7 +47,7 @@ impl RestState {
             return false;
         }
 
-        view.wiring().iter().any(|wiring| wiring.name == connector && wiring.cdc_prefix.is_some())
+        self.monitor.profiles.wiring().iter().any(|wiring| wiring.name == connector && wiring.cdc_prefix.is_some())
     }
 }
 

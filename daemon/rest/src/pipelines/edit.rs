@@ -20,7 +20,7 @@ use crate::{
     },
 };
 use axum::http::Method;
-use levada_connect::herder::{Cutover, EditedRules};
+use levada_connect::control::{Cutover, EditedRules};
 use levada_connector_api::Config;
 use levada_table_sync::{
     TableRecord,
@@ -214,7 +214,7 @@ impl Edit {
 
         if let Some((address, slot)) = self.source.new_address().zip(origin.slot()) {
             let mut offsets =
-                rest.herder.offsets(&self.source.connector).await?.into_iter().filter_map(|(_, offset)| offset);
+                rest.connectors.offsets(&self.source.connector).await?.into_iter().filter_map(|(_, offset)| offset);
             if offsets.any(|offset| slot.is_foreign(&offset, &after.identity)) {
                 let noun = self.members.noun();
                 plan.findings
@@ -338,7 +338,7 @@ pub(super) async fn table_choices(rest: &RestState, source: &Config) -> Result<V
 
 /// What a source has stored about each table that it has read, by the table's name.
 pub(super) async fn copies(rest: &RestState, source: &str) -> Result<BTreeMap<String, TableCopy>> {
-    let offsets = rest.herder.offsets(source).await?.into_iter();
+    let offsets = rest.connectors.offsets(source).await?.into_iter();
     let copies = offsets
         .filter_map(|(partition, offset)| Some((TableRecord::key(&partition)?.1, TableCopy::from_offset(offset?))));
     Ok(copies.filter(|(_, copy)| copy.phase() != Phase::Vacated).collect())

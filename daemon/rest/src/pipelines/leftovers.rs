@@ -12,7 +12,7 @@ use crate::{
     v1::{ConnectorLeftovers, DeletedConnector, Problem},
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
-use levada_connect::{herder::DeletedConnectors, sink_task::SinkTaskOptions, store::Remains};
+use levada_connect::{control::DeletedConnectors, sink_task::SinkTaskOptions, store::Remains};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, ErrorKind, Preset, Remedy};
 use levada_env::{
     Instant,
@@ -283,7 +283,7 @@ pub(crate) async fn list(
     }
 
     let existing = rest.admin.usage.topics().await?;
-    let wiring = rest.herder.view().wiring();
+    let wiring = rest.monitor.profiles.wiring();
     let mut listed = Vec::new();
     for (name, noted) in all {
         let mut remains = noted.clone();

@@ -45,7 +45,7 @@ impl Members {
             view.names().into_iter().filter_map(|name| Some((name.clone(), view.revision(&name)?))).collect();
 
         let is_cdc = |config: &Config| rest.databases().source(config).is_ok();
-        derive(&view.wiring().into(), &revisions, &is_cdc)
+        derive(&rest.monitor.profiles.wiring().into(), &revisions, &is_cdc)
     }
 
     /// The pipeline with this name, or with a source of this name.

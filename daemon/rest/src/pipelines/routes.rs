@@ -30,7 +30,7 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 /// The pipeline of a change, which must not miss a connector that was just created.
 async fn current(rest: &RestState, name: &str) -> Result<Members> {
-    rest.herder.update_profiles().await;
+    rest.monitor.profiles.update().await;
     Members::find(rest, name)
 }
 

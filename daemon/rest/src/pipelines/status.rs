@@ -82,11 +82,11 @@ pub(super) async fn of_mirror(rest: &RestState, api: &Api, members: &Members) ->
         problems: pipeline.problems,
         phase: if pipeline.activity == Activity::Retired { "cut over".to_owned() } else { phase },
         activity: Some(pipeline.activity),
-        lag: rest.herder.view().positions(&sink).map(|positions| positions.lag()),
+        lag: rest.monitor.positions(&sink).map(|positions| positions.lag()),
         age_ms: ages.into_iter().flatten().max(),
         slot_bytes: pipeline.slot_bytes,
         applied: cuts.map(|cuts| Applied { position: cuts.position, time_ms: cuts.time_ms }),
-        verification: rest.herder.stored_verification(&sink).map(|report| VerificationSummary {
+        verification: rest.monitor.stored_verification(&sink).map(|report| VerificationSummary {
             verdict: report.verdict.unwrap_or_default(),
             finished_ms: report.finished_ms.unwrap_or_default(),
         }),
@@ -96,7 +96,6 @@ pub(super) async fn of_mirror(rest: &RestState, api: &Api, members: &Members) ->
 
 /// Returns the pipeline, and the phase in its source's own words.
 async fn observe(rest: &RestState, api: &Api, members: &Members, existing: &BTreeSet<String>) -> (Pipeline, String) {
-    let view = rest.herder.view();
     let source = members.source_name();
     let path = format!("/v1{}", path_of(&source));
 
@@ -110,11 +109,11 @@ async fn observe(rest: &RestState, api: &Api, members: &Members, existing: &BTre
     let copies: Vec<CopyFreshness> = api.get(&format!("{path}/freshness")).await.unwrap_or_default();
     let mut facts = MirrorFacts {
         is_running: is_running(rest, &source),
-        offsets: rest.herder.offsets(&source).await.unwrap_or_default(),
+        offsets: rest.connectors.offsets(&source).await.unwrap_or_default(),
         progress,
         changes: api.get(&format!("{path}/table-changes")).await.unwrap_or_default(),
         source_causes: causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect(),
-        source_faults: view.facts(&source).faults,
+        source_faults: rest.monitor.facts(&source).faults,
         ..MirrorFacts::default()
     };
 
@@ -147,7 +146,7 @@ async fn observe(rest: &RestState, api: &Api, members: &Members, existing: &BTre
     let rank = |health: &ConnectorHealth| HEALTHS.iter().position(|known| *known == health.health).unwrap_or(0);
     let shown = |member: &Member| connector(rest, members, member, healths().find(|health| health.name == member.name));
     let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
-    let is_retired = members.mirror.as_ref().is_some_and(|mirror| view.facts(&mirror.sink()).is_retired());
+    let is_retired = members.mirror.as_ref().is_some_and(|mirror| rest.monitor.facts(&mirror.sink()).is_retired());
     let slot = members.source.as_ref().and_then(|source| rest.databases().slot(&source.config));
     let gauge = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
 
@@ -171,7 +170,7 @@ async fn observe(rest: &RestState, api: &Api, members: &Members, existing: &BTre
 
 fn is_running(rest: &RestState, connector: &str) -> bool {
     let view = rest.herder.view();
-    view.contains(connector) && matches!(view.facts(connector).run, RunState::Starting | RunState::Working)
+    view.contains(connector) && matches!(rest.monitor.facts(connector).run, RunState::Starting | RunState::Working)
 }
 
 /// Replaces the sink's part of the `facts`.
@@ -184,12 +183,12 @@ fn add_sink_facts(
 ) {
     let view = rest.herder.view();
     let own_copies = copies.iter().filter(|copy| copy.sink == sink.name);
-    let verdicts = rest.herder.stored_verification(&sink.name).into_iter().flat_map(|report| report.tables);
+    let verdicts = rest.monitor.stored_verification(&sink.name).into_iter().flat_map(|report| report.tables);
 
     facts.is_running = is_running(rest, &members.source_name()) && is_running(rest, &sink.name);
     facts.name_format = rest.databases().naming_keys().find_map(|key| view.setting(&sink.name, key));
     facts.sink_causes = causes_of(sink).map(|cause| cause.diagnostic.clone()).collect();
-    facts.sink_faults = view.facts(&sink.name).faults;
+    facts.sink_faults = rest.monitor.facts(&sink.name).faults;
     facts.lags = lags(rest, &sink.name).unwrap_or_default();
     facts.freshness = own_copies.map(|copy| (copy.table.clone(), copy.clone())).collect();
     facts.verdicts = verdicts.map(|table| (table.table, table.verdict)).collect();
@@ -197,7 +196,7 @@ fn add_sink_facts(
 
 /// A sink's lag by topic.
 fn lags(rest: &RestState, sink: &str) -> Option<BTreeMap<String, u64>> {
-    let positions = rest.herder.view().positions(sink)?;
+    let positions = rest.monitor.positions(sink)?;
     let mut lags = BTreeMap::new();
     for position in &positions.partitions {
         *lags.entry(position.partition.topic.to_string()).or_default() += positions.lag_of(position);

@@ -3,7 +3,7 @@
 use super::{cluster, groups, log, requests, tiering, topics};
 use crate::config::{Key, Settings, keys};
 use levada_broker::{Broker, metrics::GroupLags};
-use levada_connect::{herder::HerderHandle, task::AbandonedThreads};
+use levada_connect::{monitor::Monitor, task::AbandonedThreads};
 use levada_env::Env;
 use levada_rest::{Report, admin::UnsentCounts};
 use levada_telemetry::{
@@ -31,7 +31,7 @@ struct Sources {
 
 /// The parts of the Connect worker that have metrics.
 pub(in crate::node) struct WorkerSources {
-    pub herder: HerderHandle,
+    pub monitor: Arc<Monitor>,
     pub abandoned: Arc<AbandonedThreads>,
     pub unsent: Arc<UnsentCounts>,
 }
@@ -74,7 +74,7 @@ impl Sources {
         ProcessStats::now().write(&mut page);
         page.add(&STARTING, [], self.worker.is_none());
         if let Some(worker) = &self.worker {
-            levada_connect::metrics::write(worker.herder.view(), worker.abandoned.count(), &mut page);
+            levada_connect::metrics::write(&worker.monitor, worker.abandoned.count(), &mut page);
             worker.unsent.write(&mut page);
         }
         if let Some(broker) = broker {

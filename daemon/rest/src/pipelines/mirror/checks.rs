@@ -43,7 +43,7 @@ pub(super) async fn examine(rest: &RestState, definition: &mut Definition) -> Re
     // A creation or removal that was interrupted leaves a sink alone, or a stopped source without a position.
     let has_no_position = match origin.slot() {
         Some(_) => source.as_ref().is_ok_and(|source| source.slot_bytes.is_none()),
-        None => rest.herder.offsets(&source_name).await.is_ok_and(|offsets| offsets.is_empty()),
+        None => rest.connectors.offsets(&source_name).await.is_ok_and(|offsets| offsets.is_empty()),
     };
     let view = rest.herder.view();
     let is_stopped = view.target_state(&source_name) == Some(levada_connect::store::TargetState::Stopped);
@@ -115,7 +115,7 @@ fn conflicts(rest: &RestState, definition: &Definition) -> Vec<MirrorFinding> {
             found.push(error_with_remedy(side, text, name.removal("To replace the mirror, first run")));
         }
     }
-    for other in view.wiring().iter().filter(|other| name.is_taken_by(other)) {
+    for other in rest.monitor.profiles.wiring().iter().filter(|other| name.is_taken_by(other)) {
         let text = format!("connector {} writes the topics {}.*; choose another name", other.name, name.topic_prefix());
         found.push(error(SOURCE, text));
     }

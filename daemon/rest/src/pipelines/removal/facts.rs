@@ -5,7 +5,7 @@ use crate::{
     error::RestError,
     pipelines::{checks::other_connectors, members::Members, mirror_name::MirrorName, status},
 };
-use levada_connect::herder::{DeletedConnectors, GroupProgress};
+use levada_connect::{control::DeletedConnectors, monitor::GroupProgress};
 use levada_table_sync::{
     TableRecord,
     consistency::config::cut_topic,
@@ -172,7 +172,7 @@ async fn written_topics(
         written.extend(source.cdc_prefix.as_deref().map(cut_topic));
 
         // The offsets have the names from before the transforms.
-        let offsets = if source.may_route { Vec::new() } else { rest.herder.offsets(&source.name).await? };
+        let offsets = if source.may_route { Vec::new() } else { rest.connectors.offsets(&source.name).await? };
         let tables = offsets.iter().filter_map(|(partition, offset)| TableRecord::parse(partition, offset.as_ref()?));
         table_topics.extend(tables.map(|table| table.topic));
     }

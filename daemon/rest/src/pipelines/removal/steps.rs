@@ -15,7 +15,7 @@ use crate::{
     v1::ObjectKind,
 };
 use axum::http::StatusCode;
-use levada_connect::{herder::DeletedConnectors, store::TargetState};
+use levada_connect::{control::DeletedConnectors, store::TargetState};
 use levada_connector_api::Remedy;
 use levada_env::{
     Instant,

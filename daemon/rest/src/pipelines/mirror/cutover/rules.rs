@@ -1,7 +1,7 @@
 //! What prevents a cutover. Pure.
 
 use crate::v1::{Mirror, TableState};
-use levada_connect::herder::CutoverCheck;
+use levada_connect::store::CutoverCheck;
 use levada_connector_api::{Action, Config, Impact};
 use levada_table_sync::cutover::{Activity, Finding, ObjectKind};
 use levada_verify::{Report, State, Verdict};

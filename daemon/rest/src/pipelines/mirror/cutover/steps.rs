@@ -9,10 +9,7 @@ use crate::{
     v1::{CutoverPlan, CutoverRequest, CutoverResult, Mirror},
 };
 use axum::http::{Method, StatusCode};
-use levada_connect::{
-    herder::{Cutover, CutoverCheck},
-    schemas::for_converters,
-};
+use levada_connect::{control::Cutover, schemas::for_converters, store::CutoverCheck};
 use levada_connector_api::{Config, Remedy};
 use levada_env::{Clock, RealClock};
 use levada_table_sync::cutover::{
@@ -51,7 +48,7 @@ impl Steps {
                 "mirror {name} cannot be cut over: that needs a PostgreSQL target"
             )));
         };
-        let worker = Cutover { herder: rest.herder.clone(), source: name.source(), sink: name.sink() };
+        let worker = Cutover { monitor: rest.monitor.clone(), source: name.source(), sink: name.sink() };
         Ok(Self { rest, api, name, worker, source: (from, source), target: (to, sink) })
     }
 

@@ -1,0 +1,112 @@
+//! Derives a connector's facts, on which decisions rest, and its health, which is only shown (invariant 11).
+
+use super::{
+    adoption,
+    copies::{lagging_copies, outdated_copies},
+    facts::{self, remote_tasks},
+    health_inputs::HealthInputs,
+    remedies,
+    state::Monitor,
+};
+use crate::{
+    facts::{Configuration, ConnectorFacts},
+    gaps::Gaps,
+    health::Health,
+    herder::rejections,
+    kinds::{RETRYING_REJECTION, SIGNAL_LOST},
+    store::ConnectorStatus,
+    task::{TaskHealth, TaskId},
+    worker::{RestartPolicy, RunningTask},
+};
+use levada_connector_api::{Diagnostic, Rejection};
+use std::sync::Arc;
+
+impl Monitor {
+    /// What is known about a connector now, on any worker.
+    pub fn facts(&self, name: &str) -> ConnectorFacts {
+        facts::gather(self, name)
+    }
+
+    /// Whether a connector runs with its stored configuration. Statuses that are read after this call are at least as new.
+    pub fn configuration(&self, name: &str) -> Configuration {
+        adoption::configuration(self, name)
+    }
+
+    /// The reports of the connector's tasks among `running`, and the health that follows from them and from `status`.
+    /// The health includes the tasks on other workers.
+    pub fn health(
+        &self,
+        name: &str,
+        status: Option<&ConnectorStatus>,
+        running: &[(TaskId, Arc<dyn RunningTask>)],
+    ) -> (Vec<(usize, TaskHealth)>, Health) {
+        let view = self.view();
+        let own = || running.iter().filter(|(id, _)| *id.connector == *name);
+        let tasks: Vec<_> = own().map(|(id, task)| (id.task, task.health())).collect();
+        let mut pending_signals = view.statuses.read(|all| all.gaps(name));
+        pending_signals.retain(|report| report.kind == SIGNAL_LOST && own().any(|(_, task)| task.has_signal(report)));
+        // Each lock is released before the next one is taken.
+        let configured_tasks = view.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
+        let disk_finding = self.disk_findings.read().get(name).cloned();
+        let checks = self.findings.of(name);
+
+        let inputs = HealthInputs {
+            name,
+            status,
+            configured_tasks,
+            tasks: &tasks,
+            remote: remote_tasks(view, name, status, &tasks).into_iter().map(|note| note.problems).collect(),
+            operation: view.operation(name),
+            outage: view.outage.cause(),
+            is_keyed: self.profiles.get(name).is_some_and(|sink| sink.keeps_by_key(None)),
+            is_change_log: self.profiles.is_change_log(name),
+            gaps: view.statuses.read(|all| Gaps::of(all, name)),
+            pending_signals: pending_signals.iter().map(Diagnostic::id).collect(),
+            positions: self.positions(name),
+            verification: self.last_verification(name),
+            disk_finding,
+            slot_finding: view.statuses.notes.slots.get(name),
+            rejection_finding: status.and_then(|status| self.rejection_finding(status)),
+            changed_tables: self.copies.table_reports(name).into_iter().chain(outdated_copies(view, name)).collect(),
+            lagging_copies: lagging_copies(view, name),
+            unfollowed_mirror: self.unfollowed_mirror(name),
+            checks,
+            dismissals: view.dismissals(name),
+        };
+        let mut health = inputs.into_health();
+
+        remedies::complete(self, name, &mut health);
+        (tasks, health)
+    }
+
+    /// A connector's health as users see it now. It is for messages and dismissals; decisions read [`Self::facts`].
+    pub(crate) fn shown_health(&self, name: &str) -> Health {
+        self.health(name, self.view().status(name).as_ref(), &self.view().running_tasks_of(name)).1
+    }
+
+    /// The finding of a failed connector that the worker will restart because it was rejected.
+    fn rejection_finding(&self, status: &ConnectorStatus) -> Option<Diagnostic> {
+        let RestartPolicy::Retry { max, .. } = self.herder.options.restart else { return None };
+        let is_rejected = rejections(status).any(|rejection| rejection == Rejection::Access);
+        if !is_rejected || !self.view().has_preset(&status.name) || !self.view().has_worked(&status.name) {
+            return None;
+        }
+
+        let text = format!(
+            "the connector has worked before, so the worker restarts it until the rejection ends, with pauses of up to {} s",
+            max.as_secs()
+        );
+        Some(Diagnostic::note(text).with_kind(RETRYING_REJECTION))
+    }
+
+    /// A source with `preset=mirror` whose tables this sink keeps by key, although it lacks the preset.
+    fn unfollowed_mirror(&self, sink: &str) -> Option<String> {
+        let view = self.view();
+        let own = self.profiles.get(sink).filter(|own| !view.is_mirror(sink) && own.keeps_by_key(None))?;
+
+        let users = self.profiles.topology().users_of(&view.topics(sink));
+        let mut mirrors =
+            users.into_iter().filter(|name| view.is_mirror(name) && self.profiles.cdc_prefix(name).is_some());
+        mirrors.find(|source| own.keeps_by_key(self.profiles.get(source).as_deref()))
+    }
+}

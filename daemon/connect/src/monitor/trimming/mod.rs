@@ -1,0 +1,8 @@
+//! `topic.trim.consumed`: when a node's disk is nearly full, it deletes the records of a source's topics that all
+//! consumers have committed. Each node watches its own disk, wherever the connectors run.
+
+mod rules;
+mod watch;
+
+pub use rules::{DiskUsage, GroupProgress};
+pub use watch::{TrimmedLog, watch_disk};
