@@ -3469,7 +3469,8 @@ components:
                     reason: {type: string}
               causes: {type: array, items: {type: string}}
               remarks: {type: array, items: {type: string}, description: differences of the definition that change no verdict}
-              ignored_columns: {type: array, items: {type: object, properties: {column: {type: string}, reason: {type: string}}}}
+              ignored_columns: {type: array, items: {type: object, properties: {column: {type: string}, reason: {type: string}, is_compared_as_sent: {type: boolean}}}}
+              completeness: {type: string, enum: [whole, lacks_files, unproven], description: Whether plain files have been moved away since the last truncation.}
               repair:
                 type: [object, "null"]
                 properties:

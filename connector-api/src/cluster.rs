@@ -10,6 +10,10 @@ pub const ACCEPT_KEY: &str = "target.accept";
 /// The metadata of a change log's partition that has no committed offset, if its first records may have been deleted.
 pub const TRIMMED: &str = "levada-trimmed";
 
+/// A position in a change log's files is a record's offset plus a multiple of this. A sink adds another one when its topic
+/// begins again. It exceeds a topic's offsets, also with those that restores skip.
+pub const BASE_STEP: i64 = 1_000_000_000_000;
+
 const ID_KEY: &str = "levada.cluster.id";
 const RECOVERIES_KEY: &str = "levada.cluster.recoveries";
 

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The key of the Parquet metadata with which a change log's file names the file before it.
+pub const LINK_KEY: &str = "levada.link";
+
 /// What [`crate::SinkConnector::inventory`] returns. It must not contain a secret (invariant 12).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -133,8 +133,8 @@ def test_every_value_of_generated_tables_arrives(daemons, database, seed):  # no
         assert [table["reason"] for table in report["tables"] if table["reason"]] == []
         rows = [row for table in report["tables"] for row in table["rows"]]
         assert [row for row in rows if row["kind"] != "altered"] == []
-        # MariaDB's zero dates become NULL, and its YEAR(2) gets a century.
-        assert [value for row in rows for value in row["values"].values() if not re.fullmatch(r"0000-00-00.*|\d\d", value["expected"])] == []
+        # MariaDB's YEAR(2) gets a century.
+        assert [value for row in rows for value in row["values"].values() if not re.fullmatch(r"\d\d", value["expected"])] == []
 
 
 def test_generated_columns_arrive_unless_they_are_hidden_or_reported(daemons, pg):  # noqa: F811

@@ -9,8 +9,8 @@ use super::{
 use crate::{
     Config, ConnectorError, Result, SinkRecord, SourceRecord, batch_codec,
     verify::{
-        CatalogFinding, Effect, Layout, LoggedChange, LostPosition, Row, SourceCheck, SourceTable, StoredOffsets,
-        Symptom, TargetCheck,
+        CatalogFinding, Effect, FileCoverage, Layout, LoggedChange, LostPosition, Row, SourceCheck, SourceTable,
+        StoredOffsets, Symptom, TargetCheck,
     },
 };
 use bytes::Bytes;
@@ -48,7 +48,7 @@ type Sender = Box<dyn Fn(&str, &[u8]) -> Response + Send>;
 
 struct RemoteCheck {
     send: Sender,
-    is_change_log: bool,
+    opened: calls::Opened,
     /// The first error of a method that cannot return one.
     error: RefCell<Option<ConnectorError>>,
     /// The layouts of each table. A verification recognizes a layout by its address.
@@ -58,7 +58,7 @@ struct RemoteCheck {
 impl RemoteCheck {
     fn open(config: &Config, send: Sender) -> Result<Option<Self>> {
         let Some(opened) = calls::Open { config: config.clone() }.call(&send)?.flatten() else { return Ok(None) };
-        Ok(Some(Self { send, is_change_log: opened.is_change_log, error: RefCell::default(), layouts: HashMap::new() }))
+        Ok(Some(Self { send, opened, error: RefCell::default(), layouts: HashMap::new() }))
     }
 
     fn call<E: Extension>(&self, request: &E) -> Result<E::Response> {
@@ -246,7 +246,15 @@ impl TargetCheck for RemoteCheck {
     }
 
     fn is_change_log(&self) -> bool {
-        self.is_change_log
+        self.opened.is_change_log
+    }
+
+    fn sees_whole_target(&self) -> bool {
+        self.opened.sees_whole_target
+    }
+
+    fn file_coverage(&mut self) -> Result<FileCoverage> {
+        Ok(calls::GetFileCoverage {}.call(&self.send)?.unwrap_or_default())
     }
 
     fn scan_changes(

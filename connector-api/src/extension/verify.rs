@@ -6,7 +6,7 @@
 
 use crate::{
     Config, SourceOffset, SourcePartition,
-    verify::{CatalogFinding, Layout, LostPosition, SourceTable, Symptom},
+    verify::{CatalogFinding, FileCoverage, Layout, LostPosition, SourceTable, Symptom},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -76,6 +76,9 @@ crate::declare_extensions! {
     /// Begins the scan of a target's table: of its changes, or else of its rows.
     pub ScanTarget = "verify.scan_target" { layout: Layout, page_rows: usize, changes: bool } -> ();
 
+    /// What the files of the last scan of changes prove.
+    pub GetFileCoverage = "verify.file_coverage" {} -> FileCoverage;
+
     /// How the definition of a target's table differs from its source's.
     pub CompareCatalog = "verify.compare_catalog" { layout: Layout } -> Vec<CatalogFinding>;
 }
@@ -85,6 +88,7 @@ crate::declare_extensions! {
 #[serde(default)]
 pub struct Opened {
     pub(crate) is_change_log: bool,
+    pub(crate) sees_whole_target: bool,
 }
 
 /// The result of [`NextPage`].

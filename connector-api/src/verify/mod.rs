@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use row::{Cell, Column, Kind, Row};
 pub use source::{LostPosition, REPAIR_HEADER, SourceCheck, SourceTable, StoredOffsets};
-pub use target::{CatalogFinding, Effect, Layout, LoggedChange, TargetCheck, Written};
+pub use target::{CatalogFinding, Effect, FileCoverage, Layout, LoggedChange, TargetCheck, Written};
 
 /// A kind of difference, for which a connector can name the settings that cause it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use super::{Column, Row, Symptom};
 use crate::{Result, SinkRecord};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 /// A target table, and the columns that some records write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +49,17 @@ pub enum LoggedChange<'a> {
     Delete(&'a Row),
     /// All rows are removed.
     Truncate,
+}
+
+/// What the files of a change log prove about each other, in the positions of its changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FileCoverage {
+    /// In these ranges, the sink has written no other changes than those of the files that were read or are missing.
+    pub complete: Vec<Range<i64>>,
+    /// The range of the last file that is known to be missing.
+    pub missing: Option<Range<i64>>,
 }
 
 /// How far a sink's target has the records of a topic partition.
@@ -106,6 +117,17 @@ pub trait TargetCheck: Send {
             position += 1;
             each(position, LoggedChange::Write(row))
         })
+    }
+
+    /// Whether [`Self::scan_changes`] sees everything that the target's readers do, as in an Iceberg table. Otherwise a
+    /// loader may have moved some changes elsewhere, and a hole in the positions needs an explanation.
+    fn sees_whole_target(&self) -> bool {
+        false
+    }
+
+    /// What the files of the last [`Self::scan_changes`] prove.
+    fn file_coverage(&mut self) -> Result<FileCoverage> {
+        Ok(FileCoverage::default())
     }
 
     /// Compares the definition of a table that [`Self::scan`] has read with its source's. Only a sink that keeps these equal

@@ -34,6 +34,10 @@ pub(crate) struct Owned {
     pub is_trimmed: bool,
     /// The consumer group's committed offset.
     pub group: Option<i64>,
+    /// The offset of the first record that this task has received.
+    pub first: Option<i64>,
+    /// How far the worker had read the partition at the last `pre_commit`.
+    pub consumed: i64,
     /// The offset after the last handled record.
     pub next: i64,
     /// The offset after the last successful `put`. Only records from this offset on may be redelivered.
@@ -50,6 +54,16 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
+    /// Where the sink began to read, if it is new and may have missed earlier records.
+    pub(crate) fn late_start(&self) -> Option<i64> {
+        match self.start {
+            // A crash may have come between the commit of the first offset and that of the table.
+            Some(start) => self.table_offsets.is_empty().then_some(start),
+            None if self.is_trimmed => self.first,
+            None => None,
+        }
+    }
+
     /// A report if [`Self::metadata`] cannot hold the offsets of all tables.
     pub(crate) fn untracked_tables(&self) -> Option<Diagnostic> {
         (self.table_offsets.len() > MAX_TABLE_OFFSETS).then(|| {
@@ -96,6 +110,8 @@ impl Assignment {
             start: added.offset,
             is_trimmed: added.metadata == TRIMMED,
             group: added.offset,
+            first: None,
+            consumed: 0,
             next: 0,
             acknowledged: 0,
             replay_end: 0,

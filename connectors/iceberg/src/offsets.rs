@@ -51,6 +51,9 @@ pub(crate) struct Numbering {
     pub base: i64,
     /// The number after that of the last change.
     pub end: i64,
+    /// How many offsets after that change are known to have no row, such as a tombstone and a transaction's marker.
+    #[serde(default)]
+    pub trailing: i64,
 }
 
 /// The cluster that has last written to a history.

@@ -244,10 +244,11 @@ impl Running {
             self.tables.entry(topic).or_insert_with(|| Lane::mirroring(owned, &self.services));
         }
 
-        // The history of an idle table may have been dropped or restored, or be in another warehouse.
+        // The history of an idle table may have been dropped or restored, or be in another warehouse. It may also have
+        // the records that have expired before this sink began.
         let topic = &added.partition.topic;
         if self.services.settings.knows_histories
-            && self.assignment.get(slot).is_some_and(|owned| !owned.table_offsets.is_empty())
+            && self.assignment.get(slot).is_some_and(|owned| owned.is_trimmed || !owned.table_offsets.is_empty())
             && let Ok(table) = TableSink::history(topic, topic, &self.services)
         {
             self.tables.entry(Arc::clone(topic)).or_insert_with(|| Lane::new(table)).needs_check = true;
@@ -278,7 +279,7 @@ impl Running {
             return Ok(());
         }
         let mut seeks = BTreeMap::<Slot, i64>::new();
-        let has_several = self.has_several_tables();
+        let has_several = self.has_several_tables() || self.services.settings.keys.is_history();
         for (name, lane) in &mut self.tables {
             match lane.table.load(&self.services, &self.assignment) {
                 Ok(()) => {}
@@ -302,7 +303,10 @@ impl Running {
             // If the group has lost its offset, the tables' offsets take precedence over `auto.offset.reset`.
             let stored = || self.tables.values().map(|lane| lane.table.committed_offset(slot)).min().flatten();
             let offset = seeks.get(&slot).copied().or_else(|| stored().filter(|_| owned.group.is_none() && !is_routed));
-            if let Some(offset) = offset {
+
+            // From the end of an earlier sink's history, the worker notices the records that have expired unread.
+            let history = self.tables.get(&owned.partition.topic).filter(|_| owned.is_trimmed);
+            if let Some(offset) = offset.or_else(|| history?.table.history_end_offset(owned)) {
                 self.services.context.seek(&owned.partition, offset)?;
                 (owned.start, owned.previous) = (Some(offset), Previous::Delete(None));
             }
@@ -375,6 +379,7 @@ impl Running {
         if record.offset() < owned.next {
             return Ok(());
         }
+        owned.first.get_or_insert(record.offset());
         owned.first_buffered.get_or_insert(record.offset());
         let is_replay = record.offset() < owned.replay_end;
         owned.max_timestamp = owned.max_timestamp.max(Some(record.timestamp()));
@@ -615,6 +620,13 @@ impl Running {
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
+        for (partition, offset) in consumed {
+            let slot = self.assignment.find(&partition.topic, partition.partition);
+            if let Some(owned) = slot.and_then(|slot| self.assignment.get_mut(slot)) {
+                owned.consumed = *offset;
+            }
+        }
+
         let (interval, is_stopping) = (self.services.settings.keys.commit_interval, self.services.context.cancelled());
         // Records that were all skipped or rejected need no table commit, so the group need not wait for one.
         let is_trivial = self.schedule.has_records() && !self.has_committable();

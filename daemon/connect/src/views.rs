@@ -55,13 +55,17 @@ pub(crate) struct TopicFolder {
     pub path: Option<String>,
     /// Whether the sink is known to have written any of them.
     pub has_data: bool,
+    /// The name of the newest file that the sink is known to have written there.
+    pub last_file: Option<String>,
     pub contents: Contents,
 }
 
 impl TopicFolder {
     /// `label` must differ between the queries of one script.
     pub(crate) fn query(&self, format: FolderFormat, label: &str) -> Option<Query> {
-        let folder = LogFolder { path: self.path.as_ref()?, format, has_data: self.has_data, label };
+        // A placeholder may hide a part of its number.
+        let last_file = self.last_file.as_deref().filter(|name| !name.contains("${"));
+        let folder = LogFolder { path: self.path.as_ref()?, format, has_data: self.has_data, last_file, label };
         Some(match &self.contents {
             Contents::Changes(table) => folder.current_rows(table),
             Contents::KeyedRows => folder.keyed_rows(),
@@ -236,7 +240,14 @@ mod tests {
 
     fn folder(table: &str, contents: Contents) -> TopicFolder {
         let path = Some("/lake/t".to_owned());
-        TopicFolder { topic: "t".to_owned(), table: Some(table.to_owned()), path, has_data: true, contents }
+        TopicFolder {
+            topic: "t".to_owned(),
+            table: Some(table.to_owned()),
+            path,
+            has_data: true,
+            last_file: None,
+            contents,
+        }
     }
 
     #[test]

@@ -15,6 +15,8 @@ use std::{collections::BTreeMap, time::Duration};
 const DELETED: &str = "deleted";
 /// A search visits every table for every sink, so this limits its rate. No result depends on it.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(4);
+/// A new sink first looks for the expired records in its target. If that takes this long, it no longer counts as working.
+const RESUMPTION_TIME: Duration = Duration::from_secs(10);
 
 /// Why a sink gets no record of a table that has had some, or whose target may have some.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +56,8 @@ impl Absences {
                 self.found.insert(key, since);
 
                 // Earlier positions may be older than the topic.
-                if sink.positions_after(since).is_some() {
+                let delay = if matches!(absence, Absence::Expired(_)) { RESUMPTION_TIME } else { Duration::ZERO };
+                if sink.positions_after(since + delay).is_some() {
                     report(turn, sink, record, absence);
                 }
             }

@@ -107,10 +107,14 @@ pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: F
     let names =
         report.tables.iter().filter(|table| table.verdict != Verdict::Equal).map(|table| table.table.clone()).collect();
     Output { data, names, text: text(&report) }.print(format)?;
+
+    let mut differences = report.tables.iter().flat_map(|table| table.differences.keys());
+    let is_repairable = differences.any(|kind| kind.is_about_stored_rows());
     match (report.verdict.unwrap_or_default(), report.reason) {
         _ if report.state == State::Cancelled => Err(CliError::runtime("the verification was cancelled")),
         (Verdict::Equal, _) => Ok(()),
         (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
+        (Verdict::Different, _) if !is_repairable => Err(CliError::drift("the target differs from its source")),
         (Verdict::Different, _) => Err(CliError::drift(format!(
             "the target differs from its source; `{}` corrects missing, extra and different rows",
             Fix::repair(&report.connector, None).action()
@@ -190,10 +194,7 @@ fn details(table: &TableReport) -> Vec<String> {
     lines.extend(table.rows.iter().map(row_line));
     lines.extend(table.causes.iter().map(|cause| format!("possible cause: {cause}")));
     lines.extend(
-        table
-            .ignored_columns
-            .iter()
-            .map(|ignored| format!("column {} was not compared: {}", ignored.column, ignored.reason)),
+        table.ignored_columns.iter().map(|ignored| format!("column {} was {}", ignored.column, ignored.treatment())),
     );
     lines.extend(table.remarks.iter().map(|remark| format!("remark: {remark}")));
     let heading = if lines.is_empty() { Vec::new() } else { vec![String::new(), format!("{}:", table.table)] };

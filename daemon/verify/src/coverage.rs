@@ -5,21 +5,19 @@
 
 use crate::{
     control::Control,
-    failure::unverifiable_unless_transient,
     feed::Sink,
     host::Host,
     log::{Log, Offsets},
+    report::Completeness,
 };
 use levada_bus::GroupPosition;
-use levada_connector_api::{ConnectorError, Result};
+use levada_connector_api::{ConnectorError, Result, cluster::BASE_STEP};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
     sync::Arc,
 };
 
-/// A position is an offset plus a multiple of this. A file sink adds another one when its topic begins again.
-const BASE_STEP: i64 = 1_000_000_000_000;
 /// The offsets without a row that may lie between two rows: a tombstone, and the marker of a transaction.
 const MAX_SKIPPED: i64 = 2;
 /// The limit of the separate ranges (invariant 9).
@@ -28,7 +26,7 @@ const MAX_RANGES: usize = 1 << 20;
 /// The positions of a log's changes, which arrive in any order. Pure.
 #[derive(Default)]
 struct Positions {
-    /// The first and the last position of each range.
+    /// The first and the last position of each range. Covered ranges may overlap others.
     ranges: BTreeMap<i64, i64>,
 }
 
@@ -50,10 +48,20 @@ impl Positions {
         }
     }
 
+    /// Adds positions that the files prove complete. Those of an earlier topic are left out.
+    fn cover(&mut self, range: &Range<i64>) {
+        if range.is_empty() {
+            return;
+        }
+
+        let last = range.end - 1;
+        let known = self.ranges.entry(range.start.max(base_of(last))).or_insert(last);
+        *known = last.max(*known);
+    }
+
     /// The offsets between the last truncation and `end_offset` that may be those of missing records. `None` if the
     /// positions are not those of one topic.
     fn holes(&self, truncation: Option<i64>, end_offset: i64) -> Option<Vec<Range<i64>>> {
-        let base_of = |position: i64| position.saturating_sub(position.rem_euclid(BASE_STEP));
         let base = self.ranges.last_key_value().map_or(0, |(_, last)| base_of(*last));
         let first = truncation.or(self.ranges.keys().next().copied());
         if first.is_some_and(|first| base_of(first) != base) {
@@ -64,13 +72,36 @@ impl Positions {
         let mut next = truncation.map_or(0, |position| position - base);
         for (first, last) in self.ranges.iter().filter(|(_, last)| Some(**last) >= truncation) {
             holes.push(next..first.saturating_sub(base).min(end_offset));
-            next = last - base + 1;
+            next = next.max(last - base + 1);
         }
         holes.push(next..end_offset);
 
         // No marker precedes the first record.
         holes.retain(|hole| !hole.is_empty() && (hole.start == 0 || hole.end - hole.start > MAX_SKIPPED));
         Some(holes)
+    }
+}
+
+fn base_of(position: i64) -> i64 {
+    position.saturating_sub(position.rem_euclid(BASE_STEP))
+}
+
+/// Why a scan may not have seen a whole log.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Doubt {
+    #[error("its changes have no order, because they are in several partitions")]
+    SeveralPartitions,
+    #[error("its topic has begun again since its first file")]
+    SeveralTopics,
+    #[error("its files lack the offsets {} to {}; some may have been moved", .0.start, .0.end - 1)]
+    Hole(Range<i64>),
+    #[error("its file that begins at offset {0} was moved or deleted")]
+    MissingFile(i64),
+}
+
+impl Doubt {
+    pub(crate) fn completeness(&self) -> Completeness {
+        if matches!(self, Self::MissingFile(_)) { Completeness::LacksFiles } else { Completeness::Unproven }
     }
 }
 
@@ -92,48 +123,54 @@ impl Coverage {
         self.positions.add(position);
     }
 
-    /// Fails with a configuration error, which makes the table not verifiable, unless the scan has seen the whole log.
-    pub(crate) fn check(
-        self,
-        scanned: Result<()>,
+    /// `None` if the scan has seen the whole log.
+    pub(crate) fn doubt(
+        mut self,
         truncation: Option<i64>,
         sink: &mut Sink<'_>,
         control: &Control,
-    ) -> Result<()> {
-        scanned.map_err(unverifiable_unless_transient)?;
-
+    ) -> Result<Option<Doubt>> {
         let GroupPosition { partition, committed, start, end, .. } = match &self.partitions[..] {
-            [] => return Ok(()),
+            [] => return Ok(None),
             [only] => only,
-            _ => {
-                return Err(ConnectorError::config(
-                    "its changes have no order, because they are in several partitions",
-                ));
-            }
+            _ => return Ok(Some(Doubt::SeveralPartitions)),
         };
-        let holes = self.positions.holes(truncation, committed.unwrap_or(0).min(*end));
-        let holes = holes.ok_or_else(|| ConnectorError::config("its topic has begun again since its first file"))?;
+        if sink.target.sees_whole_target() {
+            return Ok(None);
+        }
 
-        // An aborted transaction leaves a hole too. Only the topic shows the difference.
+        let files = sink.target.file_coverage()?;
+        if let Some(missing) = files.missing.filter(|file| Some(file.end) > truncation) {
+            return Ok(Some(Doubt::MissingFile(missing.start)));
+        }
+        for range in &files.complete {
+            self.positions.cover(range);
+        }
+
+        let Some(holes) = self.positions.holes(truncation, committed.unwrap_or(0).min(*end)) else {
+            return Ok(Some(Doubt::SeveralTopics));
+        };
+
+        // An aborted transaction leaves a hole too. Where no file covers it, only the topic shows the difference.
         let log = Log { host: sink.host, control };
         for hole in holes {
-            let gap = || {
-                let (first, last) = (hole.start, hole.end - 1);
-                ConnectorError::config(format!(
-                    "its files lack the offsets {first} to {last}; some may have been moved"
-                ))
-            };
             if hole.start < *start {
-                return Err(gap());
+                return Ok(Some(Doubt::Hole(hole)));
             }
 
+            let mut has_changes = false;
             let at = |offset| Offsets::from([(partition.clone(), offset)]);
-            log.read(&at(hole.start), &at(hole.end), |fetched| {
+            let read = log.read(&at(hole.start), &at(hole.end), |fetched| {
                 let wires = fetched.records.into_iter().map(|raw| Ok(Some((fetched.partition.clone(), raw))));
-                if sink.effects(wires)?.is_empty() { Ok(()) } else { Err(gap()) }
-            })?;
+                has_changes = !sink.effects(wires)?.is_empty();
+                if has_changes { Err(ConnectorError::cancelled()) } else { Ok(()) }
+            });
+            if has_changes {
+                return Ok(Some(Doubt::Hole(hole)));
+            }
+            read?;
         }
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -181,6 +218,18 @@ mod tests {
     fn files_before_the_last_truncation_do_not_matter() {
         assert_eq!(holes(0, &[5, 19, 20, 21], Some(20), 23), []);
         assert_eq!(holes(BASE_STEP, &[-BASE_STEP, 20, 30], Some(20), 31), [(21, 30)]);
+    }
+
+    #[test]
+    fn a_hole_that_the_files_cover_needs_no_topic() {
+        let mut positions = Positions::default();
+        for position in [0, 10, 20, 30, 40] {
+            positions.add(position);
+        }
+        positions.cover(&(11..41));
+
+        assert_eq!(positions.holes(None, 50), Some(vec![1..10, 41..50]));
+        assert_eq!(positions.holes(Some(20), 42), Some(vec![]));
     }
 
     #[test]

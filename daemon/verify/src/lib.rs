@@ -35,6 +35,7 @@ pub use drain::{Drained, drain};
 pub use host::{Host, Obstacle, Source, SpillFile};
 pub use pipeline::Stages;
 pub use report::{
-    Counts, Difference, IgnoredColumn, RepairReport, Report, Request, RowReport, State, TableReport, Values, Verdict,
+    Completeness, Counts, Difference, IgnoredColumn, RepairReport, Report, Request, RowReport, State, TableReport,
+    Values, Verdict,
 };
 pub use run::run;

@@ -209,6 +209,18 @@ impl Comparer {
     }
 }
 
+/// Whether a source's value is MySQL's `0000-00-00`, with no other time than midnight.
+#[inline]
+pub(crate) fn is_zero_date(kind: &Kind, text: &[u8]) -> bool {
+    matches!(kind, Kind::Timestamp)
+        && text.starts_with(b"0000-00-00")
+        && !text.iter().any(|byte| matches!(byte, b'1'..=b'9'))
+}
+
+pub(crate) fn is_epoch(text: &[u8]) -> bool {
+    usual_timestamp(text) == Some(0)
+}
+
 /// The parts of a timestamp whose date need not exist, such as MySQL's `2025-00-15 10:00:00`.
 fn date_and_clock(text: &[u8]) -> Option<(&str, i128)> {
     let (date, time) = std::str::from_utf8(text).ok()?.split_once([' ', 'T'])?;
@@ -262,6 +274,14 @@ mod tests {
             assert_eq!(form(one), form(same), "{one}");
             assert_ne!(form(one), form(other), "{one}");
         }
+    }
+
+    #[test]
+    fn only_a_date_without_any_information_is_a_zero_date() {
+        let dates = ["0000-00-00", "0000-00-00 00:00:00.000", "0000-00-00 10:00:00", "2025-00-15"];
+
+        assert_eq!(dates.map(|date| is_zero_date(&Kind::Timestamp, date.as_bytes())), [true, true, false, false]);
+        assert!(!is_zero_date(&Kind::Text, b"0000-00-00"));
     }
 
     #[test]

@@ -101,10 +101,12 @@ pub struct TableReport {
     pub rows: Vec<RowReport>,
     /// Settings that can cause these differences.
     pub causes: Vec<String>,
-    /// Columns that were not compared.
+    /// Columns that were not compared with the source database.
     pub ignored_columns: Vec<IgnoredColumn>,
     /// How its definition differs from its source's, without an effect on the verdict.
     pub remarks: Vec<String>,
+    /// Whether the run has seen everything that the sink has written to it.
+    pub completeness: Completeness,
     /// The repair that preceded this result.
     pub repair: Option<RepairReport>,
     /// Whether only the number of its rows could be compared, because it has no key and has changed meanwhile.
@@ -112,7 +114,27 @@ pub struct TableReport {
     pub is_only_counted: bool,
 }
 
+/// Whether a table's target still has everything that its sink has written since the last truncation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Completeness {
+    /// No file has been moved away. That holds for every target other than plain files.
+    #[default]
+    Whole,
+    /// A file names an earlier one that is gone.
+    LacksFiles,
+    /// Files may be gone.
+    Unproven,
+}
+
 impl TableReport {
+    /// Whether it differs only in ways that files which were moved away can explain. A loader may do that.
+    pub fn is_explained_by_moved_files(&self) -> bool {
+        self.completeness != Completeness::Whole
+            && !self.differences.is_empty()
+            && self.differences.keys().all(|kind| kind.is_about_stored_rows())
+    }
+
     /// Decides whether a repair with this `max_deletes` may delete the extra rows (invariant 15).
     pub fn check_deletes(&self, max_deletes: Option<u64>) -> Result<(), TooManyDeletes> {
         let extra = self.differences.get(&Difference::Extra).copied().unwrap_or(0);
@@ -146,6 +168,11 @@ pub enum Difference {
 }
 
 impl Difference {
+    /// Whether the target's rows cause it. The other kinds recur however often the rows are written again.
+    pub fn is_about_stored_rows(self) -> bool {
+        matches!(self, Self::Missing | Self::Extra | Self::Different | Self::Duplicated)
+    }
+
     /// The name in messages.
     pub fn name(self) -> &'static str {
         match self {
@@ -192,13 +219,24 @@ pub struct Values {
     pub actual: Option<String>,
 }
 
-/// A column that was not compared.
+/// A column that was not compared with the source database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IgnoredColumn {
     /// Its name.
     pub column: String,
     /// Why.
     pub reason: String,
+    /// Whether it was compared with the values that the source connector reads from that database.
+    #[serde(default)]
+    pub is_compared_as_sent: bool,
+}
+
+impl IgnoredColumn {
+    /// What has happened to it, and why. It follows "was".
+    pub fn treatment(&self) -> String {
+        let treatment = if self.is_compared_as_sent { "compared as the source sends it" } else { "not compared" };
+        format!("{treatment}: {}", self.reason)
+    }
 }
 
 /// The repair of a table.

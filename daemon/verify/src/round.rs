@@ -13,16 +13,17 @@
 use crate::{
     change_log::{Change, ChangeLog},
     control::Control,
-    coverage::Coverage,
+    coverage::{Coverage, Doubt},
     entry::{Detail, Entry, Origin},
+    failure::unverifiable_unless_transient,
     feed::{Feed, SharedSource, Sink},
     host::Source,
     judge::{History, Judgement},
     log::{Log, Offsets},
-    meaning::Comparer,
+    meaning::{Comparer, is_epoch, is_zero_date},
     pipeline::{Wire, unconverted},
     probe::is_transformed,
-    report::{Difference, RowReport, Values, Verdict},
+    report::{Completeness, Difference, RowReport, Values, Verdict},
     spill::Spill,
     tables::{Binding, Table, Tables, shown},
 };
@@ -326,6 +327,13 @@ impl Round {
                     (Cell::Text(b"null"), Cell::Null) if to.kind == Kind::Json && run.sink.target.is_change_log() => {
                         continue;
                     }
+                    // MySQL's zero date means "no date". A change log's key has the epoch, which no TIMESTAMP can hold.
+                    (Cell::Text(date), Cell::Null) if is_zero_date(from, date) => continue,
+                    (Cell::Text(date), Cell::Text(stored))
+                        if is_zero_date(from, date) && is_epoch(stored) && run.sink.target.is_change_log() =>
+                    {
+                        continue;
+                    }
                     (Cell::Text(_), Cell::Null) => Symptom::ValueChanged(from.clone()),
                     (Cell::Text(one), Cell::Text(other)) => {
                         match self.comparer.is_altered(from, one, &to.kind, other) {
@@ -393,16 +401,14 @@ impl Round {
     fn scan_change_log(&mut self, run: &mut Comparison<'_>, index: usize, layout: &Arc<Layout>) -> Result<u64> {
         let Comparison { control, sink, tables, feeds, .. } = run;
         let topics = tables.all[index].feeds.iter().flat_map(|feed| feeds[*feed].topics.iter().cloned()).collect();
-        let mut coverage = control.request.is_automatic.then(|| Coverage::begin(sink.host, &topics)).transpose()?;
+        let mut coverage = Coverage::begin(sink.host, &topics)?;
 
         let binding = tables.bind(layout);
         let mut pacer = control.pacer();
         let mut changes = ChangeLog::new(sink.host.spill_file()?, layout.key_columns > 0);
 
         let scanned = sink.target.scan_changes(layout, control.page_rows(), &mut |position, change| {
-            if let Some(coverage) = &mut coverage {
-                coverage.add(position);
-            }
+            coverage.add(position);
             if let LoggedChange::Write(row) | LoggedChange::Delete(row) = change {
                 let entry = tables.entry(&binding, row, false, Origin::Target);
                 let detail = self.detail(entry.hash, || binding.detail(row, self.has_values));
@@ -413,9 +419,15 @@ impl Round {
             }
             pacer.row()
         });
-        match coverage {
-            Some(coverage) => coverage.check(scanned, changes.last_truncation(), sink, control)?,
-            None => scanned?,
+
+        // A configuration error makes the table not verifiable, so that no automatic repair trusts a part of a log.
+        let is_automatic = control.request.is_automatic;
+        scanned.map_err(|error| if is_automatic { unverifiable_unless_transient(error) } else { error })?;
+
+        let doubt = coverage.doubt(changes.last_truncation(), sink, control)?;
+        tables.all[index].report.completeness = doubt.as_ref().map_or(Completeness::Whole, Doubt::completeness);
+        if is_automatic && let Some(doubt) = doubt {
+            return Err(ConnectorError::config(doubt.to_string()));
         }
 
         let mut rows = 0;

@@ -8,7 +8,7 @@ use crate::{
     pipeline::Stages,
     probe::{Probed, probe},
     repair::repair,
-    report::{Difference, IgnoredColumn, RepairReport, TableReport, Verdict},
+    report::{Completeness, Difference, IgnoredColumn, RepairReport, TableReport, Verdict},
     round::{Comparison, Round},
     spill::Spill,
     tables::{Table, Tables},
@@ -19,6 +19,7 @@ use levada_connector_api::{
 };
 
 use levada_env::{Rng, SystemRng, time::Duration};
+use levada_table_sync::TableRecord;
 use parking_lot::Mutex;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -140,7 +141,11 @@ fn compare<'a>(
 /// Finds the target tables of all source tables. A topic whose records no source table explains is never left out silently.
 fn discover(run: &mut Comparison<'_>) -> Result<()> {
     let (host, mut explained) = (run.sink.host, BTreeSet::<Arc<str>>::new());
+    let mut recorded = BTreeSet::new();
     for shared in run.sources {
+        let offsets = host.source_offsets(&shared.lock().name)?;
+        recorded.extend(TableRecord::all(&offsets).map(|record| record.topic));
+
         let (tables, topics) = {
             let mut source = shared.lock();
             explained.extend(source.retired_topics.iter().map(|topic| Arc::from(topic.as_str())));
@@ -183,6 +188,13 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
         if explained.contains(topic) {
             continue;
         }
+
+        // A work table that was created and dropped between two scans of the catalog has left only its topic.
+        let is_of_table = !is_routed && is_own(topic) && !host.has_other_source(topic);
+        if run.sink.target.is_change_log() && is_of_table && !recorded.is_empty() && !recorded.contains(&**topic) {
+            continue;
+        }
+
         let records = host.fetch(&position.partition, position.start)?.records.into_iter();
         let records = records.filter(|raw| !levada_table_sync::format::is_announcement(&raw.headers)).take(10);
         for (_, effect) in run.sink.effects(records.map(|raw| Ok(Some((position.partition.clone(), raw)))))? {
@@ -265,13 +277,23 @@ fn select(run: &mut Comparison<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Users may move or delete a sink's complete files, and nothing records that.
-fn removed_files(host: &dyn Host, feed: &Feed) -> String {
+/// Why the rows of a change log differ. Users may move or delete a sink's complete files.
+fn change_log_cause(host: &dyn Host, feed: &Feed, completeness: Completeness) -> String {
+    let cause = match completeness {
+        Completeness::Whole => {
+            "no file is missing, but rows may have been edited, or a migration may have changed them without events"
+        }
+        Completeness::LacksFiles => {
+            "files have been removed, as by a loader or a lifecycle rule, so a view of its current rows fails"
+        }
+        Completeness::Unproven => {
+            "rows or files may have been removed, as by a loader or a lifecycle rule, or a migration may have changed \
+             the rows without events"
+        }
+    };
+
     let remedy = host.resync_remedy("To write all rows again, run", &feed.source.lock().name, &feed.table.name);
-    format!(
-        "rows or files may have been removed, as by a loader or a lifecycle rule, or a migration may have changed the \
-         rows without events. {remedy}"
-    )
+    format!("{cause}. {remedy}")
 }
 
 /// Names the source columns that the configuration keeps from the target.
@@ -320,11 +342,13 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         let omitted = |column: &String| IgnoredColumn {
             column: column.clone(),
             reason: "the source's events lack it".to_owned(),
+            is_compared_as_sent: false,
         };
         report.ignored_columns.extend(feeds().flat_map(|feed| &feed.table.omitted).map(omitted));
         report.ignored_columns.extend(table.converted.iter().map(|column| IgnoredColumn {
             column: table.layout.columns[*column].name.clone(),
-            reason: "its type differs from the source's, so it was checked only against the source's events".to_owned(),
+            reason: "its type differs from the source's, so the conversion itself was not checked".to_owned(),
+            is_compared_as_sent: true,
         }));
         report.remarks.extend(feeds().filter_map(|feed| uncopied_columns(feed, table)));
         if let Some(rows) = table.archived_rows.filter(|rows| *rows > 0) {
@@ -342,11 +366,13 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         }
 
         report.causes.extend(generated_columns(table));
-        let is_change_log = run.sink.target.is_change_log();
-        let is_about_files = |kind: &Difference| !matches!(kind, Difference::Altered | Difference::Rejected);
-        if is_change_log && report.differences.keys().any(is_about_files) {
-            report.causes.extend(feeds().map(|feed| removed_files(run.sink.host, feed)));
+        let of_change_log = feeds().map(|feed| change_log_cause(run.sink.host, feed, table.report.completeness));
+        if run.sink.target.is_change_log() && report.differences.keys().any(|kind| kind.is_about_stored_rows()) {
+            report.causes.extend(of_change_log);
+        } else if report.completeness == Completeness::LacksFiles {
+            report.remarks.extend(of_change_log);
         }
+
         let is_filtered =
             run.sink.stages.may_filter() || feeds().any(|feed| feed.source.lock().stages.has_transforms());
         let may_be_skipped = [Difference::Missing, Difference::Different, Difference::Rejected];

@@ -105,7 +105,11 @@ impl Table {
     pub(crate) fn ignore(&mut self, column: usize, reason: &str) {
         if column >= self.layout.key_columns && !std::mem::replace(&mut self.ignored[column], true) {
             let column = self.layout.columns[column].name.clone();
-            self.report.ignored_columns.push(IgnoredColumn { column, reason: reason.to_owned() });
+            self.report.ignored_columns.push(IgnoredColumn {
+                column,
+                reason: reason.to_owned(),
+                is_compared_as_sent: false,
+            });
         }
     }
 

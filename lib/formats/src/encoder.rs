@@ -106,6 +106,14 @@ impl FileEncoder {
         self.encode(0, out, |writer, out| as_parquet(writer)?.end_row_group(out))
     }
 
+    /// Adds an entry to the footer of a Parquet file that has values. The other formats have no footer, and ignore it.
+    #[cfg(feature = "parquet")]
+    pub fn add_to_footer(&mut self, key: &str, value: String) {
+        if let Ok(writer) = as_parquet(&mut *self.writer) {
+            writer.add_to_footer(key, value);
+        }
+    }
+
     fn encode(
         &mut self,
         values: u64,

@@ -8,8 +8,8 @@ use crate::{
         Extension, Response, respond, respond_with_data, rows,
         verify::{
             Barrier, BarrierSignal, Causes, CompareCatalog, EffectHead, EndScan, Example, FindLostPosition,
-            HasPendingCascades, HasReached, HasRepaired, NextPage, Opened, PendingWork, Project, Projected,
-            RepairSignal, Reread, ScanSource, ScanTarget, Tables,
+            GetFileCoverage, HasPendingCascades, HasReached, HasRepaired, NextPage, Opened, PendingWork, Project,
+            Projected, RepairSignal, Reread, ScanSource, ScanTarget, Tables,
         },
     },
     verify::{Effect, Layout, SourceCheck, TargetCheck},
@@ -43,7 +43,7 @@ impl Session {
 
     pub(super) fn open_target(&mut self, check: Option<Box<dyn TargetCheck>>) -> Option<Opened> {
         let check = check?;
-        let opened = Opened { is_change_log: check.is_change_log() };
+        let opened = Opened { is_change_log: check.is_change_log(), sees_whole_target: check.sees_whole_target() };
         self.0 = State::Open(Check::Target(check));
         Some(opened)
     }
@@ -134,6 +134,7 @@ fn of_target(check: &mut dyn TargetCheck, name: &str, request: &[u8]) -> Respons
         Project::NAME => respond_with_data(request, |Project {}, batch| {
             Ok(encode_effects(&check.project(&read_sink(Bytes::copy_from_slice(batch))?)?))
         }),
+        GetFileCoverage::NAME => respond(request, |GetFileCoverage {}| check.file_coverage()),
         CompareCatalog::NAME => respond(request, |CompareCatalog { layout }| check.compare_catalog(&layout)),
         Causes::NAME => respond(request, |Causes { symptom }| Ok(check.causes(&symptom))),
         _ => Ok(None),

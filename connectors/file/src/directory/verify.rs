@@ -2,7 +2,7 @@
 
 use super::target::{Directory, relative};
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_file_sink::sink::{Catalog, StoredFiles};
+use levada_connector_file_sink::sink::{Catalog, Existing, StoredFiles};
 use levada_connector_support::local_files;
 use std::{
     fs::{self, File},
@@ -31,6 +31,10 @@ impl StoredFiles for Directory {
 
         listed.map_err(|error| ConnectorError::fatal(error.to_string()))?;
         outcome
+    }
+
+    fn attributes(&self, name: &str) -> Result<Option<Existing>> {
+        self.inspect(name).map_err(|error| ConnectorError::fatal(error.to_string()))
     }
 }
 

@@ -407,7 +407,7 @@ impl Target {
             let owned = assignment
                 .get(first.slot)
                 .ok_or_else(|| ConnectorError::fatal("a closed partition has buffered rows"))?;
-            offsets.numbering = self.history.as_ref().map(|history| history.numbering(last.offset));
+            offsets.numbering = self.history.as_ref().map(|history| history.numbering(last.offset, owned));
             offsets.origin = self.history.as_ref().map(|history| history.origin.clone());
             offsets.advance(
                 &owned.partition,

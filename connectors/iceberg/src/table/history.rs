@@ -21,6 +21,8 @@ use xxhash_rust::xxh3::xxh3_64;
 enum Loss {
     #[error("it began after some of the source table's changes")]
     LateStart,
+    #[error("some changes had expired when this sink took it over")]
+    Expired,
     #[error("its topic was recreated, or its offsets were changed")]
     Discontinuity,
     #[error("the cluster was restored, so the source may send some changes again")]
@@ -94,7 +96,7 @@ impl History {
             ));
         }
 
-        let Numbering { base, end } = stored.numbering.unwrap_or_default();
+        let Numbering { base, end, .. } = stored.numbering.unwrap_or_default();
         self.base = base.max(end.saturating_sub(offset));
 
         let is_first = stored.get(&owned.partition).is_none();
@@ -104,13 +106,31 @@ impl History {
             self.unreported = Some(Loss::Restore);
         } else if is_first && offset > 0 && (owned.is_trimmed || owned.start > Some(0)) {
             self.unreported = Some(Loss::LateStart);
+        } else if self.read_end_offset(stored, owned).is_some_and(|end| owned.late_start() > Some(end)) {
+            self.unreported = Some(Loss::Expired);
         }
         Ok(())
     }
 
+    /// The offset up to which the table has all records of the topic. `None` if a restore may have reused offsets.
+    pub(super) fn read_end_offset(&self, stored: &Offsets, owned: &Owned) -> Option<i64> {
+        if stored.origin.as_ref() != Some(&self.origin) {
+            return None;
+        }
+
+        // A user may have changed the offset since the last commit.
+        let next = stored.get(&owned.partition)?.next;
+        let numbering = stored.numbering.filter(|numbering| numbering.base.saturating_add(next) == numbering.end);
+        Some(next.saturating_add(numbering.map_or(0, |numbering| numbering.trailing)))
+    }
+
     /// The numbering after a commit that ends with the record at `last_offset`.
-    pub(super) fn numbering(&self, last_offset: i64) -> Numbering {
-        Numbering { base: self.base, end: self.base.saturating_add(last_offset + 1) }
+    pub(super) fn numbering(&self, last_offset: i64, owned: &Owned) -> Numbering {
+        let next = last_offset + 1;
+        let has_later_records = owned.next.max(owned.replay_end) > next;
+        let trailing = if has_later_records { 0 } else { (owned.consumed - next).max(0) };
+
+        Numbering { base: self.base, end: self.base.saturating_add(next), trailing }
     }
 
     pub(super) fn note_replaced(&mut self, column: String) {

@@ -107,6 +107,12 @@ impl TableSink {
         Ok(())
     }
 
+    /// Where a new sink continues a loaded history.
+    pub(crate) fn history_end_offset(&self, owned: &Owned) -> Option<i64> {
+        let target = self.target.as_ref()?;
+        target.history.as_ref()?.read_end_offset(&target.offsets, owned)
+    }
+
     /// The name of a history, whose lane is known by its topic.
     pub(crate) fn history_name(&self) -> Option<String> {
         self.history_of.is_some().then(|| self.ident.to_string())

@@ -45,6 +45,11 @@ pub(super) fn push(kind: &Type, value: &Value, text: &mut Vec<u8>, row: &mut Row
     let _ = match (kind, value) {
         (_, Value::Null) => return row.push(Cell::Null),
         (_, Value::String(string)) => return row.push(Cell::Text(string.as_bytes())),
+        // The sink stores infinity as the type's largest value, as DuckDB does.
+        (Type::Date, Value::Int32(days)) if days.saturating_abs() == i32::MAX => infinity(*days < 0, text),
+        (Type::Timestamp | Type::Timestamptz, Value::Int64(micros)) if micros.saturating_abs() == i64::MAX => {
+            infinity(*micros < 0, text)
+        }
         (Type::Date, Value::Int32(days)) => date((*days).into(), text).and(era((*days).into(), text)),
         (Type::Time, Value::Int64(micros)) => clock(*micros, text),
         (Type::Timestamp | Type::Timestamptz, Value::Int64(micros)) => {
@@ -74,6 +79,10 @@ pub(super) fn push(kind: &Type, value: &Value, text: &mut Vec<u8>, row: &mut Row
     row.push(Cell::Text(text));
 }
 
+fn infinity(is_negative: bool, text: &mut Vec<u8>) -> std::io::Result<()> {
+    text.write_all(if is_negative { b"-infinity" } else { b"infinity" })
+}
+
 /// A nested value whose decimals are text, because a file pads their bytes.
 fn normalized(kind: &Type, value: &Value) -> Value {
     match (kind, value) {
@@ -92,5 +101,19 @@ fn normalized(kind: &Type, value: &Value) -> Value {
             entries.iter().map(|(one, other)| (normalized(&key.kind, one), normalized(&item.kind, other))).collect(),
         ),
         _ => value.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_dates_and_times_are_infinite() {
+        let mut row = Row::default();
+        push(&Type::Date, &Value::Int32(-i32::MAX), &mut Vec::new(), &mut row);
+        push(&Type::Timestamptz, &Value::Int64(i64::MAX), &mut Vec::new(), &mut row);
+
+        assert_eq!([0, 1].map(|index| row.text(index).unwrap()), ["-infinity", "infinity"]);
     }
 }

@@ -226,6 +226,10 @@ impl TargetCheck for HistoryVerifier {
         true
     }
 
+    fn sees_whole_target(&self) -> bool {
+        true
+    }
+
     fn scan_changes(
         &mut self,
         layout: &Layout,

@@ -1,8 +1,9 @@
 //! Downloads the bucket's objects for a verification, one at a time.
 
+use super::object::existing;
 use crate::{config::StoreSettings, doctor};
 use levada_connector_api::{ConnectorError, Result};
-use levada_connector_file_sink::sink::StoredFiles;
+use levada_connector_file_sink::sink::{Existing, StoredFiles};
 use levada_connector_support::{disk_space::free_bytes, nameless_file, spill_directory};
 use levada_store::{Error, ErrorKind, Listed, NextPage, Store};
 use std::{
@@ -71,5 +72,10 @@ impl StoredFiles for StoredObjects {
             next = listing.next;
         }
         Ok(())
+    }
+
+    fn attributes(&self, name: &str) -> Result<Option<Existing>> {
+        let info = self.client.head(&(), name).map_err(|error| doctor::explained(&self.store, error))?;
+        Ok(info.as_ref().map(existing))
     }
 }

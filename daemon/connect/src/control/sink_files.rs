@@ -151,12 +151,13 @@ impl Target {
             // The last file may be from before a change of the sink's routers or its prefix.
             let has_moved = stored.folder.is_some() && path.is_some() && stored.folder != path;
             let has_data = has_data && !has_moved;
+            let last_file = stored.last_file.as_ref().filter(|_| has_data).map(|file| file.name.clone());
 
             let table = tables.get(&topic);
             let other = if chain.adds_row_keys { Contents::KeyedRows } else { Contents::Records };
             let contents = table.map_or(other, |table| table.contents.clone());
             let table = table.map(|table| table.name.clone());
-            folders.push((TopicFolder { topic, table, path, has_data, contents }, stored));
+            folders.push((TopicFolder { topic, table, path, has_data, last_file, contents }, stored));
         }
 
         forget_mixed_tables(&mut folders);

@@ -1,6 +1,6 @@
 //! A sink task's position in each of its partitions. Pure state.
 
-use levada_connector_api::{Committed, TopicPartition};
+use levada_connector_api::{Committed, TopicPartition, cluster::TRIMMED};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
@@ -67,7 +67,11 @@ impl Offsets {
     /// Consumption continues at `offset`. False if the partition is not owned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let Some(entry) = self.entries.get_mut(partition) else { return false };
-        entry.consumed = entry.consumed.and(Some(offset));
+
+        // A new change log continues where its target ends. The commit shows that, even if no record ever arrives.
+        if entry.consumed.is_some() || entry.metadata == TRIMMED {
+            entry.consumed = Some(offset);
+        }
         entry.is_rewound |= Some(offset) < entry.committed;
         true
     }

@@ -2,6 +2,7 @@
 
 use super::{
     ADDED, FileFormat, FolderFormat, LogQuery, Query,
+    links::{missing_files, unless_missing},
     sql::{distinct, list, literal, quoted, unused_name, with_columns},
 };
 use levada_table_sync::format::keyed_rows::FILE_COLUMNS;
@@ -18,6 +19,8 @@ pub struct LogFolder<'a> {
     pub format: FolderFormat,
     /// Whether it is known to have files. DuckDB fails on a folder without any, so otherwise the query checks first.
     pub has_data: bool,
+    /// The name of the newest file that its sink is known to have completed.
+    pub last_file: Option<&'a str>,
     /// Distinguishes the query's variables from those of other queries, regardless of case.
     pub label: &'a str,
 }
@@ -55,17 +58,30 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
         let format = match self.format {
             FolderFormat::Files(format) if table.is_redefined => format,
-            _ => return self.query(table.current_rows(&self.relation(&empty))),
+            _ => return self.whole_table(table, &self.relation(&empty)),
         };
 
         // DuckDB cannot unite all types with those of earlier files, and a view cannot choose its own files.
         let files = format!("{} files", self.label);
         let has_file_name = stored.iter().chain(&table.former).any(|name| name.eq_ignore_ascii_case(FILE_NAME));
         let latest = self.since_truncation(format, &format!("getvariable({})", literal(&files)), has_file_name);
-        let mut query = self.query(table.current_rows(&self.unless_empty(latest, &empty)));
+        let mut query = self.whole_table(table, &self.unless_empty(latest, &empty));
 
         query.variables.push(set_variable(&files, &self.latest_files(format, &stored)));
         Query { has_fixed_files: true, ..query }
+    }
+
+    /// The query for the rows of `table`, given the relation of its changes. It fails if a file is known to be missing.
+    fn whole_table(self, table: &LogQuery, changes: &str) -> Query {
+        let rows = table.current_rows(changes);
+        if self.format != FolderFormat::Files(FileFormat::Parquet) {
+            return self.query(rows);
+        }
+
+        let stored = table.stored_names();
+        let file = unused_name("__file", &[stored.as_slice(), &table.former].concat());
+        let missing = missing_files(&self.pattern(), self.last_file, self.label, &file);
+        self.query(unless_missing(&rows, stored.len(), &self.unless_empty(missing, &["message".to_owned()])))
     }
 
     fn query(self, select: String) -> Query {

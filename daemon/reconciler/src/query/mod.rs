@@ -1,6 +1,7 @@
 //! Generates the DuckDB queries that return a table's rows from a sink's files. Pure.
 
 mod folder;
+mod links;
 mod sql;
 mod table;
 

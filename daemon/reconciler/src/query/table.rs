@@ -93,7 +93,13 @@ impl LogQuery {
 
     /// The finding of a sink that writes `table` to the directory `topic`.
     pub(crate) fn finding(&self, table: &str, topic: &str, format: FileFormat) -> Diagnostic {
-        let folder = LogFolder { path: topic, format: FolderFormat::Files(format), has_data: true, label: topic };
+        let folder = LogFolder {
+            path: topic,
+            format: FolderFormat::Files(format),
+            has_data: true,
+            last_file: None,
+            label: topic,
+        };
 
         // A remedy has one line.
         let sql = folder.current_rows(self).to_string().lines().map(str::trim_start).collect::<Vec<_>>().join(" ");

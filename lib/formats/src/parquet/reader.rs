@@ -173,6 +173,12 @@ impl ParquetReader {
         })
     }
 
+    /// The value of an entry in the footer's metadata.
+    pub fn footer_value(&self, key: &str) -> Option<&str> {
+        let entries = self.file.metadata.file_metadata().key_value_metadata()?;
+        entries.iter().find(|entry| entry.key == key)?.value.as_deref()
+    }
+
     fn next_row(&mut self) -> Result<Option<Value>> {
         while self.group.decoded_rows == 0 {
             if self.group.remaining_rows == 0 {

@@ -12,6 +12,7 @@ use parquet::{
     basic::{BrotliLevel, Compression, GzipLevel, ZstdLevel},
     errors::ParquetError,
     file::{
+        metadata::KeyValue,
         properties::{EnabledStatistics, WriterProperties},
         writer::SerializedFileWriter,
     },
@@ -134,6 +135,12 @@ impl ParquetWriter {
         begun.end_row_group(out).map_err(failed)?;
         begun.file.inner_mut().shrink_to_fit();
         Ok(())
+    }
+
+    pub(crate) fn add_to_footer(&mut self, key: &str, value: String) {
+        if let Some(begun) = &mut self.begun {
+            begun.file.append_key_value_metadata(KeyValue::new(key.to_owned(), value));
+        }
     }
 
     /// Adds rows of `schema` through `push`, and encodes what is due. Rejected rows do not define the file's schema.

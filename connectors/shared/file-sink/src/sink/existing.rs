@@ -1,5 +1,6 @@
 //! What is stored with each file, and the one rule for a name that is taken (invariant 20). Pure.
 
+use super::chain::{Link, word};
 use std::sync::Arc;
 
 /// Identifies the sink that has written a file.
@@ -66,23 +67,34 @@ pub struct Range {
     pub complete_below: i64,
     /// From this offset to the file's end, a change log has only changes that may be repeated: see `Stamp`.
     pub repeatable_from: Option<i64>,
+    /// Set in the last of a change log's files that were closed together: the sink had read the topic up to this offset,
+    /// and had no further record to write. It includes the markers and tombstones after the last record.
+    pub read_end_offset: Option<i64>,
+    /// Its place among the files of a change log.
+    pub link: Option<Link>,
 }
 
 impl Range {
     /// The form in which a target stores it.
     pub fn encode(self) -> String {
-        let repeatable_from = self.repeatable_from.map(|offset| format!(" {offset}")).unwrap_or_default();
-        format!("{} {} {}{repeatable_from}", self.last, self.count, self.complete_below)
+        let Self { last, count, complete_below, repeatable_from, read_end_offset, link } = self;
+        let link = link.map(Link::encode).unwrap_or_default();
+        let text =
+            format!("{last} {count} {complete_below} {} {} {link}", word(repeatable_from), word(read_end_offset));
+
+        if link.is_empty() { text.trim_end_matches([' ', '-']).to_owned() } else { text }
     }
 
     /// The reverse of [`Self::encode`].
     pub fn decode(text: &str) -> Option<Self> {
-        let mut words = text.split(' ');
+        let mut words = text.splitn(6, ' ');
         Some(Self {
             last: words.next()?.parse().ok()?,
             count: words.next()?.parse().ok()?,
             complete_below: words.next()?.parse().ok()?,
             repeatable_from: words.next().and_then(|offset| offset.parse().ok()),
+            read_end_offset: words.next().and_then(|offset| offset.parse().ok()),
+            link: words.next().and_then(Link::decode),
         })
     }
 }

@@ -14,7 +14,8 @@
 //! step 1. A task that has lost its partitions cannot do step 1, so it never completes a file that the new owner does
 //! not know about.
 //!
-//! With `preset=changes`, a partition's files appear in the order of their first records ([`sequence`]).
+//! With `preset=changes`, a partition's files appear in the order of their first records ([`sequence`]). Each names
+//! the one before it ([`chain`]).
 //!
 //! The offsets alone cannot show that the target is ahead after a restore, or is another one. The [`ledger`] finds that
 //! out before a partition is written, and [`existing`] decides about a name that is taken all the same.
@@ -29,6 +30,7 @@
 
 mod batch;
 mod boundary;
+mod chain;
 mod column_log;
 mod columnar;
 mod compatibility;
@@ -60,6 +62,7 @@ mod writers;
 mod written;
 
 pub use crate::{name_range::NameRange, native::NativeTypes};
+pub use chain::Link;
 pub use column_log::{ColumnStore, MAX_COLUMNS_BYTES};
 pub use compatibility::Compatibility;
 pub use content::{Content, Field};

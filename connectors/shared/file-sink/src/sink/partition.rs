@@ -4,6 +4,7 @@ use super::{
     Author, Content, Field, Layout, Origin, Rotation, Settings,
     batch::Batch,
     boundary::{self, Boundary},
+    chain::{Chain, Tail},
     columnar::Columnar,
     compatibility::Fit,
     inference::{FileColumns, Inference},
@@ -81,14 +82,15 @@ pub(super) struct OpenFile {
 struct Closed {
     boundary: Boundary,
     files: Vec<OpenFile>,
-    /// The name of the last file with values, without its extension.
-    last_name: Option<Arc<str>>,
+    /// The name of the last file with values, without its extension, and its first offset.
+    last_name: Option<(Arc<str>, i64)>,
     stage: Stage,
 }
 
 impl Closed {
     fn new(boundary: Boundary, files: Vec<OpenFile>, stage: Stage) -> Self {
-        let last_name = files.iter().rfind(|file| !file.tombstones).map(|file| Arc::clone(&file.name));
+        let last_name =
+            files.iter().rfind(|file| !file.tombstones).map(|file| (Arc::clone(&file.name), file.origin.start));
         Self { boundary, files, last_name, stage }
     }
 }
@@ -110,6 +112,10 @@ pub(super) struct Release {
     pub complete_below: i64,
     /// See [`Stamp::repeatable_from`].
     pub repeatable_from: Option<i64>,
+    /// No record before this offset is left for a later file.
+    pub read_end_offset: i64,
+    /// Set in a change log.
+    pub chain: Option<Arc<Chain>>,
     /// How many of them are not complete.
     pub left: Arc<AtomicUsize>,
 }
@@ -130,6 +136,10 @@ pub(super) struct Partition {
     columnar: Option<Columnar>,
     /// Set by the first file, if the files have to appear in order.
     sequence: Option<Arc<Sequence>>,
+    /// Set by the first record of a change log.
+    chain: Option<Arc<Chain>>,
+    /// The offset up to which the topic had been read at the last commit.
+    consumed: i64,
     /// The offset of the oldest record that is not in a complete file.
     base: Option<i64>,
     committed: Option<Position>,
@@ -216,6 +226,8 @@ impl Partition {
             inference: settings.inference_rules().map(|rules| Inference::new(rules, &committed.metadata)),
             columnar: Columnar::new(settings),
             sequence: None,
+            chain: None,
+            consumed: 0,
             base: committed.offset,
             committed: committed.offset.map(|offset| (offset, committed.metadata.clone())),
             offered: None,
@@ -276,6 +288,7 @@ impl Partition {
         id: &mut u64,
     ) -> Result<Taken> {
         let offset = record.offset();
+        self.begin_chain(offset);
         self.reach(offset);
         self.base.get_or_insert(offset);
         let clock = self.clock_of(offset, arrival.now);
@@ -330,6 +343,21 @@ impl Partition {
             self.close_open(self.open.end);
         }
         Ok(Taken { bytes, followers })
+    }
+
+    /// Continues the chain of a change log's files, unless that has happened before the record at `offset`.
+    fn begin_chain(&mut self, offset: i64) {
+        if self.chain.is_some() {
+            return;
+        }
+        let Some(stamp) = self.stamp.as_mut().filter(|stamp| stamp.record.is_some()) else { return };
+
+        let planned_end = self.plan.back().map(|boundary| boundary.end);
+        let start = self.base.unwrap_or(offset);
+        let tail = stamp.tail.unwrap_or_else(|| Tail::adopted(stamp, &self.layout, start, planned_end));
+
+        stamp.tail = Some(tail);
+        self.chain = Some(Chain::new(tail, stamp.base()));
     }
 
     /// Adds the leading records of `later` to the columns of the file that has just taken `first`, and returns their number.
@@ -599,12 +627,19 @@ impl Partition {
 
     /// The offset below which all records are in complete files. `consumed` is the next offset after the last put.
     pub(super) fn complete_below(&mut self, consumed: i64, now: i64) -> i64 {
+        self.consumed = consumed;
         self.reach(consumed);
         while let Some(Closed { boundary, last_name, stage: Stage::Released(left), .. }) = self.closed.front()
             && left.load(Ordering::Acquire) == 0
         {
-            if let (Some(stamp), Some(name)) = (&mut self.stamp, last_name) {
-                stamp.last_file = Some(CompletedFile { name: format!("{name}{}", self.extension), completed_ms: now });
+            if let (Some(stamp), Some((name, start))) = (&mut self.stamp, last_name) {
+                stamp.tail = self.chain.as_ref().and_then(|chain| chain.take_tail(boundary.end).or(stamp.tail));
+
+                // A view expects this file, which is not created if all its records were rejected.
+                if stamp.tail.is_none_or(|tail| tail.file == Some(stamp.base().saturating_add(*start))) {
+                    stamp.last_file =
+                        Some(CompletedFile { name: format!("{name}{}", self.extension), completed_ms: now });
+                }
             }
 
             self.base = Some(boundary.end);
@@ -646,11 +681,17 @@ impl Partition {
     pub(crate) fn take_released(&mut self) -> Vec<Release> {
         let complete_below = self.base.unwrap_or(0);
         let repeatable_from = self.stamp.as_ref().and_then(|stamp| stamp.repeatable_from);
+        let last_end = self.closed.back().map(|closed| closed.boundary.end);
+        let unwritten = if self.open.records > 0 { self.open.start } else { self.consumed };
+        let read_end_offset = |end: i64| if Some(end) == last_end { end.max(unwritten) } else { end };
+
         let released = self.closed.iter_mut().filter_map(|closed| match &closed.stage {
             Stage::Released(left) if !closed.files.is_empty() => Some(Release {
                 files: mem::take(&mut closed.files),
                 complete_below,
                 repeatable_from,
+                read_end_offset: read_end_offset(closed.boundary.end),
+                chain: self.chain.clone(),
                 left: Arc::clone(left),
             }),
             _ => None,

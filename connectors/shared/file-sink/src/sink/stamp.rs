@@ -1,10 +1,8 @@
 //! The stored formats by which a sink recognizes its target: the target record, and the stamp on each committed offset.
 
+use super::chain::Tail;
 use levada_connector_api::inventory::CompletedFile;
 use serde::{Deserialize, Serialize};
-
-/// The step between two bases of a folder. It exceeds a topic's offsets, also with those that restores skip.
-pub(super) const BASE_STEP: i64 = 1_000_000_000_000;
 
 /// Why a table's files lack rows until its next truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +28,9 @@ pub(super) struct TargetRecord {
     /// The connector.
     pub owner: String,
     pub topic_id: Option<String>,
+    /// The topic's name after the transforms, if that differs. It names the folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routed_topic: Option<String>,
     /// The hash of the keys that select the folder.
     pub location: String,
     /// The highest number of `target.accept` that has been used up.
@@ -66,7 +67,10 @@ pub(super) struct Stamp {
     /// The hash of the directory or bucket, for a sink that keeps no target record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub root: Option<u64>,
-    /// The partition's newest file. It is only used in reports.
+    /// What a change log's next file follows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tail: Option<Tail>,
+    /// The partition's newest file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_file: Option<CompletedFile>,
 }

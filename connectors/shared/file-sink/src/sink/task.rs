@@ -129,6 +129,10 @@ impl SinkTask for FilesTask {
                 running.abandon(old);
             }
         }
+        if let Some(ledger) = &mut running.ledger {
+            ledger.resume(added, &running.writers, &*running.context)?;
+        }
+
         let layout = &running.settings.layout;
         running.writers.clear(added.iter().filter_map(|committed| layout.name_range(&committed.partition)).collect());
         Ok(())
@@ -437,15 +441,8 @@ impl Running {
     fn hand_over(&mut self) {
         for partition in self.partitions.values_mut() {
             for released in partition.take_released() {
-                for file in released.files {
-                    self.held = self.held.saturating_sub(file.batch.bytes());
-                    self.writers.finish(
-                        file,
-                        released.complete_below,
-                        released.repeatable_from,
-                        Arc::clone(&released.left),
-                    );
-                }
+                self.held = self.held.saturating_sub(released.files.iter().map(|file| file.batch.bytes()).sum());
+                self.writers.finish(released);
             }
         }
     }

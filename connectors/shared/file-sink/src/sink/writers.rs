@@ -7,17 +7,20 @@
 use super::{
     Catalog, Content, FileKind, NameRange, Origin, Output, Range, RetryPolicy, Settings, Target,
     batch::{Batch, Chunk},
+    chain::Chain,
     column_log::ColumnLog,
     content::Rows,
     inference::FileColumns,
-    partition::OpenFile,
+    partition::{OpenFile, Release},
     pool::Pool,
     record_keys::KeyWriter,
     sequence::{Sequence, route},
     turns::{Turn, Turns},
 };
 use crate::native::Rewriter;
-use levada_connector_api::{ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use levada_connector_api::{
+    ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext, TopicPartition, inventory::LINK_KEY,
+};
 use levada_connector_support::{
     plain_json::{column_findings, with_value},
     problems::Problems,
@@ -107,7 +110,7 @@ enum End {
     Nothing,
     RowGroup,
     /// The file. The counter is decremented once it is complete.
-    File(Range, Arc<AtomicUsize>),
+    File(Range, Option<Arc<Chain>>, Arc<AtomicUsize>),
 }
 
 enum Message {
@@ -273,17 +276,26 @@ impl Writers {
         self.send(file, batch, End::RowGroup);
     }
 
-    /// Writes the rest of a file, completes it, and decrements `left`.
-    pub(super) fn finish(
-        &self,
-        mut file: OpenFile,
-        complete_below: i64,
-        repeatable_from: Option<i64>,
-        left: Arc<AtomicUsize>,
-    ) {
-        let range = Range { last: file.last, count: file.count, complete_below, repeatable_from };
-        let batch = file.batch.take();
-        self.send(&file, batch, End::File(range, left));
+    /// Writes the rest of each file, completes it, and decrements the counter.
+    pub(super) fn finish(&self, released: Release) {
+        let Release { files, complete_below, repeatable_from, read_end_offset, chain, left } = released;
+        let last_id = files.iter().rfind(|file| !file.tombstones).map(|file| file.id);
+
+        for mut file in files {
+            let ends_group = chain.is_some() && Some(file.id) == last_id;
+            let read_end_offset = ends_group.then_some(read_end_offset);
+            let range = Range {
+                last: file.last,
+                count: file.count,
+                complete_below,
+                repeatable_from,
+                read_end_offset,
+                link: None,
+            };
+
+            let batch = file.batch.take();
+            self.send(&file, batch, End::File(range, chain.clone(), Arc::clone(&left)));
+        }
     }
 
     /// Aborts the unfinished files of earlier tasks that have these names.
@@ -516,10 +528,21 @@ impl Worker {
             self.files.insert(job.id, files);
             return Err(error);
         }
-        let End::File(range, left) = job.end else {
+        let End::File(mut range, chain, left) = job.end else {
             self.files.insert(job.id, files);
             return Ok(());
         };
+
+        if let Some((chain, values)) = chain.zip(files.first_mut())
+            && !job.tombstones
+            && values.encoder.written() > 0
+        {
+            range.link = chain.append(job.origin.start, range.last, range.read_end_offset.is_some());
+            if let Some(link) = range.link {
+                values.encoder.add_to_footer(LINK_KEY, link.encode());
+            }
+        }
+
         // Finish the values file last, so that a source that finds it also finds the files with its keys, headers and
         // timestamps.
         files.into_iter().rev().try_for_each(|file| file.finish(range, &mut turn, &retry_policy))?;

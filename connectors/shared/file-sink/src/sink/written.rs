@@ -1,7 +1,7 @@
 //! Finds the last file of each topic partition among the names in a target.
 
-use super::{Catalog, CatalogError, Layout, stamp::BASE_STEP};
-use levada_connector_api::{ConnectorError, Result, TopicPartition, verify::Written};
+use super::{Catalog, CatalogError, Layout};
+use levada_connector_api::{ConnectorError, Result, TopicPartition, cluster::BASE_STEP, verify::Written};
 use regex::{Regex, escape};
 use std::{collections::BTreeMap, ops::ControlFlow};
 

@@ -4,12 +4,13 @@ import { get, isAdmin, path, post, remove } from "./api.js";
 
 const words = name => name.replace("_", " ");
 const rowText = row => `${words(row.kind)} ${Object.entries(row.key).map(([name, value]) => `${name}=${value}`).join(", ")} ${row.columns.join(", ")} ${row.reason ?? ""}`;
+const columnText = one => `column ${one.column} was ${one.is_compared_as_sent ? "compared as the source sends it" : "not compared"}: ${one.reason}`;
 
 // A stored result, which has no id, has only the verdicts.
 function tableRow(one, hasCounts) {
   const counts = Object.entries(one.differences).map(([kind, rows]) => `${count(rows)} ${words(kind)}`).join(", ");
   const notes = [counts, one.reason, one.repair?.reason, ...one.rows.slice(0, 10).map(rowText), ...one.causes, ...one.remarks ?? [],
-    ...one.ignored_columns.map(({ column, reason }) => `column ${column} was not compared: ${reason}`)];
+    ...one.ignored_columns.map(columnText)];
   return h("tr", {}, h("td", {}, one.table), h("td", {}, words(one.verdict)),
     ...[one.source_rows, one.target_rows].map(rows => h("td", {}, hasCounts ? count(rows) : "")),
     h("td", {}, notes.filter(Boolean).map(note => h("div", {}, note))));

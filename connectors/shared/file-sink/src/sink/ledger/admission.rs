@@ -8,6 +8,7 @@ use super::{
 };
 use crate::sink::{
     Author, Catalog, CatalogError, Settings, StoredRecord,
+    chain::Tail,
     published::Published,
     stamp::{Incomplete, Stamp, TargetRecord},
 };
@@ -130,6 +131,11 @@ impl Admission {
             return Ok(Outcome::Admitted(Box::new(stamp), Published::default()));
         };
 
+        let last_file = Some(end.last.base + end.last.start);
+        if stamp.record.is_some() && stamp.tail.is_none_or(|tail| tail.file < last_file) {
+            stamp.tail = Some(Tail::new(last_file, end.last.base.saturating_add(end.published.end_offset())));
+        }
+
         // The table is read again, which also repairs a file that may be missing before the last one.
         let is_accepted = stamp.record.as_ref().is_some_and(|record| record.incomplete == Some(Incomplete::UnknownEnd));
         if is_accepted && !end.last.has_known_end {
@@ -139,6 +145,28 @@ impl Admission {
             found.push(reports::repeated(&self.place.topic, end.last));
         }
         Ok(Outcome::Admitted(Box::new(stamp), end.published))
+    }
+
+    /// Where an earlier sink has left off, if the target proves that. It stands in for the first record of a new sink.
+    pub(super) fn resumption(&self, catalog: &dyn Catalog) -> Result<Option<First>, CatalogError> {
+        let Some(folders) = &self.sink.folders else { return Ok(None) };
+        let StoredRecord::Found(record) = folders.read(catalog, &self.place)? else { return Ok(None) };
+
+        let has_same_log = record.cluster_id == self.sink.cluster.id
+            && record.recoveries == self.author.recoveries
+            && record.topic_id == self.topic_id;
+        if !has_same_log || record.is_reset {
+            return Ok(None);
+        }
+
+        let topic = record.routed_topic.map_or_else(|| Arc::clone(&self.place.topic), Arc::from);
+        let place = TopicPartition { topic: Arc::clone(&topic), partition: self.place.partition };
+        let end = Survey { place, ..self.survey(catalog) }.end(i64::MAX)?;
+
+        let offset = end
+            .filter(|end| end.last.has_known_end && end.last.base == record.base)
+            .and_then(|end| end.read_end_offset);
+        Ok(offset.map(|offset| First { topic, offset, is_truncation: false, is_owned: false }))
     }
 
     /// Whether the cluster has been restored since the folder was last admitted.
@@ -164,7 +192,7 @@ impl Admission {
         }
 
         // An aborted transaction also leaves a hole before the first record, so only a trimmed topic counts.
-        let written = end.map_or(0, |end| end.published.end_offset());
+        let written = end.map_or(0, |end| end.published.end_offset().max(end.read_end_offset.unwrap_or(0)));
         let has_hole = self.first.as_ref().is_some_and(|first| first.offset > written && !first.is_truncation);
         Ok(Start::New { is_late: stamp.is_trimmed && has_hole, last: end.map(|end| end.last) })
     }
@@ -181,12 +209,14 @@ impl Admission {
     }
 
     fn own_record(&self, location: String) -> TargetRecord {
+        let routed = self.first.as_ref().filter(|first| first.topic != self.place.topic);
         TargetRecord {
             id: uuid::Uuid::new_v4().simple().to_string(),
             cluster_id: self.sink.cluster.id.clone(),
             recoveries: self.author.recoveries,
             owner: self.sink.name.chars().take(MAX_OWNER_CHARS).collect(),
             topic_id: self.topic_id.clone(),
+            routed_topic: routed.map(|first| first.topic.to_string()),
             location,
             acceptance: self.sink.acceptance,
             ..TargetRecord::default()

@@ -3,8 +3,9 @@
 use super::survey::LastFile;
 use crate::sink::{
     StoredRecord,
-    stamp::{BASE_STEP, Incomplete, TargetRecord},
+    stamp::{Incomplete, TargetRecord},
 };
+use levada_connector_api::cluster::BASE_STEP;
 
 /// What the partition's offset says.
 #[derive(Clone, Copy, Debug)]

@@ -4,9 +4,8 @@ use super::folders::file_type;
 use crate::sink::{
     Author, Catalog, CatalogError, Settings, WrittenFiles,
     published::{Published, PublishedFile},
-    stamp::BASE_STEP,
 };
-use levada_connector_api::TopicPartition;
+use levada_connector_api::{TopicPartition, cluster::BASE_STEP};
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 /// The most files that are kept from a listing (invariant 9). Only those that were in flight together matter.
@@ -34,6 +33,8 @@ pub(super) struct LastFile {
 pub(super) struct End {
     pub last: LastFile,
     pub published: Published,
+    /// How far the writer of the last file had read the topic, if that file says so.
+    pub read_end_offset: Option<i64>,
     /// Whether `published` may lack records that the files have.
     pub is_uncertain: bool,
     /// From this offset on, the files have only changes that a source may send again. `i64::MAX` if one does not say.
@@ -127,6 +128,7 @@ impl Survey<'_> {
             let end = found.get_or_insert(End {
                 last,
                 published: Published::default(),
+                read_end_offset: file.range.filter(|_| is_own).and_then(|range| range.read_end_offset),
                 is_uncertain: false,
                 repeatable_from: 0,
             });

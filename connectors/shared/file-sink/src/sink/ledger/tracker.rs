@@ -15,7 +15,7 @@ use crate::sink::{
 };
 use const_fnv1a_hash::fnv1a_hash_str_64;
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Result, SinkRecord, TopicPartition,
+    Committed, Config, ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition,
     block::RecordRef,
     cluster::{Cluster, TRIMMED},
 };
@@ -24,10 +24,15 @@ use std::{
     collections::HashMap,
     sync::{
         Arc,
-        mpsc::{self, Receiver},
+        mpsc::{self, Receiver, RecvTimeoutError},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
+
+/// The longest wait for the ends of an earlier sink's files. The remaining partitions wait for their first record.
+const RESUMPTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often that wait checks whether the task is stopping.
+const RESUMPTION_STEP: Duration = Duration::from_millis(100);
 
 enum Stage {
     /// The folder has to be listed, and only a record shows its name.
@@ -132,6 +137,39 @@ impl Ledger {
             entry.begin(writers);
         }
         self.entries.insert(committed.partition.clone(), entry);
+    }
+
+    /// Seeks to the end of an earlier sink's files in the new partitions that have lost records. The worker then knows
+    /// whether any has expired unread, even if no other record ever arrives.
+    pub(in crate::sink) fn resume(
+        &mut self,
+        added: &[Committed],
+        writers: &Writers,
+        context: &dyn SinkTaskContext,
+    ) -> Result<()> {
+        let (sender, resumed) = mpsc::channel();
+        for entry in
+            added.iter().filter(|one| one.metadata == TRIMMED).filter_map(|one| self.entries.get(&one.partition))
+        {
+            entry.find_resumption(writers, sender.clone());
+        }
+        drop(sender);
+
+        let deadline = Instant::now() + RESUMPTION_TIMEOUT;
+        while Instant::now() < deadline && !context.cancelled() {
+            let (place, first) = match resumed.recv_timeout(RESUMPTION_STEP) {
+                Ok(found) => found,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => break,
+            };
+            let Some(entry) = self.entries.get_mut(&place) else { continue };
+
+            context.seek(&place, first.offset)?;
+            context.request_commit();
+            entry.admission.first = Some(first);
+            entry.begin(writers);
+        }
+        Ok(())
     }
 
     pub(in crate::sink) fn close(&mut self, place: &TopicPartition) {
@@ -268,6 +306,17 @@ impl Ledger {
 }
 
 impl Entry {
+    fn find_resumption(&self, writers: &Writers, sender: mpsc::Sender<(TopicPartition, First)>) {
+        let admission = self.admission.clone();
+        writers.inspect(&self.admission.place, move |catalog, retry_policy| {
+            // The admission of the first record meets the same error, and reports it.
+            let found = retry_policy.persist(|| permitted(admission.resumption(catalog), &mut Vec::new()));
+            if let Ok(Some(Some(first))) = found {
+                let _ = sender.send((admission.place, first));
+            }
+        });
+    }
+
     fn begin(&mut self, writers: &Writers) {
         let (sender, outcome) = mpsc::channel();
         self.stage = Stage::Running(outcome);

@@ -1,7 +1,7 @@
 //! Previews the files for some records, by running the task's own code on an in-memory target.
 
 use super::{FilesTask, now, partition_of};
-use crate::sink::{NameRange, Nulls, Origin, Output, Range, RetryPolicy, Settings, Target};
+use crate::sink::{NameRange, Nulls, Origin, Output, Range, RetryPolicy, Settings, Target, partition::Release};
 use levada_connector_api::{
     Committed, Config, ConnectorError, PlannedWrite, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     block::RecordRef,
@@ -54,13 +54,22 @@ pub fn preview(
     let mut files: Vec<_> = running.partitions.drain().flat_map(|(_, partition)| partition.into_files()).collect();
     files.sort_by_key(|file| file.id);
     let mut indexes = HashMap::<_, Vec<usize>>::new();
-    for file in files {
+    for file in &files {
         for extension in &extensions {
             let of_file = indexes_by_file.get(&file.id).into_iter().flatten();
             indexes.entry((format!("{}{extension}", file.name), file.last)).or_default().extend(of_file);
         }
-        running.writers.finish(file, 0, None, Arc::new(AtomicUsize::new(1)));
     }
+
+    let left = Arc::new(AtomicUsize::new(files.len()));
+    running.writers.finish(Release {
+        files,
+        complete_below: 0,
+        repeatable_from: None,
+        read_end_offset: 0,
+        chain: None,
+        left,
+    });
     running.writers.join();
     if let Some(failure) = running.shared.take_failures().into_iter().next() {
         return Err(failure.error);

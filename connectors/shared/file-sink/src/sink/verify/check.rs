@@ -2,18 +2,19 @@
 
 use super::{
     changes::{Image, RecordedChange, RecordedChanges, StoredChanges},
+    links::Links,
     rows::{Fields, RowFormat},
 };
 use crate::{
     native::Rewriter,
-    sink::{Content, Field, settings},
+    sink::{Content, Existing, Field, Link, WrittenFiles, settings},
 };
 use levada_connector_api::{
     Config, ConnectorError, Preset, Result, SinkRecord, TopicPartition,
-    verify::{Cell, Column, Effect, Kind, Layout, LoggedChange, Row, TargetCheck},
+    verify::{Cell, Column, Effect, FileCoverage, Kind, Layout, LoggedChange, Row, TargetCheck},
 };
 use levada_formats::{DecimalFormat, FormatError, write_json};
-use std::fs::File;
+use std::{fs::File, ops::RangeInclusive};
 
 /// The complete files of a directory or a bucket.
 pub trait StoredFiles: Send {
@@ -25,6 +26,9 @@ pub trait StoredFiles: Send {
         is_wanted: &dyn Fn(&str) -> bool,
         each: &mut dyn FnMut(&str, File) -> Result<()>,
     ) -> Result<()>;
+
+    /// What is stored with a file; `None` if it does not exist.
+    fn attributes(&self, name: &str) -> Result<Option<Existing>>;
 }
 
 /// Creates the check of a sink's files, or says which key prevents one.
@@ -34,7 +38,14 @@ pub fn verifier(
     files: Box<dyn StoredFiles>,
 ) -> Result<Box<dyn TargetCheck>> {
     let (format, rewriter) = row_form(&settings, config)?;
-    Ok(Box::new(Verifier { files, naming: settings.layout, format, rewriter, changes: RecordedChanges::new(config) }))
+    Ok(Box::new(Verifier {
+        files,
+        naming: settings.layout,
+        format,
+        rewriter,
+        changes: RecordedChanges::new(config),
+        coverage: FileCoverage::default(),
+    }))
 }
 
 /// Whether [`verifier`] accepts these settings.
@@ -72,6 +83,8 @@ struct Verifier {
     format: RowFormat,
     rewriter: Rewriter,
     changes: RecordedChanges,
+    /// That of the last scan.
+    coverage: FileCoverage,
 }
 
 impl Verifier {
@@ -99,14 +112,25 @@ impl Verifier {
         Ok(row)
     }
 
-    /// Passes the changes of one file.
-    fn read_file(&self, name: &str, file: File, layout: &Layout, changes: &mut StoredChanges<'_>) -> Result<()> {
+    /// Passes the changes of one file. Returns its link, and the range of their positions.
+    fn read_file(
+        &self,
+        name: &str,
+        file: File,
+        layout: &Layout,
+        changes: &mut StoredChanges<'_>,
+    ) -> Result<(Option<Link>, Option<RangeInclusive<i64>>)> {
         let unreadable = |error: FormatError| ConnectorError::fatal(format!("file {name} can't be read: {error}"));
         let added = &self.changes.added;
         let head_columns = [Column::new(&added.operation, Kind::Text), Column::new(&added.offset, Kind::Number)];
-        let mut reader = self.format.reader(file).map_err(unreadable)?;
-        let mut head = Row::default();
+        let (mut reader, mut link) = self.format.reader(file).map_err(unreadable)?;
+        if self.format != RowFormat::Parquet {
+            link = self.files.attributes(name)?.and_then(|file| file.range?.link);
+        }
 
+        let mut head = Row::default();
+        let mut first = i64::MAX;
+        let mut last = i64::MIN;
         while let Some((_, value)) = reader.next().map_err(unreadable)? {
             let fields = Fields::of(&value).map_err(unreadable)?;
             fields.pick(&head_columns, &mut head);
@@ -116,6 +140,8 @@ impl Verifier {
                 return Err(unreadable(FormatError::record(reason)));
             };
 
+            first = first.min(offset);
+            last = last.max(offset);
             changes.push(offset, operation, |image, row| {
                 match image {
                     Image::Own => fields.pick(&layout.columns, row),
@@ -127,7 +153,7 @@ impl Verifier {
                 true
             })?;
         }
-        Ok(())
+        Ok((link, (first <= last).then_some(first..=last)))
     }
 }
 
@@ -143,6 +169,10 @@ impl TargetCheck for Verifier {
 
     fn is_change_log(&self) -> bool {
         true
+    }
+
+    fn file_coverage(&mut self) -> Result<FileCoverage> {
+        Ok(self.coverage.clone())
     }
 
     fn scan_changes(
@@ -166,7 +196,16 @@ impl TargetCheck for Verifier {
         };
 
         let mut changes = StoredChanges::new(layout, each);
-        self.files.read(&prefix, &is_wanted, &mut |name, file| self.read_file(name, file, layout, &mut changes))?;
+        let mut links = Links::default();
+        let pattern = WrittenFiles::new(&self.naming);
+        self.files.read(&prefix, &is_wanted, &mut |name, file| {
+            let (link, rows) = self.read_file(name, file, layout, &mut changes)?;
+            let named = pattern.as_ref().and_then(|pattern| pattern.parse(name));
+            links.add(named.map(|(_, start)| start), link, rows);
+            Ok(())
+        })?;
+
+        self.coverage = links.coverage();
         changes.finish(&self.changes.added)
     }
 }

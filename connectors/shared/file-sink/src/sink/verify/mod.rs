@@ -6,6 +6,7 @@
 mod cells;
 mod changes;
 mod check;
+mod links;
 mod rows;
 mod shape;
 

@@ -1,8 +1,10 @@
 //! Reads the rows of a file, and picks columns from them by name.
 
 use super::cells;
+use crate::sink::Link;
 use levada_connector_api::{
     Bytes, Struct, Value,
+    inventory::LINK_KEY,
     verify::{Cell, Column, Row},
 };
 use levada_formats::{Format, FormatError, ParquetReader, ReadFormat, ReadLimits, RecordReader, Result, Unsigned64};
@@ -43,14 +45,19 @@ impl RowFormat {
         parts.next() == Some(extension) && !matches!(parts.next(), Some("keys" | "headers" | "timestamps"))
     }
 
-    /// Opens a file. JSON is read as lines, because parsing it into values would round its decimals.
-    pub(super) fn reader(self, file: File) -> Result<Box<dyn RecordReader>> {
+    /// Opens a file, and returns the link in its footer. JSON is read as lines, because parsing it into values would
+    /// round its decimals.
+    pub(super) fn reader(self, file: File) -> Result<(Box<dyn RecordReader>, Option<Link>)> {
         let format = match self {
-            Self::Parquet => return Ok(Box::new(ParquetReader::open_with(file, LIMITS, Unsigned64::Decimal)?)),
+            Self::Parquet => {
+                let reader = ParquetReader::open_with(file, LIMITS, Unsigned64::Decimal)?;
+                let link = reader.footer_value(LINK_KEY).and_then(Link::decode);
+                return Ok((Box::new(reader), link));
+            }
             Self::Avro => ReadFormat::Avro,
             Self::JsonLines => ReadFormat::Bytes(Bytes::from_static(b"\n")),
         };
-        format.reader_with(Box::new(BufReader::new(file)), None, LIMITS)
+        Ok((format.reader_with(Box::new(BufReader::new(file)), None, LIMITS)?, None))
     }
 }
 

@@ -1,0 +1,165 @@
+//! Links each file of a change log to the one before it, so that a reader can prove that none is missing.
+//!
+//! The positions alone cannot show that, because markers and aborted transactions leave holes too. A position is a value
+//! of `__offset`: the record's offset plus its folder's base.
+
+use super::{Layout, WrittenFiles, stamp::Stamp};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+/// What a file states about itself and the earlier files of its table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The positions of its first and its last record.
+    pub(super) first: i64,
+    pub(super) last: i64,
+    /// The first position of the file before it, if one is known.
+    pub(super) previous: Option<i64>,
+    /// All earlier files end before this position. It can exceed `first`, because the files of directories interleave.
+    pub(super) previous_end: i64,
+    /// Set in the last of the files that were closed together. They have all records from this position on.
+    pub(super) complete_from: Option<i64>,
+}
+
+impl Link {
+    /// The stored form. The views of `levada-reconciler` read its first four words.
+    pub(super) fn encode(self) -> String {
+        let Self { first, last, previous, previous_end, complete_from } = self;
+        format!("{first} {last} {} {previous_end} {}", word(previous), word(complete_from))
+    }
+
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        let mut numbers = text.split(' ').map(|word| word.parse().ok());
+        Some(Self {
+            first: numbers.next()??,
+            last: numbers.next()??,
+            previous: numbers.next()?,
+            previous_end: numbers.next()??,
+            complete_from: numbers.next()?,
+        })
+    }
+
+    /// The positions in which no later file has a record.
+    pub(super) fn complete_range(self) -> Option<Range<i64>> {
+        Some(self.complete_from?..self.previous_end.max(self.last.saturating_add(1)))
+    }
+}
+
+/// The stored form of an optional number.
+pub(super) fn word(number: Option<i64>) -> String {
+    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
+}
+
+/// The end of a table's files. It is committed with the offset, so that a file has the same bytes after a crash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tail {
+    /// The first position of the last file.
+    pub file: Option<i64>,
+    /// All files end before this position.
+    end: i64,
+    /// Where the next complete range begins. A file that begins earlier gets no link.
+    linked_from: i64,
+}
+
+impl Tail {
+    pub(super) fn new(file: Option<i64>, end: i64) -> Self {
+        Self { file, end, linked_from: end }
+    }
+
+    /// The tail at an `offset` that was committed without one. An earlier release may have written the files up to
+    /// `planned_end` already, and some targets recognize those only by their bytes.
+    pub(super) fn adopted(stamp: &Stamp, layout: &Layout, offset: i64, planned_end: Option<i64>) -> Self {
+        let file = stamp.last_file.as_ref().and_then(|file| Some(WrittenFiles::new(layout)?.parse(&file.name)?.1));
+
+        // The first record of a topic may follow an aborted transaction.
+        let has_files = stamp.record.as_ref().is_some_and(|record| record.has_files);
+        let has_read_all = !has_files && !stamp.is_inherited && !stamp.is_trimmed;
+        let end = if has_read_all { 0 } else { offset };
+
+        let base = stamp.base();
+        Self { file, end: base.saturating_add(end), linked_from: base.saturating_add(planned_end.unwrap_or(end)) }
+    }
+
+    fn append(&mut self, first: i64, last: i64, ends_group: bool) -> Option<Link> {
+        let complete_from = ends_group.then_some(self.linked_from);
+        let link = Link { first, last, previous: self.file, previous_end: self.end, complete_from };
+        let is_linked = first >= self.linked_from;
+
+        self.file = Some(first);
+        self.end = self.end.max(last.saturating_add(1));
+        if ends_group {
+            self.linked_from = self.linked_from.max(self.end);
+        }
+        is_linked.then_some(link)
+    }
+}
+
+/// The files of one partition. Its writer thread appends them, because only that knows whether a file is created: all its
+/// records may be rejected.
+#[derive(Debug)]
+pub(super) struct Chain {
+    base: i64,
+    tails: Mutex<Tails>,
+}
+
+#[derive(Debug)]
+struct Tails {
+    latest: Tail,
+    /// The tail after each file that the committed offset has not passed.
+    pending: VecDeque<Tail>,
+}
+
+impl Chain {
+    pub(super) fn new(tail: Tail, base: i64) -> Arc<Self> {
+        Arc::new(Self { base, tails: Mutex::new(Tails { latest: tail, pending: VecDeque::new() }) })
+    }
+
+    /// Adds the file with the offsets from `first` to `last`. It `ends_group` if no other follows before its boundary.
+    pub(super) fn append(&self, first: i64, last: i64, ends_group: bool) -> Option<Link> {
+        let Tails { latest, pending } = &mut *self.tails();
+        let link = latest.append(self.base.saturating_add(first), self.base.saturating_add(last), ends_group);
+        pending.push_back(*latest);
+        link
+    }
+
+    /// The tail at a boundary whose files are complete. `None` if it is that of the previous boundary.
+    pub(super) fn take_tail(&self, boundary: i64) -> Option<Tail> {
+        let pending = &mut self.tails().pending;
+        let passed = pending.partition_point(|tail| tail.file < Some(self.base.saturating_add(boundary)));
+        pending.drain(..passed).next_back()
+    }
+
+    fn tails(&self) -> MutexGuard<'_, Tails> {
+        self.tails.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_the_same_link_after_a_crash() {
+        let chain = Chain::new(Tail::new(None, 100), 100);
+        let files = [(2, 9, false), (3, 4, true), (50, 51, true)];
+        let links = files.map(|(first, last, ends_group)| chain.append(first, last, ends_group).unwrap());
+
+        assert_eq!(links.map(Link::encode), ["102 109 - 100 -", "103 104 102 110 100", "150 151 103 110 110"]);
+        assert_eq!(links.map(|link| Link::decode(&link.encode())), links.map(Some));
+
+        let restarted = Chain::new(chain.take_tail(10).unwrap(), 100);
+        assert_eq!(restarted.append(50, 51, true), Some(links[2]));
+    }
+
+    #[test]
+    fn a_file_that_an_earlier_release_has_planned_keeps_its_bytes() {
+        let mut tail = Tail { linked_from: 9, ..Tail::new(Some(0), 5) };
+
+        assert_eq!(tail.append(5, 8, true), None);
+        assert_eq!(tail.append(10, 11, true).unwrap().previous, Some(5));
+    }
+}

@@ -1,0 +1,52 @@
+//! The part of a query that fails if a Parquet file of a change log is known to be missing.
+//!
+//! Each file's footer names the file before it (`docs/adr/0025-file-targets.md`). That one is present if a file has its
+//! first position in its link or its name, or if a user has merged its rows into a file that no link describes.
+
+use super::sql::literal;
+use levada_connector_api::inventory::LINK_KEY;
+
+/// A relation with a `message` if the files of `pattern` lack one since their last truncation. No link names the
+/// `last_file`, so that is expected too. `file` is a name that no column has.
+pub(super) fn missing_files(pattern: &str, last_file: Option<&str>, label: &str, file: &str) -> String {
+    let subject = literal(&format!("{label} lacks rows: its file that begins at offset "));
+    let remedy = literal(" was moved or deleted. Put the files back, or write the table again with `levada resync`.");
+
+    let named = start_in_name("file");
+    let last = last_file.filter(|name| name.ends_with(".parquet")).map(|name| start_in_name(&literal(name)));
+    let last = last.map(|start| format!("\n    UNION ALL SELECT {start} AS start, start + 1")).unwrap_or_default();
+
+    format!(
+        "(
+  WITH links AS MATERIALIZED (
+    SELECT file_name, try_cast(string_split(value::varchar, ' ') AS bigint[]) AS link
+    FROM parquet_kv_metadata({pattern}) WHERE key = '{LINK_KEY}'),
+  files AS MATERIALIZED (
+    SELECT {file} AS file_name, min(__offset) AS low, max(__offset) AS high, max(__offset) FILTER (__op = 't') AS truncation
+    FROM read_parquet({pattern}, filename = '{file}', hive_partitioning = false) GROUP BY {file})
+  SELECT {subject} || start || {remedy} AS message
+  FROM (SELECT link[3] AS start, link[4] AS stop FROM links{last})
+  ANTI JOIN links ON start = link[1]
+  ANTI JOIN glob({pattern}) ON start = {named}
+  ANTI JOIN (FROM files LEFT JOIN links USING (file_name) WHERE link IS NULL OR low < link[1] OR high > link[2])
+    ON low < stop AND start <= high
+  WHERE start >= 0 AND stop > (SELECT coalesce(max(truncation), -1) FROM files))"
+    )
+}
+
+/// The query `rows`, which has this many `columns`, but failing with the message of [`missing_files`]. DuckDB would skip a
+/// mere condition if the statistics of the remaining files show that none has a wanted row.
+pub(super) fn unless_missing(rows: &str, columns: usize, missing: &str) -> String {
+    let errors = vec!["error(message)"; columns].join(", ");
+    format!(
+        "WITH missing AS MATERIALIZED (FROM {missing})
+SELECT * FROM (
+{rows})
+WHERE NOT EXISTS (FROM missing)
+UNION ALL SELECT {errors} FROM missing WHERE error(message)"
+    )
+}
+
+fn start_in_name(name: &str) -> String {
+    format!("try_cast(regexp_extract({name}, '([0-9]+)([.][a-z][a-z0-9]*)+$', 1) AS bigint)")
+}
