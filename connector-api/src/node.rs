@@ -20,6 +20,8 @@ pub struct NodeSettings {
     pub plugin_paths: Vec<PathBuf>,
     /// `file.allowed.paths`: if not empty, the only files and directories that connectors may use.
     pub allowed_paths: Vec<PathBuf>,
+    /// `cloud.identity.allowed.hosts`: the hosts that may get the node's own Google or Entra token.
+    pub identity_hosts: Vec<String>,
 }
 
 impl NodeSettings {
@@ -38,6 +40,7 @@ impl NodeSettings {
             "protected_paths": paths(&self.protected_paths),
             "plugin_paths": paths(&self.plugin_paths),
             "allowed_paths": paths(&self.allowed_paths),
+        "identity_hosts": self.identity_hosts,
         })
     }
 
@@ -45,12 +48,14 @@ impl NodeSettings {
     pub fn from_json(json: &Value) -> Self {
         let path = |value: &Value| value.as_str().map(PathBuf::from);
         let paths = |name: &str| json[name].as_array().into_iter().flatten().filter_map(path).collect();
+        let hosts = json["identity_hosts"].as_array().into_iter().flatten();
         Self {
             data_directory: path(&json["data_directory"]),
             allows_instance_metadata: json["allows_instance_metadata"] == true,
             protected_paths: paths("protected_paths"),
             plugin_paths: paths("plugin_paths"),
             allowed_paths: paths("allowed_paths"),
+            identity_hosts: hosts.filter_map(Value::as_str).map(str::to_owned).collect(),
         }
     }
 

@@ -60,6 +60,10 @@ impl Error {
 
     /// Set if the server has rejected the user, or a statement for lack of a privilege.
     fn rejection(&self) -> Option<Rejection> {
+        if matches!(self, Self::Net { source, .. } if matches!(**source, NetError::TokenRejected(_))) {
+            return Some(Rejection::Access);
+        }
+
         match self.code()? {
             1045 | 1698 => Some(Rejection::Password),
             code if DENIED_CODES.contains(&code) || NOT_ADMITTED_CODES.contains(&code) => Some(Rejection::Access),

@@ -2,6 +2,7 @@
 
 use crate::{config::SourceConfig, net::TlsMode, survey::survey_source};
 use levada_connector_api::{self as api, Config, ConnectorConfig};
+use levada_connector_jdbc::authentication::Authentication;
 use levada_table_sync::{
     cutover::CutoverSource,
     setup::{
@@ -43,6 +44,7 @@ impl Endpoint for MirrorSource {
         // As in MySQL's client, TLS is used if the server offers it.
         let mode = url.take("sslMode").unwrap_or_else(|| "preferred".to_owned());
         let [roots, certificate, timeout_ms] = ["sslrootcert", "sslcert", "connectTimeout"].map(|name| url.take(name));
+        let [authentication, region] = ["authentication", "aws.region"].map(|name| url.take(name));
         let (host, port) = split_port(&url.hosts);
         Ok(keys(
             class,
@@ -52,6 +54,8 @@ impl Endpoint for MirrorSource {
                 (DATABASES, Some(literal(&url.path))),
                 ("database.user", url.user),
                 ("database.password", url.password),
+                ("database.authentication", authentication),
+                ("database.aws.region", region),
                 ("database.ssl.mode", Some(mode.to_ascii_lowercase())),
                 ("database.ssl.truststore", roots),
                 ("database.ssl.keystore", certificate),
@@ -68,6 +72,7 @@ impl Endpoint for MirrorSource {
     fn ignored_security(&self, config: &Config) -> Option<String> {
         let mode = config.get("database.ssl.mode").map_or(Some(TlsMode::Preferred), |mode| TlsMode::parse(mode));
         if config.contains_key("database.ssl.truststore")
+            && !Authentication::of_source(config).has_token()
             && matches!(mode, Some(TlsMode::Disabled | TlsMode::Preferred | TlsMode::Required))
         {
             return Some(mysql_url::IGNORED_CA.to_owned());

@@ -3,7 +3,15 @@
 use crate::violation::Violation;
 use levada_connector_api::{ConnectorError, ErrorKind, Rejection};
 use levada_connector_debezium::gap_wait::FoundGap;
+use levada_connector_jdbc::{
+    Backend,
+    authentication::{Login, TokenError},
+};
 use std::io;
+
+/// The key that is blamed for a missing or rejected token.
+pub(crate) const AUTHENTICATION_KEY: &str = "database.authentication";
+const PASSWORD_FIX: &str = "; check database.user and database.password";
 
 /// A failure of the source.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +79,9 @@ pub enum Error {
     /// The server requires a password, and none is configured.
     #[error("the session is rejected: password missing; check database.user and database.password")]
     NoPassword,
+    /// The node's cloud identity has given no token.
+    #[error(transparent)]
+    Token(#[from] TokenError),
     /// Changes are missing between what is stored and what the server still has.
     #[error("{0}")]
     Gap(String),
@@ -104,7 +115,7 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 impl Error {
     /// An error response of the server.
     pub fn server(action: impl Into<String>, code: &str, message: &str) -> Self {
-        let fix = if code == "28P01" { "; check database.user and database.password" } else { "" };
+        let fix = if code == "28P01" { PASSWORD_FIX } else { "" };
         Self::Server {
             action: action.into(),
             code: code.to_owned(),
@@ -120,6 +131,14 @@ impl Error {
             *key = Some(config_key);
         }
         self
+    }
+
+    /// Turns a session's rejection into that of its token.
+    pub(crate) fn of_token(mut self, login: &Login) -> Self {
+        if let Self::Server { message, .. } = &mut self {
+            *message = login.explain(Backend::Postgres, message.trim_end_matches(PASSWORD_FIX));
+        }
+        self.with_key(AUTHENTICATION_KEY)
     }
 
     /// The publication was dropped or recreated.
@@ -163,6 +182,8 @@ impl Error {
     pub(crate) fn is_wrong_password(&self) -> bool {
         match self {
             Self::NoPassword => true,
+            // A token locks no account, and no config provider brings another.
+            Self::Server { key: Some(AUTHENTICATION_KEY), .. } => false,
             Self::Server { code, message, .. } => code == "28P01" || (code == "28000" && names_directory(message)),
             _ => false,
         }
@@ -174,7 +195,7 @@ impl Error {
             return Some(Rejection::Password);
         }
 
-        let is_denied = matches!(self, Self::Denied(_)) || matches!(self.code(), Some("28000" | "42501"));
+        let is_denied = matches!(self, Self::Denied(_)) || matches!(self.code(), Some("28000" | "28P01" | "42501"));
         is_denied.then_some(Rejection::Access)
     }
 
@@ -194,9 +215,13 @@ impl Error {
             | Self::AwaitsResumption(_)
             | Self::NoPrimary(_)
             | Self::OtherServer => ErrorKind::Retriable,
-            Self::Tls { .. } | Self::Setup(_) | Self::Denied(_) | Self::UnresolvedPlaceholder(_) | Self::NoPassword => {
-                ErrorKind::Config
-            }
+            Self::Token(error) if error.is_transient => ErrorKind::Retriable,
+            Self::Token(_)
+            | Self::Tls { .. }
+            | Self::Setup(_)
+            | Self::Denied(_)
+            | Self::UnresolvedPlaceholder(_)
+            | Self::NoPassword => ErrorKind::Config,
             // It is retried indefinitely, and appears as a stall with its cause.
             Self::SchemaChange { pauses: true, .. } => ErrorKind::Retriable,
             Self::SchemaChange { pauses: false, .. } => ErrorKind::Config,

@@ -4,6 +4,7 @@
 //! dropped with a warning.
 
 use levada_table_sync::setup::url::{
+    AUTHENTICATION, AWS_REGION,
     Kind::{Choice, Dropped, File, Number, Roots, Text},
     POOL, Parameter, Parser, Result, SOCKET_TIMEOUT, SYSTEM_ROOTS, Url,
 };
@@ -31,6 +32,8 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     (&["options"], Text),
     (&["keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout"], Dropped),
     (&["pgbouncer", "supa", "client_encoding", "prepareThreshold", "reWriteBatchedInserts", "stringtype"], Dropped),
+    AUTHENTICATION,
+    AWS_REGION,
     SOCKET_TIMEOUT,
     POOL,
 ];
@@ -74,6 +77,7 @@ pub(crate) fn translate(parser: Parser<'_>, mut url: Url) -> Result<Url> {
     }
     // As in libpq, naming a CA asks for verification.
     match (url.get("sslmode"), url.get("sslrootcert")) {
+        (None, _) if url.has("authentication") => url.set("sslmode", "verify-full"),
         (None, Some(SYSTEM_ROOTS)) => url.set("sslmode", "verify-full"),
         (None | Some("require"), Some(_)) => url.set("sslmode", "verify-ca"),
         (Some("verify-full"), None) => url.set("sslrootcert", SYSTEM_ROOTS),

@@ -7,7 +7,7 @@ use crate::{
     survey,
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig};
-use levada_connector_jdbc::{JdbcUrl, registration as jdbc};
+use levada_connector_jdbc::{JdbcUrl, authentication::Authentication, registration as jdbc};
 use levada_table_sync::{
     cutover::{CutoverSource, CutoverTarget},
     setup::{
@@ -63,7 +63,8 @@ impl Endpoint for MirrorSource {
     fn ignored_security(&self, config: &Config) -> Option<String> {
         let get = |name: &str| config.get(&format!("database.{name}")).map(|value| value.trim());
         let unknown = SourceConfig::config_def().unknown_keys(config, |key| !key.starts_with("database."));
-        libpq::ignored_security(get("sslmode").unwrap_or("prefer"), get)
+        let default_mode = if Authentication::of_source(config).has_token() { "verify-full" } else { "prefer" };
+        libpq::ignored_security(get("sslmode").unwrap_or(default_mode), get)
             .or_else(|| unknown_security(unknown.iter().map(|one| one.key.as_str())))
     }
 }

@@ -2,25 +2,27 @@
 
 use crate::{
     connection::{Client, Connection},
-    error::{Class, Error, Result, URL_KEY},
+    error::{AUTHENTICATION_KEY, Class, Error, Result, URL_KEY},
     session_zone,
     sqlite_file::SqliteFile,
-    tls, tunnel,
+    tls,
+    tunnel::{self, Password, Tunnel},
     watch::Watch,
 };
 use levada_connector_api::config::Secret;
-use levada_connector_jdbc::{Backend, JdbcUrl, split_port};
+use levada_connector_jdbc::{Backend, JdbcUrl, authentication::Login, split_port};
 use levada_connector_support::{
     access::{Need, diagnose},
     local_files,
     problems::Problems,
 };
 use sqlx::{
-    ConnectOptions as _,
-    mysql::MySqlConnectOptions,
+    ConnectOptions as _, MySqlConnection,
+    mysql::{MySqlConnectOptions, MySqlDatabaseError},
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
 };
 use std::{io, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
+use tokio_rustls::rustls::ClientConfig;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default of `socketTimeout`. A query may sort a large table before its first row.
@@ -138,10 +140,6 @@ impl Endpoint<'_> {
     async fn dial(&self, access: Access, watch: Watch) -> Result<Connection> {
         let mut options =
             MySqlConnectOptions::new().username(self.user.unwrap_or_default()).pipes_as_concat(false).timezone(None);
-        let password = self.password.map(Secret::reveal).or_else(|| self.url.get("password"));
-        if let Some(password) = password {
-            options = options.password(password);
-        }
         if !self.url.database.is_empty() {
             options = options.database(&self.url.database);
         }
@@ -152,14 +150,8 @@ impl Endpoint<'_> {
             let (host, port) = split_port(address).unwrap_or((address, "3306"));
             let options = options.clone().host(host.trim_matches(['[', ']'])).port(port.parse().unwrap_or(3306));
             let attempt = Watch { address: Arc::from(address), limit, ..watch.clone() };
-            let connect = async {
-                let Some(tls) = own_tls.clone() else { return Ok((options.connect().await?, None)) };
-                let (client, tunnel) = tunnel::connect(options, tls, password.unwrap_or_default()).await?;
-                Ok((client, Some(tunnel)))
-            };
             let prepared = async {
-                let (client, tunnel) =
-                    attempt.wait(Box::pin(connect)).await?.map_err(|error| self.explain(address, error))?;
+                let (client, tunnel) = self.authenticate(&options, own_tls.as_ref(), &attempt).await?;
                 let mut connection = Connection::new(Client::MySql(client), self.url.backend, watch.clone());
                 connection.tunnel = tunnel;
                 if access != Access::Read && self.url.hosts.contains(',') && is_read_only(&mut connection).await? {
@@ -175,6 +167,40 @@ impl Endpoint<'_> {
             }
         }
         Err(last)
+    }
+
+    /// Connects to the host of `options`, with the password or a token.
+    async fn authenticate(
+        &self,
+        options: &MySqlConnectOptions,
+        own_tls: Option<&Arc<ClientConfig>>,
+        attempt: &Watch,
+    ) -> Result<(MySqlConnection, Option<Tunnel>)> {
+        let mut login =
+            Login::new(&self.url.authentication(), options.get_host(), options.get_port(), options.get_username());
+
+        loop {
+            let token = login.token().await?;
+            let password = token.as_ref().or(self.password).map(Secret::reveal).or_else(|| self.url.get("password"));
+            let options = password.map_or_else(|| options.clone(), |password| options.clone().password(password));
+
+            let connect = async {
+                let Some(tls) = own_tls.cloned() else { return Ok((options.connect().await?, None)) };
+                let password = Password { text: password.unwrap_or_default(), is_token: token.is_some() };
+                let (client, tunnel) = tunnel::connect(options, tls, password).await?;
+                Ok((client, Some(tunnel)))
+            };
+            match attempt.wait(Box::pin(connect)).await? {
+                Err(error) if token.is_some() && is_access_denied(&error) => {
+                    if !login.retry_after_rejection() {
+                        let rejection = Error::of(&format!("cannot connect to {}", attempt.address), error);
+                        let message = login.explain(self.url.backend, &rejection.to_string());
+                        return Err(Error::NotAdmitted { key: AUTHENTICATION_KEY, message });
+                    }
+                }
+                outcome => return outcome.map_err(|error| self.explain(&attempt.address, error)),
+            }
+        }
     }
 
     /// Attributes a connection error to a key.
@@ -204,6 +230,11 @@ impl Endpoint<'_> {
             _ => error,
         }
     }
+}
+
+fn is_access_denied(error: &sqlx::Error) -> bool {
+    let rejection = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
+    rejection.is_some_and(|rejection| matches!(rejection.number(), 1045 | 1698))
 }
 
 /// A replica has `read_only`, and a reader of a shared volume `innodb_read_only`.

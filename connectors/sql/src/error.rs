@@ -1,11 +1,13 @@
 //! Errors, and the classification of each database's error codes.
 
 use levada_connector_api::{ConnectorError, ErrorKind, Rejection};
+use levada_connector_jdbc::authentication::TokenError;
 use levada_connector_jdbc::sink::columns::Mismatch;
 use sqlx::mysql::MySqlDatabaseError;
 use std::path::PathBuf;
 
 pub(crate) const URL_KEY: &str = "connection.url";
+pub(crate) const AUTHENTICATION_KEY: &str = "connection.authentication";
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -40,6 +42,8 @@ pub(crate) enum Error {
     /// The server does not admit the user of this key at present, whatever its password.
     #[error("{key}: {message}")]
     NotAdmitted { key: &'static str, message: String },
+    #[error(transparent)]
+    Token(#[from] TokenError),
     /// A record does not fit its table, or a value its schema.
     #[error("{0}")]
     Record(String),
@@ -103,7 +107,8 @@ impl Error {
             | Self::ReadOnly(_)
             | Self::Replaced(_) => Class::Transient,
             Self::Record(_) => Class::Row,
-            Self::Setup { .. } | Self::NotAdmitted { .. } | Self::Runtime(_) => Class::Permanent,
+            Self::Token(error) if error.is_transient => Class::Transient,
+            Self::Token(_) | Self::Setup { .. } | Self::NotAdmitted { .. } | Self::Runtime(_) => Class::Permanent,
         }
     }
 
@@ -130,6 +135,7 @@ impl Error {
     pub(crate) fn finding(self, otherwise: &'static str) -> (&'static str, String) {
         match self {
             Self::Setup { key, message } | Self::NotAdmitted { key, message } => (key, message),
+            Self::Token(error) => (AUTHENTICATION_KEY, error.to_string()),
             other => (otherwise, other.to_string()),
         }
     }

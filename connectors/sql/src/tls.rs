@@ -47,7 +47,7 @@ pub(crate) fn configure(
             );
         });
     }
-    let options = options.ssl_mode(mode);
+    let options = options.ssl_mode(mode).enable_cleartext_plugin(url.authentication().has_token());
     let Some((chain, key)) = identity else { return Ok((options, None)) };
     // In PKCS#8, a sequence follows the version. In SEC1 it is an octet string, and in PKCS#1 an integer.
     let der = key.secret_der();
@@ -82,6 +82,11 @@ fn identity(url: &JdbcUrl) -> Result<Option<Identity>> {
 }
 
 fn mode(url: &JdbcUrl) -> Result<MySqlSslMode> {
+    // A URL that asks for less is rejected when it is parsed.
+    if url.authentication().has_token() {
+        return Ok(MySqlSslMode::VerifyIdentity);
+    }
+
     let flag = |name: &str| url.get(name).map(|value| !["false", "no", "0"].contains(&&*value.to_ascii_lowercase()));
     // Also in libpq's spelling, so that a request for TLS is never ignored.
     if let Some(mode) = url.get("sslMode").or_else(|| url.get("sslmode")) {

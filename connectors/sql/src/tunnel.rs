@@ -33,6 +33,14 @@ const SSL: u8 = 0x08;
 const SSL_REQUEST_BYTES: usize = 32;
 const BUFFER_BYTES: usize = 64 << 10;
 
+/// What the relay sends if the server asks for the password itself.
+#[derive(Clone, Copy)]
+pub(crate) struct Password<'a> {
+    pub text: &'a str,
+    /// Whether the server may also ask with the cleartext plugin.
+    pub is_token: bool,
+}
+
 /// The relay of one connection.
 pub(crate) struct Tunnel {
     relay: JoinHandle<()>,
@@ -58,7 +66,7 @@ impl Tunnel {
 pub(crate) async fn connect(
     options: MySqlConnectOptions,
     tls: Arc<ClientConfig>,
-    password: &str,
+    password: Password<'_>,
 ) -> Result<(MySqlConnection, Tunnel), Error> {
     let name = ServerName::try_from(options.get_host().to_owned()).map_err(|error| Error::Tls(error.into()))?;
     let server = TcpStream::connect((options.get_host(), options.get_port())).await?;
@@ -95,7 +103,7 @@ async fn relay(
     mut client: UnixStream,
     server: TcpStream,
     (connector, name): (TlsConnector, ServerName<'static>),
-    password: &str,
+    password: Password<'_>,
 ) -> Result<Tunnel, Error> {
     let server = server.into_std()?;
     let (mut plain, server) = (TcpStream::from_std(server.try_clone()?)?, server);
@@ -119,9 +127,11 @@ async fn relay(
     write(&mut secure, 2, &response).await?;
     loop {
         let (sequence, packet) = read(&mut secure).await?;
+        // The client does not know of the TLS, and would warn about its cleartext plugin.
+        let asks_for_token = password.is_token && packet.starts_with(b"\xfemysql_clear_password\0");
         // Over TLS these two plugins expect the password itself, whereas the client would ask for an RSA key.
-        if packet == [1, 4] || packet.starts_with(b"\xfesha256_password\0") {
-            write(&mut secure, sequence.wrapping_add(1), &[password.as_bytes(), b"\0"].concat()).await?;
+        if asks_for_token || packet == [1, 4] || packet.starts_with(b"\xfesha256_password\0") {
+            write(&mut secure, sequence.wrapping_add(1), &[password.text.as_bytes(), b"\0"].concat()).await?;
             continue;
         }
         write(&mut client, sequence, &packet).await?;

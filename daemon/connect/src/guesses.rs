@@ -48,7 +48,8 @@ pub const PATH_KEYS: [&str; 9] = [
     "transaction.spill.directory",
 ];
 /// Endings of the keys and JDBC URL parameters that name a certificate, a key store or Google's credentials.
-pub const TLS_ENDINGS: [&str; 9] = [
+pub const TLS_ENDINGS: [&str; 10] = [
+    "gcp.auth.credentials-path",
     "gcs.credentials.path",
     "keystore.location",
     "truststore.location",

@@ -51,7 +51,13 @@ fn reason_for_a_broker(env: &Env, settings: &Settings) -> Option<&'static str> {
 pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) -> Result<Log, NodeError> {
     let wrong = |error| NodeError::Config(format!("worker.{error}"));
     let keys = ClientKeys::below("", settings.table(Table::Worker));
-    let security = Security::from_keys(&keys, env).map_err(wrong)?;
+    warn_of_custom_handlers(settings);
+
+    #[cfg(feature = "s3")]
+    let signer = Some(Arc::new(super::cloud_identity::MskCluster(servers.to_vec())) as _);
+    #[cfg(not(feature = "s3"))]
+    let signer = None;
+    let security = Security::from_keys(&keys, env, signer).map_err(wrong)?;
     let dial = security.dial(tokio::runtime::Handle::current());
     let cluster = Cluster::with_dialer(servers, Arc::clone(&dial), "connect-worker");
     let all = cluster.clone();
@@ -71,6 +77,18 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
         defaults,
         addresses: format!("{addresses} (external)"),
     })
+}
+
+fn warn_of_custom_handlers(settings: &Settings) {
+    let is_built_in = |class: &str| {
+        class.is_empty() || class.starts_with("software.amazon.msk.") || class.starts_with("org.apache.kafka.")
+    };
+
+    for key in [keys::worker::SASL_LOGIN_CALLBACK_HANDLER_CLASS, keys::worker::SASL_CLIENT_CALLBACK_HANDLER_CLASS] {
+        if settings.get(key).is_some_and(|class| !is_built_in(class)) {
+            tracing::warn!("worker.{} has no effect: it is a Java class and is not loaded", key.name);
+        }
+    }
 }
 
 /// Rejects a worker that would share its internal topics with another worker group, because both groups would run all

@@ -8,6 +8,8 @@ mod backups;
 #[cfg(feature = "s3")]
 mod bucket;
 mod capabilities;
+#[cfg(feature = "s3")]
+mod cloud_identity;
 mod cluster;
 mod cluster_health;
 mod crash_loop;

@@ -6,7 +6,7 @@ use levada_connect::plugin::{
     Factory, JavaSettings, Loader, Placement, Plugin, PluginSettings, ProcessSettings, Registry,
 };
 use levada_connector_api::{Config, ConnectorInfo, NodeSettings};
-use levada_connector_jdbc::Backend;
+use levada_connector_jdbc::{Backend, JdbcUrl, authentication::Authentication};
 use levada_env::Env;
 use levada_rest::mirrors;
 use std::{io, path::PathBuf, sync::Arc};
@@ -30,7 +30,10 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
     levada_connector_support::use_data_directory(data_dir.clone());
     #[cfg(feature = "s3")]
     levada_connector_s3::use_instance_metadata(allows_metadata);
-    NodeFiles::new(env, settings).for_plugins(NodeSettings::new(Some(data_dir), allows_metadata)).install();
+    let mut node = NodeSettings::new(Some(data_dir), allows_metadata);
+    node.identity_hosts = settings.get(keys::worker::CLOUD_IDENTITY_ALLOWED_HOSTS);
+    NodeFiles::new(env, settings).for_plugins(node).install();
+
     let loaded = Loader::new(plugin_settings(settings), env.disk.clone(), &built_in).load(Arc::default()).await;
     let (registry, _) = loaded.map_err(|error| NodeError::Environment(error.to_string()))?;
     registry.log();
@@ -117,6 +120,8 @@ impl levada_connector_jdbc::Drivers for Databases {
 
 pub(crate) fn builtin(registry: &mut Registry) {
     optional_classes::register(registry);
+    #[cfg(feature = "s3")]
+    levada_connector_jdbc::authentication::install_issuer(super::cloud_identity::database_token);
 
     let sources = levada_connector_file::sources().into_iter();
     let sinks = levada_connector_file::sinks().into_iter();
@@ -167,6 +172,12 @@ fn built_in(info: ConnectorInfo, factory: Factory) -> Plugin {
 
 /// The JDBC-compatible classes of the PostgreSQL library have only that driver. A placeholder may name any database.
 fn jdbc_library_limit(config: &Config) -> Option<&'static str> {
+    let authentication =
+        JdbcUrl::of_config(config).map_or_else(|_| Authentication::of_source(config), |url| url.authentication());
+    if authentication.has_token() {
+        return Some("the library has no cloud identities");
+    }
+
     let backend = Backend::of_url(config.get(levada_connect::guesses::JDBC_URL)?);
     (backend != Some(Backend::Postgres))
         .then_some("the library needs a connection.url that starts with jdbc:postgresql:")

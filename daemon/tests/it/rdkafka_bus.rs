@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The bus as a connector's tasks get it.
 fn bus_at(address: String) -> Arc<dyn Bus> {
     let (env, keys) = (Env::real(), ClientKeys::default());
-    let security = Security::from_keys(&keys, &env).unwrap();
+    let security = Security::from_keys(&keys, &env, None).unwrap();
     RdkafkaBus::new(&env, &[address], keys, security).unwrap().for_connector(&Config::new()).unwrap()
 }
 

@@ -3,6 +3,8 @@
 //! A route reads its own keys into [`Options`], and calls [`open`]. The options of all clouds exist in every build. The
 //! backends for GCS and Azure need the features `gcs` and `azure`; without them, opening fails with a message that says so.
 //!
+//! [`identity`] obtains tokens for other services from the same credentials.
+//!
 //! No secret appears in an error or a log (invariant 12). Metadata services are contacted only after
 //! [`levada_store::use_instance_metadata`].
 
@@ -16,6 +18,7 @@ mod connection_string;
 #[cfg(feature = "gcs")]
 mod gcs;
 mod google_file;
+pub mod identity;
 mod location;
 mod open;
 mod options;

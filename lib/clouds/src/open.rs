@@ -1,6 +1,6 @@
 //! The one place that selects a backend.
 
-use crate::Options;
+use crate::{Options, identity};
 use levada_s3::S3Store;
 use levada_store::{Result, Runtime, Store};
 use parking_lot::Mutex;
@@ -20,6 +20,8 @@ pub struct Opener {
 impl Opener {
     /// Opens a store. It sends nothing before its first request.
     pub fn open(&self, options: Options) -> Result<Arc<dyn Store>> {
+        identity::check_store(&options)?;
+
         let runtime = self.runtime(&options)?;
         match options {
             Options::S3(options) => Ok(Arc::new(S3Store::on(runtime, options)?)),

@@ -389,7 +389,7 @@ fn absent(reason: &'static str) -> SharedCredentialsProvider {
     SharedCredentialsProvider::new(provide_credentials_fn(move || ready(Err(CredentialsError::not_loaded(reason)))))
 }
 
-fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 

@@ -29,5 +29,5 @@ pub use error::permission_name;
 pub use levada_store::{Proxy, TrustStoreFile, use_instance_metadata};
 pub use options::Options;
 pub use region::Region;
-pub use signer::RequestSigner;
+pub use signer::{Presigned, RequestSigner};
 pub use store::S3Store;

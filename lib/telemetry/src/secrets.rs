@@ -19,6 +19,8 @@ pub const MIN_SECRET_LEN: usize = 4;
 const MIN_OTHER_LEN: usize = 8;
 /// The maximum number of listed values, beyond which the oldest are evicted.
 const MAX_VALUES: usize = 4096;
+/// The maximum number of short-lived tokens among them.
+const MAX_TOKENS: usize = 64;
 
 /// Length from which a part of a base64 text is unlikely to match by chance.
 const MIN_BASE64_LEN: usize = 6;
@@ -27,7 +29,7 @@ const LONGEST_QUOTED: usize = 8 * 1024;
 /// The maximum number of lines of one secret that are hidden separately. A PEM key of 8192 bits has about 100.
 const MAX_LINES: usize = 256;
 
-static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0 });
+static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0, tokens: VecDeque::new() });
 
 /// How long masks outlive their scope. A plugin's output has its own pipes, so it can arrive after the call's response.
 const LINGER: Duration = Duration::from_secs(10);
@@ -81,6 +83,8 @@ pub struct Masks {
     /// Longer values first: one may be a part of another.
     known: Vec<Known>,
     added: u64,
+    /// The values that are short-lived tokens, oldest first.
+    tokens: VecDeque<String>,
 }
 
 struct Known {
@@ -99,6 +103,11 @@ struct Known {
 /// Adds a value to the list. `secret` is whether its key is a secret one.
 pub fn add(value: &str, secret: bool) {
     VALUES.write().add(value, secret);
+}
+
+/// Adds a short-lived token. New ones keep arriving, so they evict each other instead of the passwords.
+pub fn add_token(value: &str) {
+    VALUES.write().add_token(value);
 }
 
 /// Remembers the secrets of a connector's resolved configuration.
@@ -123,6 +132,18 @@ impl Masks {
         let masks = Arc::new(self);
         SCOPED.write().live.push(Arc::clone(&masks));
         ScopedMasks(masks)
+    }
+
+    fn add_token(&mut self, value: &str) {
+        self.tokens.retain(|token| token != value);
+        if self.tokens.len() >= MAX_TOKENS
+            && let Some(oldest) = self.tokens.pop_front()
+        {
+            self.known.retain(|known| known.value != oldest);
+        }
+
+        self.tokens.push_back(value.to_owned());
+        self.add(value, true);
     }
 
     fn add(&mut self, value: &str, secret: bool) {
@@ -279,6 +300,7 @@ pub fn is_secret_key(name: &str) -> bool {
             "sse.customer.key",
             "sts.role.external.id",
             "credentials.json",
+            "credentials-json",
             "account.key",
             "connection.string",
             "connection-string",
@@ -291,6 +313,18 @@ pub fn is_secret_key(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn renewed_tokens_never_evict_a_password() {
+        let mut masks = Masks::default();
+        masks.add("hunter2", true);
+
+        for number in (0..=MAX_VALUES).rev() {
+            masks.add_token(&format!("token-{number}."));
+        }
+
+        assert_eq!(masks.masked("hunter2 token-0."), format!("{HIDDEN} {HIDDEN}"));
+    }
 
     #[test]
     fn remembered_values_are_hidden_longest_first() {

@@ -5,6 +5,7 @@ use crate::{
     net::{ConnectOptions, StoreFile, TlsMode},
 };
 use levada_connector_api::{ConnectorConfig, config::Secret};
+use levada_connector_jdbc::authentication::Authentication;
 use std::time::Duration;
 
 /// Where the server is and how it is reached.
@@ -50,6 +51,9 @@ pub(crate) struct ConnectionConfig {
     /// Timeout for a query, or for receiving the next row of a snapshot; 0 for no limit.
     #[config(key = "database.query.timeout.ms", default = "600000", importance = "low", group = "Connection")]
     pub query_timeout: Duration,
+    /// The cloud identity.
+    #[config(flatten)]
+    pub authentication: Authentication,
 }
 
 impl ConnectionConfig {
@@ -60,8 +64,11 @@ impl ConnectionConfig {
             path.clone().filter(|path| !path.is_empty()).map(|path| StoreFile { path, password: exposed(password) })
         };
         let default = if class == Flavor::MySql { TlsMode::Preferred } else { TlsMode::Disabled };
+        let configured = self.tls.as_deref().and_then(TlsMode::parse).unwrap_or(default);
+
         ConnectOptions {
-            tls: self.tls.as_deref().and_then(TlsMode::parse).unwrap_or(default),
+            tls: if self.authentication.has_token() { TlsMode::VerifyIdentity } else { configured },
+            authentication: self.authentication.clone(),
             trust_store: store(&self.trust_store, &self.trust_store_password),
             key_store: store(&self.key_store, &self.key_store_password),
             connect_timeout: self.connect_timeout,

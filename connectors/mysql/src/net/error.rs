@@ -1,6 +1,7 @@
 //! Errors of a session.
 
 use crate::reader::{Malformed, Reader};
+use levada_connector_jdbc::authentication::TokenError;
 use std::{io, time::Duration};
 
 /// An error response.
@@ -30,6 +31,10 @@ pub(crate) enum NetError {
     Store { key: &'static str, path: String, reason: String },
     #[error("cannot authenticate as {user}: {reason}")]
     Authentication { user: String, reason: String },
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    #[error("{0}")]
+    TokenRejected(String),
     #[error(transparent)]
     Server(#[from] ServerError),
     #[error("the server sent a row, an event or a result of more than {limit} bytes; raise binlog.event.max.bytes")]
@@ -76,6 +81,7 @@ impl NetError {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Connect { .. } | Self::Io { .. } | Self::Timeout { .. } | Self::Closed { .. } => true,
+            Self::Token(error) => error.is_transient,
             // Too many connections, a shutdown, network errors, lock conflicts, and a killed query or session.
             Self::Server(error) => matches!(
                 error.code,
@@ -89,6 +95,7 @@ impl NetError {
     pub(crate) fn key(&self) -> Option<&'static str> {
         match self {
             Self::Connect { .. } => Some("database.hostname"),
+            Self::Token(_) | Self::TokenRejected(_) => Some("database.authentication"),
             Self::Store { key, .. } => Some(key),
             Self::Tls { .. } | Self::Server(ServerError { code: 3159, .. }) => Some("database.ssl.mode"),
             Self::Authentication { .. } | Self::Server(ServerError { code: 1130 | 1698, .. }) => Some("database.user"),

@@ -8,6 +8,7 @@ use super::{
     tls,
 };
 use crate::reader::Reader;
+use levada_connector_jdbc::{Backend, authentication::Login};
 use rustix::net::sockopt;
 use std::{io, time::Duration};
 use tokio::net::TcpStream;
@@ -57,6 +58,26 @@ impl<'a> Greeting<'a> {
 
 /// Returns the connection, and its id according to the greeting.
 pub(super) async fn connect(options: &ConnectOptions) -> Result<(Packets, u32), NetError> {
+    let mut login = Login::new(&options.authentication, &options.host, options.port, &options.user);
+    let mut options = options.clone();
+
+    loop {
+        if let Some(token) = login.token().await? {
+            token.reveal().clone_into(&mut options.password);
+        }
+
+        match attempt(&options).await {
+            Err(error) if options.authentication.has_token() && matches!(error.code(), Some(1045 | 1698)) => {
+                if !login.retry_after_rejection() {
+                    return Err(NetError::TokenRejected(login.explain(Backend::MySql, &error.to_string())));
+                }
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn attempt(options: &ConnectOptions) -> Result<(Packets, u32), NetError> {
     let tls = tls::connector(options)?;
     let address = options.address();
     let tcp = dial(options).await.map_err(|source| NetError::Connect { address: address.clone(), source })?;
@@ -68,7 +89,9 @@ pub(super) async fn connect(options: &ConnectOptions) -> Result<(Packets, u32), 
     let greeting = Greeting::parse(&message)?;
     let tls = tls.filter(|_| greeting.capabilities & SSL != 0);
     if tls.is_none() && !matches!(options.tls, TlsMode::Disabled | TlsMode::Preferred) {
-        let reason = "the server does not offer TLS; enable it there, or set database.ssl.mode to preferred".to_owned();
+        let alternative =
+            if options.authentication.has_token() { "" } else { ", or set database.ssl.mode to preferred" };
+        let reason = format!("the server does not offer TLS; enable it there{alternative}");
         return Err(NetError::Tls { address, reason });
     }
     let is_encrypted = tls.is_some();

@@ -1,5 +1,6 @@
 //! Where and how to connect.
 
+use levada_connector_jdbc::authentication::Authentication;
 use std::{fmt, time::Duration};
 
 /// `database.ssl.mode`.
@@ -44,6 +45,7 @@ pub(crate) struct ConnectOptions {
     pub port: u16,
     pub user: String,
     pub password: String,
+    pub authentication: Authentication,
     pub tls: TlsMode,
     /// Without one, the system's CAs are trusted.
     pub trust_store: Option<StoreFile>,
@@ -68,6 +70,7 @@ impl ConnectOptions {
             port,
             user: user.into(),
             password: password.into(),
+            authentication: Authentication::default(),
             tls: TlsMode::Preferred,
             trust_store: None,
             key_store: None,

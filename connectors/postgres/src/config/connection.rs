@@ -1,6 +1,7 @@
 //! Keys of the connection.
 
 use levada_connector_api::{ConfigEnum, ConnectorConfig, config::Secret};
+use levada_connector_jdbc::authentication::Authentication;
 use std::time::Duration;
 
 /// Whether and how a connection uses TLS, as in libpq.
@@ -95,4 +96,14 @@ pub(crate) struct ConnectionConfig {
     /// Timeout for a query, or for receiving the next row of a snapshot; 0 for no limit.
     #[config(key = "database.query.timeout.ms", default = "600000", importance = "low", group = "Connection")]
     pub query_timeout: Duration,
+    /// The cloud identity.
+    #[config(flatten)]
+    pub authentication: Authentication,
+}
+
+impl ConnectionConfig {
+    /// The TLS mode in effect. A token replaces the key's default, and validation rejects a weaker value.
+    pub(crate) fn tls_mode(&self) -> SslMode {
+        if self.authentication.has_token() { SslMode::VerifyFull } else { self.sslmode }
+    }
 }

@@ -2,6 +2,7 @@
 
 use levada_connector_api::{Config, config::KeyError};
 use levada_connector_debezium::config::rules::{Limit, Retired, Rules, Unsupported};
+use levada_connector_jdbc::authentication::Authentication;
 
 /// The limits of the keys that are specific to PostgreSQL.
 const LIMITS: &[Limit] = &[
@@ -63,7 +64,7 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
 fn verify_needs_roots(config: &Config, errors: &mut Vec<KeyError>) {
     let Some(mode) = config.get("database.sslmode").map(|mode| mode.trim()) else { return };
     let roots = config.get("database.sslrootcert").is_some_and(|file| !file.trim().is_empty());
-    if mode.starts_with("verify-") && !roots {
+    if mode.starts_with("verify-") && !roots && !Authentication::of_source(config).has_token() {
         let reason = "it needs database.sslrootcert, the file of the certificates to trust";
         errors.push(KeyError::invalid("database.sslmode", mode, reason));
     }

@@ -1,7 +1,7 @@
 //! Attributes a failed connection to a configuration key.
 
 use super::{Finding, Severity};
-use crate::error::Error;
+use crate::error::{AUTHENTICATION_KEY, Error};
 use levada_connector_api::{DiagnosticKind, ErrorKind};
 
 /// The keys of the TLS files, which TLS errors name.
@@ -14,6 +14,7 @@ pub(super) fn finding(error: &Error) -> Finding {
             (TLS_KEYS.into_iter().find(|key| key == address).unwrap_or("database.sslmode"), "")
         }
         Error::UnresolvedPlaceholder(key) | Error::Server { key: Some(key), .. } => (*key, ""),
+        Error::Token(_) => (AUTHENTICATION_KEY, ""),
         Error::NoPassword => ("database.password", ""),
         Error::Server { code, .. } => match code.as_str() {
             "28P01" => ("database.password", ""),

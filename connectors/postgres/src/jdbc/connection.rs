@@ -48,6 +48,7 @@ pub(crate) fn connection(
         tcp_keep_alive: true,
         initial_statements: None,
         query_timeout,
+        authentication: url.authentication(),
     };
     let credentials = Credentials::of(&connection);
     Some((connection, credentials))

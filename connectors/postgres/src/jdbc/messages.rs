@@ -1,6 +1,6 @@
 //! Shared error messages name the keys of the CDC source. This module rewrites them to the JDBC connectors' keys.
 
-use crate::error::Error;
+use crate::error::{AUTHENTICATION_KEY, Error};
 use levada_connector_api::ConnectorError;
 
 /// An error's message with the JDBC key names. `user` is the name of the user's key.
@@ -26,6 +26,7 @@ pub(crate) fn in_words(text: &str, user: &str) -> String {
 /// The key to blame for a connection error. `user` is the name of the user's key.
 pub(crate) fn access_key(error: &Error, user: &'static str) -> &'static str {
     match error {
+        Error::Token(_) | Error::Server { key: Some(AUTHENTICATION_KEY), .. } => "connection.authentication",
         Error::NoPassword | Error::UnresolvedPlaceholder("database.password") => "connection.password",
         Error::UnresolvedPlaceholder(_) => user,
         Error::Server { code, .. } if code == "28P01" => "connection.password",

@@ -5,7 +5,11 @@ use crate::{
     config::{ConnectionConfig, SslMode},
     error::{Error, Result},
 };
-use levada_connector_jdbc::split_port;
+use levada_connector_api::config::Secret;
+use levada_connector_jdbc::{
+    authentication::{Authentication, Login},
+    split_port,
+};
 use std::{
     io,
     pin::Pin,
@@ -73,6 +77,9 @@ pub(crate) struct Dialer {
     first: Arc<AtomicUsize>,
     /// Clones share this too, so that all sessions of a task pause together.
     rejections: Arc<Mutex<Rejections>>,
+    authentication: Authentication,
+    /// The user whom tokens are for.
+    user: String,
     mode: SslMode,
     keep_alive: bool,
     tls: Option<TlsConnector>,
@@ -85,15 +92,23 @@ impl Dialer {
     pub(crate) fn new(config: &ConnectionConfig) -> Result<Self> {
         let port = u16::try_from(config.port).unwrap_or(5432);
         let hosts = config.hostname.split(',').map(str::trim).filter(|host| !host.is_empty());
-        let hosts = hosts.map(|host| with_port(host, port)).collect();
-        let tls = if config.sslmode == SslMode::Disable { None } else { Some(tls::connector(config)?) };
-        let (mode, keep_alive) = (config.sslmode, config.tcp_keep_alive);
+        let hosts: Vec<_> = hosts.map(|host| with_port(host, port)).collect();
+        if config.authentication.has_token() && hosts.iter().any(|(host, _)| is_unix_socket(host)) {
+            return Err(Error::Setup(
+                "a token needs TLS, which a Unix socket lacks; name a host in database.hostname".to_owned(),
+            ));
+        }
+
+        let tls = if config.tls_mode() == SslMode::Disable { None } else { Some(tls::connector(config)?) };
+        let (mode, keep_alive) = (config.tls_mode(), config.tcp_keep_alive);
         let seconds = u64::try_from(config.connect_timeout_seconds).ok().filter(|seconds| *seconds > 0);
         let connect_timeout = seconds.map_or(CONNECT_TIMEOUT, Duration::from_secs);
         Ok(Self {
             hosts,
             first: Arc::default(),
             rejections: Arc::default(),
+            authentication: config.authentication.clone(),
+            user: config.user.clone(),
             mode,
             keep_alive,
             tls,
@@ -108,6 +123,11 @@ impl Dialer {
             .iter()
             .map(|host| Self { hosts: vec![host.clone()], first: Arc::default(), ..self.clone() })
             .collect()
+    }
+
+    /// A dialer for requests that need no authentication.
+    pub(crate) fn without_token(&self) -> Self {
+        Self { authentication: Authentication::default(), ..self.clone() }
     }
 
     /// Its hosts with their ports.
@@ -132,7 +152,8 @@ impl Dialer {
     /// Starts a session on the first host on which `begin` succeeds. If the server rejects the kind of connection
     /// (`28000`), the mode's other kind is tried. Other rejections are final. A host that does not respond, or exceeds
     /// [`HANDSHAKE_TIMEOUT`], is skipped. For a while after rejected credentials, that error is returned at once.
-    pub(crate) async fn session<T>(&self, begin: impl AsyncFn(Stream) -> Result<T>) -> Result<T> {
+    /// `begin` gets the host's token, if one takes the place of the password.
+    pub(crate) async fn session<T>(&self, begin: impl AsyncFn(Stream, Option<Secret>) -> Result<T>) -> Result<T> {
         if let Some(error) = self.rejections().pending(&self.address(), Instant::now()) {
             return Err(error);
         }
@@ -151,18 +172,32 @@ impl Dialer {
         self.rejections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn try_hosts<T>(&self, begin: impl AsyncFn(Stream) -> Result<T>) -> Result<T> {
+    async fn try_hosts<T>(&self, begin: impl AsyncFn(Stream, Option<Secret>) -> Result<T>) -> Result<T> {
         let mut last = Error::Setup("database.hostname names no host".to_owned());
         for (host, port) in self.hosts.iter().cycle().skip(self.first.load(Ordering::Relaxed)).take(self.hosts.len()) {
             let mut offers_tls = true;
             for way in self.ways() {
-                let handshake = async {
-                    let stream = self.stream(host, *port, *way).await?;
-                    offers_tls &= !(*way == Way::Offered && matches!(stream, Stream::Plain(_)));
-                    begin(stream).await
+                let mut login = Login::new(&self.authentication, host, *port, &self.user);
+                let began = loop {
+                    let token = login.token().await?;
+                    let handshake = async {
+                        let stream = self.stream(host, *port, *way).await?;
+                        offers_tls &= !(*way == Way::Offered && matches!(stream, Stream::Plain(_)));
+                        begin(stream, token).await
+                    };
+                    let began = timeout(self.handshake_timeout, handshake)
+                        .await
+                        .unwrap_or_else(|_| Err(self.silent(host, *port)));
+
+                    let is_rejected = matches!(began.as_ref().err().and_then(Error::code), Some("28000" | "28P01"));
+                    if !is_rejected || !self.authentication.has_token() {
+                        break began;
+                    }
+                    if !login.retry_after_rejection() {
+                        break began.map_err(|error| error.of_token(&login));
+                    }
                 };
-                let began =
-                    timeout(self.handshake_timeout, handshake).await.unwrap_or_else(|_| Err(self.silent(host, *port)));
+
                 last = match began {
                     Ok(session) => {
                         if self.mode == SslMode::Prefer && !is_unix_socket(host) && (!offers_tls || *way == Way::Plain)
@@ -217,6 +252,10 @@ impl Dialer {
         if tcp.read_u8().await.map_err(failed)? != b'S' {
             return match way {
                 Way::Offered => Ok(Stream::Plain(tcp)),
+                _ if self.authentication.has_token() => Err(Error::Tls {
+                    address,
+                    reason: "the server has no TLS, which a token needs; set ssl=on there".to_owned(),
+                }),
                 _ => Err(Error::Tls {
                     address,
                     reason: "the server has no TLS; set ssl=on there, or database.sslmode to prefer".to_owned(),
@@ -231,6 +270,10 @@ impl Dialer {
             Err(_) => Err(failed(io::ErrorKind::TimedOut.into())),
             // A proxy resets the connection during a failover. The errors of TLS itself are invalid data.
             Ok(Err(cause)) if way == Way::Tls && cause.kind() != io::ErrorKind::InvalidData => Err(failed(cause)),
+            Ok(Err(cause)) if self.authentication.has_token() => Err(rejected(format!(
+                "TLS failed: {cause}; a token needs the provider's CA in database.sslrootcert, and a host name that the \
+                 server's certificate has"
+            ))),
             Ok(Err(cause)) => Err(rejected(format!("TLS failed: {cause}"))),
             Ok(Ok(stream)) => Ok(Stream::Tls(Box::new(stream))),
         }
@@ -335,7 +378,7 @@ mod tests {
         Dialer { handshake_timeout, ..Dialer::new(&config).unwrap() }
     }
 
-    async fn first_byte(mut stream: Stream) -> Result<u8> {
+    async fn first_byte(mut stream: Stream, _: Option<Secret>) -> Result<u8> {
         Ok(stream.read_u8().await?)
     }
 
@@ -395,7 +438,7 @@ mod tests {
 
     /// Opens a session, and returns whether it is encrypted.
     async fn connect(address: &str, mode: &str) -> Result<bool> {
-        async fn is_encrypted(mut stream: Stream) -> Result<bool> {
+        async fn is_encrypted(mut stream: Stream, _: Option<Secret>) -> Result<bool> {
             // The mock server may already have closed the connection.
             let _ = stream.write_u64(0).await;
             Ok(matches!(stream, Stream::Tls(_)))

@@ -19,6 +19,7 @@ struct Rejection {
     action: String,
     code: String,
     message: String,
+    key: Option<&'static str>,
     /// The number of consecutive rejections before this one.
     earlier: u32,
     paused_until: Instant,
@@ -30,7 +31,7 @@ impl Rejection {
             action: self.action.clone(),
             code: self.code.clone(),
             message: self.message.clone(),
-            key: None,
+            key: self.key,
             violation: None,
         }
     }
@@ -55,7 +56,7 @@ impl Rejections {
     pub(super) fn record(&mut self, address: String, failure: Option<&Error>, now: Instant) {
         match failure {
             None => drop(self.0.remove(&address)),
-            Some(error @ Error::Server { action, code, message, .. }) if code.starts_with("28") => {
+            Some(error @ Error::Server { action, code, message, key, .. }) if code.starts_with("28") => {
                 let backoff = if error.is_wrong_password() { AFTER_WRONG_PASSWORD } else { AFTER_OTHER_REJECTION };
                 let earlier = self.0.get(&address).map_or(0, |last| last.earlier.saturating_add(1));
 
@@ -63,6 +64,7 @@ impl Rejections {
                     action: action.clone(),
                     code: code.clone(),
                     message: message.clone(),
+                    key: *key,
                     earlier,
                     paused_until: now + backoff.delay(earlier),
                 };

@@ -59,8 +59,9 @@ pub(crate) struct Replication {
 impl Replication {
     /// Opens a session, which the server lists as `application`.
     pub(crate) async fn connect(dialer: &Dialer, credentials: &Credentials, application: &str) -> Result<Self> {
-        let session =
-            dialer.session(async |stream| Session::replication(stream, credentials, application).await).await?;
+        let session = dialer
+            .session(async |stream, token| Session::replication(stream, token, credentials, application).await)
+            .await?;
         Ok(Self { session, drained: VecDeque::new(), burst: 0, has_skipped_changes: false })
     }
 

@@ -83,7 +83,12 @@ pub(crate) fn server_error(action: &str, mut fields: ErrorFields<'_>) -> Error {
 
 impl Session {
     /// Opens a session for replication on `stream`, which the server lists as `application`.
-    pub(super) async fn replication(stream: Stream, credentials: &Credentials, application: &str) -> Result<Self> {
+    pub(super) async fn replication(
+        stream: Stream,
+        token: Option<Secret>,
+        credentials: &Credentials,
+        application: &str,
+    ) -> Result<Self> {
         credentials.check()?;
         let mut session = Self { stream, input: BytesMut::with_capacity(BLOCK) };
         let own = [
@@ -95,7 +100,7 @@ impl Session {
         let mut out = BytesMut::new();
         frontend::startup_message(own.into_iter().chain(SESSION), &mut out)?;
         session.write(&out).await?;
-        session.authenticate(credentials).await?;
+        session.authenticate(credentials, token.as_ref()).await?;
         loop {
             match session.message().await? {
                 Message::ReadyForQuery(_) => return Ok(session),
@@ -105,9 +110,9 @@ impl Session {
         }
     }
 
-    async fn authenticate(&mut self, credentials: &Credentials) -> Result<()> {
+    async fn authenticate(&mut self, credentials: &Credentials, token: Option<&Secret>) -> Result<()> {
         let missing = || Error::NoPassword;
-        let password = credentials.password.as_ref().map(Secret::reveal);
+        let password = token.or(credentials.password.as_ref()).map(Secret::reveal);
         let mut out = BytesMut::new();
         let needs_binding = credentials.channel_binding == ChannelBinding::Require;
         let unbound = || {

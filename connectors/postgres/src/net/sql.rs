@@ -10,6 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream as _};
+use levada_connector_api::config::Secret;
 use std::{future::poll_fn, io, pin::pin, task::Poll, time::Duration};
 use tokio::{
     sync::Mutex,
@@ -64,7 +65,16 @@ impl Credentials {
 }
 
 /// Authenticates on a stream. A task of the current runtime drives the session.
-pub(crate) async fn open(config: &tokio_postgres::Config, stream: Stream) -> Result<(Client, JoinHandle<()>)> {
+pub(crate) async fn open(
+    config: &tokio_postgres::Config,
+    stream: Stream,
+    token: Option<Secret>,
+) -> Result<(Client, JoinHandle<()>)> {
+    let mut config = config.clone();
+    if let Some(token) = token {
+        config.password(token.reveal());
+    }
+
     let connected = config.connect_raw(stream, Negotiated).await;
     let (client, connection) = connected.map_err(|error| {
         // The client has no type for this error, so this is the one place that decodes it.
@@ -111,12 +121,13 @@ impl Sql {
             .join(" ");
         let options = format!("{common} {options}");
         let with_options = Pooled::with_options(&config, &options);
-        let (client, driver) = match Box::pin(dialer.session(async |stream| open(&with_options, stream).await)).await {
-            Err(error) if Pooled::rejects_options(&error) => {
-                Box::pin(dialer.session(async |stream| open(&config, stream).await)).await?
-            }
-            other => other?,
-        };
+        let (client, driver) =
+            match Box::pin(dialer.session(async |stream, token| open(&with_options, stream, token).await)).await {
+                Err(error) if Pooled::rejects_options(&error) => {
+                    Box::pin(dialer.session(async |stream, token| open(&config, stream, token).await)).await?
+                }
+                other => other?,
+            };
         let mut sql =
             Self { client, driver, timeout, pooled: None, turn: Mutex::default(), prepared_copy: Mutex::default() };
         if sql.row("the session can't be prepared", Pooled::PREPARE_IF_DIRECT).await?.is_none() {

@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 
 /// Reads the files that the configuration names. The error names the key.
 pub(super) fn connector(config: &ConnectionConfig) -> Result<TlsConnector> {
-    let verification = match config.sslmode {
+    let verification = match config.tls_mode() {
         SslMode::VerifyFull => ServerVerification::Full(trust_store(config)?),
         SslMode::VerifyCa => ServerVerification::Certificate(trust_store(config)?),
         SslMode::Disable | SslMode::Allow | SslMode::Prefer | SslMode::Require => ServerVerification::None,
@@ -21,9 +21,9 @@ pub(super) fn connector(config: &ConnectionConfig) -> Result<TlsConnector> {
 
 fn trust_store(config: &ConnectionConfig) -> Result<TrustStore> {
     let (key, file) = ("database.sslrootcert", config.sslrootcert.as_deref().unwrap_or_default());
-    if file == "system" {
+    if file == "system" || (file.is_empty() && config.authentication.has_token()) {
         // Anyone can get a certificate from these CAs, so only the host name identifies the server.
-        let is_full = config.sslmode == SslMode::VerifyFull;
+        let is_full = config.tls_mode() == SslMode::VerifyFull;
         return is_full.then(TrustStore::system).ok_or_else(|| unusable(key, file, &"it needs the mode verify-full"));
     }
     TrustStore::from_certificates(certificates(key, file)?).map_err(|cause| unusable(key, file, &cause))

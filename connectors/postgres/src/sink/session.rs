@@ -105,8 +105,8 @@ impl Session {
 
     /// Authenticates on one host.
     async fn open(config: &tokio_postgres::Config, host: &Dialer) -> Result<(Self, Role)> {
-        host.session(async move |stream| {
-            let (client, driver) = net::open(config, stream).await?;
+        host.session(async move |stream, token| {
+            let (client, driver) = net::open(config, stream, token).await?;
             let mut session = Self {
                 client,
                 driver,
@@ -335,11 +335,11 @@ async fn in_order<T>(
 
 /// Cancels the statement that an abandoned session may still be running.
 pub(crate) async fn cancel(token: &CancelToken, dialer: &Dialer) -> Result<()> {
-    let asked = async |stream| {
+    let asked = async |stream, _| {
         let sent = token.cancel_query_raw(stream, net::Negotiated).await;
         sent.map_err(|error| Error::sql("a statement can't be cancelled", &error))
     };
-    dialer.session(asked).await
+    dialer.without_token().session(asked).await
 }
 
 /// Timeouts after which the server ends a session whose client is gone, so that its locks do not block the next session

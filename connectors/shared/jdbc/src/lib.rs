@@ -1,6 +1,8 @@
 //! The connector classes with the keys of the JDBC connectors of Debezium, Confluent and Aiven. `connection.url` selects one of
 //! the [`Driver`]s that the binary was built with.
 
+pub mod authentication;
+mod backend;
 mod drivers;
 pub mod kinds;
 pub mod query;
@@ -12,8 +14,9 @@ pub mod sink;
 mod table_id;
 mod url;
 
+pub use backend::Backend;
 pub use drivers::{Driver, Drivers, NewSink, NewSource, sinks, sources};
 pub use recent::RecentSession;
 pub use runtime::{CHECK_TIMEOUT, run_check, runtime};
 pub use table_id::TableId;
-pub use url::{Backend, JdbcUrl, split_port};
+pub use url::{JdbcUrl, split_port};

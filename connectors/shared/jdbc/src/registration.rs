@@ -29,7 +29,9 @@ pub fn server_keys(parser: Parser<'_>, scheme: &str, url: Url) -> Result<Config>
 
 /// The address in a sink's configuration, with the scheme of its JDBC driver.
 pub fn address(config: &Config) -> Option<String> {
-    config.get("connection.url").map(|url| for_display(url.trim().trim_start_matches("jdbc:")))
+    config
+        .get("connection.url")
+        .map(|url| for_display(url.trim().trim_start_matches("jdbc:").trim_start_matches("aws-wrapper:")))
 }
 
 /// What a source and a sink declare about their connection.
@@ -47,6 +49,6 @@ pub(crate) fn declaration(config: &Config) -> Declaration {
 
 /// Why the sink would ignore a security parameter of its URL. `of_driver` examines those that it knows.
 pub fn ignored_security(config: &Config, of_driver: impl FnOnce(&JdbcUrl) -> Option<String>) -> Option<String> {
-    let url = JdbcUrl::parse(config.get("connection.url")?).ok()?;
+    let url = JdbcUrl::of_config(config).ok()?;
     of_driver(&url).or_else(|| unknown_security(url.without_effect().into_iter()))
 }

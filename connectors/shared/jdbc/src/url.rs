@@ -1,65 +1,15 @@
 //! JDBC URLs: `jdbc:postgresql://host:port,host:port/database?parameter=value`, the same for MySQL, and `jdbc:sqlite:FILE`.
 
-/// The kind of database that a URL names.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Backend {
-    /// PostgreSQL.
-    #[default]
-    Postgres,
-    /// MySQL. Either scheme reaches either server.
-    MySql,
-    /// MariaDB.
-    MariaDb,
-    /// SQLite.
-    Sqlite,
-}
+use crate::{
+    authentication::{self, Authentication, Method},
+    backend::{Backend, split_scheme},
+};
+use levada_connector_api::{
+    Config, ConnectorConfig,
+    config::{HIDDEN, KeyError},
+};
 
-impl Backend {
-    /// The database of a URL, by its scheme alone.
-    pub fn of_url(url: &str) -> Option<Self> {
-        split_scheme(url).map(|(backend, _)| backend)
-    }
-
-    /// Its product name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Postgres => "PostgreSQL",
-            Self::MySql => "MySQL",
-            Self::MariaDb => "MariaDB",
-            Self::Sqlite => "SQLite",
-        }
-    }
-
-    /// A quoted identifier. SQLite gets backticks because it reads an unknown name in double quotes as a string.
-    pub fn quote(self, name: &str) -> String {
-        match self {
-            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
-            _ => format!("`{}`", name.replace('`', "``")),
-        }
-    }
-
-    fn form(self) -> &'static str {
-        match self {
-            Self::Postgres => "expected jdbc:postgresql://host:port/database?parameter=value",
-            Self::MySql => "expected jdbc:mysql://host:port/database?parameter=value",
-            Self::MariaDb => "expected jdbc:mariadb://host:port/database?parameter=value",
-            Self::Sqlite => "expected jdbc:sqlite:/path/to/file.db",
-        }
-    }
-}
-
-fn split_scheme(url: &str) -> Option<(Backend, &str)> {
-    let url = url.trim();
-    let (scheme, rest) = url.strip_prefix("jdbc:").unwrap_or(url).split_once(':')?;
-    let backend = match scheme {
-        "postgresql" | "postgres" => Backend::Postgres,
-        "mysql" => Backend::MySql,
-        "mariadb" => Backend::MariaDb,
-        "sqlite" => Backend::Sqlite,
-        _ => return None,
-    };
-    Some((backend, rest))
-}
+const URL_KEY: &str = "connection.url";
 
 /// Host and port of `host:port`. An IPv6 address with a port is in brackets.
 pub fn split_port(host: &str) -> Option<(&str, &str)> {
@@ -143,6 +93,22 @@ const KNOWN_SQLITE: [&str; 4] = ["busy_timeout", "journal_mode", "synchronous", 
 impl JdbcUrl {
     /// Parses a URL. The error never contains it.
     pub fn parse(text: &str) -> Result<Self, String> {
+        Self::split(text)?.checked()
+    }
+
+    /// Parses `connection.url`. The keys of the authentication take precedence over its parameters.
+    pub fn of_config(config: &Config) -> Result<Self, String> {
+        let mut url = Self::split(config.get(URL_KEY).map_or("", String::as_str))?;
+
+        for name in ["authentication", "aws.region"] {
+            let value =
+                config.get(&format!("connection.{name}")).map(|value| value.trim()).filter(|value| !value.is_empty());
+            url.parameters.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        }
+        url.checked()
+    }
+
+    fn split(text: &str) -> Result<Self, String> {
         let Some((backend, rest)) = split_scheme(text) else {
             return Err("it must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:".into());
         };
@@ -184,6 +150,9 @@ impl JdbcUrl {
         let database = decode(database).ok_or(form)?;
         let hosts = if hosts.is_empty() { "localhost" } else { hosts };
         let url = Self { backend, hosts: hosts.to_owned(), database, parameters };
+        if url.get("authentication").is_some_and(|method| Method::parse(method).is_none()) {
+            return Err("its authentication must be one of: password, aws-iam, gcp-iam, azure-entra".into());
+        }
         if backend != Backend::Postgres {
             return Ok(url);
         }
@@ -194,10 +163,33 @@ impl JdbcUrl {
         if url.get("channelBinding").is_some_and(|mode| !["disable", "prefer", "require"].contains(&mode)) {
             return Err("its channelBinding must be one of: disable, prefer, require".into());
         }
-        if url.sslmode().starts_with("verify-") && url.get("sslrootcert").is_none_or(str::is_empty) {
+        Ok(url)
+    }
+
+    /// Checks what depends on the authentication.
+    fn checked(self) -> Result<Self, String> {
+        let authentication = self.authentication();
+        if let Some((name, reason)) = authentication.conflict(|name| self.given(name)) {
+            return Err(format!("its parameter {name} can't be used: {reason}"));
+        }
+        if authentication.has_token() && self.backend == Backend::Sqlite {
+            return Err("SQLite takes no token; remove connection.authentication".into());
+        }
+
+        let verifies = self.backend == Backend::Postgres && self.sslmode().starts_with("verify-");
+        if verifies && !authentication.has_token() && self.given("sslrootcert").is_none() {
             return Err("its sslmode needs sslrootcert, the file of the certificates to trust".into());
         }
-        Ok(url)
+        Ok(self)
+    }
+
+    /// How its connections authenticate.
+    pub fn authentication(&self) -> Authentication {
+        Authentication::select("connection.aws.region", |name| self.given(name))
+    }
+
+    fn given(&self, name: &str) -> Option<String> {
+        self.get(name).filter(|value| !value.is_empty()).map(str::to_owned)
     }
 
     /// The user: that of the key, or else of the URL.
@@ -217,8 +209,8 @@ impl JdbcUrl {
 
     /// PostgreSQL's TLS mode. `ssl=true` is the Java driver's older spelling of full verification.
     pub fn sslmode(&self) -> &str {
-        let older = || if self.get("ssl").is_some_and(|ssl| ssl != "false") { "verify-full" } else { "prefer" };
-        self.get("sslmode").unwrap_or_else(older)
+        let verifies = self.get("ssl").is_some_and(|ssl| ssl != "false") || self.authentication().has_token();
+        self.get("sslmode").unwrap_or(if verifies { "verify-full" } else { "prefer" })
     }
 
     /// Parameters that have no effect here.
@@ -228,13 +220,35 @@ impl JdbcUrl {
             Backend::MySql | Backend::MariaDb => KNOWN_MYSQL.contains(&name),
             Backend::Sqlite => KNOWN_SQLITE.contains(&name),
         };
-        self.parameters.iter().map(|(name, _)| name.as_str()).filter(|name| !known(name)).collect()
+        let others = self.parameters.iter().filter(|(name, value)| !authentication::is_parameter(name, value));
+        others.map(|(name, _)| name.as_str()).filter(|name| !known(name)).collect()
     }
 }
 
 /// Validates a key that holds a URL.
 pub(super) fn check(text: &str) -> Result<(), String> {
-    JdbcUrl::parse(text).map(drop)
+    JdbcUrl::split(text).map(drop)
+}
+
+/// The keys that [`JdbcUrl::of_config`] reads beside the URL.
+#[derive(Clone, Debug, ConnectorConfig)]
+#[config(rule = check_with_keys)]
+#[expect(dead_code, reason = "the values are read by name, like the parameters of the URL")]
+pub(crate) struct AuthenticationKeys {
+    /// `password`, or a token of the node's cloud identity: `aws-iam`, `gcp-iam` or `azure-entra`. With a token, TLS always
+    /// verifies the server's certificate and name.
+    #[config(key = "connection.authentication", group = "Cloud identity", display = "Authentication")]
+    method: Option<Method>,
+    /// The region for `aws-iam`. By default, it is read from the host name, or else from `AWS_REGION`.
+    #[config(key = "connection.aws.region", importance = "low", group = "Cloud identity")]
+    region: Option<String>,
+}
+
+/// Reports what [`check`] can't know from the URL alone.
+fn check_with_keys(config: &Config) -> Vec<KeyError> {
+    let is_well_formed = config.get(URL_KEY).is_some_and(|url| check(url).is_ok());
+    let reason = JdbcUrl::of_config(config).err().filter(|_| is_well_formed);
+    reason.map(|reason| KeyError::invalid(URL_KEY, HIDDEN, &reason)).into_iter().collect()
 }
 
 fn decode(text: &str) -> Option<String> {

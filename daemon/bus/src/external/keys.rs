@@ -1,7 +1,7 @@
 //! The settings of one client, in three layers: the worker's own keys, its `producer.*`, `consumer.*` or `admin.*`, and a
 //! connector's overrides. Pure.
 
-use super::oauth;
+use super::{msk, oauth};
 use std::{collections::BTreeMap, fmt};
 
 /// Groups of keys that express one setting in alternative ways. A layer that sets one key of a group replaces the whole
@@ -49,7 +49,7 @@ impl Role {
 
 /// Whether a key configures authentication or encryption.
 pub(crate) fn is_security_key(key: &str) -> bool {
-    levada_client::is_security_key(key) || oauth::KEYS.contains(&key)
+    levada_client::is_security_key(key) || oauth::KEYS.contains(&key) || msk::HANDLER_KEYS.contains(&key)
 }
 
 /// Settings by their names in Kafka's Java clients.

@@ -6,6 +6,7 @@
 
 mod error;
 mod keys;
+mod msk;
 mod oauth;
 mod security;
 
@@ -13,5 +14,6 @@ pub use error::SettingsError;
 #[cfg(feature = "rdkafka")]
 pub(crate) use keys::is_security_key;
 pub use keys::{ClientKeys, Role};
+pub use msk::{MskOptions, MskSigner};
 pub(crate) use oauth::Tokens;
 pub use security::Security;

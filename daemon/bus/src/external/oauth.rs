@@ -1,7 +1,7 @@
-//! OAUTHBEARER tokens, from an issuer through the client credentials grant (KIP-768), or from a file that another
-//! process renews.
+//! OAUTHBEARER tokens, from an issuer through the client credentials grant (KIP-768), from a file that another
+//! process renews, or signed for Amazon MSK.
 
-use super::{ClientKeys, SettingsError};
+use super::{ClientKeys, MskOptions, MskSigner, SettingsError};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use levada_client::{
     BoxFuture, Token, TokenError, TokenSource,
@@ -15,6 +15,7 @@ use serde_json::Value as Json;
 use std::{
     fmt,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -50,6 +51,7 @@ pub struct Tokens {
 enum Origin {
     Issuer { http: IdentityProviderClient, grant: Box<OauthSettings> },
     File(PathBuf),
+    Msk(Arc<dyn MskSigner>, MskOptions),
 }
 
 /// A token with its times.
@@ -97,6 +99,15 @@ impl Tokens {
         Ok(Self { origin, extensions, env: env.clone(), last: tokio::sync::Mutex::default() })
     }
 
+    pub(super) fn for_msk(signer: Arc<dyn MskSigner>, options: MskOptions, env: &Env) -> Self {
+        Self {
+            origin: Origin::Msk(signer, options),
+            extensions: Vec::new(),
+            env: env.clone(),
+            last: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// The current token. A token is renewed after four fifths of its lifetime, and stays in use while the issuer
     /// fails.
     pub async fn current(&self) -> Result<Issued, TokenError> {
@@ -123,6 +134,14 @@ impl Tokens {
                 (token.value.reveal().to_owned(), token.expires_in)
             }
             Origin::File(path) => (self.read_file(path.clone()).await?, None),
+            Origin::Msk(signer, options) => {
+                let signer = Arc::clone(signer);
+                let options = options.clone();
+                let outcome = tokio::task::spawn_blocking(move || signer.sign(&options)).await;
+
+                let (token, life) = outcome.map_err(|cause| TokenError::Unavailable(cause.to_string()))??;
+                (token.reveal().to_owned(), Some(life))
+            }
         };
         if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte)) {
             return Err(TokenError::Unavailable(format!("{ENDPOINT} returned something that is not a token")));

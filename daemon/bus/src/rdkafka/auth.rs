@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     BusError, Result,
-    external::{ClientKeys, Role, Security, SettingsError, Tokens},
+    external::{ClientKeys, MskSigner, Role, Security, SettingsError, Tokens},
     native::{CALL_DEADLINE, NativeBus, error_map::bus_error},
 };
 use levada_client::{Admin, Cluster, call};
@@ -108,13 +108,15 @@ pub(super) struct AuthCache {
     servers: Vec<String>,
     own_keys: ClientKeys,
     own: Arc<Auth>,
+    signer: Option<Arc<dyn MskSigner>>,
     others: Mutex<HashMap<ClientKeys, Entry>>,
 }
 
 impl AuthCache {
     pub(super) fn new(env: &Env, servers: &[String], own_keys: ClientKeys, security: Security) -> Result<Self, String> {
+        let signer = security.signer.clone();
         let own = Arc::new(Auth::new(env.clone(), Runtime::current(), servers, &own_keys, security)?);
-        Ok(Self { servers: servers.to_vec(), own_keys, own, others: Mutex::default() })
+        Ok(Self { servers: servers.to_vec(), own_keys, own, signer, others: Mutex::default() })
     }
 
     pub(super) fn own(&self) -> &Arc<Auth> {
@@ -136,8 +138,9 @@ impl AuthCache {
 
     async fn open(&self, role: Role, keys: ClientKeys) -> Result<Arc<Auth>> {
         let (env, runtime, servers) = (self.own.env.clone(), self.own.runtime.clone(), self.servers.clone());
+        let signer = self.signer.clone();
         let read = self.own.runtime.spawn_blocking(move || {
-            let security = Security::from_keys(&keys, &env)?;
+            let security = Security::from_keys(&keys, &env, signer)?;
             Auth::new(env, runtime, &servers, &keys, security).map_err(SettingsError::Invalid)
         });
         let access = read.await.map_err(|_| BusError::Closed)?.map_err(|cause| error_map::settings(role, cause))?;

@@ -55,7 +55,8 @@ impl RdkafkaBus {
     pub fn new(env: &Env, servers: &[String], worker: ClientKeys, security: Security) -> Result<Self, SettingsError> {
         for role in Role::ALL {
             let keys = worker.of_role(role);
-            let checked = Security::from_keys(&keys, env).and_then(|_| Ok(properties::tuning(role, &keys)?));
+            let checked = Security::from_keys(&keys, env, security.signer.clone())
+                .and_then(|_| Ok(properties::tuning(role, &keys)?));
             checked.map_err(|error| SettingsError::OfRole { role, source: Box::new(error) })?;
         }
         let accesses = AuthCache::new(env, servers, worker.security(), security)?;

@@ -77,8 +77,14 @@ keys! {
     /// Protocol of the external cluster: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
     SECURITY_PROTOCOL: Option<Text> = "security.protocol", Kind::Text;
 
-    /// SASL mechanism for the external cluster: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
+    /// SASL mechanism for the external cluster: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM.
     SASL_MECHANISM: Option<Text> = "sasl.mechanism", Kind::Text;
+
+    /// AWS's IAMOAuthBearerLoginCallbackHandler selects the tokens of Amazon MSK for OAUTHBEARER. No class is loaded.
+    SASL_LOGIN_CALLBACK_HANDLER_CLASS: Option<Text> = "sasl.login.callback.handler.class", Kind::Text;
+
+    /// Read like sasl.login.callback.handler.class.
+    SASL_CLIENT_CALLBACK_HANDLER_CLASS: Option<Text> = "sasl.client.callback.handler.class", Kind::Text;
 
     /// Where OAUTHBEARER gets its tokens: an https, http or file URL.
     SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL: Option<Text> = "sasl.oauthbearer.token.endpoint.url", Kind::Text;
@@ -179,9 +185,13 @@ keys! {
     /// Timeout for scanning one Java plugin of plugin.path.
     PLUGIN_JAVA_SCAN_TIMEOUT_MS: Duration = "plugin.java.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "60000";
 
-    /// Whether clients of object storage that have no other credentials fetch those of the machine from its cloud's
+    /// Whether clients that have no other credentials fetch those of the machine from its cloud's
     /// metadata service: the IAM role on AWS, the service account on Google Cloud, or the managed identity on Azure.
     CLOUD_INSTANCE_METADATA: bool = "cloud.instance.metadata", Kind::Boolean, default "false";
+
+    /// The databases and catalogs that may get the node's Google or Entra token, each as HOST or *.DOMAIN. Once it is set, it
+    /// also limits the custom endpoints of object stores.
+    CLOUD_IDENTITY_ALLOWED_HOSTS: List = "cloud.identity.allowed.hosts", Kind::List;
 
     /// Another name of cloud.instance.metadata. Either key allows the metadata service.
     AWS_INSTANCE_METADATA: bool = "aws.instance.metadata", Kind::Boolean, default "false";

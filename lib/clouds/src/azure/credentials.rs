@@ -9,8 +9,7 @@ use crate::{
 use levada_store::{Error, ErrorKind, Result, Watch, allows_instance_metadata};
 use std::sync::Arc;
 
-const RESOURCE: &str = "https://storage.azure.com/";
-const SCOPE: &str = "https://storage.azure.com/.default";
+const STORAGE: &str = "https://storage.azure.com/";
 
 /// What the environment offers.
 #[derive(Debug)]
@@ -31,34 +30,55 @@ pub(super) fn load(
     tokens: &TokenClient,
     watch: &Watch<'_>,
 ) -> Result<Credential> {
+    let found = match source {
+        AzureCredentials::Default => ambient(account, variable)?,
+        given => Ambient::Given(given.clone()),
+    };
+    obtain(found, STORAGE, &format!("the Azure storage account {account}"), tokens, watch)
+}
+
+/// A token of the node's own identity for `resource`.
+pub(crate) fn load_identity(resource: &str, tokens: &TokenClient, watch: &Watch<'_>) -> Result<Credential> {
+    obtain(application(variable), resource, resource, tokens, watch)
+}
+
+/// `subject` names the resource in an error.
+fn obtain(
+    found: Ambient,
+    resource: &str,
+    subject: &str,
+    tokens: &TokenClient,
+    watch: &Watch<'_>,
+) -> Result<Credential> {
+    let scope = format!("{}/.default", resource.trim_end_matches('/'));
     let redeem = |endpoint: &str, client_id: &str, proof: &[(&str, &str)]| {
-        let grant = [("grant_type", "client_credentials"), ("client_id", client_id), ("scope", SCOPE)];
+        let grant = [("grant_type", "client_credentials"), ("client_id", client_id), ("scope", &scope)];
         tokens.redeem(watch, &version_2(endpoint), &[&grant[..], proof].concat()).map(Credential::Bearer)
     };
 
-    match source {
-        AzureCredentials::Anonymous => Ok(Credential::Anonymous),
-        AzureCredentials::AccountKey(key) => check_account_key(key).map(|()| Credential::AccountKey(key.clone())),
-        AzureCredentials::Sas(issuer) => issuer.issue().map(Credential::Sas),
-        AzureCredentials::ClientSecret { token_endpoint, client_id, client_secret } => {
-            redeem(token_endpoint, client_id, &[("client_secret", client_secret.reveal())])
+    match found {
+        Ambient::Given(AzureCredentials::Anonymous) => Ok(Credential::Anonymous),
+        Ambient::Given(AzureCredentials::AccountKey(key)) => {
+            check_account_key(&key).map(|()| Credential::AccountKey(key))
         }
-        AzureCredentials::Default => match ambient(account, variable)? {
-            Ambient::Given(source) => load(&source, account, tokens, watch),
-            Ambient::WorkloadIdentity { token_endpoint, client_id, token_file } => {
-                let assertion = read_secret_file(&token_file)?;
-                let proof = [
-                    ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
-                    ("client_assertion", assertion.trim()),
-                ];
-                redeem(&token_endpoint, &client_id, &proof)
-            }
-            Ambient::Nothing if allows_instance_metadata() => managed_identity(tokens, watch).map(Credential::Bearer),
-            Ambient::Nothing => {
-                let message = format!("no credentials for the Azure storage account {account} were found");
-                Err(Error::new(ErrorKind::MissingCredentials, message))
-            }
-        },
+        Ambient::Given(AzureCredentials::Sas(issuer)) => issuer.issue().map(Credential::Sas),
+        Ambient::Given(AzureCredentials::ClientSecret { token_endpoint, client_id, client_secret }) => {
+            redeem(&token_endpoint, &client_id, &[("client_secret", client_secret.reveal())])
+        }
+        Ambient::WorkloadIdentity { token_endpoint, client_id, token_file } => {
+            let assertion = read_secret_file(&token_file)?;
+            let proof = [
+                ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
+                ("client_assertion", assertion.trim()),
+            ];
+            redeem(&token_endpoint, &client_id, &proof)
+        }
+        Ambient::Nothing if allows_instance_metadata() => {
+            managed_identity(resource, tokens, watch).map(Credential::Bearer)
+        }
+        Ambient::Nothing | Ambient::Given(AzureCredentials::Default) => {
+            Err(Error::new(ErrorKind::MissingCredentials, format!("no credentials for {subject} were found")))
+        }
     }
 }
 
@@ -81,20 +101,25 @@ fn ambient(account: &str, variable: impl Fn(&str) -> Option<String>) -> Result<A
         }
     }
 
+    Ok(application(variable))
+}
+
+/// The application in Entra ID that the environment names.
+fn application(variable: impl Fn(&str) -> Option<String>) -> Ambient {
     let Some((tenant, client_id)) = variable("AZURE_TENANT_ID").zip(variable("AZURE_CLIENT_ID")) else {
-        return Ok(Ambient::Nothing);
+        return Ambient::Nothing;
     };
     let authority = variable("AZURE_AUTHORITY_HOST").unwrap_or_else(|| "login.microsoftonline.com".to_owned());
     let scheme = if authority.contains("://") { "" } else { "https://" };
     let token_endpoint = format!("{scheme}{}/{tenant}/oauth2/v2.0/token", authority.trim_end_matches('/'));
 
-    Ok(match (variable("AZURE_CLIENT_SECRET"), variable("AZURE_FEDERATED_TOKEN_FILE")) {
+    match (variable("AZURE_CLIENT_SECRET"), variable("AZURE_FEDERATED_TOKEN_FILE")) {
         (Some(secret), _) => {
             Ambient::Given(AzureCredentials::ClientSecret { token_endpoint, client_id, client_secret: secret.into() })
         }
         (None, Some(token_file)) => Ambient::WorkloadIdentity { token_endpoint, client_id, token_file },
         (None, None) => Ambient::Nothing,
-    })
+    }
 }
 
 /// Version 1 of a tenant's endpoint, which Hadoop's and Confluent's configurations have, takes other fields.
@@ -105,9 +130,9 @@ fn version_2(endpoint: &str) -> String {
     }
 }
 
-fn managed_identity(tokens: &TokenClient, watch: &Watch<'_>) -> Result<Token> {
+fn managed_identity(resource: &str, tokens: &TokenClient, watch: &Watch<'_>) -> Result<Token> {
     let client_id = variable("AZURE_CLIENT_ID").unwrap_or_default();
-    let query = |version| query(&[("api-version", version), ("resource", RESOURCE), ("client_id", &client_id)]);
+    let query = |version| query(&[("api-version", version), ("resource", resource), ("client_id", &client_id)]);
 
     // App Service and Container Apps have a service of their own.
     if let Some((endpoint, secret)) = variable("IDENTITY_ENDPOINT").zip(variable("IDENTITY_HEADER")) {

@@ -96,6 +96,11 @@ impl Client {
     }
 }
 
+/// A client for tokens that belongs to no store.
+pub(crate) fn direct_token_client(runtime: Runtime) -> TokenClient {
+    TokenClient { runtime: Arc::new(runtime), http: TokenHttp::new(system_trust(), None) }
+}
+
 /// The process's one configuration without a trust store; certificates are read once.
 fn system_trust() -> ClientConfig {
     static KNOWN: OnceLock<ClientConfig> = OnceLock::new();

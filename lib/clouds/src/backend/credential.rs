@@ -40,7 +40,7 @@ impl Credential {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct CredentialCache(Mutex<Option<Cached>>);
+pub(crate) struct CredentialCache(Mutex<Option<Cached>>);
 
 #[derive(Debug)]
 struct Cached {
@@ -61,7 +61,7 @@ impl Cached {
 
 impl CredentialCache {
     /// The credential to use at `now`. Other threads wait while one of them loads it.
-    pub(super) fn get(&self, now: SystemTime, load: impl FnOnce() -> Result<Credential>) -> Result<Credential> {
+    pub(crate) fn get(&self, now: SystemTime, load: impl FnOnce() -> Result<Credential>) -> Result<Credential> {
         let mut cached = self.0.lock();
         if let Some(Cached { credential, refresh_at }) = &*cached
             && refresh_at.is_none_or(|at| now < at)
@@ -81,7 +81,7 @@ impl CredentialCache {
         Ok(credential)
     }
 
-    pub(super) fn invalidate(&self) {
+    pub(crate) fn invalidate(&self) {
         *self.0.lock() = None;
     }
 }

@@ -15,8 +15,8 @@ mod token_client;
 mod wire;
 
 pub(crate) use channel::{Call, Channel};
-pub(crate) use client::{Client, base_url, build_service};
-pub(crate) use credential::{Credential, read_secret_file, variable};
+pub(crate) use client::{Client, base_url, build_service, direct_token_client};
+pub(crate) use credential::{Credential, CredentialCache, read_secret_file, variable};
 pub(crate) use dialect::{Dialect, Rejection, classify_status};
 #[cfg(feature = "azure")]
 pub(crate) use objects::invalid_key;

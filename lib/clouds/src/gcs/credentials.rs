@@ -2,7 +2,7 @@
 
 use crate::{
     GcsCredentials, Token,
-    backend::{Credential, TokenClient, TokenHttp, read_secret_file, variable},
+    backend::{Credential, TokenClient, TokenHttp, query, read_secret_file, variable},
     google_file::{GoogleFile, ServiceAccount},
 };
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -21,21 +21,31 @@ const STORAGE_SCOPE: &str = "https://www.googleapis.com/auth/devstorage.read_wri
 /// A federated token needs this scope to impersonate a service account.
 const PLATFORM_SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 
-/// Files are read each time, so that a replaced key is used without a restart.
 pub(super) fn load(source: &GcsCredentials, tokens: &TokenClient, watch: &Watch<'_>) -> Result<Credential> {
+    load_scoped(source, None, tokens, watch)
+}
+
+/// A token for `scopes`, which spaces separate, or else for storage. Files are read each time, so that a replaced key is
+/// used without a restart.
+pub(crate) fn load_scoped(
+    source: &GcsCredentials,
+    scopes: Option<&str>,
+    tokens: &TokenClient,
+    watch: &Watch<'_>,
+) -> Result<Credential> {
     let from_file = |path: &str| {
         let unusable = |cause| Error::credential_provider(format!("{path} can't be used: {cause}"), false);
-        redeem(GoogleFile::parse(&read_secret_file(path)?.into()).map_err(unusable)?, tokens, watch)
+        redeem(GoogleFile::parse(&read_secret_file(path)?.into()).map_err(unusable)?, scopes, tokens, watch)
     };
 
     let token = match source {
         GcsCredentials::Anonymous => return Ok(Credential::Anonymous),
         GcsCredentials::Token(issuer) => issuer.issue(),
-        GcsCredentials::Json(json) => redeem(GoogleFile::parse_inline(json)?, tokens, watch),
+        GcsCredentials::Json(json) => redeem(GoogleFile::parse_inline(json)?, scopes, tokens, watch),
         GcsCredentials::File(path) => from_file(path),
         GcsCredentials::Default => match default_file() {
             Some(path) => from_file(&path),
-            None if allows_instance_metadata() => from_metadata_server(tokens, watch),
+            None if allows_instance_metadata() => from_metadata_server(scopes, tokens, watch),
             None => {
                 Err(Error::new(ErrorKind::MissingCredentials, "no credentials for Google Cloud Storage were found"))
             }
@@ -52,16 +62,18 @@ fn default_file() -> Option<String> {
     })
 }
 
-fn from_metadata_server(tokens: &TokenClient, watch: &Watch<'_>) -> Result<Token> {
+fn from_metadata_server(scopes: Option<&str>, tokens: &TokenClient, watch: &Watch<'_>) -> Result<Token> {
     let host = variable("GCE_METADATA_HOST").unwrap_or_else(|| "metadata.google.internal".to_owned());
-    let url = format!("http://{host}/computeMetadata/v1/instance/service-accounts/default/token");
+    let query =
+        scopes.map(|scopes| format!("?{}", query(&[("scopes", &scopes.replace(' ', ","))]))).unwrap_or_default();
+    let url = format!("http://{host}/computeMetadata/v1/instance/service-accounts/default/token{query}");
     tokens.ask_metadata(watch, &url, ("metadata-flavor", "Google"))
 }
 
-fn redeem(file: GoogleFile, tokens: &TokenClient, watch: &Watch<'_>) -> Result<Token> {
+fn redeem(file: GoogleFile, scopes: Option<&str>, tokens: &TokenClient, watch: &Watch<'_>) -> Result<Token> {
     match file {
         GoogleFile::ServiceAccount(account) => {
-            let assertion = assertion(&account, SystemTime::now())?;
+            let assertion = assertion(&account, scopes.unwrap_or(STORAGE_SCOPE), SystemTime::now())?;
             let grant = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &assertion)];
             tokens.redeem(watch, &account.token_endpoint, &grant)
         }
@@ -71,6 +83,7 @@ fn redeem(file: GoogleFile, tokens: &TokenClient, watch: &Watch<'_>) -> Result<T
                 ("client_id", &client_id),
                 ("client_secret", client_secret.reveal()),
                 ("refresh_token", refresh_token.reveal()),
+                ("scope", scopes.unwrap_or_default()),
             ];
             tokens.redeem(watch, &token_endpoint, &grant)
         }
@@ -80,7 +93,7 @@ fn redeem(file: GoogleFile, tokens: &TokenClient, watch: &Watch<'_>) -> Result<T
 
 /// The JWT with which a service account asks for a token (RFC 7523). reqsign would sign it with the crate `rsa`, whose
 /// timing leaks private keys.
-fn assertion(account: &ServiceAccount, now: SystemTime) -> Result<String> {
+fn assertion(account: &ServiceAccount, scopes: &str, now: SystemTime) -> Result<String> {
     let issued = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut header = json!({"alg": "RS256", "typ": "JWT"});
     if let Some(id) = &account.key_id {
@@ -88,7 +101,7 @@ fn assertion(account: &ServiceAccount, now: SystemTime) -> Result<String> {
     }
     let claims = json!({
         "iss": account.email,
-        "scope": STORAGE_SCOPE,
+        "scope": scopes,
         "aud": account.token_endpoint,
         "iat": issued,
         "exp": issued + 3600,

@@ -7,4 +7,5 @@ mod listing;
 mod store;
 mod upload;
 
+pub(crate) use credentials::load_scoped;
 pub(crate) use store::GcsStore;

@@ -1,14 +1,16 @@
 //! Sends authenticated requests to a catalog, and blocks until their bounded responses arrive.
 
+use super::google::GoogleAuth;
 use crate::{
     catalog_error::CatalogError,
     storage::{MISSING_CREDENTIALS, Observer},
 };
 use bytes::Bytes;
 use levada_backoff::Backoff;
+use levada_connector_api::config::{HIDDEN, Secret};
 use levada_http::{
     Auth, Call, CallError, ClientSettings, HttpClient, HttpResponse, Method, Url,
-    header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue},
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue},
     shown,
 };
 use levada_s3::{AssumeRole, CredentialSource, RequestSigner};
@@ -97,6 +99,7 @@ pub(super) struct CatalogClient {
     /// `Authorization` header.
     authenticator: Arc<HttpClient>,
     signer: Option<RequestSigner>,
+    google: Option<GoogleAuth>,
     key_group: &'static str,
     classify: Classify,
     runtime: Option<Runtime>,
@@ -113,6 +116,7 @@ impl CatalogClient {
     pub(super) fn new(
         settings: &ClientSettings,
         signing: Option<Signing>,
+        google: Option<GoogleAuth>,
         classify: Classify,
         observer: Arc<dyn Observer + Send + Sync>,
     ) -> Result<Self, CatalogError> {
@@ -134,7 +138,7 @@ impl CatalogClient {
         let runtime = runtime.map_err(|cause| {
             CatalogError::Unavailable(format!("the catalog client can't start its thread: {cause}"))
         })?;
-        Ok(Self { http, authenticator, signer, key_group, classify, runtime: Some(runtime), observer })
+        Ok(Self { http, authenticator, signer, google, key_group, classify, runtime: Some(runtime), observer })
     }
 
     /// Returns the body of a successful response. Only a read is retried.
@@ -152,7 +156,10 @@ impl CatalogClient {
     }
 
     fn send_once(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
-        let mut response = self.exchange(request, headers)?;
+        let mut response = match &self.google {
+            Some(google) => self.exchange_with_token(google, request, headers)?,
+            None => self.exchange(request, headers)?,
+        };
         // Retry once with fresh credentials, which may have been rotated. A request with a rejected signature has no
         // effect.
         if let Some(signer) = &self.signer
@@ -171,6 +178,34 @@ impl CatalogClient {
             )));
         }
         Ok(response.body)
+    }
+
+    /// Sends a request with Google's token, and once more with a new one if that is rejected.
+    fn exchange_with_token(
+        &self,
+        google: &GoogleAuth,
+        request: &Request<'_>,
+        headers: &HeaderMap,
+    ) -> Result<HttpResponse, CatalogError> {
+        let mut headers = headers.clone();
+        let mut rejected: Option<Secret> = None;
+
+        loop {
+            let token = google.token(&request.url, rejected.as_ref(), &*self.observer)?;
+            let mut value = HeaderValue::from_str(&format!("Bearer {}", token.reveal()))
+                .map_err(|_| CatalogError::Unavailable("Google's token is not valid in an HTTP header".to_owned()))?;
+            value.set_sensitive(true);
+            headers.insert(AUTHORIZATION, value);
+
+            let mut response = self.exchange(request, &headers)?;
+            // A message is shortened before it is logged, and no mask matches a part of a token (invariant 12).
+            if !response.status.is_success() {
+                response.body = String::from_utf8_lossy(&response.body).replace(token.reveal(), HIDDEN).into();
+            }
+            if !matches!(response.status.as_u16(), 401 | 419) || rejected.replace(token).is_some() {
+                return Ok(response);
+            }
+        }
     }
 
     fn exchange(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<HttpResponse, CatalogError> {

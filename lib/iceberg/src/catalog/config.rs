@@ -254,7 +254,8 @@ mod tests {
             ("type=rest uri=localhost:8181", "uri", "http://"),
             ("type=rest uri=http://u:hush@h", "uri", "rest.auth.basic"),
             ("type=rest uri=http://h header.a:b=hush", "header.a:b", "header"),
-            ("type=rest uri=http://h rest.auth.type=google", "rest.auth.type", "oauth2"),
+            ("type=rest uri=http://h rest.auth.type=other", "rest.auth.type", "oauth2"),
+            ("type=rest uri=http://h rest.auth.type=google", "uri", "https://"),
             ("type=rest uri=http://h rest.auth.type=oauth2", "credential", "token"),
         ] {
             let errors = parse(pairs).unwrap_err();

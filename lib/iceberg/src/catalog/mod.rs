@@ -6,6 +6,7 @@
 mod client;
 mod config;
 mod glue;
+mod google;
 mod hadoop;
 mod identifier;
 mod interface;

@@ -1,6 +1,7 @@
 //! The parameters of a MySQL or MariaDB URL, as their clients and frameworks write them, for a source and for a target. Pure.
 
 use super::url::{
+    AUTHENTICATION, AWS_REGION,
     Kind::{Choice, Dropped, File, Number, Text},
     POOL, Parameter, Parser, Result, SOCKET_TIMEOUT, Url,
 };
@@ -26,11 +27,14 @@ const PARAMETERS: &[Parameter] = &[
     (&["allowPublicKeyRetrieval"], Choice(&["true"])),
     (&["charset", "encoding", "characterEncoding", "useUnicode", "serverTimezone", "parseTime"], Dropped),
     (&["reconnect", "autoReconnect", "rewriteBatchedStatements"], Dropped),
+    AUTHENTICATION,
+    AWS_REGION,
     SOCKET_TIMEOUT,
     POOL,
 ];
 
-/// Parses `scheme:rest`. The parameters that remain are `sslMode`, the three files, and the timeouts in milliseconds.
+/// Parses `scheme:rest`. The parameters that remain are `sslMode`, the three files, those of the authentication,
+/// and the timeouts in milliseconds.
 pub fn parse(parser: Parser<'_>, scheme: &str, rest: &str) -> Result<Url> {
     let mut url = parser.server(rest, PARAMETERS)?;
     url.take("allowPublicKeyRetrieval");
@@ -57,6 +61,7 @@ pub fn parse(parser: Parser<'_>, scheme: &str, rest: &str) -> Result<Url> {
     match (url.has("sslMode"), implied) {
         (true, Some(_)) => return Err(parser.invalid("several parameters choose the TLS mode; keep only ssl-mode")),
         (false, Some(mode)) => url.set("sslMode", mode),
+        (false, None) if url.has("authentication") => url.set("sslMode", "VERIFY_IDENTITY"),
         // As in MySQL's client, naming a CA asks for verification.
         (false, None) if url.has("sslrootcert") => url.set("sslMode", "VERIFY_CA"),
         _ => {}

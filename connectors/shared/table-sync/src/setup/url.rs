@@ -56,6 +56,11 @@ pub type Parameter = (&'static [&'static str], Kind);
 /// The time limit of a sink's batch, in the unit of the database's JDBC driver.
 pub const SOCKET_TIMEOUT: Parameter = (&["socketTimeout"], Kind::TargetTimeout);
 
+/// The cloud whose token takes the place of the password.
+pub const AUTHENTICATION: Parameter = (&["authentication"], Kind::Choice(&["aws-iam", "gcp-iam", "azure-entra"]));
+/// The region of that token on AWS.
+pub const AWS_REGION: Parameter = (&["aws.region"], Kind::Text);
+
 /// What configures the pools and sockets of frameworks.
 pub const POOL: Parameter = (
     &["connection_limit", "pool", "pool_timeout", "socket_timeout", "statement_cache_size", "tcpKeepAlive"],

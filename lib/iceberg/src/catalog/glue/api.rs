@@ -36,7 +36,7 @@ impl Api {
             auth: Auth::None,
             redirects: Redirects::None,
         };
-        let client = CatalogClient::new(&http, Some(settings.signing.clone()), failure, observer)?;
+        let client = CatalogClient::new(&http, Some(settings.signing.clone()), None, failure, observer)?;
         Ok(Self { client, endpoint: settings.endpoint.clone(), catalog_id: settings.catalog_id.clone() })
     }
 

@@ -25,7 +25,8 @@ pub(super) fn failure(operation: &str, effect: Effect, response: &HttpResponse) 
         // The table was upgraded to format version 3, or another commit has used the row ids.
         400 if reason.contains("first-row-id") => CatalogError::Conflict(message),
         401 | 419 => CatalogError::Config(format!(
-            "{message}; check iceberg.catalog.credential, iceberg.catalog.token or the keys that sign requests"
+            "{message}; check iceberg.catalog.credential, iceberg.catalog.token, Google's credentials or the keys \
+             that sign requests"
         )),
         425 | 429 => CatalogError::Unavailable(message),
         300..=399 => effect.undecided(format!("{message}; check iceberg.catalog.uri")),

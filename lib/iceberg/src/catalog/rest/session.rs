@@ -55,7 +55,8 @@ impl Session {
         own: Properties,
         observer: Arc<dyn Observer + Send + Sync>,
     ) -> Result<Self, CatalogError> {
-        let client = CatalogClient::new(&settings.client, settings.signing.clone(), failure, observer)?;
+        let client =
+            CatalogClient::new(&settings.client, settings.signing.clone(), settings.google.clone(), failure, observer)?;
         Ok(Self { client, settings: settings.clone(), own, negotiated: OnceLock::new() })
     }
 

@@ -1,7 +1,10 @@
 //! The properties of Java's `RESTCatalog`: address, authentication, headers and TLS.
 
 use crate::{
-    catalog::client::Signing,
+    catalog::{
+        client::Signing,
+        google::{self, GoogleAuth},
+    },
     storage::{OwnAccess, PropertyReader, assume_role, credential_source, region, session_keys},
 };
 use levada_connector_api::config::Secret;
@@ -21,6 +24,7 @@ pub(in crate::catalog) struct RestSettings {
     pub(super) warehouse: Option<String>,
     pub(super) headers: HeaderMap,
     pub(super) client: ClientSettings,
+    pub(super) google: Option<GoogleAuth>,
     pub(in crate::catalog) signing: Option<Signing>,
 }
 
@@ -33,10 +37,12 @@ impl RestSettings {
         let uri = url(reader, "uri")?;
         // Mark these properties as used. They are evaluated later, once the server's properties are known.
         let _ = (reader.text("prefix"), reader.text("namespace-separator"));
-        let kind = reader.choice("rest.auth.type", &["none", "basic", "oauth2", "sigv4"]);
+        let kind = reader.choice("rest.auth.type", &["none", "basic", "oauth2", "sigv4", "google", google::MANAGER]);
+        let google = matches!(kind, Some("google" | google::MANAGER)).then(|| GoogleAuth::read(reader, &uri));
         let signing = (reader.flag("rest.sigv4-enabled") || kind == Some("sigv4")).then(|| signing(reader));
         let mut headers = headers(reader);
         let auth = match (kind, headers.remove(AUTHORIZATION)) {
+            _ if google.is_some() => Auth::None,
             (_, Some(value)) => {
                 Auth::Header(AUTHORIZATION, String::from_utf8_lossy(value.as_bytes()).into_owned().into())
             }
@@ -65,9 +71,10 @@ impl RestSettings {
             },
             auth,
             // A signed request cannot follow a redirect, because the signature covers the path.
-            redirects: if signing.is_some() { Redirects::None } else { Redirects::KeepingTheBody },
+            // Google's token goes only to addresses that were checked.
+            redirects: if signing.is_some() || google.is_some() { Redirects::None } else { Redirects::KeepingTheBody },
         };
-        Some(Self { uri, warehouse: reader.owned("warehouse"), headers, client, signing })
+        Some(Self { uri, warehouse: reader.owned("warehouse"), headers, client, google, signing })
     }
 }
 

@@ -32,7 +32,7 @@ fn common(config: &Config, query: &[&str], lists: &[&str]) -> Vec<KeyError> {
             errors.push(KeyError::invalid("table.types", kinds, &reason));
         }
     }
-    let url = JdbcUrl::parse(value(config, "connection.url"));
+    let url = JdbcUrl::of_config(config);
     if !given(&&"connection.user") && url.is_ok_and(|url| url.backend != Backend::Sqlite && url.user(None).is_none()) {
         let message = "connection.user is not set, and connection.url has no user".to_owned();
         errors.push(KeyError { key: "connection.user".to_owned(), message });
@@ -111,7 +111,7 @@ pub(crate) fn without_effect(config: &Config) -> Vec<(String, &'static str)> {
         let reason = "only PostgreSQL supports it; use timestamp.delay.interval.ms";
         found.push(("wait.for.transactions".to_owned(), reason));
     }
-    if let Ok(url) = JdbcUrl::parse(value(config, "connection.url")) {
+    if let Ok(url) = JdbcUrl::of_config(config) {
         let reason = "this parameter of the URL is the Java driver's and has no effect";
         found.extend(url.without_effect().into_iter().map(|name| (format!("connection.url: {name}"), reason)));
     }

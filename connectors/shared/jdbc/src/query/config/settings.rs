@@ -108,15 +108,17 @@ pub struct Settings {
 impl Settings {
     /// Parses a configuration in `dialect`.
     pub fn read(dialect: Dialect, config: &Config) -> Result<Self> {
+        let url =
+            || JdbcUrl::of_config(config).map_err(|reason| ConnectorError::config(format!("connection.url: {reason}")));
         let settings = match dialect {
-            Dialect::Confluent => Self::confluent(ConfluentQueryConfig::parse(config)?),
-            Dialect::Aiven => Self::aiven(AivenQueryConfig::parse(config)?),
+            Dialect::Confluent => Self::confluent(ConfluentQueryConfig::parse(config)?, url()?),
+            Dialect::Aiven => Self::aiven(AivenQueryConfig::parse(config)?, url()?),
         };
-        Ok(Self { is_zone_set: config.contains_key("db.timezone"), ..settings? })
+        Ok(Self { is_zone_set: config.contains_key("db.timezone"), ..settings })
     }
 
-    fn confluent(config: ConfluentQueryConfig) -> Result<Self> {
-        let mut settings = Self::common(&config.common)?;
+    fn confluent(config: ConfluentQueryConfig, url: JdbcUrl) -> Self {
+        let mut settings = Self::common(&config.common, url);
         if !config.include.is_empty() {
             settings.tables = TableChoice::of_patterns(&config.include, &config.exclude);
         }
@@ -139,23 +141,21 @@ impl Settings {
         settings.granularity = config.granularity;
         settings.batch_rows = usize::try_from(config.batch_rows).unwrap_or(1000);
         settings.unbound = common.unbound.unwrap_or(UnboundNumeric::Decimal);
-        Ok(settings)
+        settings
     }
 
-    fn aiven(config: AivenQueryConfig) -> Result<Self> {
-        let mut settings = Self::common(&config.common)?;
+    fn aiven(config: AivenQueryConfig, url: JdbcUrl) -> Self {
+        let mut settings = Self::common(&config.common, url);
         settings.qualify = config.qualify;
         settings.initial =
             Initial { timestamp: config.timestamp_initial, incrementing: config.incrementing_initial, now: false };
         settings.batch_rows = usize::try_from(config.batch_rows).unwrap_or(100);
-        Ok(settings)
+        settings
     }
 
-    fn common(keys: &SharedKeys) -> Result<Self> {
-        let wrong = |reason: &str| ConnectorError::config(format!("connection.url: {reason}"));
-        let url = JdbcUrl::parse(&keys.url).map_err(|reason| wrong(&reason))?;
+    fn common(keys: &SharedKeys, url: JdbcUrl) -> Self {
         let older = if keys.numeric_precision { NumericMapping::PrecisionOnly } else { NumericMapping::None };
-        Ok(Self {
+        Self {
             user: url.user(keys.user.as_deref()).map(str::to_owned),
             password: keys.password.clone(),
             url,
@@ -191,7 +191,7 @@ impl Settings {
             batch_rows: 100,
             poll_interval: keys.poll_interval,
             table_poll_interval: keys.table_poll_interval.max(Duration::from_millis(100)),
-        })
+        }
     }
 
     /// Whether a timestamp column may be an expression, whose value can depend on the session's time zone.

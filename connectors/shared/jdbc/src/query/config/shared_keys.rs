@@ -238,4 +238,7 @@ pub(crate) struct SharedKeys {
     /// representation.
     #[config(key = "other.types.mapping", default = "skip", importance = "low", group = "Levada")]
     pub other: Other,
+    /// The cloud identity.
+    #[config(flatten)]
+    pub authentication: url::AuthenticationKeys,
 }

@@ -151,4 +151,7 @@ pub(crate) struct DebeziumConfig {
     /// Keys of Levada's own.
     #[config(flatten)]
     pub own: OwnConfig,
+    /// The cloud identity.
+    #[config(flatten)]
+    pub authentication: url::AuthenticationKeys,
 }

@@ -28,6 +28,9 @@ pub(crate) struct JdbcConnection {
         group = "Connection"
     )]
     pub dialect: String,
+    /// The cloud identity.
+    #[config(flatten)]
+    pub authentication: url::AuthenticationKeys,
 }
 
 /// The keys for tables, rows and retries.

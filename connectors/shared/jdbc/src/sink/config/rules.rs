@@ -117,7 +117,7 @@ pub(crate) fn ignored(dialect: Dialect, known: &ConfigDef, config: &Config) -> V
         .chain(unsupported_keys(dialect, config))
         .map(|(key, reason)| Ignored { key: key.to_owned(), reason })
         .collect();
-    if let Some(Ok(url)) = config.get("connection.url").map(|url| JdbcUrl::parse(url)) {
+    if let Ok(url) = JdbcUrl::of_config(config) {
         let reason = "this parameter of the URL is the Java driver's and has no effect";
         let ignored = url.without_effect().into_iter();
         found.extend(ignored.map(|name| Ignored { key: format!("connection.url: {name}"), reason }));

@@ -153,7 +153,7 @@ pub struct Settings {
 
 /// Settings that all dialects have, under different key names.
 struct Given {
-    url: String,
+    url: JdbcUrl,
     user: Option<String>,
     password: Option<Secret>,
     insert_mode: String,
@@ -202,10 +202,12 @@ impl Settings {
 
     /// Parses a configuration in `dialect`.
     pub fn read(dialect: Dialect, config: &Config) -> Result<Self> {
+        let url =
+            || JdbcUrl::of_config(config).map_err(|reason| ConnectorError::config(format!("connection.url: {reason}")));
         let mut settings = match dialect {
-            Dialect::Debezium => Self::debezium(DebeziumConfig::parse(config)?),
-            Dialect::Confluent => Self::confluent(ConfluentConfig::parse(config)?),
-            Dialect::Aiven => Self::aiven(AivenConfig::parse(config)?),
+            Dialect::Debezium => Self::debezium(DebeziumConfig::parse(config)?, url()?),
+            Dialect::Confluent => Self::confluent(ConfluentConfig::parse(config)?, url()?),
+            Dialect::Aiven => Self::aiven(AivenConfig::parse(config)?, url()?),
         }?;
         settings.rounding |= super::rules::rounds_by_default(config);
         if let Some(mirror) = &mut settings.mirror {
@@ -217,9 +219,9 @@ impl Settings {
         Ok(settings)
     }
 
-    fn debezium(config: DebeziumConfig) -> Result<Self> {
+    fn debezium(config: DebeziumConfig, url: JdbcUrl) -> Result<Self> {
         let given = Given {
-            url: config.url,
+            url,
             user: config.user,
             password: config.password,
             insert_mode: config.insert_mode,
@@ -246,9 +248,9 @@ impl Settings {
         Ok(settings)
     }
 
-    fn confluent(config: ConfluentConfig) -> Result<Self> {
+    fn confluent(config: ConfluentConfig, url: JdbcUrl) -> Result<Self> {
         let mut settings =
-            Self::jdbc(Dialect::Confluent, config.connection, config.insert_mode, &config.rows, config.own)?;
+            Self::jdbc(Dialect::Confluent, url, config.connection, config.insert_mode, &config.rows, config.own)?;
         settings.attempts = (config.attempts.max(1).unsigned_abs(), config.attempts_backoff);
         settings.naming = Naming::jdbc(config.rows.table_format, Vec::new(), false);
         settings.names.fold &= config.quote.eq_ignore_ascii_case("never");
@@ -259,8 +261,9 @@ impl Settings {
         Ok(settings)
     }
 
-    fn aiven(config: AivenConfig) -> Result<Self> {
-        let mut settings = Self::jdbc(Dialect::Aiven, config.connection, config.insert_mode, &config.rows, config.own)?;
+    fn aiven(config: AivenConfig, url: JdbcUrl) -> Result<Self> {
+        let mut settings =
+            Self::jdbc(Dialect::Aiven, url, config.connection, config.insert_mode, &config.rows, config.own)?;
         let pair = |pair: &String| pair.split_once(':').map(|(topic, table)| (topic.to_owned(), table.to_owned()));
         let mapping = config.mapping.unwrap_or_default().iter().filter_map(pair).collect();
         settings.naming = Naming::jdbc(config.rows.table_format, mapping, config.normalize);
@@ -271,13 +274,14 @@ impl Settings {
     /// Reads the keys that Confluent and Aiven share.
     fn jdbc(
         dialect: Dialect,
+        url: JdbcUrl,
         connection: JdbcConnection,
         insert_mode: String,
         rows: &JdbcRows,
         own: OwnConfig,
     ) -> Result<Self> {
         let given = Given {
-            url: connection.url,
+            url,
             user: connection.user,
             password: connection.password,
             insert_mode,
@@ -297,7 +301,7 @@ impl Settings {
 
     fn common(dialect: Dialect, given: Given) -> Result<Self> {
         let wrong = |reason: String| ConnectorError::config(format!("connection.url: {reason}"));
-        let url = JdbcUrl::parse(&given.url).map_err(wrong)?;
+        let url = given.url;
         let user = url.user(given.user.as_deref()).map(str::to_owned);
         if user.is_none() && url.backend != Backend::Sqlite {
             return Err(wrong(format!("no user is given; set {}", dialect.key_names().user)));
