@@ -5,7 +5,6 @@ use super::{
     entity_tag::{self, IfMatch},
     error::RestError,
     extract::{JsonBody, Params, Query},
-    pipelines::leftovers,
     v1::FindingList,
 };
 pub(super) use crate::error::not_found;
@@ -20,6 +19,7 @@ use levada_connect::{
     herder::{ConnectorDescription, RestartRequest},
     validate::RawConfig,
 };
+use levada_pipelines::{Context, leftovers};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -171,15 +171,16 @@ pub(crate) async fn patch_config(
 /// `DELETE /connectors/{connector}`.
 pub(crate) async fn delete(
     State(rest): State<RestState>,
+    cx: Context,
     params: Params,
     query: Query,
     IfMatch(expected): IfMatch,
 ) -> Result<StatusCode> {
-    let deletion = leftovers::Deletion::of(&rest, params.get(0));
+    let deletion = leftovers::Deletion::of(&cx, params.get(0));
     rest.connectors.delete(params.get(0), expected).await?;
 
     if let Some(deletion) = deletion {
-        deletion.note(&rest, query.flag("slot_dropped", false)).await;
+        deletion.note(&cx, query.flag("slot_dropped", false)).await;
     }
     Ok(StatusCode::NO_CONTENT)
 }

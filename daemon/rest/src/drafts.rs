@@ -61,7 +61,7 @@ pub(crate) async fn secrets(State(rest): State<RestState>, JsonBody(body): JsonB
 /// `POST /v1/drafts/tables`.
 pub(crate) async fn tables(State(rest): State<RestState>, JsonBody(body): JsonBody) -> Result<Json<Vec<DraftTable>>> {
     let config = without_nulls(&config_of(&rest, body)?);
-    let database = rest.databases().source(&config).map_err(|_| {
+    let database = rest.pipelines.databases(&rest.herder).source(&config).map_err(|_| {
         RestError::bad_request(
             "Only one of Levada's CDC sources lists tables; check connector.class and database.hostname",
         )

@@ -2,17 +2,24 @@
 
 use crate::error::RestError;
 use axum::{
+    Json,
     extract::FromRequestParts,
     http::{HeaderName, header, request::Parts},
 };
 use levada_connect::herder::Precondition;
+use levada_pipelines::Versioned;
 
 pub(crate) type TagHeaders = [(HeaderName, String); 2];
+pub(crate) type Tagged<T> = (TagHeaders, Json<T>);
 
 /// The headers of a response that shows the configuration with this revision.
 pub(crate) fn headers(revision: &str) -> TagHeaders {
     // The tag does not cover the tasks and states in a response, so no cache may validate with it.
     [(header::ETAG, quoted(revision)), (header::CACHE_CONTROL, "no-store".to_owned())]
+}
+
+pub(crate) fn tagged<T>(read: Versioned<T>) -> Tagged<T> {
+    (headers(&read.revision), Json(read.value))
 }
 
 pub(crate) fn quoted(revision: &str) -> String {

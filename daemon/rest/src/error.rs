@@ -6,13 +6,8 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use levada_bus::BusError;
-use levada_connect::{
-    herder::HerderError,
-    monitor::VerifyError,
-    preview::PreviewError,
-    repair::{Rejection, RepairError},
-};
+use levada_connect::{herder::HerderError, monitor::VerifyError, preview::PreviewError, repair::RepairError};
+use levada_pipelines::{ErrorKind, PipelineError};
 use levada_telemetry::LevelError;
 use serde_json::json;
 
@@ -29,11 +24,6 @@ impl RestError {
     /// An error with a status and a message.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into(), bare: false }
-    }
-
-    /// The status code.
-    pub(crate) fn status(&self) -> StatusCode {
-        self.status
     }
 
     /// The text.
@@ -88,17 +78,39 @@ impl IntoResponse for RestError {
     }
 }
 
+impl From<PipelineError> for RestError {
+    fn from(error: PipelineError) -> Self {
+        let status = match error.kind() {
+            ErrorKind::Invalid => StatusCode::BAD_REQUEST,
+            ErrorKind::Unauthenticated => StatusCode::UNAUTHORIZED,
+            ErrorKind::Forbidden => StatusCode::FORBIDDEN,
+            ErrorKind::NotFound => StatusCode::NOT_FOUND,
+            ErrorKind::Conflict => StatusCode::CONFLICT,
+            ErrorKind::Changed => StatusCode::PRECONDITION_FAILED,
+            ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            ErrorKind::Failed => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error.message())
+    }
+}
+
+/// The kind of error that a worker's response reports.
+pub(crate) fn kind_of(status: StatusCode) -> ErrorKind {
+    match status {
+        StatusCode::BAD_REQUEST => ErrorKind::Invalid,
+        StatusCode::UNAUTHORIZED => ErrorKind::Unauthenticated,
+        StatusCode::FORBIDDEN => ErrorKind::Forbidden,
+        StatusCode::NOT_FOUND => ErrorKind::NotFound,
+        StatusCode::CONFLICT => ErrorKind::Conflict,
+        StatusCode::PRECONDITION_FAILED => ErrorKind::Changed,
+        StatusCode::PAYLOAD_TOO_LARGE => ErrorKind::TooLarge,
+        _ => ErrorKind::Failed,
+    }
+}
+
 impl From<HerderError> for RestError {
     fn from(error: HerderError) -> Self {
-        let status = match &error {
-            HerderError::NotFound(_) => StatusCode::NOT_FOUND,
-            HerderError::AlreadyExists(_) | HerderError::Conflict | HerderError::NotReady => StatusCode::CONFLICT,
-            HerderError::Changed(_) => StatusCode::PRECONDITION_FAILED,
-            // A record that is too large for the log comes from a request that was too large.
-            HerderError::BadRequest(_) | HerderError::Log(BusError::RecordTooLarge { .. }) => StatusCode::BAD_REQUEST,
-            HerderError::Plugin(_) | HerderError::Log(_) | HerderError::Stopped => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self::new(status, error.to_string())
+        PipelineError::from(error).into()
     }
 }
 
@@ -113,13 +125,7 @@ impl From<VerifyError> for RestError {
 
 impl From<RepairError> for RestError {
     fn from(error: RepairError) -> Self {
-        let status = match error {
-            RepairError::Herder(error) => return error.into(),
-            RepairError::Rejected(Rejection::Invalid(_)) => StatusCode::BAD_REQUEST,
-            RepairError::Rejected(Rejection::NotReported(..)) => StatusCode::NOT_FOUND,
-            RepairError::Rejected(Rejection::Conflict(_)) => StatusCode::CONFLICT,
-        };
-        Self::new(status, error.to_string())
+        PipelineError::from(error).into()
     }
 }
 
@@ -136,14 +142,20 @@ impl From<PreviewError> for RestError {
 
 impl From<AdminError> for RestError {
     fn from(error: AdminError) -> Self {
-        let status = match &error {
-            AdminError::NotFound(_) => StatusCode::NOT_FOUND,
-            AdminError::Invalid(_) => StatusCode::BAD_REQUEST,
-            AdminError::Forbidden(_) => StatusCode::FORBIDDEN,
-            AdminError::Conflict(_) => StatusCode::CONFLICT,
-            AdminError::Log(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        PipelineError::from(error).into()
+    }
+}
+
+impl From<AdminError> for PipelineError {
+    fn from(error: AdminError) -> Self {
+        let kind = match &error {
+            AdminError::NotFound(_) => ErrorKind::NotFound,
+            AdminError::Invalid(_) => ErrorKind::Invalid,
+            AdminError::Forbidden(_) => ErrorKind::Forbidden,
+            AdminError::Conflict(_) => ErrorKind::Conflict,
+            AdminError::Log(_) => ErrorKind::Failed,
         };
-        Self::new(status, error.to_string())
+        Self::caused_by(kind, error)
     }
 }
 

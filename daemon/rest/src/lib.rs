@@ -56,7 +56,6 @@ pub use extract::json_error;
 pub use forward::Peers;
 pub use health::LogHealth;
 pub use hosts::AllowedHosts;
-pub use pipelines::mirror as mirrors;
 pub use router::{registry_router, router};
 pub use server::{Admission, RestServer, ServerOptions, ServerStop};
 pub use startup::{Startup, StartupState};
@@ -101,7 +100,7 @@ pub struct RestState {
     /// Dead letter records that have not been resent.
     pub unsent: Arc<UnsentCounts>,
     /// What `/v1/pipelines` and `/v1/mirrors` need beyond the other routes.
-    pub mirrors: Arc<mirrors::Mirrors>,
+    pub pipelines: Arc<levada_pipelines::PipelineState>,
     /// Converters, for the list of plugins.
     pub converters: Arc<dyn Converters>,
     /// Log levels.

@@ -8,7 +8,7 @@ use super::{
     connectors::not_found,
     error::RestError,
     extract::{OptionalJsonBody, Params, Query},
-    pipelines::api::Api,
+    pipelines::RoutedControl,
     v1::{ChangedTable, CopyFreshness, Dismissal, Resync, ResyncRequest},
 };
 use axum::{
@@ -17,7 +17,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
 };
 use levada_connect::control::{Cutover, SinkFiles};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use levada_pipelines::ConnectorControl as _;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -45,7 +45,7 @@ pub(crate) async fn files(State(rest): State<RestState>, params: Params) -> Resu
 pub(crate) async fn freshness(
     State(rest): State<RestState>,
     params: Params,
-    headers: HeaderMap,
+    control: RoutedControl,
 ) -> Result<Json<Vec<CopyFreshness>>> {
     let (view, name) = (rest.herder.view(), params.get(0));
     if view.describe(name).ok_or_else(|| not_found(name))?.kind != "sink" {
@@ -53,11 +53,9 @@ pub(crate) async fn freshness(
     }
 
     // Only the owners of a sink's sources have the evidence.
-    let api = Api::new(&rest, &headers);
     let mut copies = Vec::new();
     for source in &rest.monitor.sources_with_freshness(name) {
-        let path = format!("/v1/connectors/{}/freshness", utf8_percent_encode(source, NON_ALPHANUMERIC));
-        let mut found: Vec<CopyFreshness> = api.get(&path).await?;
+        let mut found = control.freshness(source).await?;
         found.retain(|copy| copy.sink == name);
 
         // A list without this source's tables would look complete.

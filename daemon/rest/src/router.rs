@@ -7,11 +7,12 @@ use super::{
     RestState, auth, backups, csrf,
     error::RestError,
     forward::{self, Forwarding},
+    pipelines::OwnRoutes,
     registry,
     routes::{self, Resource, resources},
 };
 use axum::{
-    Router,
+    Extension, Router,
     extract::{DefaultBodyLimit, Request, State},
     http::{HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
@@ -37,7 +38,9 @@ pub fn router(state: RestState) -> Router {
         resources(routes::API).chain(resources(routes::UI)).map(|resource| (resource.path().to_owned(), resource));
     let registry = resources(routes::REGISTRY)
         .map(|resource| (format!("{REGISTRY_PREFIX}{}", resource.path().trim_end_matches('/')), resource));
-    build(own.chain(registry).collect(), || RestError::http(StatusCode::NOT_FOUND).into_response(), state)
+    let router = build(own.chain(registry).collect(), || RestError::http(StatusCode::NOT_FOUND).into_response(), state);
+
+    router.clone().layer(Extension(OwnRoutes(router)))
 }
 
 /// The router of the schema registry's own listener.

@@ -108,7 +108,7 @@ impl Api {
             lags: LagHistory::new(),
             unsent: Arc::default(),
             peers: Arc::default(),
-            mirrors: Arc::new(crate::mirrors::Mirrors::new(crate::router, crate::mirrors::Databases::default())),
+            pipelines: Arc::new(levada_pipelines::PipelineState::new(levada_pipelines::Databases::default())),
             repairs: Repairs::start(herder.monitor.clone(), registry, admin.groups.clone(), false),
             admin,
             herder: herder.monitor.herder().clone(),

@@ -5,16 +5,12 @@ use crate::{
     connectors::not_found,
     error::RestError,
     extract::{Params, Query},
-    pipelines::{Members, api::Api},
+    pipelines::RoutedControl,
     v1::PipelineSql,
 };
-use axum::{
-    Json,
-    extract::State,
-    http::{HeaderMap, StatusCode},
-};
+use axum::{Json, extract::State, http::StatusCode};
 use levada_connect::control::SinkFiles;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use levada_pipelines::{Context, ErrorKind, Members};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
@@ -35,28 +31,25 @@ pub(crate) async fn of_sink(State(rest): State<RestState>, params: Params, query
 
 /// `GET /v1/pipelines/{pipeline}/sql`.
 pub(crate) async fn of_pipeline(
-    State(rest): State<RestState>,
+    cx: Context,
     params: Params,
     query: Query,
-    headers: HeaderMap,
+    control: RoutedControl,
 ) -> Result<Json<PipelineSql>> {
-    let Members { name, source, sinks, .. } = Members::find(&rest, params.get(0))?;
+    let Members { name, source, sinks, .. } = Members::find(&cx, params.get(0))?;
     let wanted = query.first("sink");
     if let Some(wanted) = wanted.filter(|wanted| sinks.iter().all(|sink| sink.name != *wanted)) {
         return Err(RestError::not_found(format!("Pipeline {name} has no sink {wanted}")));
     }
 
     // Only a sink's owner knows what its relative path refers to.
-    let api = Api::new(&rest, &headers);
-    let encoded = |name: &str| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string();
-    let filter = source.map(|source| format!("?source={}", encoded(&source.name))).unwrap_or_default();
-
+    let source = source.map(|source| source.name);
     let mut scripts: Vec<PipelineSql> = Vec::new();
     for sink in &sinks {
         let is_candidate = wanted.is_none_or(|wanted| wanted == sink.name);
-        match api.get(&format!("/v1/connectors/{}/sql{filter}", encoded(&sink.name))).await {
+        match control.views(&sink.name, source.as_deref()).await {
             Ok(script) => scripts.push(script),
-            Err(error) if is_candidate && error.status() != StatusCode::NOT_FOUND => return Err(error),
+            Err(error) if is_candidate && error.kind() != ErrorKind::NotFound => return Err(error.into()),
             Err(_) => {}
         }
     }

@@ -9,10 +9,8 @@ use super::{
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use levada_connector_api::Action;
-use levada_rest::{
-    mirrors::MirrorName,
-    v1::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult},
-};
+use levada_pipelines::MirrorName;
+use levada_rest::v1::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
 use levada_verify::{Request, Verdict};
 use reqwest::Method;
 use serde_json::json;

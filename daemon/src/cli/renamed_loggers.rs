@@ -62,6 +62,7 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_expressions", "levada_transforms::expression"),
     ("levada_iceberg::storage::objects", "levada_iceberg::storage::s3"),
     ("levada_java", "levada_daemon::connect::transform"),
+    ("levada_pipelines", "levada_rest::pipelines"),
     ("levada_rest", "levada_daemon::rest"),
     ("levada_rest::admin", "levada_daemon::admin"),
     ("levada_rest::auth", "levada_daemon::rest::login"),

@@ -238,7 +238,7 @@ impl Node {
             herder: herder.clone(),
             monitor: monitor.clone(),
             connectors: control.clone(),
-            mirrors: Arc::new(levada_rest::mirrors::Mirrors::new(levada_rest::router, plugins::databases(&settings))),
+            pipelines: Arc::new(levada_pipelines::PipelineState::new(plugins::databases(&settings))),
             schemas,
             converters,
             logs,

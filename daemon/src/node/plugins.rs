@@ -8,7 +8,7 @@ use levada_connect::plugin::{
 use levada_connector_api::{Config, ConnectorInfo, NodeSettings};
 use levada_connector_jdbc::{Backend, JdbcUrl, authentication::Authentication};
 use levada_env::Env;
-use levada_rest::mirrors;
+use levada_pipelines::Databases;
 use std::{io, path::PathBuf, sync::Arc};
 
 /// The file in the data directory that caches the scan results of the jars in `plugin.path`.
@@ -190,7 +190,7 @@ fn webhook_library_limit(config: &Config) -> Option<&'static str> {
 }
 
 /// The databases that `levada mirror` can use in this build.
-pub const MIRROR_DATABASES: mirrors::Databases = mirrors::Databases {
+pub const MIRROR_DATABASES: Databases = Databases {
     sources: &[
         #[cfg(feature = "postgres")]
         &levada_connector_postgres::MirrorSource,
@@ -210,8 +210,8 @@ pub const MIRROR_DATABASES: mirrors::Databases = mirrors::Databases {
 };
 
 /// The databases of this node's built-in connectors.
-pub(super) fn databases(settings: &Settings) -> mirrors::Databases {
-    if settings.get(keys::worker::CONNECTOR_BUILTIN_ENABLE) { MIRROR_DATABASES } else { mirrors::Databases::default() }
+pub(super) fn databases(settings: &Settings) -> Databases {
+    if settings.get(keys::worker::CONNECTOR_BUILTIN_ENABLE) { MIRROR_DATABASES } else { Databases::default() }
 }
 
 #[cfg(test)]

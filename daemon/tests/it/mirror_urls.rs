@@ -1,10 +1,8 @@
 //! How the registered databases turn the URLs and settings of a mirror into keys.
 
 use levada_daemon::node::MIRROR_DATABASES;
-use levada_rest::{
-    mirrors::{Definition, InvalidMirror},
-    v1::MirrorRequest,
-};
+use levada_pipelines::{InvalidMirror, mirror::Definition};
+use levada_rest::v1::MirrorRequest;
 use serde_json::json;
 
 const SOURCE: &str = "postgres://app@db/shop";

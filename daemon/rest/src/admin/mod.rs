@@ -36,7 +36,6 @@ pub use sizes::{Size, Sizes};
 pub use topics::{NewTopic, TopicPartition};
 pub(crate) use topics::{TopicChange, TopicEntry, TopicView};
 pub use trimming::TrimAdmin;
-pub(crate) use usage::Expiry;
 
 use cluster_admin::ClusterAdmin;
 use levada_client::Transport;

@@ -17,6 +17,7 @@ use levada_kafka_wire::{
     },
     records::{BatchHeader, BatchIter},
 };
+use levada_pipelines::Expiry;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -26,15 +27,6 @@ use std::{
 const SEARCHED_OFFSETS: i64 = 5000;
 const FETCH_BYTES: i32 = 1 << 20;
 const MAX_FETCHES: usize = 8;
-
-/// When retention can delete a group's unread records of one topic.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Expiry {
-    /// The earliest time by `retention.ms`, in milliseconds since the epoch.
-    pub at_ms: Option<i64>,
-    /// Whether `retention.bytes` or compaction can delete them sooner.
-    pub can_be_sooner: bool,
-}
 
 /// Examines the use of topics.
 pub(crate) struct TopicUsage {

@@ -5,7 +5,7 @@
 use super::route::{Route, resources, routes};
 use crate::{
     backups, config_history, connectors, dead_letters, definition, diagnostics, drafts, findings, groups, health,
-    mirrors, monitoring, pipelines, plugins, preview, records, registry, resync, snapshot, tasks, topics, ui, users,
+    monitoring, pipelines, plugins, preview, records, registry, resync, snapshot, tasks, topics, ui, users,
     v1::RouteEntry, verifications, views, worker,
 };
 use axum::{Json, http::header, response::IntoResponse};
@@ -103,20 +103,20 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/pipelines/{pipeline}/settings" => pipelines::routes::settings, Operate, CatchUp;
     GET    "/v1/pipelines/{pipeline}/removal" => pipelines::routes::removal, Admin, CatchUp;
     GET    "/v1/pipelines/{pipeline}/sql" => views::of_pipeline, Read, CatchUp;
-    GET    "/v1/mirrors" => mirrors::routes::list, Read, CatchUp;
-    POST   "/v1/mirrors" => mirrors::routes::create, Admin, FirstWorker;
-    GET    "/v1/mirrors/{mirror}" => mirrors::routes::get, Read, CatchUp;
-    PATCH  "/v1/mirrors/{mirror}" => mirrors::routes::edit, Admin, FirstWorker;
-    DELETE "/v1/mirrors/{mirror}" => mirrors::routes::remove, Admin, FirstWorker;
-    PUT    "/v1/mirrors/{mirror}/pause" => mirrors::routes::pause, Operate, CatchUp;
-    PUT    "/v1/mirrors/{mirror}/resume" => mirrors::routes::resume, Operate, CatchUp;
-    GET    "/v1/mirrors/{mirror}/settings" => mirrors::routes::settings, Read, CatchUp;
-    GET    "/v1/mirrors/{mirror}/migrations" => mirrors::routes::migrations, Read, CatchUp;
+    GET    "/v1/mirrors" => pipelines::mirrors::list, Read, CatchUp;
+    POST   "/v1/mirrors" => pipelines::mirrors::create, Admin, FirstWorker;
+    GET    "/v1/mirrors/{mirror}" => pipelines::mirrors::get, Read, CatchUp;
+    PATCH  "/v1/mirrors/{mirror}" => pipelines::mirrors::edit, Admin, FirstWorker;
+    DELETE "/v1/mirrors/{mirror}" => pipelines::mirrors::remove, Admin, FirstWorker;
+    PUT    "/v1/mirrors/{mirror}/pause" => pipelines::mirrors::pause, Operate, CatchUp;
+    PUT    "/v1/mirrors/{mirror}/resume" => pipelines::mirrors::resume, Operate, CatchUp;
+    GET    "/v1/mirrors/{mirror}/settings" => pipelines::mirrors::settings, Read, CatchUp;
+    GET    "/v1/mirrors/{mirror}/migrations" => pipelines::mirrors::migrations, Read, CatchUp;
     // Needs the operate role, because it connects to the database.
-    GET    "/v1/mirrors/{mirror}/source" => mirrors::routes::source, Operate, CatchUp;
-    GET    "/v1/mirrors/{mirror}/cutover" => mirrors::routes::cutover_plan, Admin, CatchUp;
-    POST   "/v1/mirrors/{mirror}/cutover" => mirrors::routes::cut_over, Admin, FirstWorker;
-    POST   "/v1/mirrors/{mirror}/cutover/check" => mirrors::routes::check_cutover, Admin, FirstWorker;
+    GET    "/v1/mirrors/{mirror}/source" => pipelines::mirrors::source, Operate, CatchUp;
+    GET    "/v1/mirrors/{mirror}/cutover" => pipelines::mirrors::cutover_plan, Admin, CatchUp;
+    POST   "/v1/mirrors/{mirror}/cutover" => pipelines::mirrors::cut_over, Admin, FirstWorker;
+    POST   "/v1/mirrors/{mirror}/cutover/check" => pipelines::mirrors::check_cutover, Admin, FirstWorker;
     GET    "/v1/topics" => topics::list, Read, Local;
     POST   "/v1/topics" => topics::create, Admin, Local;
     GET    "/v1/topics/{topic}" => topics::get, Read, Local;

@@ -1,51 +1,14 @@
 //! Bodies of `/v1/connectors`.
 
 use axum::http::HeaderName;
-use levada_connect::{
-    health::{CauseKind, is_dismissible},
-    hiding::Reveal,
-};
-use levada_connector_api::{Activity, AppliedPosition, Config, Diagnostic};
+use levada_connect::{health::CauseKind, hiding::Reveal};
+use levada_connector_api::{Activity, AppliedPosition, Config};
+use levada_pipelines::v1::{Problem, VerificationSummary};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The response header that names one finding. Kafka Connect's response bodies have no member for them.
 pub const FINDING_HEADER: HeaderName = HeaderName::from_static("levada-finding");
-
-/// A cause or a finding.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
-    /// The name by which it is dismissed.
-    pub id: String,
-    /// The message and the remedies in one line, with commands quoted for a shell.
-    pub text: String,
-    /// Each remedy's SQL or command, ready to paste.
-    pub actions: Vec<String>,
-    /// Whether it can be dismissed.
-    pub dismissible: bool,
-    /// Its kind, subject, message and remedies.
-    pub diagnostic: Diagnostic,
-}
-
-impl From<&Diagnostic> for Problem {
-    fn from(diagnostic: &Diagnostic) -> Self {
-        Self {
-            id: diagnostic.id(),
-            text: diagnostic.to_string(),
-            actions: diagnostic.remedies.iter().map(|remedy| remedy.action.to_string()).collect(),
-            dismissible: is_dismissible(diagnostic),
-            diagnostic: diagnostic.clone(),
-        }
-    }
-}
-
-/// The response to `GET /v1/connectors/{connector}/leftovers`.
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub struct ConnectorLeftovers {
-    /// What would stay on its servers if the connector were deleted.
-    pub leftovers: Vec<Problem>,
-}
 
 /// An element of `GET /v1/connectors`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -202,16 +165,6 @@ pub struct ConnectorHealth {
     pub location: Option<String>,
     /// The result of a sink's last verification.
     pub verification: Option<VerificationSummary>,
-}
-
-/// The result of a sink's last verification.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct VerificationSummary {
-    /// The greatest verdict of its tables.
-    pub verdict: levada_verify::Verdict,
-    /// Its end, in milliseconds since the epoch.
-    pub finished_ms: i64,
 }
 
 /// The health of one task.

@@ -5,22 +5,18 @@
 //! members, so that the CLI works with older and newer servers. Requests reject unknown members.
 
 mod connectors;
-mod cutover;
 mod dead_letters;
 mod drafts;
 mod log;
-mod mirrors;
-mod pipelines;
 mod views;
 mod worker;
 
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
-    ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLeftovers, ConnectorLogs,
-    ConnectorSummary, Dismissal, FINDING_HEADER, LogLine, Problem, Reveals, SnapshotProgress, VerificationSummary,
+    ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
+    Dismissal, FINDING_HEADER, LogLine, Reveals, SnapshotProgress,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
-pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
 pub(crate) use dead_letters::ConnectorDeadLetters;
 pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
 pub use drafts::DraftSecrets;
@@ -32,17 +28,9 @@ pub use levada_connect::{
     validate::FindingList,
     views::{OmittedTable, TableView},
 };
+pub use levada_pipelines::v1::*;
 pub use levada_reconciler::{ChangeLog, ChangedTable, CopyFreshness, Stage, TableState, TableStatus};
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
-pub use mirrors::{
-    Mirror, MirrorConnector, MirrorEdit, MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding,
-    MirrorMigration, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSettings, MirrorSource, PlannedTable,
-};
-pub use pipelines::{
-    ColumnState, Confirmation, ConfirmationKind, DeletedConnector, ObjectKind, Pipeline, PipelineConnector,
-    PipelineEdit, PipelineEditPlan, PipelineKind, PipelineRemoval, PipelineSettings, PipelineStateChange, RemovalItem,
-    TableChoice,
-};
 pub use views::PipelineSql;
 pub(crate) use worker::{CallerRole, RouteEntry};
 pub(crate) use worker::{LoadedPlugin, PluginChange, RejectedLibrary, RestUser, SupersededPlugin};

@@ -15,10 +15,8 @@ use crate::{
 };
 use levada_connector_api::{Action, Config};
 use levada_env::time::{self, Duration};
-use levada_rest::{
-    mirrors::{Definition, MirrorName},
-    v1::{MirrorPlan, MirrorRequest},
-};
+use levada_pipelines::{MirrorName, mirror::Definition};
+use levada_rest::v1::{MirrorPlan, MirrorRequest};
 use levada_telemetry::plural::counted;
 use reqwest::{Method, StatusCode};
 use serde_json::json;

@@ -8,10 +8,8 @@ use crate::cli::{
     remote::{Rest, decode},
 };
 use clap::Args;
-use levada_rest::{
-    mirrors::RULE_KEYS,
-    v1::{MirrorEdit, MirrorEditPlan, MirrorSettings},
-};
+use levada_pipelines::RULE_KEYS;
+use levada_rest::v1::{MirrorEdit, MirrorEditPlan, MirrorSettings};
 use reqwest::Method;
 use serde_json::json;
 

@@ -11,10 +11,8 @@ use crate::cli::{
 };
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
-use levada_rest::{
-    mirrors::{InvalidMirror, MirrorName},
-    v1::{Mirror, MirrorRemoval},
-};
+use levada_pipelines::{InvalidMirror, MirrorName};
+use levada_rest::v1::{Mirror, MirrorRemoval};
 use reqwest::Method;
 use serde_json::json;
 

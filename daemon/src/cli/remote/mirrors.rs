@@ -2,7 +2,7 @@
 
 use super::rest::Rest;
 use crate::cli::CliError;
-use levada_rest::mirrors::MirrorName;
+use levada_pipelines::MirrorName;
 
 /// The mirror that `name` means, which names its two connectors. A connector with that very name takes precedence.
 pub(in crate::cli) async fn connectors_of(rest: &Rest, name: &str) -> Result<Option<MirrorName>, CliError> {

@@ -1,0 +1,173 @@
+//! What an edit will read, rewrite and remove, from the source's tables before and after it. Pure.
+
+use crate::settings;
+use crate::v1::{
+    MirrorEffect,
+    MirrorEffectKind::{self, Mask, Read, Remove, Reveal},
+};
+use levada_connect::hiding;
+use levada_connector_api::{Config, Preset};
+use levada_table_sync::setup::survey::SourceTable;
+use levada_telemetry::plural::counted;
+use std::collections::{BTreeMap, BTreeSet};
+
+const OLD_RECORDS: &str = "The topic's old records keep their values until its retention deletes them";
+
+const OLD_FILES: &str = "Old files and other data that the sinks have written keep the values in clear, and so do the topic's old \
+                         records until its retention deletes them";
+
+const CONSENT: &str = "If a database or an application reads its topic too, `levada why` asks before the table is read";
+
+/// How a source follows a change of its selection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Following {
+    /// It reads tables again, and the sink rewrites their copies.
+    Mirror,
+    /// It reads tables again, and the sinks append their rows.
+    Changes,
+    /// It has no preset, so only later changes are affected.
+    Plain,
+}
+
+impl Following {
+    pub(crate) fn of(source: &Config) -> Self {
+        match Preset::of(source) {
+            Some(Preset::Mirror) => Self::Mirror,
+            Some(Preset::Changes) => Self::Changes,
+            _ => Self::Plain,
+        }
+    }
+}
+
+pub(crate) fn qualified(table: &SourceTable) -> String {
+    format!("{}.{}", table.schema, table.name)
+}
+
+/// What a mask or an exclusion of a key column causes.
+pub(crate) fn hidden_key(keyless_cost: Option<&str>) -> String {
+    let cost = keyless_cost.map(|cost| format!(". {cost}")).unwrap_or_default();
+    format!("a column of its key is hidden, so its copy has no key{cost}")
+}
+
+/// What the effects on the present `tables` do not show of the rules that end or begin. A source that is not running may not know
+/// of a rename yet. `abandoned` has the copies that were already not mirrored.
+pub(crate) fn of_rules(
+    before: &Config,
+    after: &Config,
+    tables: &[MirrorEffect],
+    abandoned: &[String],
+) -> Vec<MirrorEffect> {
+    let mut effects = Vec::new();
+    if tables.iter().all(|effect| effect.kind != Reveal) {
+        // One edit may undo another, as by adding a table again.
+        let ended = hiding::reveals(before, after, &[]).into_iter();
+        effects.extend(ended.map(|reveal| MirrorEffect { kind: Reveal, table: None, message: reveal.message }));
+    }
+    if !abandoned.is_empty() && settings::rules_beyond(after, before).iter().any(|rule| rule.key.starts_with("column."))
+    {
+        let message = format!(
+            "no new rule changes the copies that are no longer {}: {}",
+            verb(Following::of(after)),
+            abandoned.join(", ")
+        );
+        effects.push(MirrorEffect { kind: Mask, table: None, message });
+    }
+    effects
+}
+
+fn verb(following: Following) -> &'static str {
+    if following == Following::Mirror { "mirrored" } else { "read" }
+}
+
+/// `copies` has the names of all tables that the source has ever read.
+pub(crate) fn of_tables(
+    following: Following,
+    before: &[SourceTable],
+    after: &[SourceTable],
+    copies: &BTreeSet<String>,
+    keyless_cost: Option<&str>,
+) -> Vec<MirrorEffect> {
+    let mut before: BTreeMap<_, _> = before.iter().map(|table| (qualified(table), table)).collect();
+    let mut effects = Vec::new();
+    let mut add = |kind: MirrorEffectKind, table: &str, text: &str| {
+        effects.push(MirrorEffect { kind, table: Some(table.to_owned()), message: format!("{table}: {text}") });
+    };
+    for table in after {
+        let (name, rows) = (qualified(table), counted(table.estimated_rows, "row", "rows"));
+        if following == Following::Mirror && table.hides_key && before.get(&name).is_none_or(|old| !old.hides_key) {
+            let reload = format!(". The copy is reloaded (about {rows}), without a limit on deletes");
+            add(Remove, &name, &(hidden_key(keyless_cost) + if before.contains_key(&name) { &reload } else { "" }));
+        }
+        match before.remove(&name) {
+            Some(old) => {
+                for (kind, text) in of_columns(following, old, table, &rows) {
+                    add(kind, &name, &text);
+                }
+            }
+            None if following == Following::Plain => {
+                let text = format!(
+                    "its changes are sent from now on. To read what it already has (about {rows}), request an \
+                     incremental snapshot with POST /v1/connectors/SOURCE/snapshot"
+                );
+                add(Read, &name, &text);
+            }
+            None if following == Following::Mirror && copies.contains(&name) => {
+                let limit = "If that would delete more than 1 % of the copy's rows, it waits for a resynchronization";
+                add(Read, &name, &format!("it is read again (about {rows}), and replaces its earlier copy. {limit}"));
+            }
+            None => add(Read, &name, &format!("it is added, and read in full (about {rows})")),
+        }
+    }
+
+    let kept = match following {
+        Following::Mirror => "Its copy and its topic stay",
+        Following::Changes | Following::Plain => "Its files or other data in the target, and its topic, stay",
+    };
+    for name in before.keys() {
+        add(
+            Remove,
+            name,
+            &format!("it is no longer {}. {kept} with all their rows, which no new mask changes", verb(following)),
+        );
+    }
+    effects
+}
+
+fn of_columns(
+    following: Following,
+    old: &SourceTable,
+    new: &SourceTable,
+    rows: &str,
+) -> Vec<(MirrorEffectKind, String)> {
+    let mut changed = BTreeMap::<_, Vec<&str>>::new();
+    for column in old.columns.keys().chain(new.columns.keys()).collect::<BTreeSet<_>>() {
+        let kind = match new.columns.get(column) {
+            now if now == old.columns.get(column) => continue,
+            None => Remove,
+            Some(None) => Reveal,
+            Some(Some(_)) => Mask,
+        };
+        changed.entry(kind).or_default().push(column);
+    }
+    let effects = changed.into_iter().map(|(kind, columns)| {
+        let (columns, read) = (columns.join(", "), format!("it is read again (about {rows})"));
+        let text = match (following, kind) {
+            (Following::Mirror, Reveal) => format!("{read}, and the copy gets the values of {columns} in clear"),
+            (Following::Mirror, Mask) => format!("{read} to mask the copy's values of {columns}. {OLD_RECORDS}"),
+            (Following::Mirror, _) => format!(
+                "the values of {columns} are no longer sent. The copy's old ones are not erased now, but a reload can erase them. \
+                 {OLD_RECORDS}"
+            ),
+            (Following::Changes, Reveal) => format!("{read}, and the sinks get the values of {columns} in clear. {CONSENT}"),
+            (Following::Changes, Mask) => format!("{read}, with the values of {columns} masked. {OLD_FILES}. {CONSENT}"),
+            (Following::Changes, _) if new.description.key.is_empty() => {
+                format!("the values of {columns} are no longer sent. It has no key, so {read}. {OLD_FILES}")
+            }
+            (Following::Plain, Reveal) => format!("later changes have the values of {columns} in clear. It is not read again"),
+            (Following::Plain, Mask) => format!("later changes have the values of {columns} masked. It is not read again. {OLD_FILES}"),
+            _ => format!("the values of {columns} are no longer sent. It is not read again. {OLD_FILES}"),
+        };
+        (kind, text)
+    });
+    effects.collect()
+}

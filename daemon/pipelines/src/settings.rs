@@ -1,0 +1,142 @@
+//! The keys that select and hide data, and their translation from and to a mirror's settings. Pure.
+
+use crate::v1::MirrorSettings;
+pub(crate) use levada_connect::hiding::{hides, rules_beyond, selects, shown};
+use levada_connect::preset::present_key;
+use levada_connector_api::{Config, ConnectorKind};
+use levada_java_compat::regex::split_list;
+use levada_table_sync::{
+    consistency::{config as consistency, config::TRANSACTION},
+    setup::url::{InvalidMirror, Result},
+};
+use std::collections::BTreeMap;
+
+pub(crate) const TABLES_KEY: &str = "table.include.list";
+pub(crate) const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
+pub(crate) const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
+pub(crate) const MASK_KEY: &str = "column.mask.with.8.chars";
+/// The keys of the excluded tables, the excluded columns and the masked columns.
+pub const RULE_KEYS: [&str; 3] = [EXCLUDED_TABLES_KEY, EXCLUDED_COLUMNS_KEY, MASK_KEY];
+const VERIFY_KEY: &str = "verify.interval.ms";
+/// The keys that tie the two connectors, their topics and their slot to the mirror's name.
+const OWN_KEYS: [&str; 8] =
+    ["name", "connector.class", "preset", "topic.prefix", "slot.name", "topics", "topics.regex", "mirror.id"];
+
+/// Keys to set, or with `None` to remove.
+pub(crate) type Patch = BTreeMap<String, Option<String>>;
+
+/// A key of the patch that ties a pipeline together, in any spelling.
+pub(crate) fn own_key(patch: &Patch) -> Option<&String> {
+    patch.keys().find(|key| OWN_KEYS.contains(&present_key(key)))
+}
+
+/// A source's list, which may be stored under an old spelling of `key`.
+pub(crate) fn list<'a>(source: &'a Config, key: &str) -> Option<&'a String> {
+    source.iter().find(|(stored, _)| present_key(stored) == key).map(|(_, list)| list)
+}
+
+/// Makes a patch change each list under the spellings that `source` has, because two spellings must not contradict each other.
+pub(crate) fn in_stored_spelling(mut patch: Patch, source: &Config) -> Patch {
+    for stored in source.keys().filter(|key| selects(key)) {
+        let present = present_key(stored);
+        let Some(list) = patch.get(present).filter(|_| !patch.contains_key(stored)).cloned() else { continue };
+
+        patch.insert(stored.clone(), list);
+        if !source.contains_key(present) {
+            patch.remove(present);
+        }
+    }
+    patch
+}
+
+/// The changes of the source and of the sink.
+pub(crate) fn patches(settings: &MirrorSettings) -> Result<(Patch, Patch)> {
+    let list = |patterns: &Option<Vec<String>>| patterns.as_ref().map(|patterns| patterns.join(","));
+    let of_source = [
+        (TABLES_KEY, settings.tables.clone()),
+        (EXCLUDED_TABLES_KEY, list(&settings.exclude_tables)),
+        (EXCLUDED_COLUMNS_KEY, list(&settings.exclude_columns)),
+        (MASK_KEY, list(&settings.mask_columns)),
+        (consistency::KEY, settings.consistency.clone()),
+    ];
+    // An unset shell variable must not leave a column in clear.
+    let lists = [&settings.exclude_tables, &settings.exclude_columns, &settings.mask_columns];
+    if lists.into_iter().flatten().flatten().any(|pattern| pattern.trim().is_empty()) {
+        return Err(InvalidMirror::new("source", "a pattern to exclude or mask is empty"));
+    }
+    let interval = settings.verify_interval_ms.map(|ms| if ms == 0 { String::new() } else { ms.to_string() });
+    Ok((
+        patch("source", &settings.source_config, &of_source)?,
+        patch(
+            "target",
+            &settings.sink_config,
+            &[(VERIFY_KEY, interval), (consistency::KEY, settings.consistency.clone())],
+        )?,
+    ))
+}
+
+fn patch(side: &'static str, explicit: &Patch, derived: &[(&str, Option<String>)]) -> Result<Patch> {
+    if let Some(key) = own_key(explicit) {
+        return Err(InvalidMirror::new(side, format!("the mirror sets the key {key} itself; leave it out")));
+    }
+    let mut patch = explicit.clone();
+    for (key, value) in derived.iter().filter_map(|(key, value)| Some((*key, value.clone()?))) {
+        if patch.insert(key.to_owned(), Some(value).filter(|value| !value.trim().is_empty())).is_some() {
+            return Err(InvalidMirror::new(
+                side,
+                format!("another option already sets the key {key}; use one of the two"),
+            ));
+        }
+    }
+    Ok(patch)
+}
+
+pub(crate) fn apply(mut config: Config, patch: &Patch) -> Config {
+    config.retain(|key, _| !patch.contains_key(key));
+    config.extend(patch.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
+    config
+}
+
+/// Gives a new mirror whole transactions, unless its request has chosen or has keys that contradict them. Returns whether it has.
+pub(crate) fn default_to_transactions(source: &mut Config, sink: &mut Config) -> bool {
+    let patch = Patch::from([(consistency::KEY.to_owned(), Some(TRANSACTION.to_owned()))]);
+    let with_key = |kind, config: &Config| {
+        let changed = apply(config.clone(), &patch);
+        (!config.contains_key(consistency::KEY) && consistency::conflicts(kind, &changed).is_empty()).then_some(changed)
+    };
+    let Some(both) = with_key(ConnectorKind::Source, source).zip(with_key(ConnectorKind::Sink, sink)) else {
+        return false;
+    };
+    (*source, *sink) = both;
+    true
+}
+
+/// The settings in stored configurations, without any further key.
+pub(crate) fn stored(source: &Config, sink: &Config) -> MirrorSettings {
+    let rules = |key: &str| Some(list(source, key).map(|list| patterns(list)).unwrap_or_default());
+    MirrorSettings {
+        tables: Some(list(source, TABLES_KEY).cloned().unwrap_or_default()),
+        exclude_tables: rules(EXCLUDED_TABLES_KEY),
+        exclude_columns: rules(EXCLUDED_COLUMNS_KEY),
+        mask_columns: rules(MASK_KEY),
+        verify_interval_ms: Some(sink.get(VERIFY_KEY).and_then(|ms| ms.trim().parse().ok()).unwrap_or(0)),
+        consistency: sink.get(consistency::KEY).map(|value| value.trim().to_lowercase()),
+        ..MirrorSettings::default()
+    }
+}
+
+/// The patterns of a list, in a form that gives the same list when they are joined.
+fn patterns(list: &str) -> Vec<String> {
+    let patterns = split_list(list);
+    if split_list(&patterns.join(",")) == patterns { patterns } else { vec![list.to_owned()] }
+}
+
+/// The new patterns that must hide something, because no sent value can be taken back (invariant 16). Setting the key of an option
+/// directly is the way to add a rule before its table or column exists.
+pub(crate) fn required_patterns(before: &Config, after: &Config, wanted: &MirrorSettings) -> Vec<String> {
+    let is_ahead = |key: &str| {
+        let key = present_key(key);
+        RULE_KEYS.contains(&key) && wanted.source_config.keys().any(|given| present_key(given) == key)
+    };
+    rules_beyond(after, before).into_iter().filter(|rule| !is_ahead(&rule.key)).map(|rule| rule.pattern).collect()
+}

@@ -1,0 +1,309 @@
+//! Describes a pipeline and its tables, from what its connectors report.
+
+use crate::{
+    causes,
+    context::Context,
+    control::{Health, TaskReport},
+    error::{ErrorKind, PipelineError, Result, or_absent},
+    members::{Member, Members},
+    pause,
+    v1::{Mirror, Pipeline, PipelineConnector, Problem, VerificationSummary},
+};
+use levada_connect::facts::RunState;
+use levada_connector_api::{Activity, Config, TableCondition, TableFault};
+use levada_reconciler::{CopyFreshness, MirrorFacts, TableState, TableStatus};
+use levada_table_sync::{consistency::Applied, setup::url::for_display};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The healths from worst to best.
+const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
+/// The states of a table from worst to best.
+const STATES: [TableState; 6] = [
+    TableState::Dropped,
+    TableState::Stopped,
+    TableState::OutOfDate,
+    TableState::Copying,
+    TableState::Waiting,
+    TableState::Streaming,
+];
+
+/// Keeps the first failure of the reads for one status, so that a missing part is not taken for an empty one.
+#[derive(Default)]
+struct Reads {
+    failure: Option<PipelineError>,
+}
+
+impl Reads {
+    /// A connector that does not exist has nothing to report, and its health says so.
+    fn take<T: Default>(&mut self, connector: &str, part: &str, outcome: Result<T>) -> T {
+        or_absent(outcome).unwrap_or_else(|cause| {
+            let text = format!("{connector}: its {part} cannot be read at present: {cause}");
+            self.failure.get_or_insert(cause.reworded(text));
+            T::default()
+        })
+    }
+}
+
+/// `existing` has the names of all topics.
+pub(crate) async fn of_pipeline(cx: &Context, members: &Members, existing: &BTreeSet<String>) -> Pipeline {
+    let mut pipeline = observe(cx, members, existing, &mut Reads::default()).await.0;
+
+    let mut paused = members.connector_names();
+    paused.retain(|connector| pause::is_paused(cx, connector));
+    for table in pipeline.tables.iter_mut().filter(|table| table.details.is_empty()) {
+        match table.state {
+            TableState::Dropped => {
+                table.details.push("it was dropped, renamed or left out; its data in the target stays".to_owned());
+            }
+            TableState::Stopped if !paused.is_empty() => {
+                table.details.push(format!("a user has paused or stopped {}", paused.join(", ")));
+            }
+            _ => {}
+        }
+    }
+    pipeline
+}
+
+/// The same as a mirror, with what only a mirror's sink reports. Also returns why a part is missing, if one is.
+pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> (Mirror, Option<PipelineError>) {
+    let mut reads = Reads::default();
+    let sink = members.sink_names().pop().unwrap_or_default();
+    let cuts = reads.take(&sink, "progress", cx.control.first_task(&sink).await).state.applied;
+    let (pipeline, phase) = observe(cx, members, &BTreeSet::new(), &mut reads).await;
+
+    let mut tables = pipeline.tables;
+    for table in &mut tables {
+        table.in_step = cuts.as_ref().map(|cuts| table.topic.as_ref().is_some_and(|topic| cuts.is_in_step(topic)));
+    }
+    let ages: Option<Vec<_>> =
+        tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.age_ms).collect();
+
+    let mirror = Mirror {
+        name: pipeline.name,
+        source: pipeline.source.map(|source| source.address).unwrap_or_default(),
+        target: pipeline.sinks.into_iter().next().map(|sink| sink.address).unwrap_or_default(),
+        health: pipeline.health,
+        causes: pipeline.causes,
+        problems: pipeline.problems,
+        phase: if pipeline.activity == Activity::Retired { "cut over".to_owned() } else { phase },
+        activity: Some(pipeline.activity),
+        lag: cx.monitor.positions(&sink).map(|positions| positions.lag()),
+        age_ms: ages.into_iter().flatten().max(),
+        slot_bytes: pipeline.slot_bytes,
+        applied: cuts.map(|cuts| Applied { position: cuts.position, time_ms: cuts.time_ms }),
+        verification: cx.monitor.stored_verification(&sink).map(|report| VerificationSummary {
+            verdict: report.verdict.unwrap_or_default(),
+            finished_ms: report.finished_ms.unwrap_or_default(),
+        }),
+        tables,
+    };
+    (mirror, reads.failure)
+}
+
+/// Returns the pipeline, and the phase in its source's own words.
+async fn observe(
+    cx: &Context,
+    members: &Members,
+    existing: &BTreeSet<String>,
+    reads: &mut Reads,
+) -> (Pipeline, String) {
+    let view = cx.herder.view();
+    let source = members.source_name();
+
+    let of_source = health(cx, &source).await;
+    let mut of_sinks = Vec::new();
+    for sink in members.sink_names() {
+        of_sinks.push(health(cx, &sink).await);
+    }
+
+    let TaskReport { progress, state } = reads.take(&source, "progress", cx.control.first_task(&source).await);
+    let copies = reads.take(&source, "freshness", cx.control.freshness(&source).await);
+
+    // Only a worker with the plugin reads offsets, and the source may run well on another one.
+    let offsets = if view.plugin_of(&source).is_some() { cx.connectors.offsets(&source).await } else { Ok(Vec::new()) };
+    let mut facts = MirrorFacts {
+        is_running: is_running(cx, &source),
+        offsets: reads.take(&source, "offsets", offsets.map_err(Into::into)),
+        progress,
+        changes: reads.take(&source, "changed tables", cx.control.changed_tables(&source).await),
+        source_causes: causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect(),
+        source_faults: cx.monitor.facts(&source).faults,
+        ..MirrorFacts::default()
+    };
+
+    let topics: Vec<_> = existing.iter().filter(|topic| members.has_topic(topic)).cloned().collect();
+    let mut tables = BTreeMap::new();
+    for sink in &of_sinks {
+        add_sink_facts(&mut facts, cx, members, sink, &copies);
+        let mut found = tables_of(&facts, members, &topics, state.activity);
+        found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(&sink.name, topic)));
+        for table in found {
+            merge(&mut tables, table);
+        }
+    }
+
+    // The tables that no sink reads show the source's side alone.
+    let mut facts = MirrorFacts {
+        is_running: is_running(cx, &source),
+        offsets: facts.offsets,
+        progress: facts.progress,
+        changes: facts.changes,
+        source_causes: facts.source_causes,
+        source_faults: facts.source_faults,
+        ..MirrorFacts::default()
+    };
+    for table in tables_of(&facts, members, &topics, state.activity) {
+        tables.entry(table.table.clone()).or_insert(table);
+    }
+
+    let healths = || [&of_source].into_iter().chain(&of_sinks);
+    let rank = |state: &str| HEALTHS.iter().position(|known| *known == state).unwrap_or(0);
+    let states = healths().map(|health| health.state.as_str()).chain(reads.failure.is_some().then_some("STALLED"));
+    let mut causes = causes::lines(&of_source, &of_sinks);
+    causes.extend(reads.failure.as_ref().map(ToString::to_string));
+
+    let shown = |member: &Member| connector(cx, members, member, healths().find(|health| health.name == member.name));
+    let sinks: Vec<_> = members.sinks.iter().map(shown).collect();
+    let is_retired = members.mirror.as_ref().is_some_and(|mirror| cx.monitor.facts(&mirror.sink()).is_retired());
+    let slot = members.source.as_ref().and_then(|source| cx.databases().slot(&source.config));
+    let gauge = slot.and_then(|slot| facts.progress.gauges.iter().find(|gauge| gauge.name == slot.gauge()));
+
+    let pipeline = Pipeline {
+        name: members.name.clone(),
+        kind: members.kind,
+        health: HEALTHS[states.map(rank).min().unwrap_or(0)].to_owned(),
+        causes,
+        problems: healths().flat_map(causes_of).cloned().collect(),
+        activity: if is_retired { Activity::Retired } else { state.activity },
+        source: members.source.as_ref().map(shown),
+        lag: sinks.iter().filter_map(|sink| sink.lag).max(),
+        sinks,
+        topics,
+        slot_bytes: gauge.and_then(|gauge| u64::try_from(gauge.value).ok()),
+        notes: Vec::new(),
+        tables: tables.into_values().collect(),
+    };
+    (pipeline, std::mem::take(&mut facts.progress.phase))
+}
+
+fn is_running(cx: &Context, connector: &str) -> bool {
+    let view = cx.herder.view();
+    view.contains(connector) && matches!(cx.monitor.facts(connector).run, RunState::Starting | RunState::Working)
+}
+
+/// Replaces the sink's part of the `facts`.
+fn add_sink_facts(facts: &mut MirrorFacts, cx: &Context, members: &Members, sink: &Health, copies: &[CopyFreshness]) {
+    let view = cx.herder.view();
+    let own_copies = copies.iter().filter(|copy| copy.sink == sink.name);
+    let verdicts = cx.monitor.stored_verification(&sink.name).into_iter().flat_map(|report| report.tables);
+
+    facts.is_running = is_running(cx, &members.source_name()) && is_running(cx, &sink.name);
+    facts.name_format = cx.databases().naming_keys().find_map(|key| view.setting(&sink.name, key));
+    facts.sink_causes = causes_of(sink).map(|cause| cause.diagnostic.clone()).collect();
+    facts.sink_faults = cx.monitor.facts(&sink.name).faults;
+    facts.lags = lags(cx, &sink.name).unwrap_or_default();
+    facts.freshness = own_copies.map(|copy| (copy.table.clone(), copy.clone())).collect();
+    facts.verdicts = verdicts.map(|table| (table.table, table.verdict)).collect();
+}
+
+/// A sink's lag by topic.
+fn lags(cx: &Context, sink: &str) -> Option<BTreeMap<String, u64>> {
+    let positions = cx.monitor.positions(sink)?;
+    let mut lags = BTreeMap::new();
+    for position in &positions.partitions {
+        *lags.entry(position.partition.topic.to_string()).or_default() += positions.lag_of(position);
+    }
+    Some(lags)
+}
+
+/// The tables as one sink has them. If the source stores nothing about tables, its `topics` take their place.
+fn tables_of(facts: &MirrorFacts, members: &Members, topics: &[String], activity: Activity) -> Vec<TableStatus> {
+    let mut tables = facts.tables();
+    if members.mirror.is_some() {
+        return tables;
+    }
+
+    // Only a mirror writes a record for a table without rows, so other sinks may have no topic to find.
+    for table in tables.iter_mut().filter(|table| table.state == TableState::Waiting && activity == Activity::Streaming)
+    {
+        table.state = TableState::Streaming;
+    }
+    if tables.iter().any(|table| table.topic.is_some()) {
+        return tables;
+    }
+
+    let of_topic = |topic: &String| {
+        let causes = facts.sink_causes.iter().filter(|cause| cause.topic.as_ref() == Some(topic));
+        let is_stopped =
+            |fault: &TableFault| fault.topic.as_ref() == Some(topic) && fault.condition == TableCondition::Stopped;
+        let flows = facts.is_running && !facts.sink_faults.iter().any(is_stopped);
+        TableStatus {
+            table: topic.clone(),
+            topic: Some(topic.clone()),
+            state: if flows { TableState::Streaming } else { TableState::Stopped },
+            details: causes.map(ToString::to_string).collect(),
+            lag: facts.lags.get(topic).copied(),
+            ..TableStatus::default()
+        }
+    };
+    topics.iter().filter(|topic| !topic.starts_with("__")).map(of_topic).collect()
+}
+
+/// A table that several sinks read shows the one that is furthest behind.
+fn merge(tables: &mut BTreeMap<String, TableStatus>, table: TableStatus) {
+    let badness = |table: &TableStatus| (STATES.iter().rev().position(|state| *state == table.state), table.lag);
+    if tables.get(&table.table).is_none_or(|known| badness(&table) > badness(known)) {
+        tables.insert(table.table.clone(), table);
+    }
+}
+
+fn connector(cx: &Context, members: &Members, member: &Member, health: Option<&Health>) -> PipelineConnector {
+    let own_lag = |lags: BTreeMap<String, u64>| {
+        lags.iter().filter(|(topic, _)| members.has_topic(topic)).map(|(_, lag)| lag).sum()
+    };
+    PipelineConnector {
+        name: member.name.clone(),
+        class: member.config.get("connector.class").cloned().unwrap_or_default(),
+        address: address(cx, &member.config),
+        health: health.map(|health| health.state.clone()).unwrap_or_default(),
+        lag: lags(cx, &member.name).map(own_lag),
+        shared_with: member.shared_with.clone(),
+    }
+}
+
+/// The keys that name a connector's bucket, each with the scheme of its cloud.
+const BUCKET_KEYS: [(&str, &str); 5] = [
+    ("s3.bucket.name", "s3"),
+    ("aws.s3.bucket.name", "s3"),
+    ("gcs.bucket.name", "gs"),
+    ("azblob.container.name", "az"),
+    ("azure.storage.container.name", "az"),
+];
+
+/// The database, bucket or directory of a connector, without credentials.
+pub(crate) fn address(cx: &Context, config: &Config) -> String {
+    let database = Some(cx.databases().address(config)).filter(|address| !address.is_empty());
+    let bucket =
+        || BUCKET_KEYS.iter().find_map(|(key, scheme)| Some(format!("{scheme}://{}", config.get(*key)?.trim())));
+    let path =
+        || ["path", "file", "input.path"].iter().find_map(|key| config.get(*key)).map(|path| for_display(path.trim()));
+    database.or_else(bucket).or_else(path).unwrap_or_default()
+}
+
+async fn health(cx: &Context, connector: &str) -> Health {
+    cx.control.health(connector).await.unwrap_or_else(|error| unknown_health(connector, &error))
+}
+
+/// Stands in for a health that could not be read. A rebalance also fails a read, so not every error shows that the connector is gone.
+pub(crate) fn unknown_health(connector: &str, error: &PipelineError) -> Health {
+    let (state, cause) = if error.kind() == ErrorKind::NotFound {
+        ("FAILED", "the connector does not exist; remove the mirror, and create it again".to_owned())
+    } else {
+        ("STALLED", format!("its health cannot be read at present: {}", error.message()))
+    };
+    Health { name: connector.to_owned(), state: state.to_owned(), causes: vec![cause], ..Health::default() }
+}
+
+fn causes_of(health: &Health) -> impl Iterator<Item = &Problem> {
+    health.problems.iter().take(health.causes.len())
+}

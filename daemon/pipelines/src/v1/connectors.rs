@@ -1,0 +1,50 @@
+//! What is reported about single connectors.
+
+use levada_connect::health::is_dismissible;
+use levada_connector_api::Diagnostic;
+use serde::{Deserialize, Serialize};
+
+/// A cause or a finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The name by which it is dismissed.
+    pub id: String,
+    /// The message and the remedies in one line, with commands quoted for a shell.
+    pub text: String,
+    /// Each remedy's SQL or command, ready to paste.
+    pub actions: Vec<String>,
+    /// Whether it can be dismissed.
+    pub dismissible: bool,
+    /// Its kind, subject, message and remedies.
+    pub diagnostic: Diagnostic,
+}
+
+impl From<&Diagnostic> for Problem {
+    fn from(diagnostic: &Diagnostic) -> Self {
+        Self {
+            id: diagnostic.id(),
+            text: diagnostic.to_string(),
+            actions: diagnostic.remedies.iter().map(|remedy| remedy.action.to_string()).collect(),
+            dismissible: is_dismissible(diagnostic),
+            diagnostic: diagnostic.clone(),
+        }
+    }
+}
+
+/// The response to `GET /v1/connectors/{connector}/leftovers`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct ConnectorLeftovers {
+    /// What would stay on its servers if the connector were deleted.
+    pub leftovers: Vec<Problem>,
+}
+
+/// The result of a sink's last verification.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerificationSummary {
+    /// The greatest verdict of its tables.
+    pub verdict: levada_verify::Verdict,
+    /// Its end, in milliseconds since the epoch.
+    pub finished_ms: i64,
+}

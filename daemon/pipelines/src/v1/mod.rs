@@ -1,0 +1,18 @@
+//! The requests and results of the operations. They are also JSON bodies of the REST API, so their members must not change.
+
+mod connectors;
+mod cutover;
+mod mirrors;
+mod pipelines;
+
+pub use connectors::{ConnectorLeftovers, Problem, VerificationSummary};
+pub use cutover::{CutoverCheckRequest, CutoverPlan, CutoverRequest, CutoverResult};
+pub use mirrors::{
+    Mirror, MirrorConnector, MirrorEdit, MirrorEditPlan, MirrorEffect, MirrorEffectKind, MirrorFinding,
+    MirrorMigration, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSettings, MirrorSource, PlannedTable,
+};
+pub use pipelines::{
+    ColumnState, Confirmation, ConfirmationKind, DeletedConnector, ObjectKind, Pipeline, PipelineConnector,
+    PipelineEdit, PipelineEditPlan, PipelineKind, PipelineRemoval, PipelineSettings, PipelineStateChange, RemovalItem,
+    TableChoice,
+};
