@@ -219,10 +219,31 @@ def test_an_unrelated_version_waits_for_the_choice(daemons: Any, store: Any, buc
     pipe.kill()
     put("other.csv", csv([(4, 4)]))
     pipe.expect([(1, 1), (2, 2), (4, 4)])
-    assert "levada connectors config in --set file.on.change=add" in json.dumps(pipe.expect_kinds("in", "DEGRADED", "file_waits"))
+    assert f"levada connectors config in --set file.on.change={choice}" in json.dumps(pipe.expect_kinds("in", "DEGRADED", "file_waits"))
 
     cli(pipe.daemon, "connectors", "config", "in", "--set", f"file.on.change={choice}")
     pipe.expect([(3, 3), (4, 4), *([(1, 1), (2, 2)] if choice == "add" else [])])
+    pipe.expect_kinds("in", "HEALTHY")
+
+
+@pytest.mark.parametrize("kind", ["folder", "bucket"])
+def test_the_printed_command_repairs_imported_rows(daemons: Any, store: Any, bucket: str, kind: str) -> None:  # noqa: F811
+    pipe = Pipeline(daemons())
+    adding = {"file.on.change": "add"}
+    put = pipe.folder("in", **adding) if kind == "folder" else pipe.bucket("in", store, bucket, **adding)
+    pipe.sqlite()
+    pipe.lake()
+    put("export.csv", csv([(1, 800)]))
+    pipe.expect([(1, 800)])
+    put("export.csv", 'id,amount\n2,"1,234"\n3,700\n')
+    eventually(lambda: pipe.readers["sqlite"](), [(1, 800), (2, None), (3, 700)], pipe.worker)
+
+    pipe.run("connectors", "config", "in", "--set", "parser.decimal.separator=.")
+    wait_for_health(pipe.worker, "in", "HEALTHY", where=lambda health: sorted(kinds(health)) == ["odd_cells", "rows_outdated"])
+    command = re.findall(r"`levada (connectors config [^`]+)`", cli(pipe.daemon, "why", "in").stdout)[0]
+
+    pipe.run(*command.split())
+    pipe.expect([(1, 800), (2, 1234), (3, 700)])
     pipe.expect_kinds("in", "HEALTHY")
 
 

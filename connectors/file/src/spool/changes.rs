@@ -33,6 +33,11 @@ pub(super) struct Sent {
 }
 
 impl Sent {
+    /// Whether it is a file with these bytes.
+    pub(super) fn has_bytes(self, length: u64, checksum: u32) -> bool {
+        self.length == length && self.checksum == u64::from(checksum)
+    }
+
     /// `None` for an offset without a checksum.
     pub(super) fn of(offset: &SourceOffset) -> Option<Self> {
         let number = |name| offset.get(name)?.as_u64();

@@ -6,7 +6,7 @@ use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, ConnectorError, 
 use levada_connector_file_sink::partition::Zone;
 use levada_connector_importer::{
     DateFormats, DetectionKeys, FileFormat, Import, Method, NullFields, OnChange, Parsing, RawFile, SheetSettings,
-    TableSettings, VersionKeys, check_charset, check_dates, preset, read_schema,
+    TableSettings, VersionKeys, VersionPolicy, check_charset, check_dates, preset, read_schema,
 };
 use levada_connector_support::table;
 use levada_formats::{
@@ -417,7 +417,7 @@ pub(super) struct TaskSettings {
     pub directory: DirectorySettings,
     pub method: Method,
     /// Set under `preset=table`.
-    pub on_change: Option<OnChange>,
+    pub versions: Option<VersionPolicy>,
     pub halt_on_error: bool,
     pub batch_size: usize,
     pub limits: ReadLimits,
@@ -473,7 +473,7 @@ impl TaskSettings {
                 tasks: number(TASK_COUNT).unwrap_or(1).max(1),
             },
             method,
-            on_change: None,
+            versions: None,
             halt_on_error: directory.halt_on_error,
             batch_size: usize::try_from(directory.batch_size).unwrap_or(1).max(1),
             limits: ReadLimits::new(directory.max_record_bytes.unsigned_abs() as usize),
@@ -486,8 +486,8 @@ impl TaskSettings {
     pub(crate) fn of_any(config: &Config) -> Result<Self> {
         let typed = ImportConfig::parse(&with_import_defaults(config))?;
         let method = Method::Detected(Arc::new(typed.detection.settings()));
-        let on_change = typed.versions.on_change(config);
-        Ok(Self { on_change, ..Self::with_method(config, typed.common, typed.error_path, &typed.pattern, method)? })
+        let versions = typed.versions.policy(config, &typed.detection.values());
+        Ok(Self { versions, ..Self::with_method(config, typed.common, typed.error_path, &typed.pattern, method)? })
     }
 
     /// Starts the import of a file.

@@ -127,9 +127,8 @@ impl SourceConnector for SpoolDir {
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         // A renamed file takes its rows along, so one task must know all names.
         let settings = (self.read_config)(&self.config).ok();
-        let follows_renames = settings.is_some_and(|settings| {
-            settings.on_change.is_some() && matches!(settings.directory.cleanup, Cleanup::Keep)
-        });
+        let follows_renames = settings
+            .is_some_and(|settings| settings.versions.is_some() && matches!(settings.directory.cleanup, Cleanup::Keep));
         let tasks = if follows_renames { 1 } else { max_tasks.max(1) };
 
         let config = |task: usize| {

@@ -5,7 +5,7 @@ use super::{
     config::TaskSettings,
     directory::{Cleanup, InputFile},
     headers::FileHeaders,
-    renames::{Contents, Earlier, content_of},
+    renames::{Contents, Earlier, content_of, parts},
 };
 use levada_connector_api::{
     Checkpoint, Diagnostic, Headers, Result, SourcePartition, SourceTaskContext,
@@ -45,11 +45,13 @@ pub(super) struct Current {
     /// The checksum for its offsets, if it is recognized by its content.
     checksum: Option<u32>,
     /// What identifies that content under any name.
-    content: Option<String>,
+    pub content: Option<String>,
     /// What is reported once the file turns out to be valid.
     pub resend: Option<Diagnostic>,
     /// Whether it begins with the bytes that were sent under its name.
     pub has_grown: bool,
+    /// Whether it has just those bytes.
+    pub is_unchanged: bool,
     /// Another file that was imported with its content.
     pub earlier: Option<Earlier>,
     headers: FileHeaders,
@@ -92,13 +94,14 @@ impl Reader {
         last_read: Option<&InputFile>,
     ) -> levada_formats::Result<Current> {
         let mut import = settings.open(file)?;
-        if from > 0 && settings.on_change.is_none() {
+        if from > 0 && settings.versions.is_none() {
             import.skip_check();
         }
 
         let mut checksum = None;
         let mut resend = None;
         let mut has_grown = false;
+        let mut is_unchanged = false;
         let directory = &settings.directory;
         if directory.is_import && matches!(directory.cleanup, Cleanup::Keep) {
             let sent = self.sent.get(&file.path).copied().or(stored);
@@ -108,6 +111,7 @@ impl Reader {
             checksum = Some(comparison.checksum);
             resend = comparison.finding;
             has_grown = comparison.has_grown;
+            is_unchanged = sent.is_some_and(|sent| sent.has_bytes(file.length, comparison.checksum));
         } else if last_read.is_some_and(|earlier| earlier.has_grown_at(&file.path)) {
             resend = Some(changes::grown(file));
             has_grown = true;
@@ -125,28 +129,42 @@ impl Reader {
             content,
             resend,
             has_grown,
+            is_unchanged,
             earlier: None,
             headers,
         })
     }
 
-    /// Skips the records of a renamed file, and reports a copy.
+    /// Skips the records of a valid file that was renamed, and reports a copy of rows that are still in the target.
     pub(super) fn recognize(
         &self,
         current: &mut Current,
         settings: &TaskSettings,
         context: &dyn SourceTaskContext,
+        versions: Option<&Versions>,
     ) -> Result<()> {
         let (Some(content), 0) = (&current.content, current.from) else { return Ok(()) };
-        current.earlier = self.contents.find(context, &settings.directory.input, &current.file, content)?;
-        match &current.earlier {
-            Some(Earlier::Renamed(_, place)) => {
-                current.from = *place;
-                current.is_partly_sent = true;
-                current.resend = None;
+        let parts = parts(&current.file, content, current.import.archived_files());
+
+        for earlier in self.contents.find(context, &settings.directory.input, &current.file, &parts)? {
+            match &earlier {
+                Earlier::Renamed(_, place) => {
+                    current.from = *place;
+                    current.is_partly_sent = true;
+                    current.resend = None;
+                }
+                Earlier::Repeated { name, content, is_whole, finding } => {
+                    if let Some(versions) = versions
+                        && versions.has_replaced(name, *content, *is_whole, &current.import)?
+                    {
+                        continue;
+                    }
+                    current.resend = Some(Diagnostic::clone(finding));
+                }
             }
-            Some(Earlier::Repeated(_, finding)) => current.resend = Some(Diagnostic::clone(finding)),
-            None => {}
+
+            current.earlier = Some(earlier);
+            break;
         }
         Ok(())
     }
@@ -196,7 +214,8 @@ impl Reader {
             && (current.is_partly_sent || current.import.has_rows())
             && let Some(content) = &current.content
         {
-            batch.checkpoints.push(self.contents.add(content, &current.file, place, batch.records.len()));
+            let parts = parts(&current.file, content, current.import.archived_files());
+            batch.checkpoints.extend(self.contents.add(&parts, &current.file, place, batch.records.len()));
         }
 
         let mut offset = current.file.offset(place, done);

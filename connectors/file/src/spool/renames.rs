@@ -1,25 +1,45 @@
-//! Recognizes an imported file after it was renamed, moved to a subdirectory or compressed.
+//! Recognizes an imported file after it was renamed, moved to a subdirectory, compressed, archived or extracted.
 //!
-//! The content of each file that stays in place has an offset, which names the last file that had it.
+//! The content of each file that stays in place has an offset, which names the last file that had it. So has the content
+//! of each file in an archive.
 
 use super::{config::TaskSettings, directory::InputFile};
+use crate::hash::hash;
 use levada_connector_api::{Checkpoint, Diagnostic, Result, SourceOffset, SourcePartition, SourceTaskContext};
-use levada_connector_importer::{RawFile, kinds::FILE_REPEATED};
-use serde_json::json;
+use levada_connector_importer::{ArchivedFile, RawFile, kinds::FILE_REPEATED};
+use serde_json::{Value as Json, json};
 use std::{collections::HashMap, fs, os::unix::fs::MetadataExt, path::Path, sync::Arc};
 
 /// The field of the partitions.
 pub(super) const CONTENT: &str = "content";
 
-/// A larger file is identified by its compressed bytes, so that the poll returns in time.
-const MAX_DECOMPRESSED_BYTES: u64 = 64 << 20;
+/// The fields for a file in an archive: its name, the archive's content, and its own time if it is the only file.
+const MEMBER: &str = "member";
+const ARCHIVE: &str = "archive";
+const MEMBER_SECOND: &str = "memberSecond";
 
 /// How a file relates to an earlier one with the same content, whose name each variant has.
 pub(super) enum Earlier {
     /// It is that file, whose records were sent up to this position.
     Renamed(String, u64),
     /// It may be a new delivery, so it is imported with this finding.
-    Repeated(String, Box<Diagnostic>),
+    Repeated {
+        name: String,
+        /// The [`content_id`] that the earlier file had.
+        content: u64,
+        /// Whether both are equal as a whole, and not just in a file of an archive.
+        is_whole: bool,
+        finding: Box<Diagnostic>,
+    },
+}
+
+/// A file, or a file in it.
+pub(super) struct Part<'a> {
+    content: String,
+    /// Its name, if it is in an archive.
+    member: Option<&'a str>,
+    /// Its time of modification, if it has all records of the file. Only then can a rename move its rows.
+    second: Option<i64>,
 }
 
 /// The offsets that this task has emitted, by content. The committed ones may be older.
@@ -28,55 +48,101 @@ pub(super) struct Contents(HashMap<String, SourceOffset>);
 
 /// Identifies the content of a file whose bytes have this checksum.
 pub(super) fn content_of(file: &InputFile, checksum: u32, settings: &TaskSettings) -> levada_formats::Result<String> {
-    let raw = RawFile::open(&file.path, &file.name)?;
-    let decompressed = raw.decompressed_checksum(MAX_DECOMPRESSED_BYTES, settings.limits)?;
-    let (length, checksum) = decompressed.unwrap_or((file.length, checksum));
-    Ok(format!("{length}:{checksum:08x}"))
+    let decompressed = RawFile::open(&file.path, &file.name)?.decompressed_checksum(settings.limits)?;
+    Ok(content_text(decompressed.unwrap_or((file.length, checksum))))
+}
+
+fn content_text((length, checksum): (u64, u32)) -> String {
+    format!("{length}:{checksum:08x}")
+}
+
+/// A content as the importer stores it.
+pub(super) fn content_id(content: &str) -> u64 {
+    hash(content.as_bytes())
+}
+
+/// A file with this content, and then the files in it.
+pub(super) fn parts<'a>(file: &InputFile, content: &str, archived: &'a [ArchivedFile]) -> Vec<Part<'a>> {
+    let whole = Part { content: content.to_owned(), member: None, second: Some(second_of(file)) };
+    let members = archived.iter().map(|member| Part {
+        content: content_text(member.content),
+        member: Some(&member.name),
+        second: (archived.len() == 1).then(|| member.modified_seconds.unwrap_or_else(|| second_of(file))),
+    });
+    [whole].into_iter().chain(members).collect()
 }
 
 impl Contents {
-    /// Looks for another file of the directory `input` that was imported with this content.
+    /// The other files of the directory `input` that were imported with the content of these parts.
     pub(super) fn find(
         &self,
         context: &dyn SourceTaskContext,
         input: &Path,
         file: &InputFile,
-        content: &str,
-    ) -> Result<Option<Earlier>> {
-        let offset = match self.0.get(content) {
-            Some(offset) => Some(offset.clone()),
-            None => context.offsets(&[partition(content)])?.pop().flatten(),
-        };
-        Ok(offset.and_then(|offset| relate(input, file, &offset)))
+        parts: &[Part<'_>],
+    ) -> Result<Vec<Earlier>> {
+        let partitions: Vec<_> = parts.iter().map(|part| partition(&part.content)).collect();
+        let stored = context.offsets(&partitions)?;
+
+        let related = parts
+            .iter()
+            .zip(&stored)
+            .filter_map(|(part, stored)| relate(input, file, part, self.0.get(&part.content).or(stored.as_ref())?));
+        Ok(related.collect())
     }
 
-    /// Notes that a file was sent up to its end at `place`, and returns the checkpoint that follows `records`.
-    pub(super) fn add(&mut self, content: &str, file: &InputFile, place: u64, records: usize) -> Checkpoint {
-        let mut offset = SourceOffset::new();
-        offset.insert("fileName".into(), json!(file.relative_name()));
-        offset.insert("second".into(), json!(second_of(file)));
-        offset.insert("offset".into(), json!(place));
+    /// Notes that a file was sent up to its end at `place`, and returns the checkpoints that follow `records`.
+    pub(super) fn add(&mut self, parts: &[Part<'_>], file: &InputFile, place: u64, records: usize) -> Vec<Checkpoint> {
+        let mut checkpoints = Vec::new();
+        for part in parts {
+            let mut offset = SourceOffset::new();
+            offset.insert("fileName".into(), json!(file.relative_name()));
+            offset.insert("second".into(), json!(second_of(file)));
+            if part.second.is_some() {
+                offset.insert("offset".into(), json!(place));
+            }
+            if let Some(member) = part.member {
+                offset.insert(MEMBER.into(), json!(member));
+                offset.insert(ARCHIVE.into(), json!(parts[0].content));
+                offset.insert(MEMBER_SECOND.into(), json!(part.second));
+            }
 
-        self.0.insert(content.to_owned(), offset.clone());
-        Checkpoint::new(records, Arc::new(partition(content)), offset)
+            self.0.insert(part.content.clone(), offset.clone());
+            checkpoints.push(Checkpoint::new(records, Arc::new(partition(&part.content)), offset));
+        }
+        checkpoints
     }
 }
 
-fn relate(input: &Path, file: &InputFile, offset: &SourceOffset) -> Option<Earlier> {
-    let name = offset.get("fileName")?.as_str()?;
+fn relate(input: &Path, file: &InputFile, part: &Part<'_>, offset: &SourceOffset) -> Option<Earlier> {
+    let field = |name| offset.get(name).and_then(Json::as_str);
+    let name = field("fileName")?;
     if name == file.relative_name() {
         return None;
     }
 
     let second = offset.get("second")?.as_i64()?;
+    let member = field(MEMBER);
+    let has_same_time = match (member, part.member) {
+        (None, _) => part.second == Some(second),
+        (Some(_), None) => part.second == offset.get(MEMBER_SECOND).and_then(Json::as_i64),
+        // Another archive of the same file may be a new delivery.
+        (Some(_), Some(_)) => false,
+    };
     let is_still_there = fs::metadata(input.join(name)).is_ok_and(|found| found.mtime() == second);
-    if second == second_of(file) && !is_still_there {
+    if has_same_time && !is_still_there {
         return Some(Earlier::Renamed(name.to_owned(), offset.get("offset")?.as_u64()?));
     }
 
-    let text = format!("{} has the same content as {name}, so the target gets those rows twice", file.path.display());
-    let finding = Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(file.version());
-    Some(Earlier::Repeated(name.to_owned(), Box::new(finding)))
+    let path = part.member.map_or_else(|| file.path.clone(), |member| input.join(member));
+    let earlier = member.unwrap_or(name);
+    let text = format!("{} has the same content as {earlier}, so the target gets those rows twice", path.display());
+    Some(Earlier::Repeated {
+        name: name.to_owned(),
+        content: content_id(field(ARCHIVE).unwrap_or(&part.content)),
+        is_whole: member.is_none() && part.member.is_none(),
+        finding: Box::new(Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(file.version())),
+    })
 }
 
 /// Compressors keep the time of modification, but some drop its fraction.

@@ -15,6 +15,14 @@ use std::{
     time::SystemTime,
 };
 
+/// What the target has of a rejected file.
+#[derive(Clone, Copy)]
+pub(super) enum InTarget {
+    Nothing,
+    FirstRecords,
+    EarlierImport,
+}
+
 pub(super) struct Reports {
     context: Arc<dyn SourceTaskContext>,
     findings: Findings,
@@ -50,7 +58,7 @@ impl Reports {
         settings: &TaskSettings,
         file: &InputFile,
         reason: &FormatError,
-        is_partly_sent: bool,
+        in_target: InTarget,
     ) -> Result<()> {
         let reason = diagnose(&file.path, Need::Read).unwrap_or_else(|| reason.to_string());
         settings.directory.remove_marker(file);
@@ -65,7 +73,11 @@ impl Reports {
                 format!("it can't be moved to `error.path` either: {error}")
             }
         };
-        let sent = if is_partly_sent { "Its first records were already sent" } else { "No record of it was sent" };
+        let sent = match in_target {
+            InTarget::Nothing => "No record of it was sent",
+            InTarget::FirstRecords => "Its first records were already sent",
+            InTarget::EarlierImport => "It was not read again, and its earlier rows stay",
+        };
         let text = format!("{}: {reason}. {sent}; {place}", file.path.display());
         if settings.halt_on_error {
             return Err(ConnectorError::data(text));

@@ -9,15 +9,17 @@ use super::{
     config::{TaskSettings, ignored_schemas},
     directory::{Cleanup, InputFile},
     reading::{Current, Reader, Stage},
-    renames::Earlier,
-    reports::Reports,
+    renames::{Earlier, content_id},
+    reports::{InTarget, Reports},
     sample,
 };
 use levada_connector_api::{
     Checkpoint, Config, ConnectorError, Diagnostic, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
     SourceTaskContext, packed::PackedBatch,
 };
-use levada_connector_importer::{Admission, Arrival, Method, Sample, TopicColumns, Versions, kinds::FILE_PARTLY_SENT};
+use levada_connector_importer::{
+    Admission, Arrival, Finished, Method, Sample, TopicColumns, Versions, kinds::FILE_PARTLY_SENT,
+};
 use levada_formats::FormatError;
 use serde_json::json;
 use std::{
@@ -41,6 +43,8 @@ struct Running {
     /// Whether the runtime reports acknowledged records before it commits offsets.
     reports_acknowledgements: bool,
     current: Option<Current>,
+    /// Set while a finished file is validated again for `file.reread`.
+    is_revalidating: bool,
     /// The files that the last scan found, in order.
     found: VecDeque<InputFile>,
     /// Files that were read and are waiting for their records to be acknowledged, and files that stay in place.
@@ -80,7 +84,7 @@ impl SourceTask for SpoolTask {
             }
         }
 
-        let versions = settings.on_change.map(|on_change| Versions::load(&context, on_change)).transpose()?;
+        let versions = settings.versions.map(|policy| Versions::load(&context, policy)).transpose()?;
         if let Some((name, report)) = versions.as_ref().map(Versions::unfinished).transpose()?.flatten()
             && !settings.directory.input.join(&name).exists()
         {
@@ -93,6 +97,7 @@ impl SourceTask for SpoolTask {
             settings,
             reports_acknowledgements,
             current: None,
+            is_revalidating: false,
             found: VecDeque::new(),
             read: BTreeMap::new(),
             checkpoints: Vec::new(),
@@ -166,6 +171,7 @@ impl Running {
         let mut batch = PackedBatch { records: Vec::new(), checkpoints: std::mem::take(&mut self.checkpoints) };
         if self.current.is_none() {
             self.next_file()?;
+            batch.checkpoints.extend(self.versions.iter_mut().flat_map(Versions::review_checkpoints));
         }
         if let Some(sample) = &mut self.sample
             && !sample::advance(sample, &mut self.columns, deadline)
@@ -216,6 +222,9 @@ impl Running {
                 self.reports.add(&file, report);
             }
             self.reports.review();
+            if let Some(report) = self.versions.as_mut().and_then(Versions::end_review) {
+                self.reports.add_named("", report);
+            }
 
             // A file that stays in place is read again when it changes.
             let is_known =
@@ -241,7 +250,8 @@ impl Running {
             let partition = partition_of(&file.relative_name());
             let stored = self.context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
             let (from, done) = stored.as_ref().map_or((0, false), |offset| file.progress(offset));
-            if done {
+            self.is_revalidating = done && self.is_reread(&file)?;
+            if done && !self.is_revalidating {
                 // The file was read completely before a restart, but not moved.
                 self.finish(&file, &Arc::new(partition));
                 continue;
@@ -251,7 +261,6 @@ impl Running {
             let sent = stored.as_ref().and_then(Sent::of);
             match self.reader.open(&self.settings, &file, Arc::new(partition), from, sent, self.read.get(&file.path)) {
                 Ok(mut current) => {
-                    self.reader.recognize(&mut current, &self.settings, &*self.context)?;
                     if let Some(versions) = &self.versions {
                         versions.compare(&mut current.import)?;
                     }
@@ -267,8 +276,18 @@ impl Running {
         Ok(())
     }
 
+    /// Whether a finished file is read again.
+    fn is_reread(&mut self, file: &InputFile) -> Result<bool> {
+        match (&mut self.versions, &self.settings.directory.cleanup) {
+            (Some(versions), Cleanup::Keep) => versions.review(&file.relative_name(), Finished::Imported),
+            _ => Ok(false),
+        }
+    }
+
     /// Compares a valid file with its previous version. Returns false if it waits for the user.
     fn admit(&mut self, current: &mut Current) -> Result<bool> {
+        self.reader.recognize(current, &self.settings, &*self.context, self.versions.as_ref())?;
+
         let Some(versions) = &mut self.versions else { return Ok(true) };
         let renamed_from = match &current.earlier {
             Some(Earlier::Renamed(name, _)) => Some(name.as_str()),
@@ -279,6 +298,9 @@ impl Running {
             is_in_place: current.has_grown || matches!(self.settings.directory.cleanup, Cleanup::Keep),
             has_grown: current.has_grown,
             renamed_from,
+            content: current.content.as_deref().map(content_id),
+            is_unchanged: current.is_unchanged,
+            is_resumed: current.from > 0,
         };
 
         let (is_tracked, report) = match versions.admit(&mut current.import, arrival)? {
@@ -290,10 +312,7 @@ impl Running {
             }
         };
 
-        let duplicates_rows = match &current.earlier {
-            Some(Earlier::Repeated(name, _)) => !versions.has_replaced(name, &current.import)?,
-            _ => !is_tracked,
-        };
+        let duplicates_rows = !is_tracked || matches!(current.earlier, Some(Earlier::Repeated { .. }));
         current.resend.take_if(|_| !duplicates_rows);
         if is_tracked {
             current.from = 0;
@@ -325,7 +344,13 @@ impl Running {
 
     /// Starts the second pass through a valid file.
     fn start_sending(&mut self, current: &mut Current) -> levada_formats::Result<Stage> {
-        for finding in current.import.rewind(&mut self.columns)?.into_iter().chain(current.resend.take()) {
+        let findings = current.import.rewind(&mut self.columns)?;
+        self.is_revalidating = false;
+        if let Some(versions) = &self.versions {
+            versions.end_reports(&current.import, &findings);
+        }
+
+        for finding in findings.into_iter().chain(current.resend.take()) {
             self.reports.add(&current.file, finding.with_occurrence(current.file.version()));
         }
         self.checkpoints.extend(self.columns.take_checkpoint());
@@ -333,8 +358,14 @@ impl Running {
     }
 
     fn reject(&mut self, file: &InputFile, reason: &FormatError, is_partly_sent: bool) {
+        let in_target = match (self.is_revalidating, is_partly_sent) {
+            (true, _) => InTarget::EarlierImport,
+            (false, true) => InTarget::FirstRecords,
+            (false, false) => InTarget::Nothing,
+        };
+
         // The next poll fails, so that this one still returns its records and checkpoints.
-        if let Err(failure) = self.reports.reject(&self.settings, file, reason, is_partly_sent) {
+        if let Err(failure) = self.reports.reject(&self.settings, file, reason, in_target) {
             self.failure = Some(failure);
         }
     }

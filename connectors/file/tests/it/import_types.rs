@@ -2,7 +2,7 @@
 
 use crate::{
     import::{kinds, rows, start, text},
-    spool_formats::xlsx,
+    spool_formats::{workbook, xlsx},
     world::World,
 };
 use levada_connector_api::{
@@ -28,7 +28,7 @@ fn messages(run: &SourceRun) -> String {
     run.context.diagnostics().into_iter().map(|found| found.message).collect()
 }
 
-fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
+pub(crate) fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in files {
         archive.start_file(*name, zip::write::SimpleFileOptions::default()).unwrap();
@@ -99,11 +99,92 @@ fn declared_numbers_are_read_as_amounts() {
 
 #[test]
 fn a_decimal_comma_in_one_column_questions_the_point_in_another() {
-    for (reads_amounts, expected) in [("false", [text("1.200"), text("12,50")]), ("true", [Int64(1200), Float64(12.5)])]
+    for (reads_amounts, expected) in
+        [("false", [text("1.200"), text("12,50")]), ("true", [text("1.200"), Float64(12.5)])]
     {
         let world = World::new();
         world.write("in/a.txt", "qty\tprice\n1.200\t12,50\n");
         assert_eq!(rows(&mut start(&world, &[("parser.amounts", reads_amounts)]), 1), [expected]);
+    }
+}
+
+#[test]
+fn a_column_takes_its_decimal_mark_from_its_own_earlier_cells_or_its_declared_type() {
+    for (first, keys) in [("52.5201", &[][..]), ("52.520", &[("column.types", "lat:decimal(3)")])] {
+        let world = World::new();
+        world.write("in/a", format!("fare;lat\n12,50;{first}\n"));
+        rows(&mut start(&world, keys), 1);
+
+        world.write("in/b", "fare;lat\n7,20;48.137\n");
+        let latitude = if keys.is_empty() { Float64(48.137) } else { decimal_value(48_137) };
+        assert_eq!(rows(&mut start(&world, keys), 1), [[Float64(7.2), latitude]]);
+    }
+}
+
+#[test]
+fn a_file_that_contradicts_the_default_is_reported() {
+    let world = World::new();
+    for (cell, expected, findings) in [("1.200", 1.2, &[][..]), ("1.200.000", 1_200_000.0, &["notation_contradicted"])]
+    {
+        world.write(&format!("in/{cell}.csv"), format!("id,visits\n1,{cell}\n"));
+        let mut run = start(&world, &[("parser.amounts", "true")]);
+
+        assert_eq!(rows(&mut run, 1), [[Int64(1), Float64(expected)]]);
+        assert_eq!(kinds(&run), findings);
+    }
+}
+
+#[test]
+fn years_dates_and_indexes_are_names_of_columns() {
+    for (content, is_data) in [
+        ("country,2019,2020\nChad,15.9,16.4\n", false),
+        ("country,2019\nChad,15\n", false),
+        ("region,2020-01-22,2020-01-23\nAnhui,1,9\n", false),
+        ("0,1,2\n7,3,5\n", false),
+        ("Chad,2019\nMali,2020\n", true),
+        ("5.1,3.5,1.4,setosa\n4.9,3.0,1.4,setosa\n", true),
+        ("2020-01-22,1\n2020-01-23,9\n", true),
+    ] {
+        let world = World::new();
+        world.write("in/a.csv", content);
+        let mut run = start(&world, &[]);
+        rows(&mut run, 1);
+
+        assert_eq!(kinds(&run), is_data.then_some("header_like_data").as_slice(), "{content}");
+    }
+}
+
+#[test]
+fn unwrapping_reports_the_data_beside_a_list_and_spares_json_lines() {
+    let order = r#"{"order_id": 3, "items": [{"n": 1}]}"#;
+    for (name, content, expected, finding) in [
+        ("a.jsonl", order, "order_id=3,items=[{n=1}]", None),
+        ("a.json", order, "n=1", Some("members_not_read")),
+        ("a.json", r#"{"data": {"buyer": "Ida", "items": [{"n": 1}]}}"#, "n=1", Some("members_not_read")),
+        ("a.json", r#"{"nodes": [{"n": 1}], "links": [{"flow": 7}]}"#, "n=1", Some("members_not_read")),
+        ("a.json", r#"{"data": [{"n": 1}], "links": {"next": null}}"#, "n=1", Some("list_unwrapped")),
+    ] {
+        let world = World::new();
+        world.write(&format!("in/{name}"), content);
+        let mut run = start(&world, &[("json.list.pointer", "auto")]);
+
+        assert_eq!(records(&mut run, 1), [format!("{{{expected},__file={name}}}")]);
+        assert_eq!(kinds(&run), finding.as_slice(), "{content}");
+    }
+}
+
+#[test]
+fn a_web_page_is_rejected_and_a_cover_names_the_other_sheets() {
+    for (name, content, reason) in [
+        ("in/a.csv", b"\n<!DOCTYPE html>\n<p>Sign in</p>\n".to_vec(), "an HTML or XML page"),
+        ("in/a.xlsx", workbook(&["Report", "Author|Ida", "State|final"], &["n", "1"], ""), "others (Empty)"),
+    ] {
+        let world = World::new();
+        world.write(name, content);
+        let mut run = start(&world, &[]);
+
+        assert!(run.poll_until(|run| kinds(run) == ["file_rejected"]).is_empty());
+        assert!(messages(&run).contains(reason), "{}", messages(&run));
     }
 }
 

@@ -8,6 +8,7 @@ mod errors;
 mod import;
 mod import_types;
 mod known_target;
+mod locales;
 mod logrotate;
 mod logs;
 mod model;

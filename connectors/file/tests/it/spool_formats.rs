@@ -35,6 +35,11 @@ pub(crate) fn parquet(rows: i64) -> Vec<u8> {
 /// A workbook with a hidden sheet, the sheet `Data` and an empty one. Cells are separated by `|`; `d:` starts a date's serial
 /// number, `b:` a boolean.
 pub(crate) fn xlsx(rows: &[&str], styles: &str) -> Vec<u8> {
+    workbook(rows, &[], styles)
+}
+
+/// Like [`xlsx`], with rows in the last sheet too.
+pub(crate) fn workbook(rows: &[&str], last: &[&str], styles: &str) -> Vec<u8> {
     let cell = |cell: &str| match cell.split_once(':') {
         _ if cell.is_empty() => "<c/>".to_owned(),
         Some(("d", serial)) => format!(r#"<c s="1"><v>{serial}</v></c>"#),
@@ -67,7 +72,7 @@ pub(crate) fn xlsx(rows: &[&str], styles: &str) -> Vec<u8> {
         ),
         ("xl/worksheets/1.xml", sheet(&["old", "1"])),
         ("xl/worksheets/2.xml", sheet(rows)),
-        ("xl/worksheets/3.xml", sheet(&[])),
+        ("xl/worksheets/3.xml", sheet(last)),
     ] {
         archive.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
         archive.write_all(content.as_bytes()).unwrap();

@@ -1,6 +1,6 @@
 //! `preset=table`: the records of a folder give a table that equals it.
 
-use crate::{import::kinds, spool::fields, world::World};
+use crate::{import::kinds, import_types::zip, spool::fields, world::World};
 use levada_connector_api::{Value, testkit::SourceRun};
 use levada_connector_file::SpoolDir;
 use std::{
@@ -44,7 +44,7 @@ impl Pipeline {
     }
 
     /// Each delivery has another time, however coarse the file system's clock is.
-    fn deliver_text(&mut self, name: &str, text: &str) {
+    fn deliver_text(&mut self, name: &str, text: impl AsRef<[u8]>) {
         self.deliveries += 1;
         self.world.write("upload", text);
 
@@ -226,6 +226,52 @@ fn a_file_that_is_overwritten_while_it_is_sent_leaves_no_row_of_a_mixture() {
     pipe.world.write("in/a.csv", "n\n1\n2\n3\n77\n");
 
     pipe.expect([1, 2, 3, 77], &[]);
+}
+
+#[test]
+fn reading_again_replaces_only_the_rows_of_valid_files_that_are_in_place() {
+    let mut pipe = Pipeline::new("add");
+    pipe.deliver("export.csv", 0..2);
+    pipe.deliver("gone.csv", 2..4);
+    pipe.expect(0..4, &[]);
+    pipe.deliver("export.csv", 4..12);
+    pipe.expect(0..12, &[]);
+    fs::remove_file(pipe.world.path("in/gone.csv")).unwrap();
+
+    pipe.set("column.types", "n:date");
+    assert_eq!(pipe.expect(0..12, &["rows_outdated"]), 0);
+    pipe.set("file.reread", "1");
+    assert_eq!(pipe.expect(0..12, &["file_rejected"]), 0);
+
+    pipe.set("column.types", "");
+    pipe.set("skip.last.rows", "1");
+    while pipe.poll() == 0 {}
+    pipe.crash();
+    pipe.expect(0..11, &[]);
+
+    pipe.crash();
+    assert_eq!(pipe.expect(0..11, &[]), 0);
+}
+
+#[test]
+fn archiving_and_extracting_move_the_rows_or_are_reported() {
+    let (name, content) = ("a.csv", &b"n\n1\n"[..]);
+    let mut pipe = Pipeline::new("auto");
+    pipe.deliver_text(name, content);
+    pipe.expect([1], &[]);
+
+    // With the same time, and without the original, it is a rename.
+    for (old, new, bytes) in [(name, "a.zip", zip(&[(name, content)])), ("a.zip", name, content.to_vec())] {
+        fs::remove_file(pipe.world.path("in").join(old)).unwrap();
+        pipe.deliveries -= 1;
+        pipe.deliver_text(new, bytes);
+        assert_eq!(pipe.expect([1], &[]), 0);
+    }
+
+    pipe.deliver_text("all.zip", zip(&[(name, content), ("b.csv", b"n\n2\n")]));
+    pipe.expect([1, 1, 2], &["file_repeated"]);
+    pipe.deliver("b.csv", [2]);
+    pipe.expect([1, 1, 2, 2], &["file_repeated"; 2]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use levada_connector_api::{
     Bytes, Config, ConfigDef, ConnectorConfig,
     config::{ConfigErrors, KeyError, Rule},
 };
-use levada_connector_importer::{DetectionKeys, FileFormat, Method, OnChange, VersionKeys, preset};
+use levada_connector_importer::{DetectionKeys, FileFormat, Method, VersionKeys, VersionPolicy, preset};
 use levada_formats::{Compression, ReadFormat, ReadLimits, text::encoding_named};
 use levada_java_compat::regex::{JavaRegex, Options, PatternList, quote};
 use std::{sync::Arc, time::Duration};
@@ -213,7 +213,7 @@ pub(crate) struct SourceSettings {
     /// Set if each object is validated as a whole before its first record is sent. It then replaces `format`.
     pub import: Option<Method>,
     /// Set under `preset=table`.
-    pub on_change: Option<OnChange>,
+    pub versions: Option<VersionPolicy>,
     /// Limits on the size of records.
     pub limits: ReadLimits,
     /// Their compression, where it is known.
@@ -344,8 +344,8 @@ fn confluent<K: SourceKeys>(given: &Config) -> Result<SourceSettings, ConfigErro
         ));
     }
 
-    let on_change = config.versions.on_change(given);
-    if on_change.is_some() && import.is_none() {
+    let versions = config.versions.policy(given, &config.detection.values());
+    if versions.is_some() && import.is_none() {
         let reason = "preset=table validates each object before it replaces rows; remove the key";
         return Err(wrong("format.class", &config.format, reason));
     }
@@ -396,7 +396,7 @@ fn confluent<K: SourceKeys>(given: &Config) -> Result<SourceSettings, ConfigErro
         selection,
         format,
         import,
-        on_change,
+        versions,
         compression: None,
         separator,
         since: if restore { 0 } else { config.since },
@@ -443,7 +443,7 @@ fn aiven<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErrors>
         object_as_key: matches!(format, ReadFormat::Chunks(_)),
         format,
         import: None,
-        on_change: None,
+        versions: None,
         compression: config.compression,
         separator: Bytes::from_static(b"\n"),
         since: 0,

@@ -74,12 +74,13 @@ impl Discovery {
         Self { is_preview, ..Self::default() }
     }
 
-    /// Reads a page of the listing; true at its end.
+    /// Reads a page of the listing; true at its end. `is_reread` says whether a finished object is read again.
     pub(super) fn list(
         &mut self,
         settings: &SourceSettings,
         bucket: &Bucket,
         context: &dyn SourceTaskContext,
+        mut is_reread: impl FnMut(&Listed) -> Result<bool>,
     ) -> Result<bool> {
         if self.next.is_none() {
             (self.is_repeated, self.more, self.began) = (self.more, false, now());
@@ -112,7 +113,11 @@ impl Discovery {
             let sort_key = (selected.order, object.key.clone());
             let (_, lane) = self.lane(settings, &selected.lane, context)?;
             bucket.health.note_order(&selected.topic, lane);
-            let Some(priority) = lane.observe(&sort_key, &object) else { continue };
+            let priority = match lane.observe(&sort_key, &object) {
+                Some(priority) => priority,
+                None if is_reread(&object)? => lane.reopen(&sort_key),
+                None => continue,
+            };
             if self.is_young(object.modified, now) {
                 // A long listing of a busy bucket always finds objects written since it began. So it is repeated only
                 // once, except for objects of the last second.

@@ -3,10 +3,10 @@
 use super::{
     bucket::{Bucket, unreadable},
     discovery::Candidate,
-    lane::{Current, version},
+    lane::{Current, content_hash, version},
     local_copy::LocalCopy,
 };
-use crate::config::SourceSettings;
+use crate::{config::SourceSettings, selection::hash};
 use levada_connector_api::{Checkpoint, ConnectorError, Result, SourceTaskContext, packed::PolledRecord};
 use levada_connector_importer::{Admission, Arrival, Import, Method, RawFile, Sample, TopicColumns, Versions};
 use levada_formats::{FormatError, ValueSize};
@@ -37,6 +37,11 @@ pub(super) enum Readiness {
     Ready,
     /// It is a new version that waits for the user's choice.
     Waits,
+}
+
+/// Identifies an object's bytes. Without an ETag, each upload counts as different.
+pub(super) fn content_id(object: &Listed) -> u64 {
+    content_hash(object, "").unwrap_or_else(|| hash(&format!("{} {}", object.modified, object.size.unwrap_or(0))))
 }
 
 fn invalid(settings: &SourceSettings, candidate: &Candidate, error: FormatError) -> ConnectorError {
@@ -120,7 +125,13 @@ impl Importing {
                 return Ok(Readiness::Pending);
             }
 
-            let arrival = Arrival { modified_ms: object.modified, is_in_place: true, ..Arrival::default() };
+            let arrival = Arrival {
+                modified_ms: object.modified,
+                is_in_place: true,
+                content: Some(content_id(object)),
+                is_resumed: self.to_skip > 0,
+                ..Arrival::default()
+            };
             match versions.as_mut().map(|versions| versions.admit(import, arrival)).transpose()? {
                 Some(Admission::Waits(report)) => {
                     bucket.health.report(&object.key, report);
@@ -137,7 +148,11 @@ impl Importing {
                 None => {}
             }
 
-            for finding in import.rewind(columns).map_err(invalid)? {
+            let findings = import.rewind(columns).map_err(invalid)?;
+            if let Some(versions) = versions {
+                versions.end_reports(import, &findings);
+            }
+            for finding in findings {
                 bucket.health.report(&object.key, finding.with_occurrence(version(object)));
             }
         }

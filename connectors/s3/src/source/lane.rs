@@ -201,6 +201,15 @@ impl Lane {
         None
     }
 
+    /// Takes back a finished object of the current listing, which [`Self::finish`] will count again.
+    pub(super) fn reopen(&mut self, sort_key: &SortKey) -> Priority {
+        if self.covers(sort_key) {
+            self.listed.count = self.listed.count.saturating_sub(1);
+            self.listed.hashes ^= key_hash(&sort_key.1);
+        }
+        Priority::Regular
+    }
+
     /// Compares a complete listing with the finished objects. Returns whether the next listing must look for a late one.
     pub(super) fn end_listing(&mut self) -> bool {
         let expected = self.expected.unwrap_or(self.listed);

@@ -4,7 +4,7 @@ use super::{
     bucket::Bucket,
     discovery::{Candidate, Discovery, SETTLE_MS},
     health::Health,
-    importing::{Importing, Readiness},
+    importing::{Importing, Readiness, content_id},
     lane::{Current, content_hash, version},
     reading::Reading,
 };
@@ -17,12 +17,12 @@ use levada_connector_api::{
     packed::{PackedBatch, PolledRecord},
 };
 use levada_connector_importer::{
-    Method, TopicColumns, Versions,
+    Finished, Method, TopicColumns, Versions,
     kinds::{FILE_CHANGED, FILE_PARTLY_SENT, FILE_REJECTED, FILE_REPEATED},
 };
 use levada_formats::ValueSize;
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{HashMap, HashSet, hash_map::Entry},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -47,6 +47,8 @@ struct Running {
     columns: HashMap<Arc<str>, TopicColumns>,
     /// Set under `preset=table`.
     versions: Option<Versions>,
+    /// The objects that were rejected during the review, which does not try them again.
+    rejected: HashSet<String>,
     /// The object that the last run has left unfinished, and the report that applies if it is gone.
     unfinished: Option<(String, Diagnostic)>,
     /// When the bucket is listed again.
@@ -106,8 +108,8 @@ impl SourceTask for BucketSourceTask {
         let bucket = Bucket::new(Arc::clone(&settings), Health::new(Arc::clone(&context)))?;
         let (discovery, next_listing) = (Discovery::new(self.is_preview), Instant::now());
 
-        let on_change = settings.on_change.filter(|_| !self.is_preview);
-        let versions = on_change.map(|on_change| Versions::load(&context, on_change)).transpose()?;
+        let policy = settings.versions.filter(|_| !self.is_preview);
+        let versions = policy.map(|policy| Versions::load(&context, policy)).transpose()?;
         let unfinished = versions.as_ref().map(Versions::unfinished).transpose()?.flatten();
 
         self.running = Some(Running {
@@ -118,6 +120,7 @@ impl SourceTask for BucketSourceTask {
             reading: None,
             columns: HashMap::new(),
             versions,
+            rejected: HashSet::new(),
             unfinished,
             next_listing,
         });
@@ -173,6 +176,11 @@ impl Running {
                 return self.read(reading, end);
             }
 
+            let checkpoints = self.versions.as_mut().map(Versions::review_checkpoints).unwrap_or_default();
+            if !checkpoints.is_empty() {
+                return Ok(PackedBatch { records: Vec::new(), checkpoints });
+            }
+
             if let Some(candidate) = self.discovery.take() {
                 let start = self.start_of(&candidate)?;
                 let sent = start.records;
@@ -187,8 +195,7 @@ impl Running {
                     if self.context.wait(wait) || Instant::now() >= end {
                         return Ok(PackedBatch::default());
                     }
-                } else if self.discovery.list(&self.settings, &self.bucket, &*self.context)? {
-                    self.versions.iter_mut().for_each(Versions::note_scan);
+                } else if self.list()? {
                     let soon = self.settings.interval.min(Duration::from_millis(SETTLE_MS.unsigned_abs()));
                     let wait = if self.discovery.has_more() { soon } else { self.settings.interval };
                     self.next_listing = Instant::now() + wait;
@@ -198,6 +205,24 @@ impl Running {
                 }
             }
         }
+    }
+
+    /// Reads a page of the listing, and reviews its finished objects. Returns whether the listing has ended.
+    fn list(&mut self) -> Result<bool> {
+        let has_ended =
+            self.discovery.list(&self.settings, &self.bucket, &*self.context, |object| match &mut self.versions {
+                Some(versions) if !versions.is_reviewed() && !self.rejected.contains(&object.key) => versions
+                    .review(&object.key, Finished::Seen { content: content_id(object), modified_ms: object.modified }),
+                _ => Ok(false),
+            })?;
+
+        if has_ended && let Some(versions) = &mut self.versions {
+            versions.note_scan();
+            if let Some(report) = versions.end_review() {
+                self.bucket.health.report("", report);
+            }
+        }
+        Ok(has_ended)
     }
 
     /// Reports the object that the last run has left unfinished, if it is gone.
@@ -356,6 +381,10 @@ impl Running {
         }
 
         let object = &candidate.object;
+        if self.versions.as_ref().is_some_and(|versions| !versions.is_reviewed()) {
+            self.rejected.insert(object.key.clone());
+        }
+
         let report = if sent > 0 {
             Diagnostic::note(error.to_string()).with_kind(FILE_PARTLY_SENT).with_occurrence(version(object))
         } else if self.settings.detects() {

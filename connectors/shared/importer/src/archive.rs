@@ -12,7 +12,7 @@ use std::{
     fs::File,
     io::{self, BufReader, Read},
 };
-use zip::{ZipArchive, result::ZipError};
+use zip::{ExtraField, ZipArchive, result::ZipError};
 
 const MAX_FILES: usize = 1000;
 /// All files together may expand to this many times the largest record: 2 GiB by default.
@@ -24,6 +24,17 @@ struct Member {
     /// The archive's name, and the path within it.
     name: String,
     size: u64,
+}
+
+/// What identifies a file of an archive outside it.
+#[derive(Clone, Debug)]
+pub struct ArchivedFile {
+    /// The archive's name, and the path within it.
+    pub name: String,
+    /// The length and the CRC-32 of its content.
+    pub content: (u64, u32),
+    /// Its time of modification, if the archive has that in UTC.
+    pub modified_seconds: Option<i64>,
 }
 
 /// An open archive.
@@ -90,6 +101,25 @@ impl Archive {
     /// The number of files to import.
     pub(crate) fn len(&self) -> usize {
         self.members.len()
+    }
+
+    /// Identifies a file that has been `extracted`, which has verified its checksum.
+    pub(crate) fn identify(
+        &mut self,
+        number: usize,
+        extracted: &mut RawFile,
+        limits: ReadLimits,
+    ) -> Result<ArchivedFile> {
+        let Member { index, name, size } = &self.members[number];
+        let entry = self.zip.by_index_raw(*index).map_err(invalid)?;
+        let modified_seconds = entry.extra_data_fields().find_map(|field| match field {
+            ExtraField::ExtendedTimestamp(times) => times.mod_time().map(i64::from),
+            _ => None,
+        });
+
+        // The first pass reports a file that cannot be decompressed.
+        let content = extracted.decompressed_checksum(limits).ok().flatten().unwrap_or((*size, entry.crc32()));
+        Ok(ArchivedFile { name: name.clone(), content, modified_seconds })
     }
 
     /// Extracts the first `max_bytes` of a file to one without a name, so its path in the archive is never used on disk.

@@ -1,7 +1,7 @@
 //! Takes a file, or all files of an archive, through the first pass and then through the second.
 
 use crate::{
-    archive::Archive,
+    archive::{Archive, ArchivedFile},
     detect::{Detected, FileNamer, TopicColumns},
     findings::shown,
     input::RawFile,
@@ -31,6 +31,8 @@ pub(crate) struct Contents {
     method: Method,
     limits: ReadLimits,
     archive: Option<Archive>,
+    /// The archive's files that have records, and the one that is being validated.
+    pub archived: Vec<ArchivedFile>,
     /// The archive's next file for the first pass.
     next_number: usize,
     checking: Option<(Part, FirstPass)>,
@@ -61,6 +63,7 @@ impl Contents {
             method: method.clone(),
             limits,
             archive,
+            archived: Vec::new(),
             next_number: 0,
             checked: Vec::new(),
             skipped: Vec::new(),
@@ -111,6 +114,9 @@ impl Contents {
     fn finish_part(&mut self) -> Result<()> {
         let Some((part, pass)) = self.checking.take() else { return Ok(()) };
         self.base_offset += pass.offset();
+        if pass.offset() == 0 {
+            self.archived.pop();
+        }
         self.checked.push((part, pass.finish()));
 
         if self.archive.is_some() && self.checked.iter().map(|(_, part)| part.width()).sum::<usize>() > MAX_COLUMNS {
@@ -135,13 +141,17 @@ impl Contents {
 
         self.next_number += 1;
         let mut file = archive.extract(number, u64::MAX)?;
+        let identity = archive.identify(number, &mut file, self.limits)?;
         let pass = Detected::of(&mut file, self.limits).and_then(|detected| match detected {
             Detected::Unknown => Ok(None),
             detected => FirstPass::of_detected(&file, detected, detection, self.limits).map(Some),
         });
 
         match pass.map_err(|error| self.in_part(&file.name, error))? {
-            Some(pass) => self.checking = Some((Part { number, name: file.name }, pass)),
+            Some(pass) => {
+                self.archived.push(identity);
+                self.checking = Some((Part { number, name: file.name }, pass));
+            }
             None => self.skipped.push(file.name[self.file.name.len() + 1..].to_owned()),
         }
         Ok(true)
@@ -151,11 +161,9 @@ impl Contents {
     pub(crate) fn rewind(&mut self, known: &mut TopicColumns) -> Result<Vec<Diagnostic>> {
         self.finish_part()?;
 
-        // A file that is rejected for its types leaves the columns as they were.
-        let mut columns = known.clone();
         let mut findings = Vec::from_iter(self.skipped_finding());
         for (part, checked) in std::mem::take(&mut self.checked) {
-            let (plan, own) = checked.plan(&mut columns).map_err(|error| self.in_part(&part.name, error))?;
+            let (plan, own) = checked.plan(known).map_err(|error| self.in_part(&part.name, error))?;
             for mut finding in own {
                 finding.message = format!("{}: {}", part.name, finding.message);
                 findings.push(finding);
@@ -165,7 +173,6 @@ impl Contents {
 
         self.base_offset = 0;
         self.read_next_part()?;
-        *known = columns;
         Ok(findings)
     }
 

@@ -1,5 +1,6 @@
 //! `parser.timestamp.date.formats`: a list of `SimpleDateFormat` patterns, and the time zone of values without one.
 
+use levada_connector_api::java_text::civil;
 use levada_connector_support::Zone;
 use levada_formats::typing::{Kind, cells::DateParser};
 use levada_java_compat::{
@@ -8,6 +9,9 @@ use levada_java_compat::{
     simple_date::{ParsedTime, StrictDate},
 };
 use std::time::SystemTime;
+
+/// The start of the year 1000.
+const FOUR_DIGIT_YEARS_MS: i64 = -354_285 * DAY_MS;
 
 /// Patterns, of which the first that matches is used.
 #[derive(Clone, Debug)]
@@ -55,13 +59,23 @@ impl DateFormats {
     }
 
     fn first_match(&self, text: &str) -> Option<ParsedTime> {
-        self.formats.iter().find_map(|format| format.parse(text, self.now_ms))
+        self.formats.iter().find_map(|format| format.parse(text, self.now_ms).filter(|time| has_century(*time, text)))
     }
 
     fn parse(&self, text: &str) -> Result<ParsedTime, String> {
         let found = self.first_match(text.trim());
         found.ok_or_else(|| format!("no date or time as `parser.timestamp.date.formats` ({}) has them", self.text))
     }
+}
+
+/// Java reads `26` for `yyyy` as the year 26. Here, so early a year needs its zeros, as in the placeholder `0001-01-01`.
+fn has_century(time: ParsedTime, text: &str) -> bool {
+    if time.local_ms >= FOUR_DIGIT_YEARS_MS {
+        return true;
+    }
+
+    let (year, ..) = civil(time.local_ms.div_euclid(DAY_MS));
+    text.contains(&format!("{year:04}"))
 }
 
 impl DateParser for DateFormats {
@@ -87,6 +101,13 @@ mod tests {
     #[test]
     fn two_digit_years_follow_the_window_of_java() {
         assert_eq!(millis("dd.MM.yy", "UTC", "14.03.65"), Ok(-151_545_600_000));
+    }
+
+    #[test]
+    fn a_short_year_does_not_match_a_pattern_with_four_digits() {
+        assert!(millis("dd.MM.yyyy", "UTC", "14.03.65").is_err());
+        assert!(millis("dd.MM.yyyy", "UTC", "01.01.0001").is_ok());
+        assert_eq!(millis("dd.MM.yyyy,dd.MM.yy", "UTC", "14.03.65"), Ok(-151_545_600_000));
     }
 
     #[test]

@@ -42,6 +42,12 @@ impl Findings {
     }
 }
 
+/// The series of a report about the rows whose keys have this prefix. Unlike a file's name, the prefix survives a
+/// rename, and differs between the versions that add their rows.
+pub(crate) fn series(rows: u64, key: &str) -> String {
+    format!("{rows:016x} {key}")
+}
+
 /// Explains why a table has fewer rows than its file. Spreadsheets pad their exports, so this raises no alert.
 pub(crate) fn empty_rows(EmptyRows { count, first_line }: EmptyRows) -> Diagnostic {
     let text = format!(

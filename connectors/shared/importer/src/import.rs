@@ -1,11 +1,12 @@
 //! The import of one file: a pass that validates it, and a pass that returns its records.
 
 use crate::{
+    archive::ArchivedFile,
     contents::Contents,
     detect::TopicColumns,
     input::RawFile,
     method::Method,
-    versions::{Delivery, Fingerprint},
+    versions::{Delivery, Fingerprint, tie_to_rows},
 };
 use levada_connector_api::{Diagnostic, SourceTaskContext, packed::PolledRecord};
 use levada_formats::{FormatError, ReadLimits, Result, ValueSize};
@@ -97,7 +98,20 @@ impl Import {
 
     /// Starts the second pass, and returns the findings of the first. A table's columns replace those in `known`.
     pub fn rewind(&mut self, known: &mut TopicColumns) -> Result<Vec<Diagnostic>> {
-        let findings = self.contents.rewind(known)?;
+        // A file that is rejected for its types leaves the columns as they were.
+        let mut columns = known.clone();
+        if let Some(delivery) = &self.delivery {
+            columns.begin_file(delivery.state.sent.prefix, &delivery.replaced());
+        }
+
+        let mut findings = self.contents.rewind(&mut columns)?;
+        if let Some(delivery) = &self.delivery {
+            for finding in &mut findings {
+                tie_to_rows(finding, delivery.state.sent.prefix);
+            }
+        }
+
+        *known = columns;
         self.is_checking = false;
         Ok(findings)
     }
@@ -140,6 +154,11 @@ impl Import {
     /// With `preset=table`, whether the accepted version has any row.
     pub fn has_rows(&self) -> bool {
         self.delivery.as_ref().is_some_and(Delivery::has_rows)
+    }
+
+    /// After the first pass through an archive, its files that have records.
+    pub fn archived_files(&self) -> &[ArchivedFile] {
+        &self.contents.archived
     }
 
     pub(crate) fn name(&self) -> &str {

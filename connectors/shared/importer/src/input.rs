@@ -14,6 +14,8 @@ use std::{
 
 pub(crate) type Input = Box<dyn Read + Send>;
 
+/// A larger file is identified by its compressed bytes, so that the poll returns in time.
+const MAX_CHECKSUM_BYTES: u64 = 64 << 20;
 const JAVA_SNAPPY: &[u8] = b"\x82SNAPPY\0";
 
 fn failed(cause: impl std::fmt::Display) -> FormatError {
@@ -50,15 +52,15 @@ impl RawFile {
         self.file.metadata().is_ok_and(|now| now.len() != self.length || now.modified().ok() != self.modified)
     }
 
-    /// The length and the CRC-32 of its content, if it is compressed and that content has less than `max_bytes`.
-    pub fn decompressed_checksum(mut self, max_bytes: u64, limits: ReadLimits) -> Result<Option<(u64, u32)>> {
+    /// The length and the CRC-32 of its content, if it is compressed and that content is not too large.
+    pub fn decompressed_checksum(&mut self, limits: ReadLimits) -> Result<Option<(u64, u32)>> {
         if !self.detect_compression()? {
             return Ok(None);
         }
 
-        let mut content = flate2::CrcReader::new(open_decompressed(&self, limits)?.take(max_bytes));
+        let mut content = flate2::CrcReader::new(open_decompressed(self, limits)?.take(MAX_CHECKSUM_BYTES));
         let length = io::copy(&mut content, &mut io::sink()).map_err(failed)?;
-        Ok((length < max_bytes).then(|| (length, content.crc().sum())))
+        Ok((length < MAX_CHECKSUM_BYTES).then(|| (length, content.crc().sum())))
     }
 
     /// Takes the compression from the content instead of the name. Returns whether the file is compressed.

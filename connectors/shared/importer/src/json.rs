@@ -16,6 +16,8 @@ pub(crate) struct Outline {
     pub names: Vec<String>,
     /// The lists that may hold records.
     pub lists: Vec<List>,
+    /// The paths of the first members of the inner objects that contain such lists.
+    pub inner: Vec<Vec<String>>,
 }
 
 /// The position within the objects around a list.
@@ -138,6 +140,9 @@ impl<R: BufRead> Documents<R> {
 
     fn outline_object(&mut self, path: &mut Vec<String>, outline: &mut Outline) -> io::Result<()> {
         self.expect(b'{')?;
+        let lists_before = outline.lists.len();
+        let inner_before = outline.inner.len();
+
         while let Some(name) = self.next_name()? {
             if name.len() > MAX_NAME_BYTES || outline.names.len() + outline.lists.len() > MAX_OUTLINE_ITEMS {
                 return Err(io::Error::other("the object has too many members, or too long a name"));
@@ -147,6 +152,10 @@ impl<R: BufRead> Documents<R> {
             }
 
             path.push(name);
+            if path.len() > 1 && outline.inner.len() < MAX_OUTLINE_ITEMS {
+                outline.inner.push(path.clone());
+            }
+
             match self.peek(false)? {
                 Some(b'{') if path.len() < MAX_DEPTH => self.outline_object(path, outline)?,
                 Some(b'[') => {
@@ -157,6 +166,10 @@ impl<R: BufRead> Documents<R> {
                 _ => _ = self.skip_value()?,
             }
             path.pop();
+        }
+
+        if outline.lists.len() == lists_before {
+            outline.inner.truncate(inner_before);
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ levada_connector_api::declare_kinds! {
 
     /// Some columns resemble numbers or dates, but stay text, because their values are ambiguous or do not all fit. The
     /// report gives an example, and the key that decides the type.
-    pub(crate) COLUMN_STAYS_TEXT = "column_stays_text", None, WithCondition;
+    pub(crate) COLUMN_STAYS_TEXT = "column_stays_text", None, AtDismissal;
 
     /// Blank or repeated cells of a header were given generated names. If the header is further down, set
     /// `csv.skip.lines` or `excel.skip.rows`.
@@ -34,7 +34,7 @@ levada_connector_api::declare_kinds! {
     /// file. In a bucket, it is stored until you upload the object again or dismiss it.
     pub FILE_REJECTED = "file_rejected", MissingData, WithCondition;
 
-    /// A file has the same content as an earlier one, so the target gets those rows twice. Delete the duplicates there,
+    /// A file, or one in an archive, has the same content as an earlier one, so the target gets those rows twice. Delete the duplicates there,
     /// unless they are a new delivery.
     pub FILE_REPEATED = "file_repeated", WrongData, AtDismissal;
 
@@ -43,7 +43,7 @@ levada_connector_api::declare_kinds! {
     pub FILE_WAITS = "file_waits", MissingData, WithCondition;
 
     /// An archive has files in unknown formats, which were skipped. Set `zip.file.pattern` to select the others.
-    pub(crate) FILES_NOT_READ = "files_not_read", None, WithCondition;
+    pub(crate) FILES_NOT_READ = "files_not_read", None, AtDismissal;
 
     /// A workbook has formulas without a saved value, as libraries such as openpyxl write them. They were read as empty
     /// cells. Open the workbook in a spreadsheet program, save it, and deliver it again.
@@ -57,12 +57,12 @@ levada_connector_api::declare_kinds! {
     /// `csv.first.row.as.header` or `excel.first.row.as.header` to `false`.
     pub(crate) HEADER_LIKE_DATA = "header_like_data", MissingData, AtDismissal;
 
-    /// The records of a JSON file were taken from a list such as `results`, and the members beside it were not imported.
+    /// The records of a JSON file were taken from a list such as `results`, beside which it only describes a page.
     pub(crate) LIST_UNWRAPPED = "list_unwrapped", None, AsEvent;
 
-    /// The records of a JSON file were taken from a list with an unusual name, and the members beside it were not
+    /// The records of a JSON file were taken from a list, and members beside it that may be data were not
     /// imported. Set `json.list.pointer` to that list, or to `none` if the whole file is one record.
-    pub(crate) MEMBERS_NOT_READ = "members_not_read", None, WithCondition;
+    pub(crate) MEMBERS_NOT_READ = "members_not_read", MissingData, AtDismissal;
 
     /// A file lacks columns that `column.types` names, or fields of `value.schema`, which are then sent as null.
     /// Correct the file or the key.
@@ -70,16 +70,20 @@ levada_connector_api::declare_kinds! {
 
     /// Cells such as `02/03/2026` have two readings, and nothing in their file decides between them. They were read as
     /// in the topic's other files, which is wrong if this file comes from another country. Set the key in the report.
-    pub(crate) NOTATION_ASSUMED = "notation_assumed", None, WithCondition;
+    pub(crate) NOTATION_ASSUMED = "notation_assumed", None, AtDismissal;
 
     /// A file has days and months in another order than the previous one, or another decimal mark. Its own cells show
     /// that, and were read accordingly. From now on, the column stays text in a file that does not show its notation.
     pub(crate) NOTATION_CHANGED = "notation_changed", None, AsEvent;
 
+    /// Cells such as `1.200` were read in an assumed notation, and a later file shows the opposite one in their column.
+    /// Set the key in the report, and [read the files again](imports.md#repair-imported-rows).
+    pub(crate) NOTATION_CONTRADICTED = "notation_contradicted", WrongData, AtDismissal;
+
     /// Some cells lack the type of their column. They were sent in a second field, `NAME__text`, and are null in the
     /// column itself. If they mean null, list them in `null.values`. If the column has strings, declare it as text in
     /// `column.types`.
-    pub(crate) ODD_CELLS = "odd_cells", None, WithCondition;
+    pub(crate) ODD_CELLS = "odd_cells", None, AtDismissal;
 
     /// A file is in UTF-8, although `csv.file.charset` names another encoding. It was read as UTF-8.
     pub(crate) CHARSET_NOT_APPLIED = "charset_not_applied", None, AsEvent;
@@ -88,9 +92,13 @@ levada_connector_api::declare_kinds! {
     /// or `csv.escape.char=92` if that is intended.
     pub(crate) REMOVED_ESCAPE = "removed_escape", WrongData, AtDismissal;
 
+    /// A parsing key has changed, and the rows of earlier files are still as they were read before. The report ends once
+    /// its command has [read those files again](imports.md#repair-imported-rows). Dismiss it if their rows are right.
+    pub(crate) ROWS_OUTDATED = "rows_outdated", None, AtDismissal, notable;
+
     /// Only the first sheet of a workbook was read. To read the others, set `excel.sheet.name`, with one connector for
     /// each sheet.
-    pub(crate) SHEETS_NOT_READ = "sheets_not_read", None, WithCondition;
+    pub(crate) SHEETS_NOT_READ = "sheets_not_read", None, AtDismissal;
 
     /// A line looks like totals. It was sent as a row, so sums over the table count it too. Raise `skip.last.rows` to
     /// skip such a line at the end of each file.
@@ -102,5 +110,5 @@ levada_connector_api::declare_kinds! {
 
     /// A JSON file was sent as one record, but seems to wrap a list of records. Set `json.list.pointer` to `auto` to
     /// import those, or to `none` if the file is one record.
-    pub(crate) WRAPPED_LIST = "wrapped_list", None, WithCondition;
+    pub(crate) WRAPPED_LIST = "wrapped_list", None, AtDismissal;
 }

@@ -2,8 +2,11 @@
 
 use crate::{
     import::Import,
-    kinds::{FILE_PARTLY_SENT, FILE_WAITS},
-    versions::{Circumstances, Decision, Delivery, FileState, Fingerprint, OnChange, SAMPLE_ROWS, decide, hash},
+    kinds::{FILE_PARTLY_SENT, FILE_WAITS, ROWS_OUTDATED},
+    versions::{
+        Circumstances, Decision, Delivery, FileState, Fingerprint, Finished, OnChange, Outcome, Reading, Review,
+        SAMPLE_ROWS, VersionPolicy, decide, ended_reports, hash,
+    },
 };
 use levada_connector_api::{
     Checkpoint, ConnectorError, Diagnostic, Headers, Remedy, Result, SourceOffset, SourcePartition, SourceTaskContext,
@@ -28,6 +31,12 @@ pub struct Arrival<'a> {
     pub has_grown: bool,
     /// The name under which the same file was imported.
     pub renamed_from: Option<&'a str>,
+    /// Identifies its bytes.
+    pub content: Option<u64>,
+    /// Whether the source has found its bytes equal to those that it last sent under this name.
+    pub is_unchanged: bool,
+    /// Whether the source's own offset says that rows of it were sent.
+    pub is_resumed: bool,
 }
 
 /// What becomes of a valid version.
@@ -47,7 +56,10 @@ pub enum Admission {
 /// What one task has sent of its files.
 pub struct Versions {
     context: Arc<dyn SourceTaskContext>,
-    on_change: OnChange,
+    policy: VersionPolicy,
+    review: Review,
+    /// The states of earlier releases that the review has completed.
+    adopted: Vec<Checkpoint>,
     headers: Headers,
     /// The states that this task has emitted. The committed ones may be older.
     emitted: HashMap<String, FileState>,
@@ -63,13 +75,15 @@ pub struct Versions {
 
 impl Versions {
     /// Reads which file the task's last run has left unfinished.
-    pub fn load(context: &Arc<dyn SourceTaskContext>, on_change: OnChange) -> Result<Self> {
+    pub fn load(context: &Arc<dyn SourceTaskContext>, policy: VersionPolicy) -> Result<Self> {
         let offset = context.offsets(&[partition(UNFINISHED_IN, context.task())])?.pop().flatten();
         let unfinished = offset.and_then(|offset| Some(offset.get("file")?.as_str()?.to_owned()));
 
         Ok(Self {
             context: Arc::clone(context),
-            on_change,
+            policy,
+            review: Review::default(),
+            adopted: Vec::new(),
             headers: owner_headers(context.connector()),
             emitted: HashMap::new(),
             pending: Vec::new(),
@@ -110,10 +124,58 @@ impl Versions {
         Ok(self.state(name)?.is_some())
     }
 
-    /// Whether the file `other`, which once had the content of this valid file, has had another version since.
-    pub fn has_replaced(&self, other: &str, import: &Import) -> Result<bool> {
-        let Some(found) = import.fingerprint().filter(|_| self.on_change != OnChange::Add) else { return Ok(false) };
-        Ok(self.state(other)?.is_some_and(|state| state.digest != found.digest))
+    /// Whether the file `other`, whose `content` had rows of this valid file, has had another version since. `is_whole`
+    /// says that both had the same rows, and not just one file of an archive.
+    pub fn has_replaced(&self, other: &str, content: u64, is_whole: bool, import: &Import) -> Result<bool> {
+        let Some(found) = import.fingerprint().filter(|_| self.policy.on_change != OnChange::Add) else {
+            return Ok(false);
+        };
+        let Some(state) = self.state(other)? else { return Ok(false) };
+
+        Ok(state.digest != found.digest && state.content.map_or(is_whole, |now| now != content))
+    }
+
+    /// Reviews a finished file. Returns whether `file.reread` asks for it to be read again.
+    pub fn review(&mut self, name: &str, file: Finished) -> Result<bool> {
+        let Some(mut state) = self.state(name)? else { return Ok(false) };
+        if state.reading.parsing.is_none() {
+            file.adopt(&mut state, self.policy);
+            let checkpoint = self.store(name.to_owned(), state.clone(), 0);
+            self.adopted.push(checkpoint);
+        }
+
+        Ok(file.can_be_reread(&state, self.policy.on_change) && self.review.note(name, &state, self.policy))
+    }
+
+    /// The checkpoints of the review, which must precede those of any further import.
+    pub fn review_checkpoints(&mut self) -> Vec<Checkpoint> {
+        mem::take(&mut self.adopted)
+    }
+
+    /// Whether a whole scan has found no file to read again.
+    pub fn is_reviewed(&self) -> bool {
+        self.review.is_complete()
+    }
+
+    /// Notes that the last scan's files have been reviewed. Returns a new report of outdated rows, or ends the stored one.
+    pub fn end_review(&mut self) -> Option<Diagnostic> {
+        self.last_scan_ms?;
+
+        let series = || format!("task {}", self.context.task());
+        match self.review.end_scan(self.context.connector(), self.policy) {
+            Outcome::Outdated(report) => return Some(report.with_series(series())),
+            Outcome::Current => _ = self.context.withdraw_diagnostic(&ROWS_OUTDATED, &series()),
+            Outcome::Unchanged => {}
+        }
+        None
+    }
+
+    /// Ends the reports about the rows that an import replaces, apart from the `findings` of its [`Import::rewind`].
+    pub fn end_reports(&self, import: &Import, findings: &[Diagnostic]) {
+        let replaced = import.delivery().map(Delivery::replaced).unwrap_or_default();
+        for (kind, series) in replaced.into_iter().flat_map(|rows| ended_reports(rows, findings)) {
+            self.context.withdraw_diagnostic(kind, &series);
+        }
     }
 
     /// Has the first pass of an import compare its file with the previous version.
@@ -129,15 +191,23 @@ impl Versions {
         let found = import.fingerprint().ok_or_else(|| ConnectorError::fatal("the file has not been compared"))?;
         let previous = self.state(&name)?;
         let origin = arrival.renamed_from.map(|origin| self.state(origin)).transpose()?.flatten();
+        let is_tracked = previous.is_some() || origin.is_some();
 
         let given = Circumstances {
-            on_change: self.on_change,
+            on_change: self.policy.on_change,
             name_hash: self.name_hash(&name),
             modified_ms: arrival.modified_ms,
             previous_scan_ms: self.previous_scan_ms,
             is_in_place: arrival.is_in_place,
             has_grown: arrival.has_grown,
             origin: origin.as_ref(),
+            content: arrival.content,
+            is_unchanged: arrival.is_unchanged,
+            reading: Reading {
+                parsing: Some(self.policy.parsing),
+                reread: self.policy.reread,
+                has_other_keys: arrival.is_resumed && !is_tracked,
+            },
         };
         self.pending.clear();
 
@@ -163,10 +233,14 @@ impl Versions {
                     self.pending.push((former.to_owned(), state));
                 }
 
+                if arrival.is_in_place {
+                    self.review.note(&name, &state, self.policy);
+                }
+
                 let report = (missed > 0).then(|| missed_report(&name, missed, state.digest));
                 let report = report.or_else(|| (overdue > 0).then(|| overdue_report(&name, overdue, state.digest)));
                 import.deliver(Delivery::new(state, self.headers.clone()));
-                Ok(Admission::Accepted { is_tracked: previous.is_some() || origin.is_some(), report })
+                Ok(Admission::Accepted { is_tracked, report })
             }
         }
     }
@@ -194,13 +268,17 @@ impl Versions {
             }
         }
 
-        for (name, state) in states {
-            // Kafka Connect allows only primitive values in an offset.
-            let offset = SourceOffset::from_iter([("state".to_owned(), json!(json!(state).to_string()))]);
-            checkpoints.push(Checkpoint::new(after, Arc::new(partition(ROWS_OF, name.as_str())), offset));
-            self.emitted.insert(name, state);
-        }
+        checkpoints.extend(states.into_iter().map(|(name, state)| self.store(name, state, after)));
         checkpoints
+    }
+
+    fn store(&mut self, name: String, state: FileState, after: usize) -> Checkpoint {
+        // Kafka Connect allows only primitive values in an offset.
+        let offset = SourceOffset::from_iter([("state".to_owned(), json!(json!(state).to_string()))]);
+        let checkpoint = Checkpoint::new(after, Arc::new(partition(ROWS_OF, name.as_str())), offset);
+
+        self.emitted.insert(name, state);
+        checkpoint
     }
 
     fn name_hash(&self, name: &str) -> u64 {
@@ -228,13 +306,21 @@ impl Versions {
         };
         let key = OnChange::KEY;
         let text = format!(
-            "{name} has changed, and {compared}, so it waits. If it is a correction, set {key}=replace: its {} rows then \
-             replace the earlier {}. If each version has new rows, set {key}=add before it is overwritten again",
-            found.rows, previous.rows
+            "{name} has changed, and {compared}, so it waits. Choose before it is overwritten again. The choice applies \
+             to every file that changes from now on"
         );
 
-        let remedy = Remedy::set("To keep the earlier rows, run", self.context.connector(), &[(key, "add")]);
-        let report = Diagnostic::degraded(text).with_kind(FILE_WAITS).with_key(key).with_remedy(remedy);
+        let new = found.rows;
+        let old = previous.rows;
+        let choices = [
+            ("replace", format!("If it is a correction, whose {new} rows replace the earlier {old}, run")),
+            ("add", format!("If it is a new delivery, whose {new} rows are added to the earlier {old}, run")),
+        ];
+
+        let mut report = Diagnostic::degraded(text).with_kind(FILE_WAITS).with_key(key);
+        for (choice, effect) in choices {
+            report = report.with_remedy(Remedy::set(effect, self.context.connector(), &[(key, choice)]));
+        }
         report.with_occurrence(format!("{name}@{}", found.digest))
     }
 }

@@ -27,6 +27,7 @@ mod schema;
 mod table;
 mod versions;
 
+pub use archive::ArchivedFile;
 pub use convert::Parsing;
 pub use dates::{DateFormats, InvalidFormat};
 pub use detect::{Detection, DetectionKeys, TopicColumns, check_charset, check_dates, is_auxiliary};
@@ -39,4 +40,4 @@ pub use reader::FileFormat;
 pub use sample::Sample;
 pub use schema::read_schema;
 pub use table::{NullFields, TableSettings};
-pub use versions::{OnChange, VersionKeys};
+pub use versions::{Finished, OnChange, VersionKeys, VersionPolicy};

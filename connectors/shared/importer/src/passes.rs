@@ -35,6 +35,9 @@ impl FirstPass {
     ) -> Result<Self> {
         match detected {
             Detected::Records(format) => Self::of_format(file, format, limits),
+            Detected::JsonLines => {
+                Self::of_format(file, Arc::new(FileFormat::JsonValues(detection.json_list.declared_path())), limits)
+            }
             Detected::Json => {
                 let (path, finding) = detection.json_list.find(file, limits)?;
                 let format = Arc::new(FileFormat::JsonValues(path));

@@ -42,8 +42,8 @@ levada_connector_api::declare_kinds! {
     pub(crate) SHARED_TABLE = "shared_table", WrongData, WithCondition;
 
     /// With `schemaless.schema.infer`, a text column receives numbers, booleans or objects, and stores them as text.
-    /// Make it a JSON column, or use `preset=json`. The report also ends with the first record after the column's type
-    /// has changed.
+    /// Make it a JSON column, which ends the report with the next record. Or set `preset=json`, which keeps later values
+    /// in second columns of the same table, and dismiss the report. The earlier values stay text.
     pub(crate) STORED_AS_TEXT = "stored_as_text", WrongData, AtDismissal;
 
     /// A large mirrored table is being altered, refilled or emptied on a connection of its own. Its records wait, while

@@ -72,9 +72,12 @@ pub(super) fn admit<K: Clone + PartialEq>(
     store(omitted, Some(K::clone(key)))
 }
 
-/// Whether both are notes about data that only their messages tell apart.
+/// Whether both are notes about data that only their messages tell apart. A note that names a key has the same remedy in
+/// every series, as for each imported file.
 fn are_similar(a: &Diagnostic, b: &Diagnostic) -> bool {
-    let is_remark = |one: &Diagnostic| one.severity == Severity::Note && one.has_impact() && one.series.is_none();
+    let is_remark = |one: &Diagnostic| {
+        one.severity == Severity::Note && (one.key.is_some() || (one.has_impact() && one.series.is_none()))
+    };
     is_remark(a) && is_remark(b) && (&a.kind, &a.table, &a.topic, &a.key) == (&b.kind, &b.table, &b.topic, &b.key)
 }
 
@@ -127,6 +130,16 @@ mod tests {
 
         store.put(26, &note(26).with_series("table a"));
         assert_eq!(store.reports.len(), MAX_SIMILAR + 1);
+    }
+
+    #[test]
+    fn notes_about_one_key_are_limited_across_their_series() {
+        let mut store = Store::default();
+        for number in 0..25 {
+            store.put(number, &note(number).with_key("null.values").with_series(number.to_string()));
+        }
+
+        assert_eq!(store.reports.len(), MAX_SIMILAR);
     }
 
     #[test]

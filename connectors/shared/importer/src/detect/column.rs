@@ -41,6 +41,10 @@ impl Column {
         self.decision.column.kind
     }
 
+    pub(super) fn has_dates(&self) -> bool {
+        matches!(self.kind(), Kind::Date | Kind::LocalTimestamp | Kind::Instant)
+    }
+
     /// Why the whole column is text, although it looks typed.
     pub(crate) fn text_reason(&self) -> Option<&Doubt> {
         self.decision.doubt.as_ref().filter(|_| self.kind() == Kind::Text)

@@ -21,6 +21,8 @@ pub(crate) enum TableFormat {
 pub(crate) enum Detected {
     Table(TableFormat),
     Json,
+    /// JSON whose name says that each line is a record.
+    JsonLines,
     Records(Arc<FileFormat>),
     /// A ZIP archive of other files.
     Archive,
@@ -45,13 +47,27 @@ impl Detected {
             (Some(Binary::Zip) | None, "zip") => Ok(Self::Archive),
             (Some(Binary::Parquet), _) | (_, "parquet") => records(FileFormat::Parquet),
             (Some(Binary::Zip | Binary::Office), _) | (_, "xlsx") => Ok(Self::Table(TableFormat::Workbook)),
-            (None, "json" | "jsonl" | "ndjson") => Ok(Self::Json),
+            (None, "jsonl" | "ndjson") => Ok(Self::JsonLines),
+            (None, "json") => Ok(Self::Json),
+            (None, "csv" | "tsv" | "tab" | "psv") if is_markup(&start) => Err(FormatError::file(
+                "it is an HTML or XML page and not a table, as after a failed download: download the file again",
+            )),
+            (None, _) if is_markup(&start) => Ok(Self::Unknown),
             (None, _) if looks_like_json => Ok(Self::Json),
             (None, "tsv" | "tab") if start.contains(&b'\t') => Ok(Self::Table(TableFormat::Tsv)),
             (None, "csv" | "tsv" | "tab" | "psv" | "txt" | "dat" | "") => Ok(Self::Table(TableFormat::Csv)),
             _ => Ok(Self::Unknown),
         }
     }
+}
+
+/// Whether a file begins as web pages and their error messages do. A header such as `<DATE>,<OPEN>` does not.
+fn is_markup(start: &[u8]) -> bool {
+    const OPENINGS: [&str; 10] =
+        ["<!doctype", "<html", "<?xml", "<!--", "<head><", "<body><", "<table><", "<script", "<br/>", "<h1>"];
+
+    let visible: Vec<_> = start.iter().filter(|byte| byte.is_ascii_graphic()).map(u8::to_ascii_lowercase).collect();
+    OPENINGS.iter().any(|opening| visible.starts_with(opening.as_bytes()))
 }
 
 /// Whether a file with this name may be a table, or an archive with tables.

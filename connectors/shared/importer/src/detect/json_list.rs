@@ -13,6 +13,61 @@ use std::io::BufReader;
 
 const KEY: &str = "json.list.pointer";
 
+/// The members that describe a response or a page of it, in lower case and without punctuation.
+const ENVELOPE_NAMES: &[&str] = &[
+    "apiversion",
+    "count",
+    "currentpage",
+    "cursor",
+    "error",
+    "errors",
+    "hasmore",
+    "incompleteresults",
+    "kind",
+    "limit",
+    "links",
+    "maxresults",
+    "maxscore",
+    "meta",
+    "metadata",
+    "next",
+    "nextcursor",
+    "nextlink",
+    "nextpage",
+    "nextpagetoken",
+    "object",
+    "odatacontext",
+    "odatacount",
+    "odatanextlink",
+    "offset",
+    "ok",
+    "page",
+    "pageinfo",
+    "pages",
+    "pagesize",
+    "pagination",
+    "paging",
+    "perpage",
+    "prev",
+    "previous",
+    "requestid",
+    "schema",
+    "shards",
+    "skip",
+    "startat",
+    "status",
+    "success",
+    "timedout",
+    "took",
+    "total",
+    "totalcount",
+    "totalitems",
+    "totalpages",
+    "totalresults",
+    "totalrows",
+    "warnings",
+];
+
 /// The value of `json.list.pointer`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum JsonList {
@@ -38,6 +93,11 @@ impl JsonList {
         }
     }
 
+    /// The path that the user has given, or else an empty one.
+    pub(crate) fn declared_path(&self) -> Vec<String> {
+        if let Self::At(path) = self { path.clone() } else { Vec::new() }
+    }
+
     /// The path to a file's list, which is empty if each document is a record, and what the user should know about it.
     pub(crate) fn find(&self, file: &RawFile, limits: ReadLimits) -> Result<(Vec<String>, Option<Diagnostic>)> {
         let outline = match self {
@@ -48,12 +108,12 @@ impl JsonList {
                 .and_then(|text| Documents::new(BufReader::new(text), limits).outline())
                 .unwrap_or_default(),
         };
-        let Some(Outline { lists, names }) = outline else { return Ok((Vec::new(), None)) };
+        let Some(outline) = outline else { return Ok((Vec::new(), None)) };
 
-        let has_id = names.iter().any(|name| name.eq_ignore_ascii_case("id"));
-        match (wrapped_list::choose(lists, has_id), self) {
+        let has_id = outline.names.iter().any(|name| name.eq_ignore_ascii_case("id"));
+        match (wrapped_list::choose(outline.lists.clone(), has_id), self) {
             (Choice::List(list), Self::Auto) => {
-                let finding = unwrapped(&list, &names);
+                let finding = unwrapped(&list, &outline);
                 Ok((list.path, finding))
             }
             (Choice::Ambiguous(lists), Self::Auto) => {
@@ -76,9 +136,21 @@ impl JsonList {
     }
 }
 
-/// Reports the members beside a list. Those beside one with an unusual name may be the fields of a single record.
-fn unwrapped(list: &List, names: &[String]) -> Option<Diagnostic> {
-    let others = shown(names.iter().filter(|name| list.path.first() != Some(name)));
+/// Whether a member only describes the response, and holds no records.
+fn is_envelope(path: &[String], outline: &Outline) -> bool {
+    let Some(name) = path.last() else { return true };
+    let name = name.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "");
+
+    ENVELOPE_NAMES.contains(&name.as_str()) && outline.lists.iter().all(|list| list.is_empty || list.path != path)
+}
+
+/// Reports the members beside a list, on all levels. They may be data, such as the fields of an order beside its items.
+fn unwrapped(list: &List, outline: &Outline) -> Option<Diagnostic> {
+    let is_beside = |path: &&[String]| list.path.starts_with(&path[..path.len() - 1]) && !list.path.starts_with(path);
+    let members = outline.names.iter().map(std::slice::from_ref).chain(outline.inner.iter().map(Vec::as_slice));
+    let dropped: Vec<_> = members.filter(is_beside).collect();
+
+    let others = shown(dropped.iter().filter_map(|path| path.last()));
     if others.is_empty() {
         return None;
     }
@@ -88,6 +160,7 @@ fn unwrapped(list: &List, names: &[String]) -> Option<Diagnostic> {
          that list to confirm this, or to none if the file is one record",
         shown([list.pointer()].iter())
     );
-    let kind = if list.has_usual_name() { LIST_UNWRAPPED } else { MEMBERS_NOT_READ };
+    let is_page = list.has_usual_name() && dropped.iter().all(|path| is_envelope(path, outline));
+    let kind = if is_page { LIST_UNWRAPPED } else { MEMBERS_NOT_READ };
     Some(Diagnostic::note(text).with_kind(kind).with_key(KEY))
 }

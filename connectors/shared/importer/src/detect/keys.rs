@@ -103,6 +103,13 @@ impl Detection {
 }
 
 impl DetectionKeys {
+    /// The values of all keys, whose hash is stored with each file. A new key must appear only if it is set.
+    pub fn values(&self) -> String {
+        let csv = (self.separator, &self.charset, self.csv_header, self.skip_lines);
+        let sheet = (&self.sheet, self.sheet_header, self.skip_sheet_rows);
+        serde_json::json!([csv, sheet, self.json_list, self.member_pattern, self.settings().signature]).to_string()
+    }
+
     /// The settings. The keys' checks have rejected invalid values.
     pub fn settings(&self) -> Detection {
         let csv = CsvReadOptions {

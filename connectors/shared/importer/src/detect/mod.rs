@@ -9,6 +9,7 @@ mod column;
 mod format;
 mod json_list;
 mod keys;
+mod labels;
 mod records;
 mod remarks;
 mod survey;

@@ -11,7 +11,10 @@ use levada_connector_api::{
 };
 use levada_formats::{
     FormatError, Result, ValueSize,
-    typing::{Kind, cells::ColumnType},
+    typing::{
+        Kind,
+        cells::{ColumnType, Exclusion},
+    },
 };
 use std::sync::Arc;
 
@@ -31,6 +34,7 @@ struct TypedColumn {
     is_declared_number: bool,
     /// Whether a field for its odd cells follows its own.
     has_odd_cells: bool,
+    exclusion: Exclusion,
 }
 
 /// The second pass through a table.
@@ -58,6 +62,7 @@ impl TypedRows {
                 holds: column.decision.column,
                 is_declared_number,
                 has_odd_cells,
+                exclusion: column.decision.exclusion,
             });
         }
 
@@ -94,11 +99,11 @@ impl TypedRows {
 
             match (parser.value(cell, column.holds), column.has_odd_cells) {
                 (Some(value), false) => values.push(value),
-                (Some(value), true) => {
+                (Some(value), true) if !parser.excludes(cell, column.holds, column.exclusion) => {
                     values.push(value);
                     values.push(Value::Null);
                 }
-                (None, true) => {
+                (_, true) => {
                     values.push(Value::Null);
                     values.push_text(cell.text);
                 }

@@ -3,21 +3,23 @@
 use super::{
     column::{Column, header_name, odd_field},
     format::TableFormat,
+    labels::are_labels,
     text_rows::{TableSource, TextRow, TextRows},
     topic_columns::TopicColumns,
 };
 use crate::{
     excel::Uncalculated,
-    findings::{empty_rows, shown},
+    findings::{empty_rows, series, shown},
     kinds::{
         CHARSET_NOT_APPLIED, COLUMN_STAYS_TEXT, COLUMNS_NAMED, CURRENCY_REMOVED, HEADER_CHANGED, HEADER_LIKE_DATA,
-        MISSING_COLUMN, NOTATION_ASSUMED, NOTATION_CHANGED, ODD_CELLS, SHEETS_NOT_READ, TOTALS_ROW, UNITS_ROW,
+        MISSING_COLUMN, NOTATION_ASSUMED, NOTATION_CHANGED, NOTATION_CONTRADICTED, ODD_CELLS, SHEETS_NOT_READ,
+        TOTALS_ROW, UNITS_ROW,
     },
 };
 use levada_connector_api::Diagnostic;
 use levada_formats::typing::{
     Kind,
-    cells::{Cell, ColumnProfile, Doubt, Example, Notation, TextReason},
+    cells::{Cell, ColumnProfile, ColumnType, Doubt, Example, Notation, TextReason},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +42,7 @@ fn key_for(reason: TextReason) -> &'static str {
         TextReason::AmbiguousDate => "parser.timestamp.date.formats",
         TextReason::AmbiguousNumber => "parser.decimal.separator",
         TextReason::UnreadAmount => "parser.amounts",
-        TextReason::MixedCurrencies => "column.types",
+        TextReason::MixedCurrencies | TextReason::TooPrecise => "column.types",
         TextReason::OddCells => "null.values",
     }
 }
@@ -48,8 +50,17 @@ fn key_for(reason: TextReason) -> &'static str {
 /// The cause and the fix of cells that stay text.
 pub(super) fn explain(Doubt { reason, example: Example { line, text }, .. }: &Doubt) -> String {
     let (cause, value) = match reason {
-        TextReason::AmbiguousDate => ("is an ambiguous or unknown form of date", "its pattern, such as dd/MM/yyyy"),
-        TextReason::AmbiguousNumber => ("is ambiguous as a number", "its decimal mark, a point or a comma"),
+        TextReason::AmbiguousDate => {
+            ("is an ambiguous or unknown form of date", "the patterns of all such dates, such as dd/MM/yyyy,dd/MM/yy")
+        }
+        TextReason::AmbiguousNumber => (
+            "is ambiguous as a number",
+            "its decimal mark, a point or a comma. If the columns differ in that, set `column.types` to NAME:decimal(3) \
+             for a fraction, or to NAME:integer for thousands",
+        ),
+        TextReason::TooPrecise => {
+            ("is more precise than its column", "NAME:decimal(SCALE) or NAME:timestamp to give all values that type")
+        }
         TextReason::UnreadAmount => ("is written as an amount", "true to read it as a number"),
         TextReason::MixedCurrencies => {
             ("has another currency than earlier values", "NAME:text to accept this, or import each currency separately")
@@ -108,6 +119,7 @@ impl Evidence<'_> {
         findings.extend(self.text_cells([units, totals]));
         findings.extend(self.assumed_notations());
         findings.extend(self.changed_notations(known));
+        findings.extend(self.contradicted_notations(known));
         findings.extend(self.removed_currencies(known));
         findings
     }
@@ -161,8 +173,7 @@ impl Evidence<'_> {
 
     fn header_like_data(&self) -> Option<Diagnostic> {
         let header = self.rows.header.as_ref()?;
-        let mut typed = self.columns.iter().filter(|column| column.kind() != Kind::Text).peekable();
-        if typed.peek().is_none() || !typed.all(|column| self.is_typed(header.cell(column.index))) {
+        if !self.is_like_data(header) {
             return None;
         }
 
@@ -176,6 +187,40 @@ impl Evidence<'_> {
             header.line
         );
         Some(Diagnostic::note(text).with_kind(HEADER_LIKE_DATA).with_key(key))
+    }
+
+    /// Whether a header's cells are values of their columns, and not names such as years.
+    fn is_like_data(&self, header: &TextRow) -> bool {
+        let typed: Vec<_> =
+            self.columns.iter().filter(|column| column.kind() != Kind::Text && !column.is_empty).collect();
+        let fits = |column: &&Column| {
+            let kind = match column.kind() {
+                Kind::Integer | Kind::Decimal(_) => Kind::Double,
+                Kind::Date => Kind::LocalTimestamp,
+                other => other,
+            };
+            [Notation::American, Notation::European].into_iter().any(|notation| {
+                let holds = ColumnType { kind, notation: Some(notation), currency: None };
+                self.rows.parsers.usual.value(header.cell(column.index), holds).is_some_and(|value| !value.is_null())
+            })
+        };
+        if typed.is_empty() || !typed.iter().all(fits) {
+            return false;
+        }
+
+        // A word above ambiguous dates or amounts is their name.
+        let has_name = self.columns.iter().any(|column| {
+            let text = header.cell(column.index).text;
+            let is_word = text.contains(char::is_alphabetic) && !text.contains(char::is_numeric);
+            is_word && column.text_reason().is_some_and(|doubt| doubt.reason != TextReason::OddCells)
+        });
+
+        let names: Vec<_> = typed.iter().map(|column| header.cell(column.index).text).collect();
+        let has_labels = self.first_row.into_iter().chain([&self.rows.row]).all(|row| {
+            let below: Vec<_> = typed.iter().map(|column| row.cell(column.index).text).collect();
+            are_labels(&names, &below)
+        });
+        !has_name && !has_labels
     }
 
     fn unused_types(&self) -> Option<Diagnostic> {
@@ -250,11 +295,11 @@ impl Evidence<'_> {
         let mut by_key = BTreeMap::new();
         for column in self.columns {
             let Some(example) = &column.decision.assumption else { continue };
-            let is_date = matches!(column.kind(), Kind::Date | Kind::LocalTimestamp | Kind::Instant);
-            let (reason, reading) = match (is_date, column.decision.column.notation) {
+            let (reason, reading) = match (column.has_dates(), column.decision.column.notation) {
                 (true, Some(Notation::European)) => (TextReason::AmbiguousDate, "the day first"),
                 (true, _) => (TextReason::AmbiguousDate, "the month first"),
-                (false, _) => (TextReason::AmbiguousNumber, "a decimal comma"),
+                (false, Some(Notation::European)) => (TextReason::AmbiguousNumber, "a decimal comma"),
+                (false, _) => (TextReason::AmbiguousNumber, "a decimal point"),
             };
             by_key.entry((key_for(reason), reading)).or_insert((example, Vec::new())).1.push(&column.name);
         }
@@ -285,6 +330,32 @@ impl Evidence<'_> {
              They were read as their own cells show. In later files, their ambiguous cells stay text"
         );
         Some(Diagnostic::note(text).with_kind(NOTATION_CHANGED))
+    }
+
+    /// The findings about earlier files, each of which ends with the rows of the first file that it concerns.
+    fn contradicted_notations(&self, known: &TopicColumns) -> Vec<Diagnostic> {
+        let mut by_key = BTreeMap::new();
+        for column in self.columns {
+            let Some(guess) = known.contradicted(column) else { continue };
+            let (reason, damage) = if column.has_dates() {
+                (TextReason::AmbiguousDate, "have days and months swapped")
+            } else {
+                (TextReason::AmbiguousNumber, "be off by a factor of 1,000")
+            };
+            by_key.entry((key_for(reason), damage)).or_insert((guess, Vec::new())).1.push(&column.name);
+        }
+
+        let findings = by_key.into_iter().map(|((key, damage), (guess, names))| {
+            let text = format!(
+                "its cells contradict the notation that was assumed for earlier rows, whose values may {damage} ({}). If \
+                 all files are written like this one, set `{key}`",
+                shown(names.into_iter())
+            );
+            let mut finding = Diagnostic::note(text).with_kind(NOTATION_CONTRADICTED).with_key(key);
+            finding.series = guess.rows.map(|rows| series(rows, key));
+            finding
+        });
+        findings.collect()
     }
 
     /// Names the currency of each column once.

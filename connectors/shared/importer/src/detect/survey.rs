@@ -166,7 +166,9 @@ impl Survey {
         let spellings: HashMap<_, _> = known.all_names().map(|name| (name.to_lowercase(), name)).collect();
 
         let mut file = FileNotations::default();
-        self.profiles.iter().for_each(|profile| profile.show_notation(&mut file));
+        for (name, profile) in names.iter().zip(&self.profiles) {
+            profile.show_notation(&mut file, spellings.get(&name.to_lowercase()).and_then(|name| known.type_of(name)));
+        }
 
         let mut columns = Vec::new();
         for (index, (name, profile)) in names.into_iter().zip(&self.profiles).enumerate() {
@@ -183,6 +185,7 @@ impl Survey {
                 declared: self.declared(&name),
                 previous: known.type_of(&name),
                 is_sent: known.is_sent(&name),
+                is_mixed: known.is_mixed(&name),
                 keeps_cells_together: taken.contains(&odd_field(&name).to_lowercase()),
             };
 

@@ -67,6 +67,16 @@ enum Source {
 }
 
 impl Source {
+    /// What the separator says about the decimal mark.
+    fn decimal_mark(&self) -> DecimalMark {
+        match self {
+            Self::Csv(reader) if reader.separator() == b',' => DecimalMark::LikelyPoint,
+            // Spreadsheets write semicolons where the comma is the decimal mark.
+            Self::Csv(reader) if reader.separator() == b';' => DecimalMark::Unknown,
+            _ => DecimalMark::Unstated,
+        }
+    }
+
     /// Overwrites `row` with the next one. At the end, returns false and leaves it as it is.
     fn read(&mut self, row: &mut TextRow) -> Result<bool> {
         match self {
@@ -172,12 +182,12 @@ impl TextRows {
             }
 
             let reader = CsvReader::new(input::open_decompressed(file, limits)?, &options)?;
-            // Spreadsheets write semicolons where the comma is the decimal mark.
-            if reader.separator() == b';' && parser.decimal_mark == DecimalMark::LikelyPoint {
-                parser.decimal_mark = DecimalMark::Unknown;
-            }
             (Source::Csv(Box::new(reader)), options.header, Vec::new())
         };
+
+        if parser.decimal_mark == DecimalMark::LikelyPoint {
+            parser.decimal_mark = source.decimal_mark();
+        }
 
         let mut spare = TextRow::default();
         let header = (has_header && source.read(&mut spare)?).then(|| spare.clone());

@@ -9,8 +9,9 @@ use super::{
 use levada_connector_api::{Checkpoint, Result, SourceOffset, SourcePartition, SourceTaskContext};
 use levada_formats::typing::{
     Kind,
-    cells::{ColumnType, Currency, Decision, Notation, Shown},
+    cells::{Basis, ColumnType, Currency, Decision, Notation, Shown},
 };
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,6 +22,15 @@ use std::{
 type StoredType = (String, Option<bool>);
 /// By name. A column that has had no value has no type.
 type Stored = BTreeMap<String, Option<StoredType>>;
+
+/// A notation in which cells were sent, although their own file did not show it. It is a stored format.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Guess {
+    is_european: bool,
+    /// With `preset=table`, the prefix of the keys of the first such file.
+    pub rows: Option<u64>,
+    has_more: bool,
+}
 
 /// What an offset holds.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,6 +44,7 @@ struct State {
     mixed: BTreeSet<String>,
     /// The columns that have stayed text with a finding, whose remedy must be able to change their type.
     reported: BTreeSet<String>,
+    guesses: BTreeMap<String, Guess>,
 }
 
 /// The names and types of a topic's columns. The default knows none.
@@ -44,6 +55,8 @@ pub struct TopicColumns {
     state: State,
     is_sampled: bool,
     has_changed: bool,
+    /// With `preset=table`, the prefix of the keys of the current file.
+    rows: Option<u64>,
 }
 
 impl TopicColumns {
@@ -59,11 +72,13 @@ impl TopicColumns {
             currencies: serde_json::from_str(text("currencies")).unwrap_or_default(),
             mixed: serde_json::from_str(text("mixed")).unwrap_or_default(),
             reported: serde_json::from_str(text("reported")).unwrap_or_default(),
+            guesses: serde_json::from_str(text("guesses")).unwrap_or_default(),
         };
         if text("settings") != detection.signature {
-            // The other types stay, because the target has them. The new settings decide on the notations.
+            // The other types stay, because the target has them. So do their notations, without which a file that is
+            // read again could lose its types. A key that declares a notation overrides them.
             for (name, stored) in state.columns.iter_mut().chain(&mut state.absent) {
-                *stored = stored.take().filter(|_| !state.reported.contains(name)).map(|(kind, _)| (kind, None));
+                stored.take_if(|_| state.reported.contains(name));
             }
             state.reported.clear();
         }
@@ -87,13 +102,14 @@ impl TopicColumns {
             return None;
         }
 
-        let State { columns, absent, currencies, mixed, reported } = &self.state;
+        let State { columns, absent, currencies, mixed, reported, guesses } = &self.state;
         let parts = [
             ("columns", json!(columns)),
             ("absent", json!(absent)),
             ("currencies", json!(currencies)),
             ("mixed", json!(mixed)),
             ("reported", json!(reported)),
+            ("guesses", json!(guesses)),
         ];
 
         // Kafka Connect allows only primitive values in an offset.
@@ -115,6 +131,25 @@ impl TopicColumns {
     /// Whether the rows of the previous file have had a typed field of this name.
     pub(super) fn is_sent(&self, name: &str) -> bool {
         self.state.columns.get(name).is_some_and(Option::is_some)
+    }
+
+    pub(super) fn is_mixed(&self, name: &str) -> bool {
+        self.state.mixed.contains(name)
+    }
+
+    /// The guess about earlier files that a column's cells contradict.
+    pub(super) fn contradicted(&self, column: &Column) -> Option<Guess> {
+        let (shown, Basis::File) = column.decision.choice? else { return None };
+        self.state.guesses.get(&column.name).copied().filter(|guess| guess.is_european != (shown == Notation::European))
+    }
+
+    /// Notes the prefix of the next file's keys, and forgets the guesses about the rows that it `replaces`.
+    pub(crate) fn begin_file(&mut self, rows: u64, replaces: &[u64]) {
+        self.rows = Some(rows);
+
+        let before = self.state.guesses.len();
+        self.state.guesses.retain(|_, guess| guess.has_more || guess.rows.is_none_or(|rows| !replaces.contains(&rows)));
+        self.has_changed |= self.state.guesses.len() < before;
     }
 
     pub(super) fn type_of(&self, name: &str) -> Option<ColumnType> {
@@ -162,6 +197,7 @@ impl TopicColumns {
         let is_known = |name: &String| next.columns.contains_key(name) || next.absent.contains_key(name);
         next.currencies.retain(|name, _| is_known(name));
         next.mixed.retain(is_known);
+        next.guesses.retain(|name, _| is_known(name));
         next.reported.retain(is_known);
 
         self.has_changed |= next != self.state;
@@ -179,6 +215,15 @@ impl TopicColumns {
         let before = previous.and_then(|previous| previous.notation);
         if before.zip(decision.column.notation).is_some_and(|(before, now)| before != now) {
             next.mixed.insert(name.clone());
+        }
+
+        if self.contradicted(column).is_some() {
+            next.guesses.remove(name);
+        }
+        if let Some((notation, Basis::OtherFiles | Basis::Default)) = decision.choice {
+            let first = Guess { is_european: notation == Notation::European, rows: self.rows, has_more: false };
+            let guess = next.guesses.entry(name.clone()).or_insert(first);
+            guess.has_more |= guess.rows != self.rows;
         }
 
         let kept = match previous {

@@ -6,6 +6,7 @@ use super::{
     sheet::{Sheet, SheetRow, SheetSettings, Uncalculated},
     title::TitleSample,
 };
+use crate::findings::shown;
 use levada_formats::{FormatError, ReadLimits, Result};
 use std::{
     fs::File,
@@ -100,9 +101,23 @@ fn open_below_title(file: File, settings: &SheetSettings, expected: &[String], l
     if settings.has_header && settings.skip_rows.is_none() {
         let mut sample = TitleSample::default();
         sheet.for_each_row(|row| sample.add(&row))?;
-        sheet.skip_rows = sample.rows_above_header(expected)?;
+        sheet.skip_rows =
+            sample.rows_above_header(expected).map_err(|error| with_other_sheets(error, &mut sheet, settings))?;
     }
     Ok(sheet)
+}
+
+/// A first sheet without a clear header is often a cover, for which skipping rows would be the wrong advice.
+fn with_other_sheets(error: FormatError, sheet: &mut Sheet, settings: &SheetSettings) -> FormatError {
+    let others = if settings.name.is_some() { Vec::new() } else { sheet.other_sheets() };
+    if others.is_empty() {
+        return error;
+    }
+
+    FormatError::record(format!(
+        "if its first sheet is a cover, set `excel.sheet.name` to one of the others ({}). Otherwise, {error}",
+        shown(others.iter())
+    ))
 }
 
 fn send_rows(mut sheet: Sheet, sender: &SyncSender<Chunk>) -> Result<Option<Uncalculated>> {

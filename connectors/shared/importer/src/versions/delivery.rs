@@ -37,6 +37,14 @@ impl Delivery {
         self.state.rows > 0
     }
 
+    /// Before the first record, the prefixes of the rows that this version replaces. A version may have had no row.
+    pub(crate) fn replaced(&self) -> Vec<u64> {
+        let own = Some(&self.state.sent).filter(|rows| rows.count == 0);
+        let mut prefixes: Vec<_> = self.state.stale.iter().chain(own).map(|rows| rows.prefix).collect();
+        prefixes.dedup();
+        prefixes
+    }
+
     /// Counts the next row as read if it was sent before, and returns whether it was.
     pub(crate) fn skip_row(&mut self) -> bool {
         let was_sent = self.read < self.state.sent.count;

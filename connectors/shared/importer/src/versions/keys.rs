@@ -1,7 +1,10 @@
-//! The key that says what a changed file means.
+//! The keys that say what a changed file means, and when files are read again.
 
+use super::fingerprint::hash;
 use levada_connector_api::{Config, ConfigEnum, ConnectorConfig, config::KeyError};
 use levada_connector_support::table;
+
+pub(super) const REREAD: &str = "file.reread";
 
 /// What happens to a file's earlier rows when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
@@ -20,8 +23,8 @@ impl OnChange {
 
     /// Whether a source with this configuration may delete rows.
     pub fn may_delete(config: &Config) -> bool {
-        table::is_selected(config)
-            && config.get(Self::KEY).is_none_or(|value| !value.trim().eq_ignore_ascii_case("add"))
+        let adds = config.get(Self::KEY).is_some_and(|value| value.trim().eq_ignore_ascii_case("add"));
+        table::is_selected(config) && (!adds || chosen(config, REREAD, "0").is_some())
     }
 }
 
@@ -35,18 +38,42 @@ pub struct VersionKeys {
     #[config(key = "file.on.change", default = "auto", importance = "high", group = "Versions")]
     #[config(display = "When a file changes")]
     on_change: OnChange,
+    /// With `preset=table`, raise this number to read the imported files again with the current keys. Each file that is
+    /// still in place and unchanged is validated, and then replaces its rows.
+    #[config(key = "file.reread", default = "0", min = 0, importance = "low", group = "Versions")]
+    reread: i32,
+}
+
+/// The settings of [`VersionKeys`].
+#[derive(Clone, Copy, Debug)]
+pub struct VersionPolicy {
+    pub(crate) on_change: OnChange,
+    pub(crate) reread: u32,
+    /// A hash of the parsing keys.
+    pub(crate) parsing: u64,
 }
 
 impl VersionKeys {
-    /// `None` without the preset.
-    pub fn on_change(&self, config: &Config) -> Option<OnChange> {
-        table::is_selected(config).then_some(self.on_change)
+    /// `None` without the preset. `parsing` has the [values](crate::DetectionKeys::values) of the parsing keys.
+    pub fn policy(&self, config: &Config, parsing: &str) -> Option<VersionPolicy> {
+        table::is_selected(config).then(|| VersionPolicy {
+            on_change: self.on_change,
+            reread: self.reread.unsigned_abs(),
+            parsing: hash(0, parsing.as_bytes()),
+        })
     }
 }
 
-fn needs_preset(config: &Config) -> Vec<KeyError> {
-    let is_chosen = |value: &&String| !["", "auto"].contains(&value.trim());
-    let value = config.get(OnChange::KEY).filter(is_chosen).filter(|_| !table::is_selected(config));
+/// The value of a key, unless it is the default.
+fn chosen<'a>(config: &'a Config, key: &str, default: &str) -> Option<&'a String> {
+    config.get(key).filter(|value| !["", default].contains(&value.trim()))
+}
 
-    Vec::from_iter(value.map(|value| KeyError::invalid(OnChange::KEY, value, "it needs preset=table")))
+fn needs_preset(config: &Config) -> Vec<KeyError> {
+    if table::is_selected(config) {
+        return Vec::new();
+    }
+
+    let error = |(key, default)| Some(KeyError::invalid(key, chosen(config, key, default)?, "it needs preset=table"));
+    [(OnChange::KEY, "auto"), (REREAD, "0")].into_iter().filter_map(error).collect()
 }

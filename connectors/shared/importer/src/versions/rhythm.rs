@@ -24,6 +24,11 @@ impl Rhythm {
         self.last_ms.is_none()
     }
 
+    /// Whether the last version had this time of modification.
+    pub(super) fn ends_at(&self, modified_ms: i64) -> bool {
+        self.last_ms == Some(modified_ms)
+    }
+
     /// The rhythm after a version that only repeats or extends the last delivery.
     pub(super) fn touched(&self, modified_ms: i64) -> Self {
         Self { last_ms: Some(modified_ms), ..self.clone() }

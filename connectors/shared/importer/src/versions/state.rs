@@ -37,6 +37,23 @@ pub(crate) struct FileState {
     /// Known only while versions add their rows.
     #[serde(skip_serializing_if = "Rhythm::is_unknown")]
     pub rhythm: Rhythm,
+    /// Identifies its bytes. Unlike the digest, it does not depend on the parsing keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<u64>,
+    pub reading: Reading,
+}
+
+/// How the first rows of a version were read. It is a stored format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Reading {
+    /// A hash of the parsing keys. Earlier releases stored none.
+    pub parsing: Option<u64>,
+    /// The value of `file.reread`.
+    pub reread: u32,
+    /// Whether they were sent without the preset or under a former name, so that sending them again would duplicate them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_keys: bool,
 }
 
 /// Versions that were not accepted.
@@ -62,6 +79,11 @@ pub(crate) struct Circumstances<'a> {
     pub has_grown: bool,
     /// The state of its former name, if it was renamed.
     pub origin: Option<&'a FileState>,
+    pub content: Option<u64>,
+    /// Whether the source has found its bytes equal to those of the previous version.
+    pub is_unchanged: bool,
+    /// How it is read now.
+    pub reading: Reading,
 }
 
 /// What a version does.
@@ -114,7 +136,10 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
     let adds = given.on_change == OnChange::Add;
 
     let is_new_delivery = adds && !given.is_in_place && previous.is_complete();
-    let continues = found.prefix_digest == Some(previous.digest) && !is_new_delivery;
+    let has_same_bytes = |state: &FileState| state.content.is_some() && state.content == given.content;
+    let is_same = (given.is_unchanged && previous.rows > 0) || has_same_bytes(previous);
+    let has_same_start = found.prefix_digest == Some(previous.digest);
+    let continues = (has_same_start || is_same) && !is_new_delivery;
     let replaces = !continues && (!adds || given.has_grown);
 
     let is_unrelated = previous.rows > 0 && !found.is_related() && !given.has_grown;
@@ -123,9 +148,10 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
     }
 
     let origin = given.origin.filter(|_| !continues);
-    let moved_rows = origin.filter(|origin| origin.digest == found.digest && origin.is_complete());
+    let moved_rows =
+        origin.filter(|origin| (origin.digest == found.digest || has_same_bytes(origin)) && origin.is_complete());
     let own_prefix = combine(combine(given.name_hash, given.modified_ms.cast_unsigned()), found.digest);
-    let sent = match moved_rows {
+    let mut sent = match moved_rows {
         Some(origin) => origin.sent,
         None if continues => previous.sent,
         None if replaces => Rows { count: 0, ..previous.sent },
@@ -136,6 +162,18 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
 
     let mut stale = previous.stale.clone();
     stale.extend(Some(previous.sent).filter(|rows| replaces && rows.count > 0));
+
+    // The same bytes give other rows after a key such as `skip.last.rows` has changed. Those cannot be continued.
+    let has_same_rows = moved_rows.map_or(has_same_start, |origin| origin.digest == found.digest);
+    let reading = match moved_rows.or(continues.then_some(previous)).map(|kept| kept.reading) {
+        Some(kept) if kept.has_other_keys || (has_same_rows && kept.reread >= given.reading.reread) => kept,
+        Some(_) => {
+            stale.extend(Some(sent).filter(|rows| rows.count > 0));
+            sent.count = 0;
+            given.reading
+        }
+        None => Reading { has_other_keys: given.reading.has_other_keys || sent.count > 0, ..given.reading },
+    };
 
     let overwritten = if previous.waiting.is_some() { previous.waiting_for(found.digest).versions - 1 } else { 0 };
     let is_cut_short = !continues && !replaces && previous.sent.count < previous.rows;
@@ -152,8 +190,18 @@ pub(crate) fn decide(previous: Option<&FileState>, found: &Fingerprint, given: C
     // A source that moves its files may see any number of names, and compares none of them.
     let sample = if adds && !given.is_in_place { Vec::new() } else { found.sample.iter().copied().collect() };
     let releases = previous.releases;
-    let state =
-        FileState { sent, rows: found.rows, digest: found.digest, sample, stale, waiting: None, releases, rhythm };
+    let state = FileState {
+        sent,
+        rows: found.rows,
+        digest: found.digest,
+        sample,
+        stale,
+        waiting: None,
+        releases,
+        rhythm,
+        content: given.content,
+        reading,
+    };
     Decision::Send { state, is_renamed: moved_rows.is_some(), missed, overdue }
 }
 
@@ -171,6 +219,9 @@ mod tests {
         is_in_place: true,
         has_grown: false,
         origin: None,
+        content: None,
+        is_unchanged: false,
+        reading: Reading { parsing: None, reread: 0, has_other_keys: false },
     };
     const ADD: Circumstances = Circumstances { on_change: OnChange::Add, ..AUTO };
 
@@ -201,6 +252,16 @@ mod tests {
 
         assert_eq!((corrected.sent.count, corrected.stale), (0, vec![first.sent]));
         assert_eq!((grown.sent, grown.stale), (first.sent, vec![]));
+    }
+
+    #[test]
+    fn rows_that_were_sent_under_a_former_name_are_not_read_again() {
+        let later = imported(10..20);
+        let archived = accepted(next(&FileState::default(), 0..10, Circumstances { origin: Some(&later), ..ADD }));
+        let again = Circumstances { reading: Reading { reread: 1, ..ADD.reading }, ..ADD };
+
+        assert!(accepted(next(&archived, 0..10, again)).is_complete());
+        assert_eq!(accepted(next(&later, 10..20, again)).stale, [later.sent]);
     }
 
     #[test]

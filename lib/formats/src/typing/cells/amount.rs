@@ -11,7 +11,7 @@ const CURRENCIES: [&str; 82] = [
     "INR", "ISK", "JPY", "KES", "KRW", "MXN", "MYR", "NGN", "NOK", "NZD", "PEN", "PHP", "PKR", "PLN", "RON", "RSD",
     "RUB", "SAR", "SEK", "SGD", "THB", "TRY", "TWD", "UAH", "USD", "VND", "ZAR", "Rs.",
 ];
-/// With these signs, three digits after a comma are thousands.
+/// After these signs, three digits that follow a comma are usually thousands.
 const COMMA_FOR_THOUSANDS: [&str; 6] = ["$", "US$", "£", "¥", "₹", "₩"];
 const MINUS: [char; 2] = ['-', '\u{2212}'];
 
@@ -124,10 +124,10 @@ impl Amount {
         };
         Some((number, style))
     }
+}
 
-    /// Whether its currency decides between the two readings of `1,234`.
-    pub(super) fn has_comma_for_thousands(&self) -> bool {
-        self.digits.contains(',')
-            && self.currency.is_some_and(|currency| COMMA_FOR_THOUSANDS.contains(&currency.name()))
-    }
+/// Whether a cell is written like `$1,234`, as in the countries that have a decimal point.
+pub(super) fn is_english_amount(text: &str) -> bool {
+    let unsigned = text.trim_start_matches([' ', '(', '+', '-', '\u{2212}']);
+    text.contains(',') && COMMA_FOR_THOUSANDS.iter().any(|sign| unsigned.starts_with(sign))
 }

@@ -1,6 +1,6 @@
 //! What the decision on a column's type starts from, and what it yields.
 
-use super::parser::{Amounts, Cell, ColumnType, DecimalMark, Notation};
+use super::parser::{Amounts, Cell, ColumnType, DecimalMark, Exclusion, Notation};
 use crate::typing::Kind;
 
 const EXAMPLE_CHARS: usize = 40;
@@ -31,6 +31,8 @@ pub enum TextReason {
     UnreadAmount,
     /// Its numbers have several currencies.
     MixedCurrencies,
+    /// They have more digits than the column's type holds, or a time of day in a column of dates.
+    TooPrecise,
     /// They lack the type of the others.
     OddCells,
 }
@@ -80,6 +82,8 @@ impl Shown {
 pub struct FileNotations {
     pub(super) numbers: Shown,
     pub(super) dates: Shown,
+    /// Whether a column has another decimal mark than in earlier files.
+    pub(super) has_new_mark: bool,
 }
 
 /// What is known about a column besides its cells.
@@ -97,14 +101,31 @@ pub struct Hints {
     pub previous: Option<ColumnType>,
     /// Whether rows were sent with that type. Otherwise it comes from a sample.
     pub is_sent: bool,
+    /// Whether earlier files have shown both notations.
+    pub is_mixed: bool,
     /// Whether odd cells have no field to move to.
     pub keeps_cells_together: bool,
 }
 
 impl Hints {
+    pub(super) fn allows_odd_cells(&self) -> bool {
+        self.declared.is_none() && !self.keeps_cells_together
+    }
+
     pub(super) fn preferred_kind(&self) -> Option<Kind> {
         self.declared.or(self.previous.map(|column| column.kind))
     }
+}
+
+/// Why a column's cells are read in a notation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Basis {
+    /// Their own file shows it, or their declared type does.
+    File,
+    /// The column has shown it in other files.
+    OtherFiles,
+    /// It is the usual one for such a file.
+    Default,
 }
 
 /// A column's type, and what the user should know about it.
@@ -116,11 +137,15 @@ pub struct Decision {
     pub doubt: Option<Doubt>,
     /// A cell that is read in the notation of other files, although this one may have the opposite.
     pub assumption: Option<Example>,
+    /// How the cells with two readings are read, if there are any.
+    pub choice: Option<(Notation, Basis)>,
+    /// Further odd cells.
+    pub exclusion: Exclusion,
 }
 
 impl Decision {
     pub(super) fn text(doubt: Option<Doubt>) -> Self {
-        Self { column: ColumnType::TEXT, doubt, assumption: None }
+        Self { column: ColumnType::TEXT, doubt, assumption: None, choice: None, exclusion: Exclusion::default() }
     }
 
     /// Whether some cells do not have the column's type.

@@ -71,7 +71,10 @@ impl Number {
 
         if let Some((first, rest)) = whole.trim_start_matches(['-', '\u{2212}']).split_once(separators) {
             let is_group = |group: &str| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit());
-            if !(1..=3).contains(&first.len()) || !rest.split(separators).all(is_group) {
+
+            // A number has one kind of separator, so the comma of `1'234,567` is its decimal mark.
+            let separator = whole.chars().find(|letter| separators.contains(letter))?;
+            if !(1..=3).contains(&first.len()) || !rest.split(separator).all(is_group) {
                 return None;
             }
         }
@@ -85,7 +88,7 @@ impl Number {
     pub(super) fn as_thousands(self, text: &str) -> Option<Self> {
         let is_two_groups = self.scale == 3
             && (4..=6).contains(&self.digits)
-            && text.trim_start_matches('-').len() == self.digits as usize + 1;
+            && text.trim_start_matches(['-', '+']).len() == self.digits as usize + 1;
         is_two_groups.then_some(Self { scale: 0, double: self.unscaled as i64 as f64, ..self })
     }
 

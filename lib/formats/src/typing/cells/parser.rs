@@ -50,11 +50,13 @@ pub enum Notation {
 pub enum DecimalMark {
     /// The user has declared it.
     Declared(char),
-    /// `1.234` has a fraction, and `1,2` may be a list.
+    /// `1.234` has a fraction, and `1,2` may be a list, as in files that are separated by commas.
     #[default]
     LikelyPoint,
     /// Both are common, as in files that are separated by semicolons.
     Unknown,
+    /// Neither is the default, and `1,2` may be a list, as in files that are separated by tabs.
+    Unstated,
 }
 
 /// Whether currencies, parentheses and spaces may belong to a number.
@@ -83,6 +85,15 @@ pub struct ColumnType {
 impl ColumnType {
     /// A column of strings.
     pub const TEXT: Self = Self { kind: Kind::Text, notation: None, currency: None };
+}
+
+/// The cells that are odd, although they have a [value](CellParser::value) of their column's type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Exclusion {
+    /// Those whose meaning depends on the notation.
+    pub(super) ambiguous: bool,
+    /// The numbers that a double would round.
+    pub(super) rounded: bool,
 }
 
 /// Parses dates in the formats that the user has declared.
@@ -122,6 +133,16 @@ pub(super) enum Readings {
     Two { american: Meaning, european: Meaning },
 }
 
+impl Readings {
+    #[inline]
+    fn meaning(&self, notation: Option<Notation>) -> &Meaning {
+        match self {
+            Self::Two { european, .. } if notation == Some(Notation::European) => european,
+            Self::One(meaning) | Self::Two { american: meaning, .. } => meaning,
+        }
+    }
+}
+
 /// How the cells of a file are read.
 #[derive(Clone, Debug, Default)]
 pub struct CellParser {
@@ -146,12 +167,8 @@ impl CellParser {
     /// The value of a cell; `None` if it is not of this type.
     pub fn value(&self, cell: Cell, column: ColumnType) -> Option<Value> {
         let readings = self.read(cell);
-        let meaning = match &readings {
-            Readings::Two { european, .. } if column.notation == Some(Notation::European) => european,
-            Readings::One(meaning) | Readings::Two { american: meaning, .. } => meaning,
-        };
 
-        Some(match (meaning, column.kind) {
+        Some(match (readings.meaning(column.notation), column.kind) {
             (_, Kind::Text) => self.text(cell).map_or(Value::Null, Value::string),
             (Meaning::Null, _) => Value::Null,
             (&Meaning::Boolean(yes), Kind::Boolean) => Value::Boolean(yes),
@@ -165,13 +182,29 @@ impl CellParser {
         })
     }
 
+    /// Whether a cell of a column with odd cells is one of the excluded ones.
+    #[inline]
+    pub fn excludes(&self, cell: Cell, column: ColumnType, exclusion: Exclusion) -> bool {
+        exclusion != Exclusion::default() && self.is_among(cell, column, exclusion)
+    }
+
+    #[inline(never)]
+    fn is_among(&self, cell: Cell, column: ColumnType, exclusion: Exclusion) -> bool {
+        let readings = self.read(cell);
+        if exclusion.ambiguous && matches!(readings, Readings::Two { .. }) {
+            return true;
+        }
+        exclusion.rounded
+            && matches!(readings.meaning(column.notation), Meaning::Number(number, _) if !number.is_double())
+    }
+
     #[inline]
     fn is_null_value(&self, text: &str) -> bool {
         self.null_values.iter().any(|null| null == text.trim_ascii())
     }
 
     #[inline(always)]
-    #[expect(clippy::inline_always, reason = "it has two callers, each of which needs only a part of the large result")]
+    #[expect(clippy::inline_always, reason = "each of its few callers needs only a part of the large result")]
     pub(super) fn read(&self, cell: Cell) -> Readings {
         let text = cell.text.trim_ascii();
         if text.is_empty() || self.is_null_value(text) {
@@ -245,6 +278,14 @@ impl CellParser {
             read.map_or(Meaning::Text, |(number, style)| Meaning::Number(number, style))
         };
 
+        // A plus usually marks an integer as a phone number, but it must not rule out one reading of `+1,200`.
+        let has_two_readings = |rest: &&str| {
+            rest.starts_with(|first: char| first.is_ascii_digit())
+                && rest.contains(',')
+                && ['.', ','].iter().all(|mark| Number::parse_formatted(rest, *mark).is_some())
+        };
+        let text = text.strip_prefix('+').filter(has_two_readings).unwrap_or(text);
+
         let separated = marks.map(|mark| {
             Number::parse_formatted(text, mark).map(|number| (number, Style::of_separated(text, mark, number)))
         });
@@ -259,9 +300,6 @@ impl CellParser {
         if self.amounts == Amounts::Unread {
             let is_clear = matches!(american.or(european), Some((_, Style::Clear | Style::Money(_))));
             return [if is_clear { Meaning::UnreadAmount } else { Meaning::Text }; 2];
-        }
-        if american.is_some() && marks[0] != marks[1] && amount.has_comma_for_thousands() {
-            return [meaning(american), Meaning::Text];
         }
         [american, european].map(meaning)
     }

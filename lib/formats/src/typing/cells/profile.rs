@@ -1,9 +1,10 @@
 //! A summary of a column's cells in constant memory, and the choice of their notation.
 
 use super::{
-    decision::{Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason},
-    parser::{Amounts, Cell, CellParser, ColumnType, DecimalMark, Meaning, Notation, Readings},
-    tally::{Group, RARE, Tally},
+    choice,
+    decision::{Basis, Decision, Doubt, Example, FileNotations, Hints, Shown, TextReason},
+    parser::{Amounts, Cell, CellParser, ColumnType, DecimalMark, Exclusion, Meaning, Notation, Readings},
+    tally::{Group, RARE, Tally, are_rare},
 };
 use crate::typing::Kind;
 
@@ -34,6 +35,7 @@ struct Evidence {
     only_european: u64,
     /// The first cell that has a different value in each.
     ambiguous: Option<Example>,
+    ambiguous_cells: u64,
 }
 
 impl Evidence {
@@ -41,11 +43,19 @@ impl Evidence {
     fn add(&mut self, american: &Meaning, european: &Meaning, cell: Cell, line: u64) {
         self.first.get_or_insert_with(|| Example::new(cell, line));
         match (american.is_typed(), european.is_typed()) {
-            (true, true) => _ = self.ambiguous.get_or_insert_with(|| Example::new(cell, line)),
+            (true, true) => {
+                self.ambiguous.get_or_insert_with(|| Example::new(cell, line));
+                self.ambiguous_cells += 1;
+            }
             (true, false) => self.only_american += 1,
             (false, true) => self.only_european += 1,
             (false, false) => {}
         }
+    }
+
+    /// The number of cells that have a type in this notation.
+    fn typed_in(&self, notation: Notation) -> u64 {
+        self.ambiguous_cells + if notation == Notation::American { self.only_american } else { self.only_european }
     }
 
     /// The notation that the cells themselves show.
@@ -61,14 +71,6 @@ impl Evidence {
         }
         Shown::Only(if american > european { Notation::American } else { Notation::European })
     }
-}
-
-/// What decides a column's notation.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Basis {
-    /// Its own cells, or the file's other columns.
-    File,
-    OtherFiles,
 }
 
 /// The cells of a column so far.
@@ -124,8 +126,8 @@ impl ColumnProfile {
         self.best().ends_with_sum()
     }
 
-    /// Adds the notation that the cells show to those of their file.
-    pub fn show_notation(&self, file: &mut FileNotations) {
+    /// Adds the notation that the cells show to those of their file. `previous` is the column in earlier files.
+    pub fn show_notation(&self, file: &mut FileNotations, previous: Option<ColumnType>) {
         let Some(second) = &self.second else { return };
         let is_number = self.best().main_group() == Some(Group::Number);
         let Shown::Only(notation) = second.evidence(is_number).shown() else { return };
@@ -139,6 +141,9 @@ impl ColumnProfile {
 
         let shown = if is_number { &mut file.numbers } else { &mut file.dates };
         shown.add(notation);
+
+        let before = previous.and_then(|column| column.notation);
+        file.has_new_mark |= is_number && before.is_some_and(|before| before != notation);
     }
 
     /// The column's type.
@@ -167,26 +172,55 @@ impl ColumnProfile {
             return decision(tally, if own == kind { kind } else { Kind::Text }, doubt, earlier.notation, earlier);
         };
 
-        let (notation, basis) = match self.notation(evidence, is_number, hints) {
-            Ok(chosen) => chosen,
-            Err(reason) => return Decision::text(Some(Doubt::new(reason, example.clone()))),
+        let Some((notation, basis)) = self.notation(evidence, example, is_number, hints) else {
+            let reason = if is_number { TextReason::AmbiguousNumber } else { TextReason::AmbiguousDate };
+            let doubt = Doubt::new(reason, example.clone());
+            return self.without_ambiguous(evidence, &doubt, hints).unwrap_or_else(|| Decision::text(Some(doubt)));
         };
 
-        // A decimal point in such a file says nothing about files with another separator.
-        let is_default = is_number && notation == Notation::American && self.has_only_points(hints);
+        // A decimal point in an ordinary file says nothing about files with another separator.
+        let is_usual = is_number && notation == Notation::American && self.has_only_points(hints);
+        let is_remembered = earlier.notation.is_some() || (basis != Basis::Default && !is_usual);
         let tally = self.tally(notation);
         let (kind, doubt) = tally.decide(hints);
-        let mut decision = decision(tally, kind, doubt, (!is_default).then_some(notation), earlier);
-
-        if basis == Basis::OtherFiles && kind != Kind::Text {
-            let is_unusual = |example: &&Example| match notation {
-                _ if is_number => notation == Notation::European && hints.mark == DecimalMark::LikelyPoint,
-                Notation::European => !example.text.trim_start().chars().take(3).any(|letter| letter == '.'),
-                Notation::American => true,
-            };
-            decision.assumption = evidence.ambiguous.as_ref().filter(is_unusual).cloned();
+        let mut decision = decision(tally, kind, doubt, is_remembered.then_some(notation), earlier);
+        if kind == Kind::Text {
+            return decision;
         }
+
+        let is_unusual = |example: &&Example| match (basis, notation) {
+            (Basis::File, _) => false,
+            (Basis::Default, _) => hints.mark != DecimalMark::LikelyPoint,
+            _ if is_number => notation == Notation::European && hints.mark == DecimalMark::LikelyPoint,
+            (_, Notation::European) => !example.text.trim_start().chars().take(3).any(|letter| letter == '.'),
+            (_, Notation::American) => true,
+        };
+        decision.assumption = evidence.ambiguous.as_ref().filter(is_unusual).cloned();
+        decision.choice = Some((notation, basis));
         decision
+    }
+
+    /// The type of the cells that need no notation, if the others can be odd ones.
+    fn without_ambiguous(&self, evidence: &Evidence, doubt: &Doubt, hints: &Hints) -> Option<Decision> {
+        // Either tally has all those cells, so the narrower type holds them.
+        let is_whole = self.tally(Notation::European).decide(hints).0 == Kind::Integer;
+        let notation = if is_whole { Notation::European } else { Notation::American };
+        let tally = self.tally(notation);
+        let (kind, others) = tally.decide(hints);
+
+        let group = Group::of_kind(kind)?;
+        let is_about_group = (group == Group::Number) == (doubt.reason == TextReason::AmbiguousNumber);
+        let regular = tally.count(group).saturating_sub(evidence.typed_in(notation));
+        let cells = evidence.typed_in(notation) + others.map_or(0, |others| others.cells);
+        let is_expected = hints.preferred_kind().and_then(Group::of_kind) == Some(group);
+        if !hints.allows_odd_cells() || !is_about_group || regular == 0 || !(is_expected || are_rare(cells, regular)) {
+            return None;
+        }
+
+        let earlier = hints.previous.unwrap_or(ColumnType::TEXT);
+        let mut decision = decision(tally, kind, Some(Doubt { cells, ..doubt.clone() }), earlier.notation, earlier);
+        decision.exclusion.ambiguous = true;
+        Some(decision)
     }
 
     /// Adds the cells of the same column in another file, in the notation that was decided there.
@@ -194,46 +228,41 @@ impl ColumnProfile {
         self.american.absorb(notation.map_or_else(|| other.best(), |notation| other.tally(notation)).clone());
     }
 
-    fn notation(&self, evidence: &Evidence, is_number: bool, hints: &Hints) -> Result<(Notation, Basis), TextReason> {
-        let ambiguous = if is_number { TextReason::AmbiguousNumber } else { TextReason::AmbiguousDate };
+    /// `None` if nothing decides between the readings.
+    fn notation(
+        &self,
+        evidence: &Evidence,
+        example: &Example,
+        is_number: bool,
+        hints: &Hints,
+    ) -> Option<(Notation, Basis)> {
         let previous = hints.previous.and_then(|column| column.notation);
-        let others = if is_number { hints.file.numbers } else { hints.file.dates };
-        let has_only_points = is_number && self.has_only_points(hints);
-
-        let (notation, basis) = match (evidence.shown(), others, previous) {
-            (Shown::Only(own), ..) => (own, Basis::File),
-            (Shown::Both, _, Some(previous)) if evidence.ambiguous.is_none() => (previous, Basis::File),
-            (Shown::Both, ..) => return Err(ambiguous),
-            (_, Shown::Only(Notation::American), _) | (_, Shown::Neither, None) if has_only_points => {
-                (Notation::American, Basis::File)
-            }
-            _ if hints.declared == Some(Kind::Integer) && !has_only_points => {
-                let is_american = self.american.numbers.holds(Kind::Integer);
-                (if is_american { Notation::American } else { Notation::European }, Basis::File)
-            }
-            (_, Shown::Only(file), _) if previous.is_none_or(|previous| previous == file) => (file, Basis::File),
-            (_, Shown::Neither, Some(previous)) => (previous, Basis::OtherFiles),
-            _ => return Err(ambiguous),
+        let (notation, basis) = match evidence.shown() {
+            Shown::Only(own) => (own, Basis::File),
+            Shown::Both => (previous.filter(|_| evidence.ambiguous.is_none())?, Basis::File),
+            Shown::Neither if is_number => choice::of_numbers(&self.american.numbers, example, hints)?,
+            Shown::Neither => choice::of_dates(hints)?,
         };
 
         // `100,200,300` and `1,2` may be lists, and `192.168.100.200` is an address.
         let numbers = &self.tally(notation).numbers;
-        let is_unusual =
-            numbers.scale == 0 || (notation == Notation::European && hints.mark == DecimalMark::LikelyPoint);
+        let is_unusual = numbers.scale == 0 || (notation == Notation::European && hints.mark != DecimalMark::Unknown);
         if !is_number || !numbers.has_formatted || !is_unusual || previous == Some(notation) {
-            return Ok((notation, basis));
+            return Some((notation, basis));
         }
 
         match hints.amounts {
-            Amounts::Declared => Ok((notation, basis)),
-            Amounts::Detected if numbers.has_clear => Ok((notation, basis)),
-            _ => Err(ambiguous),
+            Amounts::Declared => Some((notation, basis)),
+            Amounts::Detected if numbers.has_clear => Some((notation, basis)),
+            _ => None,
         }
     }
 
     /// Whether the numbers have no separator but a point, in a file where that is the usual decimal mark.
     fn has_only_points(&self, hints: &Hints) -> bool {
-        hints.mark == DecimalMark::LikelyPoint && !self.american.numbers.has_formatted
+        hints.mark == DecimalMark::LikelyPoint
+            && hints.file.numbers != Shown::Both
+            && !self.american.numbers.has_formatted
     }
 
     #[inline]
@@ -271,5 +300,6 @@ fn decision(
     }
 
     let currency = tally.numbers.currency.as_ref().map(|(currency, _)| *currency).or(earlier.currency);
-    Decision { column: ColumnType { kind, notation, currency }, doubt, assumption: None }
+    let exclusion = Exclusion { ambiguous: false, rounded: kind == Kind::Double && !tally.numbers.holds(kind) };
+    Decision { column: ColumnType { kind, notation, currency }, doubt, assumption: None, choice: None, exclusion }
 }

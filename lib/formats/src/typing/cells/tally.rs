@@ -10,6 +10,30 @@ use crate::typing::Kind;
 
 /// Cells are rare if there are this many others for each.
 pub(super) const RARE: u64 = 20;
+/// Long numbers are counted up to this many, because comparing one with its double is slow.
+const MAX_LONG_NUMBERS: u64 = 1000;
+
+/// Whether `odd` cells are exceptions among the `regular` ones.
+pub(super) fn are_rare(odd: u64, regular: u64) -> bool {
+    (odd == 1 && regular > 1) || odd * RARE <= regular
+}
+
+/// The number of some cells, and the first of them.
+#[derive(Clone, Debug, Default)]
+struct Counted(u64, Option<Example>);
+
+impl Counted {
+    #[inline]
+    fn add(&mut self, cell: Cell, line: u64) {
+        self.0 += 1;
+        self.1.get_or_insert_with(|| Example::new(cell, line));
+    }
+
+    fn absorb(&mut self, other: Self) {
+        self.0 += other.0;
+        self.1 = self.1.take().or(other.1);
+    }
+}
 
 /// Cells that one type can hold together, or that stay text for the same reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +72,12 @@ impl Group {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Numbers {
     exceeds_integer: bool,
-    exceeds_double: bool,
+    /// Those that a double would round.
+    long: Counted,
+    /// Those of them that are no 64-bit integers either.
+    very_long: Counted,
+    /// The first with the most decimal places.
+    finest: Counted,
     whole_digits: i32,
     pub scale: i32,
     has_plain: bool,
@@ -66,9 +95,15 @@ impl Numbers {
     #[inline]
     fn add(&mut self, number: &Number, style: Style, cell: Cell, line: u64) {
         self.exceeds_integer |= number.integer().is_none();
-        self.exceeds_double = self.exceeds_double || !number.is_double();
+        if self.long.0 < MAX_LONG_NUMBERS && !number.is_double() {
+            self.add_long(number, cell, line);
+        }
+
         self.whole_digits = self.whole_digits.max(number.digits - number.scale);
-        self.scale = self.scale.max(number.scale);
+        if number.scale > self.scale {
+            self.scale = number.scale;
+            self.finest = Counted(1, Some(Example::new(cell, line)));
+        }
 
         self.has_formatted |= style != Style::Plain;
         match style {
@@ -84,6 +119,14 @@ impl Numbers {
         }
     }
 
+    #[cold]
+    fn add_long(&mut self, number: &Number, cell: Cell, line: u64) {
+        self.long.add(cell, line);
+        if number.integer().is_none() {
+            self.very_long.add(cell, line);
+        }
+    }
+
     fn add_currency(&mut self, currency: Currency, example: impl FnOnce() -> Example) {
         match &self.currency {
             None => self.currency = Some((currency, example())),
@@ -94,7 +137,7 @@ impl Numbers {
 
     fn absorb(&mut self, other: Self) {
         self.exceeds_integer |= other.exceeds_integer;
-        self.exceeds_double |= other.exceeds_double;
+        self.long.absorb(other.long);
         self.whole_digits = self.whole_digits.max(other.whole_digits);
         self.scale = self.scale.max(other.scale);
 
@@ -113,7 +156,7 @@ impl Numbers {
     pub(super) fn holds(&self, kind: Kind) -> bool {
         match kind {
             Kind::Integer => !self.exceeds_integer,
-            Kind::Double => !self.exceeds_double,
+            Kind::Double => self.long.0 == 0,
             Kind::Decimal(scale) => {
                 self.scale <= i32::from(scale) && self.whole_digits + i32::from(scale) <= MAX_DIGITS
             }
@@ -139,9 +182,9 @@ pub(super) struct Tally {
     pub typed: u64,
     pub untyped: u64,
     /// The size and the first cell of each [`Group`].
-    groups: [(u64, Option<Example>); GROUPS],
+    groups: [Counted; GROUPS],
     pub numbers: Numbers,
-    has_timestamp: bool,
+    timestamps: Counted,
     sum: f64,
     last_number: f64,
 }
@@ -158,10 +201,11 @@ impl Tally {
                 self.last_number = number.double;
                 Group::Number
             }
-            Meaning::Time(kind, _) => {
-                self.has_timestamp |= *kind == Kind::LocalTimestamp;
-                Group::of_kind(*kind).unwrap_or(Group::Text)
+            Meaning::Time(Kind::LocalTimestamp, _) => {
+                self.timestamps.add(cell, line);
+                Group::Local
             }
+            Meaning::Time(kind, _) => Group::of_kind(*kind).unwrap_or(Group::Text),
             Meaning::Boolean(_) => Group::Boolean,
             Meaning::UnreadDate => Group::UnreadDate,
             Meaning::UnreadAmount => Group::UnreadAmount,
@@ -175,25 +219,22 @@ impl Tally {
         } else {
             self.untyped += 1;
         }
-        let (count, first) = &mut self.groups[group as usize];
-        *count += 1;
-        first.get_or_insert_with(|| Example::new(cell, line));
+        self.groups[group as usize].add(cell, line);
     }
 
     /// Adds the cells of the same column in another file.
     pub(super) fn absorb(&mut self, other: Self) {
         self.typed += other.typed;
         self.untyped += other.untyped;
-        self.has_timestamp |= other.has_timestamp;
+        self.timestamps.absorb(other.timestamps);
         self.numbers.absorb(other.numbers);
 
-        for ((count, first), (more, example)) in self.groups.iter_mut().zip(other.groups) {
-            *count += more;
-            *first = first.take().or(example);
+        for (own, more) in self.groups.iter_mut().zip(other.groups) {
+            own.absorb(more);
         }
     }
 
-    fn count(&self, group: Group) -> u64 {
+    pub(super) fn count(&self, group: Group) -> u64 {
         self.groups[group as usize].0
     }
 
@@ -227,11 +268,36 @@ impl Tally {
             }
         }
 
+        if expected == Some(main)
+            && let Some((kind, Counted(precise, Some(example)))) = self.too_precise(hints)
+        {
+            let cells = precise + self.cells_outside(&[main]).map_or(0, |others| others.cells);
+            return (kind, Some(Doubt { reason: TextReason::TooPrecise, example: example.clone(), cells }));
+        }
+
         let Some(kind) = self.kind_of(main, preferred) else { return (Kind::Text, None) };
         match self.cells_outside(&[main]) {
             None => (kind, None),
             Some(odd) if self.may_move(odd.cells, main, expected == Some(main), hints) => (kind, Some(odd)),
             Some(_) => self.as_text(),
+        }
+    }
+
+    /// The type that the target's column can keep, and the cells that are too precise for it. A type that held those too
+    /// would take all others to a second column.
+    fn too_precise(&self, hints: &Hints) -> Option<(Kind, &Counted)> {
+        let sent = hints.previous.filter(|_| hints.is_sent && hints.allows_odd_cells())?.kind;
+        let Numbers { long, very_long, finest, scale, whole_digits, .. } = &self.numbers;
+
+        match sent {
+            Kind::Integer if *scale == 0 => Some((sent, very_long)),
+            Kind::Integer if long.0 == very_long.0 => Some((Kind::Double, long)),
+            Kind::Double => Some((sent, long)),
+            Kind::Decimal(places) if *scale > i32::from(places) && whole_digits + i32::from(places) <= MAX_DIGITS => {
+                Some((sent, finest))
+            }
+            Kind::Date if self.timestamps.0 * 2 <= self.count(Group::Local) => Some((sent, &self.timestamps)),
+            _ => None,
         }
     }
 
@@ -243,7 +309,9 @@ impl Tally {
                 let kinds = [Kind::Integer, Kind::Double, decimal];
                 preferred.into_iter().chain(kinds).find(|kind| self.numbers.holds(*kind))
             }
-            Group::Local if self.has_timestamp || preferred == Some(Kind::LocalTimestamp) => Some(Kind::LocalTimestamp),
+            Group::Local if self.timestamps.0 > 0 || preferred == Some(Kind::LocalTimestamp) => {
+                Some(Kind::LocalTimestamp)
+            }
             Group::Local => Some(Kind::Date),
             Group::Instant => Some(Kind::Instant),
             Group::Time => Some(Kind::Time),
@@ -255,7 +323,7 @@ impl Tally {
     /// Whether the `odd` cells outside `main` are exceptions. Otherwise they show that the column has strings, such as
     /// house numbers or postal codes.
     fn may_move(&self, odd: u64, main: Group, is_expected: bool, hints: &Hints) -> bool {
-        if hints.declared.is_some() || hints.keeps_cells_together {
+        if !hints.allows_odd_cells() {
             return false;
         }
 
@@ -268,7 +336,7 @@ impl Tally {
         if is_expected && hints.is_sent && regular > 0 {
             return true;
         }
-        self.count(Group::Code) == 0 && ((odd == 1 && regular > 1) || odd * RARE <= regular)
+        self.count(Group::Code) == 0 && are_rare(odd, regular)
     }
 
     /// Text, with a reason if the column looks typed.
@@ -282,14 +350,14 @@ impl Tally {
     fn cells_outside(&self, regular: &[Group]) -> Option<Doubt> {
         let is_other = |index: &usize| regular.iter().all(|group| *group as usize != *index);
         let others = || (0..GROUPS).filter(is_other).map(|index| &self.groups[index]);
-        let cells = others().map(|(count, _)| count).sum();
-        let first = others().filter_map(|(_, first)| first.as_ref()).min_by_key(|example| example.line)?;
+        let cells = others().map(|Counted(count, _)| count).sum();
+        let first = others().filter_map(|Counted(_, first)| first.as_ref()).min_by_key(|example| example.line)?;
 
         // Some words among them, such as `Pending`, could move once the others are read.
         for (group, reason) in
             [(Group::UnreadDate, TextReason::AmbiguousDate), (Group::UnreadAmount, TextReason::UnreadAmount)]
         {
-            if let (count, Some(example)) = &self.groups[group as usize]
+            if let Counted(count, Some(example)) = &self.groups[group as usize]
                 && count + self.count(Group::Word).min(*count) == cells
             {
                 return Some(Doubt { reason, example: example.clone(), cells });

@@ -14,7 +14,9 @@ fn decide(cells: &str, hints: Hints) -> (Decision, Vec<Value>) {
     cells.clone().for_each(|cell| profile.add(&parser, cell, 1));
     let decision = profile.decide(&hints);
 
-    let values: Vec<_> = cells.clone().map(|cell| parser.value(cell, decision.column)).collect();
+    let Decision { column, exclusion, .. } = decision;
+    let value = |cell| parser.value(cell, column).filter(|_| !parser.excludes(cell, column, exclusion));
+    let values: Vec<_> = cells.clone().map(value).collect();
     let odd = values.iter().filter(|value| value.is_none()).count() as u64;
     assert_eq!(odd, decision.doubt.as_ref().filter(|_| decision.has_odd_cells()).map_or(0, |doubt| doubt.cells));
 
@@ -70,6 +72,9 @@ fn codes_and_ambiguous_cells_stay_text() {
         ("1,234", LikelyPoint, Some(AmbiguousNumber)),
         ("1,2|3", LikelyPoint, Some(AmbiguousNumber)),
         ("1.234|5", Unknown, Some(AmbiguousNumber)),
+        ("1.234|5", Unstated, Some(AmbiguousNumber)),
+        ("+1.234", Unknown, Some(AmbiguousNumber)),
+        ("+1,234", Unknown, Some(AmbiguousNumber)),
         ("192.168.100.200", Unknown, Some(AmbiguousNumber)),
         ("12|12a|7|7b", LikelyPoint, Some(OddCells)),
         ("$5.00|$1,200.00", LikelyPoint, Some(UnreadAmount)),
@@ -103,6 +108,24 @@ fn an_odd_cell_leaves_the_others_their_type() {
 }
 
 #[test]
+fn a_cell_that_does_not_fit_the_targets_column_moves_alone() {
+    for (kind, odd, regular, value) in [
+        (Kind::Double, "0.333333333333333333333", "10.25", Value::Float64(10.25)),
+        (Kind::Integer, "18446744073709551615", "7", Value::Int64(7)),
+        (Kind::Integer, "1,234", "700", Value::Int64(700)),
+        (Kind::Integer, "1.234", "700", Value::Int64(700)),
+        (Kind::Decimal(1), "0.25", "0.5", decimal_value(5)),
+        (Kind::Date, "1970-01-01 09:00:00", "1970-01-02", Value::Int32(1)),
+        (Kind::Date, "02/03/1970", "1970-01-02", Value::Int32(1)),
+    ] {
+        let previous = Some(ColumnType { kind, ..ColumnType::TEXT });
+        let hints = Hints { previous, is_sent: true, ..with_amounts(DecimalMark::Unknown) };
+
+        assert_eq!(decide(&format!("{odd}|{regular}"), hints).1, [Value::string(odd), value]);
+    }
+}
+
+#[test]
 fn amounts_are_read_where_the_column_is_unambiguous() {
     for (cells, expected) in [
         ("$1,234.50|-$5|($7.25)|$.50|0", &[1234.5, -5.0, -7.25, 0.5, 0.0][..]),
@@ -127,6 +150,7 @@ fn doubtful_amounts_stay_text() {
     for (cells, reason) in [
         ("$5.00|€5.00", Some(MixedCurrencies)),
         ("€1.234|€2.500", Some(AmbiguousNumber)),
+        ("1,659 $|1,712 $", Some(AmbiguousNumber)),
         ("1,234|2,500", Some(AmbiguousNumber)),
         ("100,200,300", Some(AmbiguousNumber)),
         ("10.100.200.123", Some(AmbiguousNumber)),
