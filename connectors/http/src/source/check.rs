@@ -3,7 +3,7 @@
 
 use super::{
     config::{Dialect, Settings},
-    detection::{Detection, detect},
+    detection::{Detection, detect, web_page},
     response,
     task::now_ms,
 };
@@ -71,6 +71,10 @@ fn found(dialect: Dialect, config: &Config, transient: bool) -> Vec<KeyError> {
     }
     let has_error = settings.classifier.classify(&response, false, SystemTime::now()).meaning != Meaning::Success;
     let rows = response::text(&response.headers, &response.body).and_then(|body| {
+        if let Some(report) = web_page(&settings, &body) {
+            return Ok(Some(report.message));
+        }
+
         let found = settings.reading.rows(&body)?;
         Ok(
             if has_error
@@ -79,7 +83,7 @@ fn found(dialect: Dialect, config: &Config, transient: bool) -> Vec<KeyError> {
                 Some("it reports an error instead of records; check the credentials and the request".to_owned())
             } else if found.missing {
                 Some("it has no records at the expected location; check the JSON pointer".to_owned())
-            } else if let Detection::Ambiguous(report) = detect(&settings, &response.headers, &body, false) {
+            } else if let Detection::Ambiguous(report) = detect(&settings, &call.url, &response.headers, &body, false) {
                 Some(report.message)
             } else {
                 None

@@ -5,8 +5,9 @@
 use super::{
     config::Settings,
     layout::{KEY, LIST, Layout, MODE, PARAM, POINTER, PagingKeys, START},
-    paging::{self, is_url},
+    paging::is_url,
     response::{Format, Reading, Span},
+    signs::{self, Signs, is_among, is_usual_size, plain_name},
 };
 use crate::{
     classify::hints,
@@ -15,11 +16,17 @@ use crate::{
 };
 use levada_connector_api::Diagnostic;
 use levada_connector_support::wrapped_list::{self, Choice, List};
-use reqwest::header::HeaderMap;
+use reqwest::{
+    Url,
+    header::{CONTENT_RANGE, HeaderMap},
+};
 use serde_json::value::RawValue;
 
 /// Where records commonly have their key, in the order of preference.
-const KEYS: [&str; 9] = ["/id", "/_id", "/Id", "/ID", "/uuid", "/gid", "/uid", "/sid", "/pk"];
+const KEYS: [&str; 10] = ["/id", "/_id", "/Id", "/ID", "/uuid", "/gid", "/uid", "/sid", "/pk", "/rowid"];
+/// The plain names of the parameters that number a page, and of those that count the records before it.
+const PAGE_PARAMETERS: &str = "page pagenumber pagenum pageno pageindex paginationpage";
+const OFFSET_PARAMETERS: &str = "offset skip startat pageoffset paginationstart";
 /// The lists that are examined (invariant 9), and those that a message names.
 const MAX_LISTS: usize = 100;
 const MAX_NAMED_LISTS: usize = 5;
@@ -36,10 +43,20 @@ pub(super) enum Detection {
 }
 
 /// Examines a successful response. Only the first page of a pass can show the pagination.
-pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_first_page: bool) -> Detection {
+pub(super) fn detect(
+    settings: &Settings,
+    url: &Url,
+    headers: &HeaderMap,
+    body: &str,
+    is_first_page: bool,
+) -> Detection {
     let open = &settings.undetected;
     if !open.list && !open.key && open.paging.is_none() {
         return Detection::Found(Layout::default());
+    }
+
+    if let Some(report) = web_page(settings, body) {
+        return Detection::Ambiguous(Box::new(report));
     }
 
     let mut layout = Layout::default();
@@ -50,8 +67,7 @@ pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_fi
     let root = found.root.unwrap_or(RawValue::NULL);
 
     if open.list && reading.format == Format::Json {
-        let has_next_page = paging::link(headers).is_some() || hints::next_page(root).is_some();
-        match find_list(root, &reading, has_next_page) {
+        match find_list(root, &reading, headers) {
             Ok(Some(list)) => reading.list = list,
             Ok(None) => return Detection::Empty,
             Err(report) => return Detection::Ambiguous(report),
@@ -62,10 +78,7 @@ pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_fi
     let rows = reading.rows(body).map(|found| found.rows).unwrap_or_default();
     if open.key && !rows.is_empty() {
         let Some(key) = find_key(body, &rows) else {
-            let message = "the records have no id, so the source cannot follow their changes; set record.key.pointer \
-                           to the field that identifies a record, or record.pointer if they are not the records";
-            let report = Diagnostic::stalled(message).with_kind(UNIDENTIFIED_RECORDS).with_key(KEY);
-            return Detection::Ambiguous(Box::new(report));
+            return Detection::Ambiguous(Box::new(without_key(body, &rows)));
         };
         layout.set(KEY, key);
     }
@@ -73,40 +86,76 @@ pub(super) fn detect(settings: &Settings, headers: &HeaderMap, body: &str, is_fi
     // The members of a body that is itself the record are data.
     let is_record = reading.list.is_root() && root.get().starts_with('{');
     if let Some(given) = open.paging.as_ref().filter(|_| is_first_page && !is_record) {
-        let first = FirstPage { headers, root, parent: reading.list.parent(), count: rows.len() as u64 };
+        let count = rows.len() as u64;
+        let signs = Signs::new(headers, Some(root), &reading.list).with_records(count, url);
+        let first = FirstPage { url, headers, root, signs, count };
         layout.extend(first.paging(given).unwrap_or_default());
     }
     Detection::Found(layout)
 }
 
+/// The report for a URL that leads to a page for people, while the list has yet to be found.
+pub(super) fn web_page(settings: &Settings, body: &str) -> Option<Diagnostic> {
+    if !settings.undetected.list || settings.reading.format != Format::Json || !hints::is_web_page(body.as_bytes()) {
+        return None;
+    }
+
+    let message = "the server sends a web page; set url to the address of the list as JSON";
+    Some(Diagnostic::stalled(message).with_kind(MISSED_RECORDS).with_key("url"))
+}
+
+fn without_key(body: &str, rows: &[Span]) -> Diagnostic {
+    if rows.iter().all(|row| row.text(body).starts_with('[')) {
+        let message = "the records are arrays, so their fields have no names; set url to request objects, which \
+                       Datasette does with the parameter _shape=objects";
+        return Diagnostic::stalled(message).with_kind(UNIDENTIFIED_RECORDS).with_key("url");
+    }
+
+    let message = "the records have no id, so the source cannot follow their changes; set record.key.pointer to the \
+                   field that identifies a record, or record.pointer if they are not the records";
+    Diagnostic::stalled(message).with_kind(UNIDENTIFIED_RECORDS).with_key(KEY)
+}
+
 /// The pointer to the records; `None` if there are none. A filter may leave a page empty that has a next one.
-fn find_list(root: &RawValue, reading: &Reading, has_next_page: bool) -> Result<Option<Pointer>, Box<Diagnostic>> {
+fn find_list(root: &RawValue, reading: &Reading, headers: &HeaderMap) -> Result<Option<Pointer>, Box<Diagnostic>> {
+    let has_link = signs::link(headers).is_some();
+    let signs = |path: &[String]| Signs::new(headers, Some(root), &Pointer::new(path.to_vec()));
+    let has_next_page = |path: &[String]| has_link || signs(path).next_page().is_some();
+    let has_more = |path: &[String]| has_next_page(path) || signs(path).total().is_some();
+    let has_records = |list: &List| !list.is_empty || has_more(&list.path);
+
     if let Some(mut list) = items(root) {
-        return Ok((list.next().is_some() || has_next_page).then(Pointer::default));
+        return Ok((list.next().is_some() || has_more(&[])).then(Pointer::default));
     }
     if members(root).next().is_none() {
         return Ok(None);
     }
 
-    match wrapped(root, reading) {
-        Choice::Record => Ok(Some(Pointer::default())),
-        Choice::List(list) if list.is_empty && !has_next_page => Ok(None),
-        Choice::List(list) => Ok(Some(Pointer::new(list.path))),
-        Choice::Ambiguous(lists) if lists.iter().all(|list| list.is_empty) => Ok(None),
-        Choice::Ambiguous(lists) => {
-            let message = format!(
-                "it is not clear where the response has its records; set record.pointer to {}, or to / if the response \
-                 is one record",
-                pointers(&lists)
-            );
-            Err(Box::new(Diagnostic::stalled(message).with_kind(MISSED_RECORDS).with_key(LIST)))
-        }
+    let candidates = match wrapped(root, has_id(root, reading)) {
+        Choice::List(list) => return Ok(has_records(&list).then(|| Pointer::new(list.path))),
+        Choice::Ambiguous(lists) => lists,
+        // The id of a body that has a next page may be that of the request.
+        Choice::Record => match wrapped(root, !has_next_page(&[])) {
+            Choice::Record => return Ok(Some(Pointer::default())),
+            Choice::List(list) => vec![list],
+            Choice::Ambiguous(lists) => lists,
+        },
+    };
+    if !candidates.iter().any(has_records) {
+        return Ok(None);
     }
+
+    let message = format!(
+        "it is not clear where the response has its records; set record.pointer to {}, or to / if the response is one \
+         record",
+        pointers(&candidates)
+    );
+    Err(Box::new(Diagnostic::stalled(message).with_kind(MISSED_RECORDS).with_key(LIST)))
 }
 
 /// The report for a body that is read as one record, although it wraps a list.
 pub(super) fn unread_list(root: &RawValue, reading: &Reading) -> Option<Diagnostic> {
-    let list = match wrapped(root, reading) {
+    let list = match wrapped(root, has_id(root, reading)) {
         Choice::List(list) if !list.is_empty => list.pointer(),
         _ => return None,
     };
@@ -115,8 +164,8 @@ pub(super) fn unread_list(root: &RawValue, reading: &Reading) -> Option<Diagnost
         "the whole response is written as one record, although it has a list; set record.pointer={list}, or use \
          preset=table, which also finds further pages. To keep one record, set record.pointer=/"
     );
-    let report =
-        if hints::next_page(root).is_some() { Diagnostic::degraded(message) } else { Diagnostic::note(message) };
+    let has_next_page = Signs::new(&HeaderMap::new(), Some(root), &reading.list).next_page().is_some();
+    let report = if has_next_page { Diagnostic::degraded(message) } else { Diagnostic::note(message) };
     Some(report.with_kind(MISSED_RECORDS).with_key(LIST))
 }
 
@@ -124,18 +173,30 @@ fn pointers(lists: &[List]) -> String {
     lists.iter().take(MAX_NAMED_LISTS).map(List::pointer).collect::<Vec<_>>().join(" or ")
 }
 
-fn wrapped(root: &RawValue, reading: &Reading) -> Choice {
-    let has_id = match &reading.key {
+fn has_id(root: &RawValue, reading: &Reading) -> bool {
+    match &reading.key {
         Some(key) => key.text(root).is_some(),
         None => KEYS.iter().any(|key| text_at(key, root).is_some()),
-    };
+    }
+}
 
+fn wrapped(root: &RawValue, has_id: bool) -> Choice {
     let mut lists = Vec::new();
-    collect_lists(root, &mut Vec::new(), &mut lists);
+    collect_lists(root, '{', &mut Vec::new(), &mut lists);
+
+    // Rows may be arrays too. If they were overlooked, another list beside them would be read in their place.
+    if !has_id {
+        let mut tables = Vec::new();
+        collect_lists(root, '[', &mut Vec::new(), &mut tables);
+
+        let has_objects = lists.iter().any(|list| !list.is_empty);
+        lists.extend(tables.into_iter().filter(|table| !table.is_empty && (table.has_usual_name() || !has_objects)));
+    }
     wrapped_list::choose(lists, has_id)
 }
 
-fn collect_lists(object: &RawValue, path: &mut Vec<String>, lists: &mut Vec<List>) {
+/// Collects the lists that are empty, or whose first item begins with `bracket`.
+fn collect_lists(object: &RawValue, bracket: char, path: &mut Vec<String>, lists: &mut Vec<List>) {
     for (name, value) in members(object) {
         if lists.len() >= MAX_LISTS {
             return;
@@ -144,8 +205,10 @@ fn collect_lists(object: &RawValue, path: &mut Vec<String>, lists: &mut Vec<List
         path.push(name);
         match items(value).map(|mut items| items.next()) {
             Some(None) => lists.push(List { path: path.clone(), is_empty: true }),
-            Some(Some(item)) if item.get().starts_with('{') => lists.push(List { path: path.clone(), is_empty: false }),
-            None if path.len() < wrapped_list::MAX_DEPTH => collect_lists(value, path, lists),
+            Some(Some(item)) if item.get().starts_with(bracket) => {
+                lists.push(List { path: path.clone(), is_empty: false });
+            }
+            None if path.len() < wrapped_list::MAX_DEPTH => collect_lists(value, bracket, path, lists),
             _ => {}
         }
         path.pop();
@@ -163,10 +226,10 @@ fn find_key(body: &str, rows: &[Span]) -> Option<&'static str> {
 
 /// The first page of a list.
 struct FirstPage<'a> {
+    url: &'a Url,
     headers: &'a HeaderMap,
     root: &'a RawValue,
-    /// The object that has the list, if that is not the root.
-    parent: Option<Pointer>,
+    signs: Signs<'a>,
     count: u64,
 }
 
@@ -177,51 +240,80 @@ impl FirstPage<'_> {
         if let Some(pointer) = &given.pointer {
             return self.follow(pointer);
         }
-        if paging::link(self.headers).is_some() {
+        if signs::link(self.headers).is_some() {
             return Some(layout("link", &[]));
         }
 
-        let is_flagged = self.hint(hints::more_flag).is_some();
-        if let Some(next) = self.hint(hints::next_page).and_then(|pointer| self.follow(&pointer)) {
-            return Some(next);
-        }
-        if is_flagged && let Some(cursor) = self.hint(hints::end_cursor) {
-            return self.follow(&cursor);
+        let signs = &self.signs;
+        let next = signs.next_page();
+        let written = self.written_paging();
+
+        // A number is the next page's own if the pages are known to have numbers, and otherwise a cursor.
+        let has_numbers = written.is_some() || signs.page_count().is_some();
+        let is_numbered = next.is_some_and(|next| next.number().is_some() && (has_numbers || next.pointer.is_none()));
+        if !is_numbered && let Some(keys) = next.and_then(|next| self.follow(next.pointer.as_ref()?)) {
+            return Some(keys);
         }
 
-        let is_counted = self.objects().find_map(|(_, object)| hints::total(object)) > Some(self.count)
-            || self.objects().any(|(_, object)| hints::several_pages(object).is_some())
-            || hints::total_in(self.headers) > Some(self.count);
+        let is_flagged = signs.more_flag().is_some();
+        if is_flagged && let Some(cursor) = signs.end_cursor() {
+            return self.follow(cursor.pointer.as_ref()?);
+        }
+
+        let is_counted = is_numbered || signs.total() > Some(self.count) || signs.page_count().is_some();
+        let shows_end = signs.total().is_some() || signs.is_last_page() || signs.has_null_link();
+        let seems_full = written.is_some() && is_usual_size(self.count) && !shows_end;
         let param = given.param.as_deref().map(str::to_ascii_lowercase);
-        if !is_flagged && !is_counted && param.is_none() {
-            return None;
+        if param.is_none() {
+            if !is_flagged && !is_counted && !seems_full {
+                return None;
+            }
+            if written.is_some() {
+                return written;
+            }
         }
 
-        let is_offset_param =
-            param.is_some_and(|name| ["offset", "skip", "start"].iter().any(|word| name.contains(word)));
-        Some(if let Some(offset) = self.hint(hints::first_offset) {
+        let is_offset = match &param {
+            Some(name) => ["offset", "skip", "start"].iter().any(|word| name.contains(word)),
+            None => self.headers.contains_key(CONTENT_RANGE),
+        };
+        Some(if let Some(offset) = signs.first_offset() {
             layout("offset", &[(PARAM, offset.name())])
-        } else if is_offset_param {
+        } else if is_offset {
             layout("offset", &[])
-        } else if self.objects().any(|(_, object)| hints::is_page_zero(object)) {
+        } else if signs.page_number() == Some(0) {
             layout("page", &[(START, "0")])
-        } else if is_flagged && !is_counted && self.hint(hints::first_page).is_none() && given.param.is_none() {
+        } else if param.is_some() {
+            layout("page", &[])
+        } else if !is_counted && signs.page_number().is_none() {
             // Stripe's lists, and those that imitate them.
             layout("last-record", &[])
         } else {
-            layout("page", &[])
+            layout("page", self.page_parameter().map(|name| (PARAM, name)).as_slice())
         })
     }
 
-    /// The objects that may describe the page, with their pointers.
-    fn objects(&self) -> impl Iterator<Item = (Pointer, &RawValue)> {
-        let nested = self.parent.clone().and_then(|parent| parent.find(self.root).map(|object| (parent, object)));
-        std::iter::once((Pointer::default(), self.root)).chain(nested)
+    /// The keys for a page number or an offset that the URL has already.
+    fn written_paging(&self) -> Option<Layout> {
+        let mut numbers = self.url.query_pairs().filter(|(_, value)| value.parse::<u64>().is_ok());
+        numbers.find_map(|(name, value)| {
+            let plain = plain_name(&name);
+            if is_among(&plain, PAGE_PARAMETERS) {
+                return Some(layout("page", &[(PARAM, &name)]));
+            }
+
+            // Any other start may be a time.
+            let is_offset = is_among(&plain, OFFSET_PARAMETERS) || (plain == "start" && value == "0");
+            is_offset.then(|| layout("offset", &[(PARAM, &name)]))
+        })
     }
 
-    /// The pointer from the root to the member that `find` selects.
-    fn hint(&self, find: impl Fn(&RawValue) -> Option<&'static str>) -> Option<Pointer> {
-        self.objects().find_map(|(prefix, object)| Some(prefix.join(&Pointer::parse(find(object)?).ok()?)))
+    /// The parameter for the page number, if the API follows the conventions of json-server or of Strapi.
+    fn page_parameter(&self) -> Option<&'static str> {
+        if self.url.query_pairs().any(|(name, _)| name == "_limit") {
+            return Some("_page");
+        }
+        (self.signs.several_pages()?.place == "/meta/pagination/pageCount").then_some("pagination[page]")
     }
 
     /// The keys that follow the URL or the cursor at `pointer`.
@@ -263,6 +355,7 @@ fn cursor_parameter(member: &str) -> &str {
         "next_page" | "nextPage" => "page",
         "nextPageToken" => "pageToken",
         "next_page_token" => "page_token",
+        "next_offset" | "nextOffset" => "offset",
         "endCursor" => "after",
         "next_token" | "nextToken" | "NextToken" | "offset" | "after" => member,
         _ => "cursor",

@@ -4,6 +4,7 @@ use super::{
     config::Settings,
     paging::Page,
     response::{Found, Row, Span},
+    signs::Signs,
 };
 use levada_http::{Auth, HttpResponse};
 use reqwest::Url;
@@ -40,11 +41,12 @@ impl<'a> Fetched<'a> {
             _ => None,
         };
 
+        let signs = Signs::new(&self.response.headers, self.found.root, &settings.reading.list);
         Page {
             url: self.url,
             headers: &self.response.headers,
             root: self.found.root,
-            nested: settings.reading.list.parent().and_then(|parent| parent.find(self.found.root?)),
+            signs: signs.with_records(rows.len() as u64, self.url),
             count: rows.len() as u64,
             last,
             now: self.now,

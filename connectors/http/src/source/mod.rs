@@ -31,6 +31,7 @@ mod request;
 mod response;
 mod rounding;
 mod short_pages;
+mod signs;
 mod sync;
 mod tail;
 mod task;

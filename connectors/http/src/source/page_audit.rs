@@ -10,8 +10,9 @@ use super::{
     page_zero::{PageZero, Pages},
     paging::Paging,
     position::Position,
+    signs::is_usual_size,
 };
-use crate::{classify::hints, kinds::UNREAD_PAGES};
+use crate::kinds::UNREAD_PAGES;
 use levada_connector_api::Diagnostic;
 use reqwest::StatusCode;
 use serde_json::Value as Json;
@@ -174,7 +175,7 @@ impl PageAudit {
         let number = paging.page(position).map_or(Some(first), |number| number.parse().ok())?;
 
         let page = fetched.page(settings, &fetched.found.rows);
-        let is_last = page.is_last || page.root.into_iter().chain(page.nested).any(hints::is_last_page);
+        let is_last = page.is_last || page.signs.is_last_page();
         let is_short = page.count > 0 && Some(page.count) < size;
         let may_be_capped = is_short && page.count >= self.largest && !is_last && page.sign_of_more().is_none();
 
@@ -187,12 +188,12 @@ impl PageAudit {
         };
         let next = numbered(paging, &position, Some(number.saturating_add(1)));
 
-        let is_unnumbered = settings.request.position.is_some() && paging.page(&position).is_none();
+        let is_unnumbered = settings.request.omits_first_number() && paging.page(&position).is_none();
         let is_end = is_last || page.count == 0 || (is_short && page.sign_of_more().is_none());
         let place = if is_unnumbered && page.count == 0 {
             // The list is empty, so no page can have been skipped.
             Place::Unknown
-        } else if is_unnumbered && page.root.into_iter().chain(page.nested).any(hints::is_page_zero) {
+        } else if is_unnumbered && page.signs.page_number() == Some(0) {
             Place::Zero
         } else if is_end || page.ends_numbered_pages(number.unsigned_abs()) {
             Place::End
@@ -222,7 +223,7 @@ impl PageAudit {
         let is_at_end = latest.place == Place::End || is_repeated;
         let page = |number| numbered(&settings.paging, &latest.position, number);
         let pages = || Pages {
-            unnumbered: settings.request.position.is_some().then(|| page(None)),
+            unnumbered: settings.request.omits_first_number().then(|| page(None)),
             zero: page(Some(0)),
             one: page(Some(1)),
             is_at_end,
@@ -256,7 +257,7 @@ impl PageAudit {
             let report = Diagnostic::note(message).with_kind(UNREAD_PAGES).with_key("pagination.param");
 
             // Some servers repeat the only page of a short list. A typical page size makes that unlikely.
-            let seems_full = next.count().is_multiple_of(10) || next.count().is_multiple_of(25);
+            let seems_full = is_usual_size(next.count());
             self.ignored = Some(if seems_full { report.observed(latest.requested_at.to_string()) } else { report });
         }
         true

@@ -1,11 +1,13 @@
 //! Where the next page begins. Pure.
 
-use super::{error::BodyError, marks::Marks, position::Position};
-use crate::{classify::hints, pointer::Pointer};
-use reqwest::{
-    Url,
-    header::{HeaderMap, LINK},
+use super::{
+    error::BodyError,
+    marks::Marks,
+    position::Position,
+    signs::{Signs, link},
 };
+use crate::pointer::Pointer;
+use reqwest::{Url, header::HeaderMap};
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
@@ -31,7 +33,7 @@ pub(super) enum Paging {
     },
     /// By a cursor in the response.
     Cursor(Pointer),
-    /// By the URL in a header `Link: <...>; rel="next"`.
+    /// By the URL in a header `Link: <...>; rel="next"` or `Next-Page`.
     Link,
     /// By a URL in the response.
     NextUrl(Pointer),
@@ -78,7 +80,7 @@ impl Window {
     pub(super) fn halved(&self, position: &Position, page: &Page<'_>) -> Result<Option<Position>, BodyError> {
         let is_truncated = !page.is_last
             && self.is_unpaged(position, page)
-            && (self.size == Some(page.count) || page.hint(hints::more_flag).is_some());
+            && (self.size == Some(page.count) || page.signs.more_flag().is_some());
         let Some((start, end)) = self.bounds(position, page.now).filter(|_| is_truncated) else { return Ok(None) };
         let length = end.saturating_sub(start);
         if length <= MIN_WINDOW_MS {
@@ -89,12 +91,12 @@ impl Window {
 
     /// Where the page that ends a window announces a further one, as with a wrong `pagination.pointer`. `before` is the number
     /// of the window's records on earlier pages.
-    pub(super) fn unread_page(
+    pub(super) fn unread_page<'a>(
         &self,
         position: &Position,
-        page: &Page<'_>,
+        page: &'a Page<'_>,
         before: Option<u64>,
-    ) -> Option<&'static str> {
+    ) -> Option<&'a str> {
         if matches!(self.pages(), Paging::Single) || !matches!(self.next_page(position, page), Ok(None)) {
             return None;
         }
@@ -118,8 +120,8 @@ pub(super) struct Page<'a> {
     pub headers: &'a HeaderMap,
     /// The body, if it is JSON.
     pub root: Option<&'a RawValue>,
-    /// The object that has the list of records, if it is nested in the body.
-    pub nested: Option<&'a RawValue>,
+    /// What it says about the rest of the list.
+    pub signs: Signs<'a>,
     /// The number of its records, including those that were already emitted.
     pub count: u64,
     /// The page's last record, if it is JSON.
@@ -134,29 +136,15 @@ pub(super) struct Page<'a> {
 
 impl Page<'_> {
     /// Where the response announces a further page.
-    pub(super) fn sign_of_more(&self) -> Option<&'static str> {
-        link(self.headers).map(|_| "its Link header").or_else(|| self.hint(hints::next_page))
+    pub(super) fn sign_of_more(&self) -> Option<&str> {
+        let named = self.signs.next_page().map(|sign| sign.place.as_str());
+        named.or_else(|| link(self.headers).map(|_| "its Link header"))
     }
 
     /// Whether the response says that the list ends with this page, which is the `count`th.
     pub(super) fn ends_numbered_pages(&self, count: u64) -> bool {
         let total = self.headers.get("x-wp-totalpages").and_then(|total| total.to_str().ok()?.parse::<u64>().ok());
-        total == Some(count) || (self.root.is_some_and(hints::has_null_link) && self.sign_of_more().is_none())
-    }
-
-    /// The number of records in the whole list, if the response states it.
-    pub(super) fn total(&self) -> Option<u64> {
-        self.root.into_iter().chain(self.nested).find_map(hints::total).or_else(|| hints::total_in(self.headers))
-    }
-
-    /// The number of pages, if the body states that there are several.
-    pub(super) fn page_count(&self) -> Option<u64> {
-        self.root.into_iter().chain(self.nested).find_map(hints::page_count)
-    }
-
-    /// Looks for a member in the body, and beside the list of records.
-    fn hint(&self, find: impl Fn(&RawValue) -> Option<&'static str>) -> Option<&'static str> {
-        self.root.into_iter().chain(self.nested).find_map(find)
+        total == Some(count) || (self.signs.has_null_link() && self.sign_of_more().is_none())
     }
 }
 
@@ -236,16 +224,20 @@ impl Paging {
 
     /// Where the page that seemed to be the last announces a further one. `before` is the number of records on earlier
     /// pages, if it can be compared with a total.
-    pub(super) fn unread_page(&self, page: &Page<'_>, is_first: bool, before: Option<u64>) -> Option<&'static str> {
+    pub(super) fn unread_page<'a>(&self, page: &'a Page<'_>, is_first: bool, before: Option<u64>) -> Option<&'a str> {
         if page.is_last {
             return None;
         }
 
         // The last page may name a next one all the same: as a cursor to resume at, or as its own number plus one.
         let is_next_a_sign = matches!(self, Self::Link) || is_first && (page.count > 0 || self.has_urls());
-        let sign = if is_next_a_sign { page.sign_of_more() } else { page.hint(hints::more_flag) };
-        sign.or_else(|| if is_first { page.hint(hints::several_pages) } else { None })
-            .or_else(|| page.hint(|object| hints::larger_total(object, before? + page.count)))
+        if is_next_a_sign && let Some(place) = page.sign_of_more() {
+            return Some(place);
+        }
+
+        let pages = if is_first { page.signs.several_pages() } else { None };
+        let sign = page.signs.more_flag().or(pages).or_else(|| page.signs.larger_total(before? + page.count))?;
+        Some(&sign.place)
     }
 
     /// The position at the end of the numbered page before `position`.
@@ -308,24 +300,10 @@ fn resolve(page: &Page<'_>, text: &str) -> Result<String, BodyError> {
     Ok(url.into())
 }
 
-/// The URL of `Link: <URL>; rel="next"`.
-pub(super) fn link(headers: &HeaderMap) -> Option<String> {
-    // A quoted title may have characters outside ASCII, which `to_str` rejects.
-    let values = headers.get_all(LINK).iter().filter_map(|value| std::str::from_utf8(value.as_bytes()).ok());
-    values.flat_map(|value| value.split('<').skip(1)).find_map(|entry| {
-        let (url, attributes) = entry.split_once('>')?;
-        let mut attributes = attributes.split([';', ',']).filter_map(|attribute| attribute.split_once('='));
-        let is_next = attributes.any(|(name, value)| {
-            let mut relations = value.trim().trim_matches('"').split_ascii_whitespace();
-            name.trim().eq_ignore_ascii_case("rel") && relations.any(|relation| relation.eq_ignore_ascii_case("next"))
-        });
-        is_next.then(|| url.to_owned())
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use reqwest::header::LINK;
 
     fn at(at: &str, taken: u64, previous: u64) -> Position {
         let at = Some(at.to_owned()).filter(|at| !at.is_empty());
@@ -340,7 +318,7 @@ mod tests {
             url: &url,
             headers: &headers,
             root,
-            nested: None,
+            signs: Signs::default(),
             count,
             last: root,
             now: 1000,
@@ -384,7 +362,7 @@ mod tests {
             url: &url,
             headers: &HeaderMap::new(),
             root: Some(root),
-            nested: None,
+            signs: Signs::default(),
             count: 1,
             last: None,
             now: 0,

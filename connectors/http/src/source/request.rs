@@ -54,6 +54,18 @@ impl RequestTemplate {
         texts.any(|text| text.variables().any(|name| names.contains(&name)))
     }
 
+    /// The value that the configured URL or parameters give the position's parameter.
+    pub(super) fn written_position(&self) -> Option<String> {
+        let parameter = self.position.as_ref()?;
+        let url = self.url(&Variables::new(), &Paging::Single).ok()?;
+        url.query_pairs().find(|(name, _)| name == parameter).map(|(_, value)| value.into_owned())
+    }
+
+    /// Whether the first page is requested without its number, which many endpoints reject.
+    pub(super) fn omits_first_number(&self) -> bool {
+        self.position.is_some() && self.written_position().is_none()
+    }
+
     /// The request for a position; `None` while a window is still empty. `fixed` has the constant variables.
     pub(super) fn call(
         &self,
@@ -68,9 +80,8 @@ impl RequestTemplate {
         let mut variables = fixed.clone();
         variables.extend(position.named.iter().cloned());
         variables.extend(at.map(|at| ("offset".to_owned(), at.clone())));
-        // The parameter is omitted for the first page, but a placeholder needs a value.
         if let Paging::Page { first, .. } | Paging::Count { first } = paging.pages()
-            && self.mentions(&["offset"])
+            && !self.omits_first_number()
         {
             variables.entry("offset".to_owned()).or_insert_with(|| first.to_string());
         }
@@ -100,27 +111,39 @@ impl RequestTemplate {
 
     pub(super) fn url(&self, variables: &Variables, paging: &Paging) -> Result<Url, RequestError> {
         let mut url = Url::parse(&self.url.fill(variables, true)).map_err(RequestError::Url)?;
-        let mut more: Vec<(&str, String)> =
-            self.parameters.iter().map(|(name, text)| (name.as_str(), text.fill(variables, false))).collect();
+        for (name, text) in &self.parameters {
+            url.query_pairs_mut().append_pair(name, &text.fill(variables, false));
+        }
+
         if let (Some(name), Some(at)) = (&self.position, variables.get("offset")) {
-            more.push((name, at.clone()));
+            replace_parameter(&mut url, name, at);
         }
         if let (Some(name), Some(watermark)) = (&self.watermark, variables.get(WATERMARK)) {
-            more.push((name, watermark.clone()));
+            // A filter may be repeated, as for an upper bound.
+            url.query_pairs_mut().append_pair(name, watermark);
         }
         if let Some((name, size)) = &self.size {
-            more.push((name, size.to_string()));
+            replace_parameter(&mut url, name, &size.to_string());
         }
         if matches!(paging, Paging::Window(_)) && !self.mentions(&["from", "to"]) {
             for (name, variable) in [(&self.window.0, "from"), (&self.window.1, "to")] {
-                more.extend(variables.get(variable).map(|value| (name.as_str(), value.clone())));
+                if let Some(value) = variables.get(variable) {
+                    replace_parameter(&mut url, name, value);
+                }
             }
-        }
-        if !more.is_empty() {
-            url.query_pairs_mut().extend_pairs(more);
         }
         Ok(url)
     }
+}
+
+/// Servers disagree on what a repeated parameter means. The other parameters keep their encoding.
+fn replace_parameter(url: &mut Url, name: &str, value: &str) {
+    let written = url.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    let others = written.zip(url.query_pairs()).filter(|(_, (other, _))| other != name);
+    let query = others.map(|(pair, _)| pair).collect::<Vec<_>>().join("&");
+
+    url.set_query(Some(&query));
+    url.query_pairs_mut().append_pair(name, value);
 }
 
 impl TimeForm {

@@ -30,7 +30,7 @@ use levada_connector_api::{
 };
 use levada_connector_support::table;
 use levada_http::{Call, CallError, HttpClient, HttpResponse, shown};
-use reqwest::StatusCode;
+use reqwest::{StatusCode, Url};
 use std::{
     collections::HashSet,
     pin::Pin,
@@ -338,7 +338,7 @@ impl Running {
         mut result: Result<HttpResponse, CallError>,
     ) -> Result<Option<PendingPage>> {
         if let Ok(response) = &mut result
-            && !self.detect(response)?
+            && !self.detect(&in_flight.call.url, response)?
         {
             self.report();
             return Ok(None);
@@ -357,8 +357,8 @@ impl Running {
         taken
     }
 
-    /// Completes the settings with what a response shows. Returns false if it cannot be read without the user's help.
-    fn detect(&mut self, response: &mut HttpResponse) -> Result<bool> {
+    /// Completes the settings with what a response shows. Returns false if the response is not to be read.
+    fn detect(&mut self, url: &Url, response: &mut HttpResponse) -> Result<bool> {
         let Some(reader) = self.readers.first_mut() else { return Ok(true) };
         let Progress::Sync(passes) = &mut reader.progress else { return Ok(true) };
 
@@ -377,11 +377,18 @@ impl Running {
             return Ok(true);
         }
 
-        match detection::detect(&self.settings, &response.headers, &body, is_first_page) {
+        match detection::detect(&self.settings, url, &response.headers, &body, is_first_page) {
             Detection::Found(layout) if layout.is_empty() => {}
             Detection::Found(layout) => {
                 passes.remember(layout);
                 self.settings = Settings::detected(&self.config, passes.layout(), now_ms())?;
+
+                // A URL that was copied from a browser may name a later page.
+                if let Paging::Page { first, .. } | Paging::Count { first } = self.settings.paging
+                    && self.settings.request.written_position().is_some_and(|at| at != first.to_string())
+                {
+                    return Ok(false);
+                }
             }
             Detection::Empty => response.body.clear(),
             Detection::Ambiguous(report) => {

@@ -129,7 +129,7 @@ pub(super) struct OwnConfig {
     #[config(flatten)]
     pub sync: SyncKeys,
     /// How the endpoint paginates: `none` (all at once), `page`, `offset`, `cursor`, `link` (the header
-    /// `Link: <...>; rel="next"`), `next-url`, `last-record` (a cursor from the last record) or `window` (by time).
+    /// `Link: <...>; rel="next"` or `Next-Page`), `next-url`, `last-record` (a cursor from the last record) or `window` (by time).
     /// With a preset, `auto` detects it.
     #[config(key = "pagination.mode", default = "none", importance = "high", group = "Pages")]
     pub mode: PagingMode,

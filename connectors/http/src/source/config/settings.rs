@@ -251,14 +251,20 @@ impl Settings {
             PagingMode::Link => (Paging::Link, None),
             PagingMode::NextUrl => (Paging::NextUrl(next()?), None),
         };
+        common.request.position = default
+            .filter(|_| !common.request.mentions(&["offset"]))
+            .map(|name| keys.param.clone().filter(|param| !param.is_empty()).unwrap_or_else(|| name.to_owned()));
+        if let (Paging::Page { first: number, .. }, None) = (&mut paging, first)
+            && common.request.written_position().as_deref() == Some("0")
+        {
+            *number = 0;
+        }
+
         if has_windows {
             let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
             let pages = (keys.window_pages != WindowPages::Auto).then(|| Box::new(paging));
             paging = Paging::Window(Window { length: millis(keys.window), overlap: millis(keys.overlap), pages, size });
         }
-        common.request.position = default
-            .filter(|_| !common.request.mentions(&["offset"]))
-            .map(|name| keys.param.clone().filter(|param| !param.is_empty()).unwrap_or_else(|| name.to_owned()));
         common.request.size = keys.size_param.clone().filter(|param| !param.is_empty()).zip(size);
         let form = match keys.time_format {
             TimeFormat::Iso => TimeForm::Iso,

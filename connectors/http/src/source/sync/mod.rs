@@ -13,6 +13,7 @@ mod guard;
 mod keys;
 mod ledger;
 mod pass;
+mod shortfall;
 
 pub(super) use deletions::Deletions;
 pub(super) use keys::KeyList;

@@ -12,6 +12,7 @@ use super::{
     feed::{self, Extent},
     keys::KeyList,
     ledger::Ledger,
+    shortfall::Stated,
 };
 use crate::{
     classify::hints,
@@ -92,8 +93,7 @@ struct Observed {
     page_size: u64,
     extent: Extent,
     ages: Ages,
-    /// The lowest and the highest total that the bodies have stated.
-    totals: Option<(u64, u64)>,
+    stated: Stated,
 }
 
 /// What is noteworthy about the records of a page.
@@ -143,8 +143,8 @@ pub(in crate::source) struct Passes {
     has_changed: bool,
     /// Whether a page has contradicted `sync.newest.first`.
     is_unsorted: bool,
-    /// The number of the last pass that had fewer records than its total.
-    last_short_pass: Option<u64>,
+    /// The number of passes in a row that have ended short of their totals.
+    shortfalls: u32,
     restarts: u32,
     /// Each finding with the last pass that has had it.
     findings: BTreeMap<Finding, (u64, Diagnostic)>,
@@ -195,7 +195,7 @@ impl Passes {
             digests,
             deletions,
             is_unsorted: false,
-            last_short_pass: None,
+            shortfalls: 0,
             restarts: 0,
             findings: BTreeMap::new(),
         };
@@ -451,7 +451,8 @@ impl Passes {
     /// Whether the detected pagination still seems right. It ends numbered pages at the stated count, because the user
     /// has not said how the server responds to a page after the last.
     fn check_guess(&mut self, settings: &Settings, fetched: &Fetched<'_>, page: &mut Page<'_>) -> bool {
-        let is_counted = page.total().is_some() || page.page_count().is_some();
+        // A total below the size of a page counts something else.
+        let is_counted = page.signs.total() >= Some(self.observed.page_size) || page.signs.page_count().is_some();
         page.is_last |= is_counted && !self.observed.is_announced;
 
         let content = || Content::new(settings, fetched.body, &fetched.found.rows);
@@ -471,14 +472,14 @@ impl Passes {
         let paging = &settings.paging;
         let mut page = fetched.page(settings, &fetched.found.rows);
         if settings.last_page.is_none() {
-            page.is_last = page.root.into_iter().chain(page.nested).any(hints::is_last_page);
+            page.is_last = page.signs.is_last_page();
             // Some servers reject the number after the last page.
             page.is_last |= matches!(paging, Paging::Page { .. }) && page.ends_numbered_pages(self.pass.pages + 1);
         }
 
         let is_first = self.pass.pages == 0;
         if is_first {
-            self.pass.total = page.root.into_iter().chain(page.nested).find_map(hints::total);
+            self.pass.total = page.signs.total();
             self.observed.page_size = page.count;
 
             let ends = fetched.found.rows.first().and_then(|first| first.json(fetched.body)).zip(page.last);
@@ -486,19 +487,15 @@ impl Passes {
                 ends.is_some_and(|(first, last)| feed::is_newer(first, last, settings.reading.key.as_ref()));
         }
 
-        if let Some(total) = page.root.into_iter().chain(page.nested).find_map(hints::total_or_count) {
-            let (lowest, highest) = self.observed.totals.unwrap_or((total, total));
-            self.observed.totals = Some((lowest.min(total), highest.max(total)));
-        }
-
+        self.observed.stated.note(&page);
         self.observed.extent.is_exhaustive |= page.is_last
-            || page.root.is_some_and(hints::has_null_link)
-            || page.total() == Some(self.pass.records + page.count)
+            || page.signs.has_null_link()
+            || page.signs.total() == Some(self.pass.records + page.count)
             || (1..self.observed.page_size).contains(&page.count)
             || fetched.found.is_one_record(&settings.reading);
 
-        let has_more =
-            page.total() > Some(self.pass.records + page.count) || page.page_count() > Some(self.pass.pages + 1);
+        let has_more = page.signs.total() > Some(self.pass.records + page.count)
+            || page.signs.page_count() > Some(self.pass.pages + 1);
         self.observed.is_announced = paging.has_urls() || has_more || page.sign_of_more().is_some();
         if settings.is_paging_detected && !self.check_guess(settings, fetched, &mut page) {
             self.report_incomplete(Finding::UnreadPages, reports::wrong_guess());
@@ -526,16 +523,8 @@ impl Passes {
         let may_repeat = fetched.found.rows.len() <= 1 || matches!(paging, Paging::Page { size: None, .. });
         let is_ignored = is_repeated && self.pass.pages == 1 && (!may_repeat || page.sign_of_more().is_some());
         let is_withheld = !is_first && paging.has_urls() && fetched.found.missing;
-        // Some servers also count records that the user may not see, so a header's total alone proves nothing.
-        let is_cut_off = self.deletions.is_some()
-            && !paging.has_urls()
-            && page.count == 0
-            && self.pass.records >= self.observed.page_size * self.pass.pages
-            && hints::total_in(page.headers) > Some(self.pass.records);
         let dead_end = if page.is_last {
             None
-        } else if is_cut_off && !is_ignored {
-            Some("its header with the total")
         } else if is_ignored {
             Some("a position for which the server repeats the first page")
         } else {
@@ -544,32 +533,25 @@ impl Passes {
 
         if let Some(sign) = sign.or(dead_end) {
             self.report_incomplete(Finding::UnreadPages, reports::unread_pages(sign));
-        } else if self.deletions.is_some() && self.ends_below_total(settings, &page) {
-            self.pass.is_incomplete = true;
-
-            // An insertion and a deletion during one pass leave the total as it was, so only a repetition is reported.
-            let previous = self.last_short_pass.replace(self.pass.number);
-            if previous.is_some_and(|previous| previous + 1 == self.pass.number) {
-                self.report(Finding::UnreadPages, reports::unread_pages("its total or count"));
-            }
+        } else if settings.last_page.is_none() || !page.is_last {
+            self.check_totals(&page);
         }
         Ok(None)
     }
 
-    /// Whether the pass, which ends with `page`, has fewer records than its bodies have stated.
-    fn ends_below_total(&self, settings: &Settings, page: &Page<'_>) -> bool {
-        let Some((lowest, highest)) = self.observed.totals else { return false };
+    /// Keeps a pass that ends with `page`, short of its totals, from deleting records (invariant 15).
+    fn check_totals(&mut self, page: &Page<'_>) {
+        let Observed { stated, page_size, .. } = &self.observed;
+        let Some(shortfall) = stated.shortfall(page, self.pass.pages, self.pass.records, *page_size) else {
+            self.shortfalls = 0;
+            return;
+        };
 
-        let is_ended_by_user = settings.last_page.is_some() && page.is_last;
-        // On the only page, `count` may be the requested page size, except in the format of Django REST framework.
-        let may_be_page_size = self.pass.pages == 0 && !page.root.is_some_and(hints::has_null_link);
-        if is_ended_by_user || may_be_page_size {
-            return false;
+        self.pass.is_incomplete |= self.deletions.is_some();
+        self.shortfalls = self.shortfalls.saturating_add(1);
+        if self.shortfalls >= shortfall.reported_passes() {
+            self.report(Finding::UnreadPages, reports::unread_pages("its total or count"));
         }
-
-        // The totals of a list that changes during the pass count only if an empty page follows full ones.
-        let is_cut_off = page.count == 0 && self.pass.records >= self.observed.page_size * self.pass.pages;
-        self.pass.records + page.count < lowest && (lowest == highest || is_cut_off)
     }
 
     fn end_pass(&mut self, settings: &Settings, now: i64) -> Position {

@@ -33,8 +33,8 @@ fn paged(parameter: &'static str, page: fn(Json, u64, Option<u64>) -> Reply) -> 
         let given = request.parameter(parameter).map(|value| value.parse::<u64>().unwrap());
         let start = match (parameter, given) {
             (_, None) => 0,
-            ("page", Some(0 | 4..)) => return Reply::new(404, "no such page"),
-            ("page", Some(number)) => (number - 1) * 2,
+            ("page" | "_page" | "pagination[page]", Some(0 | 4..)) => return Reply::new(404, "no such page"),
+            ("page" | "_page" | "pagination[page]", Some(number)) => (number - 1) * 2,
             ("starting_after", Some(id)) => id + 1,
             (_, Some(start)) => start,
         };
@@ -49,7 +49,7 @@ fn ok(body: &Json) -> Reply {
 #[test]
 fn a_url_is_enough_for_common_apis() {
     type Wrap = fn(Json, u64, Option<u64>) -> Reply;
-    let apis: [(&str, Wrap, &str); 11] = [
+    let apis: [(&str, Wrap, &str); 15] = [
         (
             "from",
             |list, _, next| ok(&json!({"value": list, "nextLink": next.map(|at| format!("/?from={at}"))})),
@@ -104,6 +104,22 @@ fn a_url_is_enough_for_common_apis() {
         ),
         ("page", |list, _, _| ok(&json!({"items": list, "total_pages": 3})), "mode=page"),
         ("page", |list, _, _| ok(&list).header("x-total-count", 5), "mode=page"),
+        ("page", |list, _, _| ok(&json!({"items": list, "count": 5})), "mode=page"),
+        (
+            "offset",
+            |list, start, _| ok(&list).header("content-range", format!("{start}-{}/5", start + 1)),
+            "mode=offset",
+        ),
+        (
+            "from",
+            |list, _, next| next.iter().fold(ok(&list), |reply, at| reply.header("next-page", format!("/?from={at}"))),
+            "mode=link",
+        ),
+        (
+            "pagination[page]",
+            |list, _, _| ok(&json!({"data": list, "meta": {"pagination": {"pageCount": 3, "total": 5}}})),
+            "param=pagination[page]",
+        ),
     ];
 
     for (parameter, wrap, expected) in apis {
@@ -122,9 +138,48 @@ fn a_url_is_enough_for_common_apis() {
 }
 
 #[test]
+fn the_page_number_replaces_the_one_in_the_url() {
+    let named = [("pagination.mode", "page"), ("pagination.param", "_page")];
+    for (number, keys) in [(1, &named[..]), (2, &named), (1, &[]), (3, &[])] {
+        let server =
+            paged("_page", |list, _, next| ok(&json!({"next": next.map(|at| at / 2 + 1), "pages": 3, "data": list})));
+        let mut task = table(&format!("{}/?_page={number}&q=a%20b", server.url), keys, &Offsets::default());
+
+        assert_eq!(poll_requests(&mut task, &server, 15).len(), 5, "{number} {keys:?}");
+        assert_eq!(problems(&task), []);
+        assert!(server.received().iter().any(|request| request.path == "/?q=a%20b&_page=2"));
+    }
+}
+
+#[test]
+fn a_pass_that_ends_before_any_sign_of_more_deletes_nothing() {
+    for (header, value, mut body) in [
+        ("content-range", "0-3/5", json!({})),
+        ("x-next-cursor", "abc", json!({})),
+        ("x-total-count", "5", json!({"has_more": false})),
+        ("age", "0", json!({"truncated": true})),
+        ("age", "0", json!({"meta": {"page": {"totalPages": 2}}})),
+    ] {
+        let mut world = World::new(0..0);
+        world.respond(|_| ok(&json!({"data": records(0..5)})));
+        let mut task = world.start(&[("sync.deletes.oldest", "true")]);
+        world.settle(&mut task);
+
+        body["data"] = records(0..4);
+        let reply = ok(&body).header(header, value);
+        world.respond(move |_| reply.clone());
+        assert_eq!(world.settle(&mut task), 5, "{header} {body}");
+        assert_eq!(problems(&task)[0].kind.name(), "unread_pages", "{header} {body}");
+    }
+}
+
+#[test]
 fn what_is_ambiguous_or_wrongly_guessed_names_its_key() {
     for (body, key, values) in [
         (r#"{"tickets":[{"id":1}],"users":[{"id":2}]}"#, "record.pointer", 0),
+        (r#"{"id":"request","tickets":[{"id":1}],"next":"abc"}"#, "record.pointer", 0),
+        (r#"{"columns":["id"],"rows":[[1]],"suggested_facets":[]}"#, "url", 0),
+        ("<!DOCTYPE html><html></html>", "url", 0),
         (r#"[{"name":"a"}]"#, "record.key.pointer", 0),
         (r#"[{"id":1,"n":1},{"id":1,"n":2}]"#, "record.key.pointer", 2),
         (r#"{"items":[{"id":1}],"next":"abc"}"#, "pagination.mode", 1),
@@ -358,7 +413,7 @@ fn pages_that_end_before_the_total_of_a_header_are_reported() {
 }
 
 #[test]
-fn a_pass_below_a_steady_count_deletes_nothing() {
+fn a_pass_below_its_count_deletes_nothing() {
     let pages = |second: Range<u64>, count: u64| {
         move |request: &ReceivedRequest| match request.parameter("from") {
             None => ok(&json!({"count": 5, "next": "/?from=3", "results": records(0..3)})),
@@ -376,6 +431,9 @@ fn a_pass_below_a_steady_count_deletes_nothing() {
 
     // The count changes during each pass, as in a busy list.
     world.respond(pages(3..4, 6));
+    assert_eq!(world.settle(&mut task), 5);
+
+    world.respond(pages(3..4, 4));
     assert_eq!(world.settle(&mut task), 4);
     assert_eq!(problems(&task), []);
 }
