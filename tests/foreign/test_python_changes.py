@@ -4,6 +4,7 @@ import json
 import pickle
 import shutil
 import sqlite3
+import sys
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from uuid import UUID
@@ -41,6 +42,13 @@ def node(daemons, plugin_path, tmp_path):
 def server():
     with postgres.temporary_server(fsync="off") as running:
         yield running
+
+
+def test_the_guides_cache_passes_the_conformance_suite(plugin_path, tmp_path):
+    file = tmp_path / "cache.db"
+    dump = f"{sys.executable} -c 'import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).iterdump(), sep=chr(10))' {file}"
+    keys = ["--set", "preset=changes", "--set", f"file={file}"]
+    assert "example.Cache passed" in Cli(tmp_path).text("plugins", "test", plugin_path / "cache", *keys, "--read", dump)
 
 
 def test_a_change_has_ordinary_values_and_the_names_of_the_columns(node, server, scratch):

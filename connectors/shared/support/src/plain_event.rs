@@ -1,10 +1,28 @@
 //! Turns Debezium's envelope into the event of `preset=changes` that webhooks and plugins receive. Pure.
 
 use crate::change_events::{COLUMN_NAME, Placeholder, is_about_capture, is_envelope};
-use levada_connector_api::{ConnectorError, Header, Result, Schema, SchemaType, Value};
+use levada_connector_api::{ConnectorError, Header, Result, Schema, SchemaType, Value, logical::TIMESTAMP};
 use levada_formats::unavailable::listed_fields;
 use levada_table_sync::format::Description;
 use std::{collections::HashSet, sync::Arc};
+
+/// The name of the events' schema, by which the Python package recognizes them.
+const SCHEMA_NAME: &str = "levada.PlainEvent";
+
+/// The schema of all events whose key and rows have the schemas of these.
+pub fn event_schema(members: &[(&str, Value)]) -> Schema {
+    let optional = |kind| Schema::new(kind).optional();
+    let fields = members.iter().map(|(name, value)| {
+        let schema = match (*name, value) {
+            (_, Value::Struct(fields)) => Arc::clone(&fields.schema),
+            ("commit_time", _) => Arc::new(Schema { version: Some(1), ..optional(SchemaType::Int64).named(TIMESTAMP) }),
+            ("key" | "row" | "before", _) => Arc::new(optional(SchemaType::Struct)),
+            _ => Arc::new(optional(SchemaType::String)),
+        };
+        (*name, schema)
+    });
+    Schema::structure(fields).named(SCHEMA_NAME)
+}
 
 /// One change of a table, for a receiver that does not know Debezium's envelope.
 #[derive(Debug)]

@@ -22,6 +22,7 @@ use std::{
 /// `levada plugins test`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "The plugin runs with this configuration, and a sink writes test records. No node is needed.
+With --set preset=changes, a Python sink gets them as inserts into a table.
 
 Examples:
   levada plugins test . --set file=/tmp/in --set topic=t --feed 'date >> /tmp/in'

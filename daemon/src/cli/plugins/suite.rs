@@ -10,6 +10,7 @@ use levada_connector_api::{
     abi::stage::{BatchRecord, Outcome, read_outcomes},
     testkit::{self, GroupOffsets, SinkCase, SinkRun, SourceReplay, succeeded},
 };
+use levada_connector_support::plain_event::{PlainEvent, event_schema};
 use levada_env::{Rng, SystemRng, thread};
 use levada_plugin_host::{ClassKind, StageSpec};
 use std::{
@@ -128,6 +129,13 @@ fn sink(new: &dyn Fn() -> Box<dyn SinkConnector>, config: Config, read: &str, ar
     let id = |partition: i32, offset: i64| format!("{run:016x}-{partition}-{offset:03}");
     let sent = RefCell::new(Vec::new());
 
+    // A node applies the transforms of the sink's preset. `--value` gives the record as the sink gets it.
+    let takes_changes = new().preset_defaults(&config).values().any(|value| value == "PlainEvents");
+    let sample = |id: &str| {
+        let row = sample(id, arguments);
+        if takes_changes && arguments.value.is_none() { insertion(id, row.value) } else { row }
+    };
+
     let case = SinkCase {
         new: &|| {
             thread::block_for(EXIT_TIME);
@@ -137,7 +145,7 @@ fn sink(new: &dyn Fn() -> Box<dyn SinkConnector>, config: Config, read: &str, ar
         broken: Config::new(),
         wrong: &[],
         record: &|partition, offset| {
-            let SourceRecord { value_schema, value, .. } = sample(&id(partition, offset), arguments);
+            let SourceRecord { value_schema, value, .. } = sample(&id(partition, offset));
             SinkRecord { value_schema, ..testkit::record(NAME, partition, offset, value) }
         },
         shown: &|record| {
@@ -160,7 +168,7 @@ fn sink(new: &dyn Fn() -> Box<dyn SinkConnector>, config: Config, read: &str, ar
 
     let mut notes =
         vec![format!("Found all {} records in the target, through a stop and a crash.", sent.borrow().len())];
-    if !arguments.no_tombstones {
+    if !arguments.no_tombstones && !takes_changes {
         notes.push(check_tombstone(&case, &id(TOMBSTONE_PARTITION, 0)).to_owned());
     }
     notes
@@ -223,6 +231,26 @@ fn sample(id: &str, arguments: &SuiteArgs) -> SourceRecord {
     let schema = Arc::new(Schema::structure(fields));
     let values = [id, "it's \"é\""].map(|text| Value::string(text.to_owned()));
     let value = Value::structure(Arc::clone(&schema), values.to_vec());
+    SourceRecord { value_schema: Some(schema), ..SourceRecord::new(NAME, value) }
+}
+
+/// What a sink with `preset=changes` gets when `row` is inserted.
+fn insertion(id: &str, row: Value) -> SourceRecord {
+    let key = Schema::structure([("id", Arc::new(Schema::new(SchemaType::String)))]);
+    let event = PlainEvent {
+        database: Value::string(NAME),
+        schema: Value::string("public"),
+        table: Value::string(NAME),
+        operation: "insert",
+        commit_time_ms: Some(0),
+        key: Value::structure(Arc::new(key), vec![Value::string(id.to_owned())]),
+        row,
+        before: Value::Null,
+    };
+
+    let members = event.into_members(Value::Int64);
+    let schema = Arc::new(event_schema(&members));
+    let value = Value::structure(Arc::clone(&schema), members.into_iter().map(|(_, value)| value).collect());
     SourceRecord { value_schema: Some(schema), ..SourceRecord::new(NAME, value) }
 }
 

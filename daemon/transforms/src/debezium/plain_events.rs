@@ -1,16 +1,9 @@
 //! `PlainEvents`: turns each change event into the event that the HTTP sink sends with `preset=changes`.
 
-use crate::{
-    ConnectRecord, Part, Plugin,
-    schemas::{SchemaCache, logical},
-    unavailable::Placeholder,
-};
-use levada_connector_api::{ConnectorConfig, Result, Schema, SchemaType, Value, config::KeyError, logical::TIMESTAMP};
-use levada_connector_support::plain_event::{PlainEvent, Sent, is_metadata};
+use crate::{ConnectRecord, Part, Plugin, schemas::SchemaCache, unavailable::Placeholder};
+use levada_connector_api::{ConnectorConfig, Result, Schema, Value, config::KeyError};
+use levada_connector_support::plain_event::{PlainEvent, Sent, event_schema, is_metadata};
 use std::sync::Arc;
-
-/// The name of the events' schema, by which the Python package recognizes them.
-const SCHEMA_NAME: &str = "levada.PlainEvent";
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {}
@@ -56,20 +49,6 @@ impl Plugin for PlainEvents {
 fn schema_of(value: &Value) -> Option<Arc<Schema>> {
     let Value::Struct(fields) = value else { return None };
     Some(Arc::clone(&fields.schema))
-}
-
-/// The schema of all events whose key and rows have the schemas of these.
-fn event_schema(members: &[(&str, Value)]) -> Schema {
-    let fields = members.iter().map(|(name, value)| {
-        let schema = match (*name, schema_of(value)) {
-            (_, Some(fields)) => fields,
-            ("commit_time", _) => Arc::new(logical(SchemaType::Int64, TIMESTAMP, true)),
-            ("key" | "row" | "before", _) => Arc::new(Schema::new(SchemaType::Struct).optional()),
-            _ => Arc::new(Schema::new(SchemaType::String).optional()),
-        };
-        (*name, schema)
-    });
-    Schema::structure(fields).named(SCHEMA_NAME)
 }
 
 #[cfg(test)]
