@@ -31,6 +31,7 @@ tag_and_count = struct.Struct("<BI").pack
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND = timedelta(milliseconds=1)
 _MICROSECOND = timedelta(microseconds=1)
+_INSTANT = "levada.sink.MicroInstant"
 # The default context would round to 28 digits.
 _EXACT = Context(prec=MAX_PREC)
 
@@ -139,6 +140,7 @@ _LOGICAL: dict[str | None, tuple[Conversion, Conversion]] = {
         lambda value: (_utc(value) - _EPOCH) // _MILLISECOND,
         lambda count: _EPOCH + count * _MILLISECOND,
     ),
+    _INSTANT: (lambda value: (_utc(value) - _EPOCH) // _MICROSECOND, lambda count: _EPOCH + count * _MICROSECOND),
     "io.debezium.time.Date": _DATE,
     "io.debezium.time.Time": _time(_MILLISECOND),
     "io.debezium.time.Timestamp": _naive_timestamp(_MILLISECOND),
@@ -146,6 +148,9 @@ _LOGICAL: dict[str | None, tuple[Conversion, Conversion]] = {
 
 
 def is_logical(schema: Schema) -> bool:
+    # Only the instants of Parquet files have a version. Existing plugins get the others as integers.
+    if schema.name == _INSTANT:
+        return schema.version is not None
     return schema.name in _LOGICAL or schema.name == schemas.DECIMAL_NAME
 
 

@@ -48,8 +48,8 @@ impl Kind {
             logical::DECIMAL => Self::Decimal(Some(schema.scale()?)),
             "io.debezium.data.VariableScaleDecimal" => Self::Decimal(None),
             // Expressions may rely on the integer or the string of any other type, and convert it with a function.
-            name => match TimeType::named(name)
-                .filter(|(_, origin)| matches!(origin, Origin::Connect | Origin::Debezium))?
+            _ => match TimeType::by_name(schema)
+                .filter(|(_, origin)| matches!(origin, Origin::Connect | Origin::Debezium | Origin::Parquet))?
                 .0
             {
                 TimeType::Date(encoding @ Encoding::Days)

@@ -48,6 +48,9 @@ pub enum Origin {
     Avro,
     /// Levada, for an instant that neither Connect nor Debezium can name.
     Levada,
+    /// A Parquet file, whose instants have Levada's names and a version. They had Debezium's names in earlier releases, so
+    /// whatever accepts those must accept these.
+    Parquet,
     /// The user, who lists a field of numbers or strings in a JDBC sink's `timestamp.fields.list`.
     Listed,
 }
@@ -128,7 +131,10 @@ impl TimeType {
 
     /// The type by a schema's name alone, as Kafka Connect's own sinks and transforms see it.
     pub fn by_name(schema: &Schema) -> Option<(Self, Origin)> {
-        Self::named(schema.name.as_deref()?)
+        match Self::named(schema.name.as_deref()?)? {
+            (time, Origin::Levada) if schema.version.is_some() => Some((time, Origin::Parquet)),
+            other => Some(other),
+        }
     }
 
     /// The type with this schema name.

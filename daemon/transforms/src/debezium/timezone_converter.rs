@@ -160,7 +160,10 @@ impl TimezoneConverter {
                 let time = DateTime::parse_from_rfc3339(&format!("1970-01-01T{text}")).ok()?;
                 Some(Value::string(iso(time, offset_seconds(&self.zone, RealClock.wall_ms() / MILLIS), "%H:%M:%S")?))
             }
-            (Some((TimeType::Timestamp(encoding, _), Origin::Connect | Origin::Debezium)), Value::Int64(local)) => {
+            (
+                Some((TimeType::Timestamp(encoding, _), Origin::Connect | Origin::Debezium | Origin::Parquet)),
+                Value::Int64(local),
+            ) => {
                 let per_second = NANOS / encoding.unit_nanos()?;
                 let offset = self.offset_at_local(local.div_euclid(per_second))?;
                 local.checked_sub(i64::from(offset) * per_second).map(Value::Int64)

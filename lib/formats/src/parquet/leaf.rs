@@ -1,7 +1,11 @@
 //! One column of a Parquet file: its Connect schema, and a cursor over its levels and values.
 
 use super::bounds::damaged;
-use crate::{FormatError, Result, exact_number::decimal_value};
+use crate::{
+    Clock, FormatError, Result,
+    exact_number::decimal_value,
+    time_type::{Encoding, TimeType},
+};
 use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
 use parquet::{
     basic::{ConvertedType, LogicalType, TimeUnit, Type as Physical},
@@ -22,6 +26,12 @@ const NANO_TIMESTAMP: &str = "io.debezium.time.NanoTimestamp";
 pub(super) fn schema(kind: &Type, narrow: bool, in_nanos: bool) -> Schema {
     let info = kind.get_basic_info();
     let named = |kind, name: &str| Schema { version: Some(1), ..Schema::new(kind).named(name) };
+    if let Some(time) = time_type(kind)
+        && let Some(name) = time.name()
+    {
+        return named(time.kind(), name);
+    }
+
     match (info.logical_type_ref(), info.converted_type()) {
         (Some(LogicalType::Decimal(_)), _) | (_, ConvertedType::DECIMAL) => {
             let mut schema = named(SchemaType::Bytes, logical::DECIMAL);
@@ -37,15 +47,6 @@ pub(super) fn schema(kind: &Type, narrow: bool, in_nanos: bool) -> Schema {
         (Some(LogicalType::Uuid), _) => named(SchemaType::String, "io.debezium.data.Uuid"),
         (Some(LogicalType::Float16), _) => Schema::new(SchemaType::Float32),
         (_, ConvertedType::DATE) => named(SchemaType::Int32, logical::DATE),
-        (_, ConvertedType::TIME_MILLIS) => named(SchemaType::Int32, logical::TIME),
-        // Connect has no logical types for microseconds, so use the schema names that consumers of change events
-        // already know.
-        (_, ConvertedType::TIME_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTime"),
-        (_, ConvertedType::TIMESTAMP_MILLIS) => named(SchemaType::Int64, logical::TIMESTAMP),
-        (_, ConvertedType::TIMESTAMP_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTimestamp"),
-        (Some(LogicalType::Timestamp(time)), _) if time.unit == TimeUnit::NANOS => {
-            named(SchemaType::Int64, NANO_TIMESTAMP)
-        }
         (_, ConvertedType::UTF8 | ConvertedType::ENUM | ConvertedType::JSON) => Schema::new(SchemaType::String),
         (_, ConvertedType::INT_8) => Schema::new(SchemaType::Int8),
         (_, ConvertedType::INT_16 | ConvertedType::UINT_8) => Schema::new(SchemaType::Int16),
@@ -62,6 +63,33 @@ pub(super) fn schema(kind: &Type, narrow: bool, in_nanos: bool) -> Schema {
             Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY => Schema::new(SchemaType::Bytes),
         },
     }
+}
+
+/// The type of a column of times or timestamps.
+fn time_type(kind: &Type) -> Option<TimeType> {
+    let clock = |is_adjusted| if is_adjusted { Clock::Utc } else { Clock::Local };
+    let encoding = |unit: &TimeUnit| match unit {
+        TimeUnit::MILLIS => Encoding::MILLIS,
+        TimeUnit::MICROS => Encoding::MICROS,
+        TimeUnit::NANOS => Encoding::NANOS,
+    };
+
+    let info = kind.get_basic_info();
+    Some(match (info.logical_type_ref(), info.converted_type()) {
+        (Some(LogicalType::Timestamp(time)), _) => {
+            TimeType::Timestamp(encoding(&time.unit), clock(time.is_adjusted_to_u_t_c))
+        }
+        // No schema name stands for a finer time of day in UTC.
+        (Some(LogicalType::Time(time)), _) => {
+            TimeType::Time(encoding(&time.unit), clock(time.is_adjusted_to_u_t_c && time.unit == TimeUnit::MILLIS))
+        }
+        // The specification defines the older annotations as adjusted to UTC.
+        (_, ConvertedType::TIMESTAMP_MILLIS) => TimeType::Timestamp(Encoding::MILLIS, Clock::Utc),
+        (_, ConvertedType::TIMESTAMP_MICROS) => TimeType::Timestamp(Encoding::MICROS, Clock::Utc),
+        (_, ConvertedType::TIME_MILLIS) => TimeType::Time(Encoding::MILLIS, Clock::Utc),
+        (_, ConvertedType::TIME_MICROS) => TimeType::Time(Encoding::MICROS, Clock::Local),
+        _ => return None,
+    })
 }
 
 /// The levels of a batch. Each list is empty if the column's maximum level is 0.
@@ -263,6 +291,24 @@ fn value(schema: &Schema, field: Field) -> Result<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_keeps_its_unit_and_its_clock() {
+        for (annotation, expected) in [
+            ("TIMESTAMP(MILLIS,true)", logical::TIMESTAMP),
+            ("TIMESTAMP(MILLIS,false)", "io.debezium.time.Timestamp"),
+            ("TIMESTAMP(MICROS,true)", "levada.sink.MicroInstant"),
+            ("TIMESTAMP(MICROS,false)", "io.debezium.time.MicroTimestamp"),
+            ("TIMESTAMP(NANOS,true)", "levada.sink.NanoInstant"),
+            ("TIMESTAMP(NANOS,false)", NANO_TIMESTAMP),
+            ("TIMESTAMP_MICROS", "levada.sink.MicroInstant"),
+            ("TIME(NANOS,true)", "io.debezium.time.NanoTime"),
+        ] {
+            let message = format!("message m {{ required int64 at ({annotation}); }}");
+            let columns = parquet::schema::parser::parse_message_type(&message).unwrap();
+            assert_eq!(schema(&columns.get_fields()[0], false, false).name.as_deref(), Some(expected));
+        }
+    }
 
     #[test]
     fn a_uuid_is_a_string() {

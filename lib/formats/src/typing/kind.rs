@@ -99,7 +99,8 @@ impl Kind {
             (SchemaType::Int32, Some(logical::DATE)) if is_own_time() => Self::Date,
             (SchemaType::Int64, Some(TIME)) if is_own_time() => Self::Time,
             (SchemaType::Int64, Some(LOCAL_TIMESTAMP)) if is_own_time() => Self::LocalTimestamp,
-            (SchemaType::Int64, Some(INSTANT)) => Self::Instant,
+            // The instants of a Parquet file have a version, and can be infinite too.
+            (SchemaType::Int64, Some(INSTANT)) if schema.version.is_none() => Self::Instant,
             _ => return None,
         })
     }

@@ -26,7 +26,10 @@ pub(super) fn needs_temporal_column(settings: &Settings, schema: &Schema) -> boo
     let schema = schema.value_schema.as_deref().unwrap_or(schema);
     let is_time = matches!(
         TimeType::by_name(schema),
-        Some((TimeType::Date(_) | TimeType::Time(..) | TimeType::Timestamp(..), Origin::Connect | Origin::Debezium))
+        Some((
+            TimeType::Date(_) | TimeType::Time(..) | TimeType::Timestamp(..),
+            Origin::Connect | Origin::Debezium | Origin::Parquet
+        ))
     );
     let is_strict = (settings.dialect == Dialect::Debezium || settings.mirror.is_some()) && !settings.rounding;
     is_time && is_strict && !schema.parameters.contains_key(LOGICAL_TYPE)
