@@ -127,6 +127,11 @@ def test_busy_parquet_files_end_their_row_groups_early_instead_of_spilling(daemo
         return str(worker.get("/connectors/out/status"))
 
     levada.wait_for(lambda: list(lake.glob(".levada-parts/*.part")), 120, status)
+
+    # A task on another machine may not see the lock, and take an open file for a leftover.
+    for part in lake.glob(".levada-parts/*.part"):
+        part.unlink(missing_ok=True)
+
     produce(expected[-partitions:])
     levada.wait_for(lambda: len(list(lake.glob("topics/**/*.parquet"))) == partitions, 120, status)
 

@@ -7,13 +7,17 @@ use levada_connector_support::{
     access::{Need, diagnose},
     local_files,
 };
-use rustix::fs::{CWD, RenameFlags, XattrFlags};
+use rustix::{
+    fs::{CWD, RenameFlags, XattrFlags},
+    io::Errno,
+};
 use std::{
     fs::{self, File},
-    io::{self, Read},
+    io::{self, Read, Seek},
     mem,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
 };
 
 /// The extended attribute that identifies the first record of a file.
@@ -23,6 +27,11 @@ const TOPIC: &str = "user.levada.topic";
 /// The extended attributes with the sink that has written a file, and with its end. Earlier releases wrote neither.
 const AUTHOR: &str = "user.levada.author";
 const RANGE: &str = "user.levada.range";
+/// The error for an attribute that a file lacks.
+#[cfg(target_os = "linux")]
+const NO_ATTRIBUTE: Errno = Errno::NODATA;
+#[cfg(not(target_os = "linux"))]
+const NO_ATTRIBUTE: Errno = Errno::NOATTR;
 /// Bytes that are buffered before a write. Many files may be open at once.
 const CHUNK: usize = 32 * 1024;
 
@@ -34,12 +43,14 @@ pub(super) struct OpenFile {
     /// Created by the first write.
     part: Option<(PathBuf, File)>,
     length: u64,
+    /// The result of [`stores_ranges`], once the sink relies on it.
+    stores_ranges: Arc<OnceLock<bool>>,
 }
 
 impl OpenFile {
     /// Starts a file that is kept in the directory `parts` until it is renamed to `place`.
-    pub(super) fn new(parts: PathBuf, place: PathBuf, origin: Origin) -> Self {
-        Self { parts, place, origin, part: None, length: 0 }
+    pub(super) fn new(parts: PathBuf, place: PathBuf, origin: Origin, stores_ranges: Arc<OnceLock<bool>>) -> Self {
+        Self { parts, place, origin, part: None, length: 0, stores_ranges }
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -53,8 +64,24 @@ impl OpenFile {
         Ok(())
     }
 
+    /// Publishes the file, even if another task has removed it. A lock may not reach other machines or containers.
+    fn publish(&mut self, range: Range) -> io::Result<()> {
+        let outcome = self.rename(range);
+        let is_missing = outcome.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        let Some((_, removed)) = self.part.as_mut().filter(|(path, _)| is_missing && !path.exists()) else {
+            return outcome;
+        };
+
+        let (path, mut copy) = part(&self.parts)?;
+        removed.rewind()?;
+        io::copy(removed, &mut copy).inspect_err(|_| drop(fs::remove_file(&path)))?;
+
+        self.part = Some((path, copy));
+        self.rename(range)
+    }
+
     /// Renames the file to its final path and makes that durable (invariant 7).
-    fn publish(&self, range: Range) -> io::Result<()> {
+    fn rename(&self, range: Range) -> io::Result<()> {
         let Some((path, file)) = &self.part else { return Ok(()) };
 
         let Origin { topic, start, start_time, author, .. } = &self.origin;
@@ -65,8 +92,11 @@ impl OpenFile {
             (RANGE, range.encode()),
         ];
         for (name, value) in attributes {
-            // Not all file systems have extended attributes. Without them, the content is compared.
-            let _ = rustix::fs::fsetxattr(file, name, value.as_bytes(), XattrFlags::empty());
+            match rustix::fs::fsetxattr(file, name, value.as_bytes(), XattrFlags::empty()) {
+                // The content is compared instead, which fails for a file with early row groups.
+                Err(error) if lacks_attributes(error) && self.stores_ranges.get() != Some(&true) => {}
+                other => other?,
+            }
         }
         file.sync_all()?;
 
@@ -76,7 +106,7 @@ impl OpenFile {
 
         // Two tasks may publish one name at the same time. Not all file systems have this flag.
         if rustix::fs::renameat_with(CWD, path, CWD, &self.place, RenameFlags::NOREPLACE).is_err() {
-            if self.replaces(path, range)? {
+            if self.replaces(file, range)? {
                 fs::rename(path, &self.place)?;
             } else {
                 tracing::warn!(path = %self.place.display(), "keeping a file that has these records and maybe later ones");
@@ -86,13 +116,14 @@ impl OpenFile {
         File::open(directory)?.sync_all()
     }
 
-    /// Whether the file at `path` takes the place of an existing one, or that one has all its records (invariant 20).
-    fn replaces(&self, path: &Path, range: Range) -> io::Result<bool> {
+    /// Whether `file` takes the place of an existing one, or that one has all its records (invariant 20).
+    fn replaces(&self, file: &File, range: Range) -> io::Result<bool> {
         let Some(there) = existing(&self.place)? else { return Ok(true) };
         let conflict = match there.overlap(&self.origin, range, self.length) {
             Ok(Overlap::Same | Overlap::Replace) => return Ok(true),
             Ok(Overlap::Keep) => return Ok(false),
-            Ok(Overlap::Unmarked) if same(File::open(&self.place)?, File::open(path)?)? => return Ok(true),
+            // On CIFS, the file's lock keeps any other descriptor from reading it.
+            Ok(Overlap::Unmarked) if same(File::open(&self.place)?, file)? => return Ok(true),
             Ok(Overlap::Unmarked) => Conflict::OtherRecords,
             Err(conflict) => conflict,
         };
@@ -180,10 +211,15 @@ pub(super) fn stores_ranges(parts: &Path) -> io::Result<bool> {
     // If this fails, the next task start removes the file.
     let _ = fs::remove_file(path);
 
-    match stored.map_err(io::Error::from) {
-        Err(error) if is_transient(&error) => Err(error),
+    match stored {
+        Err(error) if !lacks_attributes(error) => Err(error.into()),
         stored => Ok(stored.is_ok()),
     }
+}
+
+/// Whether an error means that the file system or a security policy offers no extended attributes.
+fn lacks_attributes(error: Errno) -> bool {
+    [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOSYS, Errno::INVAL, Errno::PERM, Errno::ACCESS].contains(&error)
 }
 
 /// What is stored with the file at `path`; `None` if there is none.
@@ -194,15 +230,21 @@ pub(super) fn existing(path: &Path) -> io::Result<Option<Existing>> {
     };
     let attribute = |name: &str| {
         let mut value = [0; 256];
-        let length = rustix::fs::getxattr(path, name, &mut value).ok()?;
-        Some(String::from_utf8_lossy(value.get(..length)?).into_owned())
+        match rustix::fs::getxattr(path, name, &mut value) {
+            Ok(length) => Ok(value.get(..length).map(|value| String::from_utf8_lossy(value).into_owned())),
+            // No sink has written a longer value, and a loader may just have moved the file away.
+            Err(error) if lacks_attributes(error) || [NO_ATTRIBUTE, Errno::RANGE, Errno::NOENT].contains(&error) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     };
 
     Ok(Some(Existing {
-        topic: attribute(TOPIC),
-        start_time: attribute(ORIGIN).and_then(|first| first.split_once(' ')?.1.parse().ok()),
-        author: attribute(AUTHOR).as_deref().and_then(Author::decode),
-        range: attribute(RANGE).as_deref().and_then(Range::decode),
+        topic: attribute(TOPIC)?,
+        start_time: attribute(ORIGIN)?.and_then(|first| first.split_once(' ')?.1.parse().ok()),
+        author: attribute(AUTHOR)?.as_deref().and_then(Author::decode),
+        range: attribute(RANGE)?.as_deref().and_then(Range::decode),
         size,
     }))
 }
@@ -228,10 +270,12 @@ pub(super) fn create_directory(directory: &Path) -> io::Result<()> {
 }
 
 /// Whether two files have the same content.
-fn same(mut one: File, mut other: File) -> io::Result<bool> {
+fn same(mut one: File, mut other: &File) -> io::Result<bool> {
     if one.metadata()?.len() != other.metadata()?.len() {
         return Ok(false);
     }
+
+    other.rewind()?;
     let (mut first, mut second) = (vec![0; 64 * 1024], vec![0; 64 * 1024]);
     loop {
         let read = one.read(&mut first)?;

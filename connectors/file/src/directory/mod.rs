@@ -8,6 +8,7 @@ mod columns;
 mod config;
 mod connector;
 mod file;
+mod leftovers;
 mod target;
 mod verify;
 

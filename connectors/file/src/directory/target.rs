@@ -1,6 +1,9 @@
 //! The output directory, and its subdirectory for incomplete files.
 
-use super::file::{OpenFile, create_directory, stores_ranges};
+use super::{
+    file::{OpenFile, create_directory, stores_ranges},
+    leftovers,
+};
 use crate::hash::hash;
 use levada_connector_api::Rejection;
 use levada_connector_file_sink::sink::{Catalog, ColumnStore, NameRange, Origin, Output, Target};
@@ -13,7 +16,7 @@ use std::{
     io,
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
     time::SystemTime,
 };
 
@@ -28,7 +31,7 @@ pub(super) struct Directory {
     /// When this task created [`PARTS`], unless that existed.
     pub(super) first_used: Option<SystemTime>,
     /// Tested when it is first needed.
-    stores_ranges: OnceLock<bool>,
+    stores_ranges: Arc<OnceLock<bool>>,
 }
 
 /// Why files cannot be written below a directory.
@@ -109,7 +112,7 @@ fn check(root: &Path) -> Result<(), DirectoryError> {
 impl Directory {
     /// The directory as it is, for use outside of a task.
     pub(super) fn at(root: PathBuf) -> Self {
-        Self { root, first_used: None, stores_ranges: OnceLock::new() }
+        Self { root, first_used: None, stores_ranges: Arc::default() }
     }
 
     /// Checks `root` and creates the directory for incomplete files in it.
@@ -122,13 +125,18 @@ impl Directory {
 
         let first_used = (!parts.exists()).then(SystemTime::now);
         create_directory(&parts).map_err(DirectoryError::CreateParts)?;
-        Ok(Self { root: root.path.clone(), first_used, stores_ranges: OnceLock::new() })
+        Ok(Self { root: root.path.clone(), first_used, stores_ranges: Arc::default() })
     }
 }
 
 impl Target for Directory {
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output> {
-        Box::new(OpenFile::new(self.root.join(PARTS), self.root.join(relative(&name)), origin))
+        Box::new(OpenFile::new(
+            self.root.join(PARTS),
+            self.root.join(relative(&name)),
+            origin,
+            Arc::clone(&self.stores_ranges),
+        ))
     }
 
     fn takes_early_row_groups(&self) -> bool {
@@ -148,14 +156,9 @@ impl Target for Directory {
         Some(self)
     }
 
-    /// Removes the incomplete files that no task has locked. A crash left them behind.
     fn clear(&self, _names: &[NameRange]) {
-        let Ok(entries) = fs::read_dir(self.root.join(PARTS)) else { return };
-        for path in entries.flatten().map(|entry| entry.path()) {
-            let Ok(file) = File::open(&path) else { continue };
-            if file.try_lock().is_ok() && fs::remove_file(&path).is_ok() {
-                tracing::info!(path = %path.display(), "removing an incomplete file");
-            }
+        for path in leftovers::remove(&self.root.join(PARTS)) {
+            tracing::info!(path = %path.display(), "removing an incomplete file");
         }
     }
 }
@@ -164,7 +167,7 @@ impl Target for Directory {
 pub(super) fn part(parts: &Path) -> io::Result<(PathBuf, File)> {
     loop {
         let path = parts.join(format!("{}.part", uuid::Uuid::new_v4()));
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&path)?;
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o644).open(&path)?;
         match file.try_lock() {
             // If locks are unsupported, `clear` removes nothing either.
             Err(TryLockError::Error(error)) if error.kind() == io::ErrorKind::Unsupported => return Ok((path, file)),
