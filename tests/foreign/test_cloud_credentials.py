@@ -21,10 +21,13 @@ class Cloud:
         self.url = None
         self.token_requests = []
         self.authorizations = []
+        self.outage = []
 
     def handle(self, request):
         if urllib.parse.urlsplit(request.path).path.endswith("/token"):
             self.token_requests.append(request)
+            if self.outage:
+                return Response(self.outage.pop())
             return Response.of(200, {"access_token": "issued-token", "expires_in": "3600"})
         self.authorizations.append(request.headers.get("authorization"))
         return Response(503)
@@ -66,6 +69,13 @@ def test_the_metadata_service_is_asked_only_after_opting_in(daemons, cloud, kind
     cloud.connect(node, kind)
     cloud.expect_token(node)
     assert cloud.token_requests[0].headers[header] == value
+
+
+def test_an_update_of_azures_identity_service_is_waited_out(daemons, cloud):
+    cloud.outage = [404, 410]
+    node = daemons(["cloud.instance.metadata=true"])
+    assert cloud.connect(node, "azure").status == 201
+    cloud.expect_token(node)
 
 
 def test_a_workload_identity_presents_the_token_of_its_pod(daemons, cloud, monkeypatch, tmp_path):

@@ -89,6 +89,9 @@ pub(crate) fn remedy(store: &StoreSettings, error: &Error) -> Option<(&'static s
             (keys.access_key, "the temporary credentials have expired; provide new ones".to_owned())
         }
         ErrorKind::Transient(Outage::ClockSkew) => (keys.endpoint, "correct this machine's clock".to_owned()),
+        ErrorKind::Immutable => {
+            (keys.bucket, format!("{bucket} retains this object, so write to another prefix, or set {}", keys.bucket))
+        }
         ErrorKind::WrongRegion => (keys.region, format!("set {} to the bucket's region", keys.region)),
         ErrorKind::Forbidden | ErrorKind::Unauthenticated(CredentialFault::Unstated) => {
             (keys.access_key, format!("check that these credentials and their account may use {bucket}"))

@@ -25,6 +25,8 @@ pub enum ErrorKind {
     Unauthenticated(CredentialFault),
     /// The store forbids access for another reason, such as a suspended account.
     Forbidden,
+    /// A retention policy or a hold forbids replacing or deleting the object.
+    Immutable,
     /// The object is in an archive storage class, and must be restored before it can be read.
     Archived,
     /// The store lacks a feature that the request uses.
@@ -143,6 +145,11 @@ impl Error {
         Self::new(ErrorKind::UploadLost, UploadLost(self))
     }
 
+    /// This error as that of a write. A store may check its retention policy before the condition `only_new`.
+    pub fn of_write(self, only_new: bool) -> Self {
+        if only_new && self.kind == ErrorKind::Immutable { Self { kind: ErrorKind::Exists, ..self } } else { self }
+    }
+
     /// Marks an error that outdated credentials may have caused, although the response does not say so.
     pub fn suspecting_credentials(self) -> Self {
         Self { suspects_credentials: true, ..self }
@@ -214,8 +221,10 @@ impl From<Error> for ConnectorError {
         };
 
         // A store locks no account, so its credentials can be tried again too.
-        let is_rejected =
-            matches!(error.kind, ErrorKind::Denied(_) | ErrorKind::Forbidden | ErrorKind::Unauthenticated(_));
+        let is_rejected = matches!(
+            error.kind,
+            ErrorKind::Denied(_) | ErrorKind::Forbidden | ErrorKind::Immutable | ErrorKind::Unauthenticated(_)
+        );
         Self::new(kind, error.to_string()).with_rejection(is_rejected.then_some(Rejection::Access))
     }
 }

@@ -30,7 +30,8 @@ pub struct Listed {
     pub key: String,
     /// Stored size in bytes, if the store gives it. A download may be longer.
     pub size: Option<u64>,
-    /// Changes with the content. It is the ETag, or on GCS the generation. It is empty if the store gives none.
+    /// Changes with the content, and on Azure also with the metadata. It is the ETag, or on GCS the generation.
+    /// It is empty if the store gives none.
     pub version: String,
     /// When the object was written, in milliseconds since the epoch.
     pub modified: i64,

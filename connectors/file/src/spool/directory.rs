@@ -2,7 +2,10 @@
 
 use crate::{hash::hash, tail::FileId};
 use levada_connector_api::{ConnectorError, Rejection, SourceOffset, inventory::FileFilter, java_text::civil};
-use levada_connector_importer::is_auxiliary;
+use levada_connector_importer::{
+    growing::{self, UNTERMINATED_WAITS},
+    is_auxiliary,
+};
 use levada_connector_support::{
     access::{Need, diagnose, explained, unusable_directory},
     local_files,
@@ -17,9 +20,6 @@ use std::{
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
-
-/// A text file that ends within a line waits this many times `file.minimum.age.ms`.
-const UNTERMINATED_WAITS: u32 = 3;
 
 /// What to do with a file after it was read.
 #[derive(Clone, Debug)]
@@ -136,12 +136,11 @@ impl InputFile {
 
     /// Whether it is text without a final line end. Other formats, and JSON, are invalid until they are complete.
     fn ends_within_line(&self) -> io::Result<bool> {
-        let mut end = vec![0; self.length.min(64) as usize];
+        let mut end = vec![0; self.length.min(growing::END_BYTES) as usize];
         let from = self.length - end.len() as u64;
         local_files::open(&self.path, OpenOptions::new().read(true))?.read_exact_at(&mut end, from)?;
 
-        let is_text = end.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace());
-        Ok(is_text && !matches!(end.last(), Some(b'\n' | b'\r' | b'}' | b']')))
+        Ok(growing::ends_within_line(&end))
     }
 
     /// Whether the file is still as it was when it was found.

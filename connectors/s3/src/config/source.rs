@@ -117,6 +117,10 @@ struct ConfluentSourceConfig<K: SourceKeys> {
         group = "Source"
     )]
     pub json_schemas: String,
+    /// How long an object must be unchanged before it is read. By default 1 s. On Azure, where a file can be listed
+    /// while it grows, it is 5 s except in a restore, and a file that ends within a line waits three times as long.
+    #[config(key = "file.minimum.age.ms", importance = "low", group = "Source")]
+    pub minimum_age: Option<Duration>,
     /// Largest line, row or document after decompression. An object with a larger one counts as damaged.
     #[config(
         key = "max.record.bytes",
@@ -185,6 +189,10 @@ struct AivenSourceConfig<K: SourceKeys> {
     /// Has no effect: Avro and Parquet objects contain their schemas.
     #[config(key = "schema.registry.url", importance = "low", group = "Source")]
     pub registry: Option<String>,
+    /// How long an object must be unchanged before it is read. By default 1 s. On Azure, where a file can be listed
+    /// while it grows, it is 5 s except in a restore, and a file that ends within a line waits three times as long.
+    #[config(key = "file.minimum.age.ms", importance = "low", group = "Source")]
+    pub minimum_age: Option<Duration>,
     /// Largest line, row or document after decompression. An object with a larger one counts as damaged.
     #[config(
         key = "max.record.bytes",
@@ -222,6 +230,8 @@ pub(crate) struct SourceSettings {
     pub separator: Bytes,
     /// Objects that were written before this time are skipped. In milliseconds since the epoch.
     pub since: i64,
+    /// How long an object must be unchanged before it is read.
+    pub minimum_age: Duration,
     /// The interval between scans for new objects.
     pub interval: Duration,
     /// The maximum number of records in a poll.
@@ -290,6 +300,11 @@ impl SourceSettings {
         matches!(self.import, Some(Method::Detected(_)))
     }
 
+    /// Whether an object can grow, and can get a new version without new bytes.
+    pub(crate) fn has_mutable_objects(&self) -> bool {
+        self.store.options.cloud() == Cloud::Azure
+    }
+
     /// Reads a configuration.
     pub(crate) fn read(class: &SourceClass, config: &Config) -> Result<Self, ConfigErrors> {
         let number = |key, default| config.get(key).and_then(|text| text.parse().ok()).unwrap_or(default);
@@ -306,6 +321,10 @@ fn wrong(key: &str, value: &str, reason: &str) -> ConfigErrors {
 /// An expression that matches a name as a whole, as Java's `matches` does.
 fn whole(key: &str, expression: &str) -> Result<JavaRegex, ConfigErrors> {
     JavaRegex::with_options(expression, Options::CONNECTOR).map_err(|cause| wrong(key, expression, &cause.to_string()))
+}
+
+fn default_age(cloud: Cloud) -> Duration {
+    if cloud == Cloud::Azure { Duration::from_secs(5) } else { Duration::ZERO }
 }
 
 fn csv(keys: &DetectionKeys) -> ReadFormat {
@@ -400,6 +419,7 @@ fn confluent<K: SourceKeys>(given: &Config) -> Result<SourceSettings, ConfigErro
         compression: None,
         separator,
         since: if restore { 0 } else { config.since },
+        minimum_age: config.minimum_age.unwrap_or(if restore { Duration::ZERO } else { default_age(K::CLOUD) }),
         interval,
         limits: ReadLimits::new(config.max_record_bytes.unsigned_abs() as usize),
         batch: config.batch.max(1) as usize,
@@ -447,6 +467,7 @@ fn aiven<K: SourceKeys>(config: &Config) -> Result<SourceSettings, ConfigErrors>
         compression: config.compression,
         separator: Bytes::from_static(b"\n"),
         since: 0,
+        minimum_age: config.minimum_age.unwrap_or(default_age(K::CLOUD)),
         interval,
         limits: ReadLimits::new(config.max_record_bytes.unsigned_abs() as usize),
         batch: config.batch.max(1) as usize,

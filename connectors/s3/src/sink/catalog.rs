@@ -4,8 +4,10 @@ use super::{
     attempts::UntilStop,
     names::object_key,
     object::{BucketClient, existing},
+    revision::Revision,
 };
 use crate::{config::StoreSettings, doctor};
+use levada_clouds::Cloud;
 use levada_connector_api::{Bytes, ConnectorError};
 use levada_connector_file_sink::sink::{Catalog, CatalogError, Existing, MAX_RECORD_BYTES, StoredRecord};
 use levada_store::{Error, ErrorKind, NextPage, Observer};
@@ -17,7 +19,8 @@ impl Catalog for BucketClient {
     }
 
     fn read_record(&self, name: &str) -> Result<StoredRecord<Vec<u8>>, CatalogError> {
-        match self.client.read(&UntilStop(&self.stop), name, 0..MAX_RECORD_BYTES) {
+        let revision = latest_revision(self, name)?.unwrap_or(Revision::ORIGINAL);
+        match self.client.read(&UntilStop(&self.stop), &revision.key(name), 0..MAX_RECORD_BYTES) {
             Ok(content) => Ok(StoredRecord::Found(content.to_vec())),
             // Every worker sees the same bucket, and its lifecycle rules also expire or archive the record.
             Err(error) if error.found_nothing() || error.kind() == ErrorKind::Archived => Ok(StoredRecord::Removed),
@@ -27,7 +30,16 @@ impl Catalog for BucketClient {
 
     fn write_record(&self, name: &str, content: &[u8]) -> Result<(), CatalogError> {
         let content = Bytes::copy_from_slice(content);
-        let written = self.client.put(&UntilStop(&self.stop), name, &content, &[], &self.own_options(false));
+        let options = self.own_options(false);
+        let put =
+            |revision: Revision| self.client.put(&UntilStop(&self.stop), &revision.key(name), &content, &[], &options);
+
+        let latest = latest_revision(self, name)?;
+        let written = match put(latest.unwrap_or(Revision::ORIGINAL)) {
+            // A sink that may not list the bucket could not find a later revision.
+            Err(error) if error.kind() == ErrorKind::Immutable => put(latest.ok_or(CatalogError::Denied)?.next()),
+            other => other,
+        };
         written.map_err(|error| failed(&self.store, error))
     }
 
@@ -53,6 +65,24 @@ impl Catalog for BucketClient {
         let key = object_key(self.store.options.cloud(), name);
         let info = self.client.head(&UntilStop(&self.stop), &key);
         Ok(info.map_err(|error| failed(&self.store, error))?.as_ref().map(existing))
+    }
+}
+
+/// `None` if the sink may not list the bucket.
+fn latest_revision(bucket: &BucketClient, name: &str) -> Result<Option<Revision>, CatalogError> {
+    // S3 locks only the versions of an object, so a record can always be replaced there.
+    if bucket.store.options.cloud() == Cloud::S3 {
+        return Ok(Some(Revision::ORIGINAL));
+    }
+
+    let mut latest = None;
+    let listed = bucket.list(&Revision::prefix(name), &mut |key| {
+        latest = Revision::of_key(name, key);
+        if latest.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    });
+    match listed {
+        Err(CatalogError::Denied) => Ok(None),
+        other => other.map(|()| latest.or(Some(Revision::ORIGINAL))),
     }
 }
 

@@ -7,6 +7,7 @@ mod columns;
 mod connector;
 mod names;
 mod object;
+mod revision;
 mod verify;
 
 pub(crate) use connector::BucketSink;

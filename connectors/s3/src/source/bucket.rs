@@ -1,8 +1,12 @@
 //! The source's requests to its bucket, and what their errors mean for the task.
 
-use super::health::Health;
+use super::{
+    digest::{Digest, LastDigest},
+    health::Health,
+};
 use crate::{config::SourceSettings, doctor};
 use levada_connector_api::{ConnectorError, Result};
+use levada_connector_importer::growing;
 use levada_store::{Access, Download, Error, ErrorKind, Listed, Listing, NextPage, Store};
 use std::{fmt::Display, sync::Arc};
 
@@ -16,11 +20,17 @@ pub(super) struct Bucket {
     settings: Arc<SourceSettings>,
     /// Where stalled requests are reported.
     pub health: Arc<Health>,
+    last_digest: LastDigest,
 }
 
 impl Bucket {
     pub(super) fn new(settings: Arc<SourceSettings>, health: Health) -> Result<Self> {
-        Ok(Self { client: settings.store.client()?, settings, health: Arc::new(health) })
+        Ok(Self {
+            client: settings.store.client()?,
+            settings,
+            health: Arc::new(health),
+            last_digest: LastDigest::default(),
+        })
     }
 
     /// A page of the objects whose keys begin with `prefix`.
@@ -44,7 +54,29 @@ impl Bucket {
     /// Opens an object at a byte position.
     pub(super) fn open(&self, object: &Listed, position: u64) -> Result<Box<dyn Download>> {
         let health = Arc::clone(&self.health);
-        self.client.download(health, object, position).map_err(|error| self.read_error(&object.key, error))
+        let download = self.client.download(health, object, position);
+        let download = download.map_err(|error| self.read_error(&object.key, error))?;
+
+        let is_hashed = position == 0 && self.settings.has_mutable_objects();
+        Ok(if is_hashed { self.last_digest.watch(object, download) } else { download })
+    }
+
+    /// The digest of at most `max_bytes` of an object.
+    pub(super) fn digest(&self, object: &Listed, max_bytes: u64) -> Result<Digest> {
+        if let Some(known) = self.last_digest.of(object).filter(|known| known.size <= max_bytes) {
+            return Ok(known);
+        }
+
+        let health = Arc::clone(&self.health);
+        let digest = self.client.download(health, object, 0).and_then(|mut bytes| Digest::of(&mut *bytes, max_bytes));
+        digest.map_err(|error| self.read_error(&object.key, error))
+    }
+
+    /// Whether an object ends within a line of text, or its end can't be read now.
+    pub(super) fn may_end_within_line(&self, object: &Listed) -> bool {
+        let size = object.size.unwrap_or_default();
+        let end = self.client.read(&*self.health, &object.key, size.saturating_sub(growing::END_BYTES)..size);
+        end.map_or(true, |end| growing::ends_within_line(&end))
     }
 
     /// Classifies a request that failed while an object was read.

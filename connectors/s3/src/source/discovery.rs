@@ -9,7 +9,7 @@ use crate::{
     selection::{LANES, Selected, hash},
 };
 use levada_connector_api::{ConnectorError, Result, SourcePartition, SourceTaskContext};
-use levada_connector_importer::is_auxiliary;
+use levada_connector_importer::{growing::UNTERMINATED_WAITS, is_auxiliary};
 use levada_store::{Listed, NextPage};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -21,6 +21,8 @@ use std::{
 const KEPT: usize = 20_000;
 /// Objects that are written at about the same time appear in any order, so the newest ones wait this long.
 pub(super) const SETTLE_MS: i64 = 1000;
+/// A later time does not come from the store's clock being ahead, because stores reject such a difference.
+const MAX_CLOCK_SKEW_MS: i64 = 15 * 60 * 1000;
 
 /// An object to read.
 #[derive(Clone, Debug)]
@@ -118,7 +120,7 @@ impl Discovery {
                 None if is_reread(&object)? => lane.reopen(&sort_key),
                 None => continue,
             };
-            if self.is_young(object.modified, now) {
+            if self.is_young(object.modified, now) || self.may_change(settings, bucket, &object, priority) {
                 // A long listing of a busy bucket always finds objects written since it began. So it is repeated only
                 // once, except for objects of the last second.
                 self.more |= !self.is_repeated || now - object.modified < SETTLE_MS;
@@ -161,6 +163,22 @@ impl Discovery {
     /// far ahead.
     fn is_young(&self, modified: i64, now: i64) -> bool {
         !self.is_preview && self.began - SETTLE_MS < modified && modified <= now
+    }
+
+    /// Whether an object waits for `file.minimum.age.ms`.
+    fn may_change(&self, settings: &SourceSettings, bucket: &Bucket, object: &Listed, priority: Priority) -> bool {
+        let minimum = i64::try_from(settings.minimum_age.as_millis()).unwrap_or(i64::MAX);
+        let age = self.began.saturating_sub(object.modified);
+        if self.is_preview || minimum == 0 || priority == Priority::Resumed || age < -MAX_CLOCK_SKEW_MS {
+            return false;
+        }
+        if age < minimum {
+            return true;
+        }
+
+        // A late object must not wait longer than the others, which are read in the order of their times.
+        let may_grow = settings.has_mutable_objects() && priority == Priority::Regular;
+        may_grow && age < minimum.saturating_mul(UNTERMINATED_WAITS.into()) && bucket.may_end_within_line(object)
     }
 
     /// The next object, or `None` until the listing is complete. Pages arrive in key order instead of read order, and a

@@ -19,6 +19,8 @@ pub(super) struct Importing {
     pub current: Current,
     /// The object.
     pub candidate: Candidate,
+    /// Whether its bytes begin with those of its previous version.
+    pub has_grown: bool,
     method: Method,
     /// Set until the download is complete.
     copy: Option<LocalCopy>,
@@ -55,6 +57,7 @@ impl Importing {
             to_skip: current.records,
             current,
             candidate,
+            has_grown: false,
             method: method.clone(),
             copy,
             import: None,
@@ -130,6 +133,7 @@ impl Importing {
                 is_in_place: true,
                 content: Some(content_id(object)),
                 is_resumed: self.to_skip > 0,
+                has_grown: self.has_grown,
                 ..Arrival::default()
             };
             match versions.as_mut().map(|versions| versions.admit(import, arrival)).transpose()? {

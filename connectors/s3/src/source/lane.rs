@@ -4,6 +4,7 @@
 //! below the watermark is recognized by its modification time. That time can be old, because S3 dates a multipart upload
 //! by its start, so each listing is also compared with a [`Checksum`] of the objects below the watermark.
 
+use super::digest::Digest;
 use crate::selection::{Selected, hash};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
 use levada_store::Listed;
@@ -83,6 +84,8 @@ struct Finished {
     etag: Option<u64>,
     /// Its [`content_hash`], if a preset has sent its records.
     content: Option<u64>,
+    /// On Azure, the bytes whose records were sent.
+    digest: Option<Digest>,
 }
 
 /// The progress of a lane.
@@ -151,6 +154,11 @@ impl Lane {
     pub(super) fn key_of_content(&self, content: u64) -> Option<&str> {
         let ((_, key), _) = self.done.iter().find(|(_, done)| done.content == Some(content))?;
         Some(key)
+    }
+
+    /// The bytes that were last sent for this key, if the lane remembers them.
+    pub(super) fn digest_of(&self, key: &str) -> Option<Digest> {
+        self.done.iter().rfind(|((_, done), _)| done == key)?.1.digest
     }
 
     pub(super) fn begin_listing(&mut self) {
@@ -255,12 +263,23 @@ impl Lane {
             self.expected.get_or_insert_default().add(&object.key);
             return;
         }
-        self.done.insert(sort_key, Finished { etag: Some(etag_hash(object)), content });
+        self.done.insert(sort_key, Finished { etag: Some(etag_hash(object)), content, digest: None });
         while self.done.len() > REMEMBERED
             && let Some((oldest, _)) = self.done.pop_first()
         {
             self.expected.get_or_insert_default().add(&oldest.1);
             self.low = Some(oldest);
+        }
+    }
+
+    /// Like [`Self::finish`], and remembers the object's bytes.
+    pub(super) fn finish_with(&mut self, sort_key: &SortKey, object: &Listed, content: Option<u64>, digest: Digest) {
+        // The earlier versions make room, or a change of all objects' metadata would push out those yet to be compared.
+        self.done.retain(|(_, key), _| *key != object.key);
+
+        self.finish(sort_key.clone(), object, content);
+        if let Some(finished) = self.done.get_mut(sort_key) {
+            finished.digest = Some(digest);
         }
     }
 
@@ -280,9 +299,10 @@ impl Lane {
         if let Some(low) = &self.low {
             offset.insert("before".to_owned(), sort_key(low));
         }
-        let done = self.done.iter().map(|((order, key), done)| match done.content {
-            Some(content) => json!([order, key, done.etag, content]),
-            None => json!([order, key, done.etag]),
+        let done = self.done.iter().map(|((order, key), done)| match (done.content, done.digest) {
+            (content, Some(Digest { size, hash })) => json!([order, key, done.etag, content, size, hash]),
+            (Some(content), None) => json!([order, key, done.etag, content]),
+            (None, None) => json!([order, key, done.etag]),
         });
         offset.insert("done".to_owned(), done.collect());
         if let Some(Checksum { count, hashes }) = self.expected {
@@ -318,7 +338,9 @@ impl Lane {
             })
         };
         let done = offset.get("done").and_then(Json::as_array).into_iter().flatten();
-        let finished = |json: &Json| Finished { etag: json[2].as_u64(), content: json[3].as_u64() };
+        let digest = |json: &Json| Some(Digest { size: json[4].as_u64()?, hash: json[5].as_u64()? });
+        let finished =
+            |json: &Json| Finished { etag: json[2].as_u64(), content: json[3].as_u64(), digest: digest(json) };
         let checksum = |json: &Json| Some(Checksum { count: json.get(0)?.as_u64()?, hashes: json.get(1)?.as_u64()? });
         let waiting = offset.get("waiting").and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str);
         let newest = offset.get("newest").and_then(sort_key);

@@ -8,6 +8,7 @@
 
 mod bucket;
 mod connector;
+mod digest;
 mod discovery;
 mod health;
 mod importing;

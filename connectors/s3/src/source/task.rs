@@ -2,6 +2,7 @@
 
 use super::{
     bucket::Bucket,
+    digest::Digest,
     discovery::{Candidate, Discovery, SETTLE_MS},
     health::Health,
     importing::{Importing, Readiness, content_id},
@@ -63,6 +64,15 @@ enum Progress {
     Ended,
     /// The object waits for the user, and sends nothing.
     Waits,
+}
+
+/// How an object differs from the bytes that were last sent under its key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Metadata(Digest),
+    Growth,
+    /// It is new, has other bytes, or the earlier ones are not known.
+    Other,
 }
 
 /// The object that is being read.
@@ -182,9 +192,16 @@ impl Running {
             }
 
             if let Some(candidate) = self.discovery.take() {
-                let start = self.start_of(&candidate)?;
+                let change = self.change_of(&candidate)?;
+                // `preset=table` compares the rows itself.
+                if let (Change::Metadata(digest), None) = (change, &self.versions) {
+                    tracing::info!(key = candidate.object.key, "skipping a new version that has the same bytes");
+                    return self.finished(&candidate, None, Some(digest), PackedBatch::default());
+                }
+
+                let start = self.start_of(&candidate, change)?;
                 let sent = start.records;
-                match self.open(candidate.clone(), start) {
+                match self.open(candidate.clone(), start, change) {
                     Ok(reading) => self.reading = Some(reading),
                     Err(error) => return self.skip_or_fail(&candidate, sent, error, PackedBatch::default()),
                 }
@@ -236,8 +253,23 @@ impl Running {
         Ok(())
     }
 
+    fn change_of(&mut self, Candidate { object, selected }: &Candidate) -> Result<Change> {
+        let (_, lane) = self.discovery.lane(&self.settings, &selected.lane, &*self.context)?;
+        let Some(sent) = lane.digest_of(&object.key).filter(|sent| Some(sent.size) <= object.size) else {
+            return Ok(Change::Other);
+        };
+
+        match self.bucket.digest(object, sent.size) {
+            Ok(start) if start == sent && object.size == Some(sent.size) => Ok(Change::Metadata(sent)),
+            Ok(start) if start == sent => Ok(Change::Growth),
+            Err(error) if error.kind != ErrorKind::Data => Err(error),
+            // An unreadable object is reported when it is opened.
+            _ => Ok(Change::Other),
+        }
+    }
+
     /// The position at which an object is opened. Reports the records that are duplicated or abandoned by that.
-    fn start_of(&mut self, candidate: &Candidate) -> Result<Current> {
+    fn start_of(&mut self, candidate: &Candidate, change: Change) -> Result<Current> {
         let (_, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
         let start = candidate.start(lane.current.clone());
         let key = &candidate.object.key;
@@ -268,7 +300,13 @@ impl Running {
             return Ok(start);
         }
 
-        if is_overwritten {
+        if change == Change::Growth {
+            let text = format!(
+                "{key} grew after it was read, and is sent again: its first rows are duplicated, and one may be cut. \
+                 Raise file.minimum.age.ms, or use preset=table"
+            );
+            health.report(key, changed(text).with_key("file.minimum.age.ms"));
+        } else if is_overwritten {
             let text = format!(
                 "{key} was overwritten, and is imported again. The target keeps any earlier rows too. To have later \
                  versions replace them, use preset=table"
@@ -280,9 +318,13 @@ impl Running {
         Ok(start)
     }
 
-    fn open(&self, candidate: Candidate, start: Current) -> Result<OpenObject> {
+    fn open(&self, candidate: Candidate, start: Current, change: Change) -> Result<OpenObject> {
         Ok(match &self.settings.import {
-            Some(method) => OpenObject::Imported(Box::new(Importing::open(method, &self.bucket, candidate, start)?)),
+            Some(method) => {
+                let mut importing = Importing::open(method, &self.bucket, candidate, start)?;
+                importing.has_grown = change == Change::Growth;
+                OpenObject::Imported(Box::new(importing))
+            }
             None => OpenObject::Streamed(Box::new(Reading::open(&self.settings, &self.bucket, candidate, start)?)),
         })
     }
@@ -304,7 +346,11 @@ impl Running {
             Ok(Progress::Ended) => {
                 self.check_order(candidate, current.records)?;
                 let content = self.check_content(candidate, current.records)?;
-                return self.finished(candidate, content, batch);
+
+                // The records have been read, so an error here only leaves the bytes unknown.
+                let digest =
+                    self.settings.has_mutable_objects().then(|| self.bucket.digest(&candidate.object, u64::MAX));
+                return self.finished(candidate, content, digest.and_then(Result::ok), batch);
             }
             Ok(Progress::More) => false,
             // Emit the records that were read first. The object is then reopened at that position.
@@ -395,7 +441,7 @@ impl Running {
             Diagnostic::note(error.to_string())
         };
         self.bucket.health.report(&object.key, report);
-        self.finished(candidate, None, batch)
+        self.finished(candidate, None, None, batch)
     }
 
     /// Reports a restored object that overlaps earlier ones.
@@ -439,9 +485,18 @@ impl Running {
     }
 
     /// Marks an object as finished, and ends `batch` with the checkpoint.
-    fn finished(&mut self, candidate: &Candidate, content: Option<u64>, mut batch: PackedBatch) -> Result<PackedBatch> {
+    fn finished(
+        &mut self,
+        candidate: &Candidate,
+        content: Option<u64>,
+        digest: Option<Digest>,
+        mut batch: PackedBatch,
+    ) -> Result<PackedBatch> {
         let (partition, lane) = self.discovery.lane(&self.settings, &candidate.selected.lane, &*self.context)?;
-        lane.finish(candidate.sort_key(), &candidate.object, content);
+        match digest {
+            Some(digest) => lane.finish_with(&candidate.sort_key(), &candidate.object, content, digest),
+            None => lane.finish(candidate.sort_key(), &candidate.object, content),
+        }
 
         let checkpoint = Checkpoint::new(batch.records.len(), Arc::clone(partition), lane.offset());
         batch.checkpoints.push(checkpoint.of_its_partition());

@@ -12,6 +12,7 @@ mod dates;
 mod detect;
 mod excel;
 pub mod findings;
+pub mod growing;
 mod import;
 mod input;
 mod item;

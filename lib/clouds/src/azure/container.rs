@@ -7,13 +7,16 @@ use crate::{
     check_account_key,
     location::is_account_name,
 };
-use http::{HeaderMap, HeaderValue, header::IF_NONE_MATCH};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use levada_store::{
     Content, ContentRequest, ContentSource, Error, Observer, Permission, Result, Runtime, WriteOptions,
 };
-use opendal_core::{options, raw::ServiceOperation};
+use opendal_core::options;
 use opendal_service_azblob::Azblob;
 use std::sync::Arc;
+
+/// The first version of the API that knows `startFrom` in a listing.
+pub(super) const API_VERSION: &str = "2023-05-03";
 
 #[derive(Debug)]
 pub(super) struct Container {
@@ -42,26 +45,12 @@ impl Container {
         Ok(Self { client, name, endpoint, encryption_scope })
     }
 
-    /// A call that writes. The condition is added here, because OpenDAL fixes its own when an upload begins.
-    pub(super) fn write_call(&self, operation: String, options: &WriteOptions) -> Result<Call> {
-        let scope = self.encryption_scope.clone();
-
-        let mut on_commit = HeaderMap::new();
-        if options.only_new {
-            on_commit.insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+    /// A call that writes, with these further headers.
+    pub(super) fn write_call(&self, operation: String, mut headers: HeaderMap) -> Call {
+        if let Some(scope) = &self.encryption_scope {
+            headers.insert("x-ms-encryption-scope", scope.clone());
         }
-        if let Some(tier) = &options.storage_class {
-            on_commit.insert("x-ms-access-tier", header_value("access tier", tier)?);
-        }
-
-        Ok(Call::new(operation, Permission::Write).amended(move |request| {
-            if let Some(scope) = &scope {
-                request.headers.insert("x-ms-encryption-scope", scope.clone());
-            }
-            if request.extensions.get::<ServiceOperation>().is_none_or(|operation| operation.0 != "PutBlock") {
-                request.headers.extend(on_commit.clone());
-            }
-        }))
+        Call::new(operation, Permission::Write).amended(move |request| request.headers.extend(headers.clone()))
     }
 }
 
@@ -95,20 +84,22 @@ pub(super) fn check_name(key: &str) -> Result<()> {
     Client::check_key(key)
 }
 
-/// Azure rejects hyphens in the names of metadata, so they are stored as underscores.
-pub(super) fn write_options(
-    key: &str,
-    metadata: &[(&str, String)],
-    options: &WriteOptions,
-) -> Result<options::WriteOptions> {
+/// The headers with a new blob's metadata and access tier.
+pub(super) fn metadata_headers(key: &str, metadata: &[(&str, String)], options: &WriteOptions) -> Result<HeaderMap> {
     check_name(key)?;
     check_untagged(key, options)?;
-    for (_, value) in metadata {
-        header_value("metadata value", value)?;
-    }
 
-    let metadata = metadata.iter().map(|(name, value)| (name.replace('-', "_"), value.clone())).collect();
-    Ok(options::WriteOptions { user_metadata: Some(metadata), ..Default::default() })
+    let mut headers = HeaderMap::new();
+    for (name, value) in metadata {
+        // Azure rejects hyphens in the names of metadata, so they are stored as underscores.
+        let header = HeaderName::try_from(format!("x-ms-meta-{}", name.replace('-', "_")));
+        let header = header.map_err(|_| Error::config(format!("Azure does not accept the metadata name {name:?}")))?;
+        headers.insert(header, header_value("metadata value", value)?);
+    }
+    if let Some(tier) = &options.storage_class {
+        headers.insert("x-ms-access-tier", header_value("access tier", tier)?);
+    }
+    Ok(headers)
 }
 
 fn header_value(what: &str, value: &str) -> Result<HeaderValue> {

@@ -8,6 +8,8 @@ use crate::{
 use futures_util::FutureExt;
 use http::{HeaderMap, Method, Response, request::Parts};
 use levada_store::{CredentialFault, Error, ErrorKind, Outage, Permission, Result, Watch};
+use opendal_core::raw::Timestamp;
+use percent_encoding::percent_decode_str;
 use reqsign_azure_storage::{Credential as Signing, RequestSigner};
 use reqsign_core::{Context, SignRequest};
 use serde::Deserialize;
@@ -50,7 +52,13 @@ impl Dialect for AzureDialect {
         headers.contains_key("x-ms-request-id")
     }
 
-    fn explain(&self, _: &Method, permission: Permission, response: &Response<Vec<u8>>) -> Rejection {
+    fn explain(
+        &self,
+        _: &Method,
+        permission: Permission,
+        credential: &Credential,
+        response: &Response<Vec<u8>>,
+    ) -> Rejection {
         let status = response.status().as_u16();
         let document: ErrorDocument = quick_xml::de::from_reader(response.body().as_slice()).unwrap_or_default();
 
@@ -59,6 +67,14 @@ impl Dialect for AzureDialect {
         let code = code.map_or(document.code, str::to_owned);
 
         let kind = classify(status, &code, permission);
+        // Azure has the same code for an expired signature as for a wrong one.
+        if let (ErrorKind::Unauthenticated(_), Credential::Sas(sas)) = (kind, credential)
+            && let Some(expiry) = sas_expiry(sas.value.reveal()).filter(|expiry| *expiry <= Timestamp::now())
+        {
+            let kind = ErrorKind::Unauthenticated(CredentialFault::Expired);
+            return Rejection { kind, status, code, message: format!("the SAS expired at {expiry}"), remedy: None };
+        }
+
         let remedy = match (kind, code.as_str()) {
             (ErrorKind::Denied(_), _) => Some(grant(permission)),
             (_, "AuthorizationFailure") => Some("check the credentials, and the account's network rules".to_owned()),
@@ -71,11 +87,19 @@ impl Dialect for AzureDialect {
     }
 }
 
+/// The expiry that a SAS states, as a time or as a day.
+fn sas_expiry(sas: &str) -> Option<Timestamp> {
+    let stated = sas.trim().split(['?', '&']).find_map(|pair| pair.strip_prefix("se="))?;
+    let stated = percent_decode_str(stated).decode_utf8_lossy();
+    stated.parse().or_else(|_| format!("{stated}T00:00:00Z").parse()).ok()
+}
+
 fn classify(status: u16, code: &str, permission: Permission) -> ErrorKind {
     match code {
         "BlobNotFound" | "PathNotFound" => ErrorKind::NotFound,
         "ContainerNotFound" | "FilesystemNotFound" | "ContainerBeingDeleted" => ErrorKind::NoBucket,
         "BlobAlreadyExists" => ErrorKind::Exists,
+        "BlobImmutableDueToPolicy" | "BlobImmutableDueToLegalHold" => ErrorKind::Immutable,
         "BlobArchived" | "BlobBeingRehydrated" => ErrorKind::Archived,
         // Another writer has completed the blob, which discards all other uncommitted blocks.
         "InvalidBlockList" => ErrorKind::UploadLost,
@@ -110,7 +134,7 @@ mod tests {
         for (status, code, expected) in [
             (409, "BlobAlreadyExists", ErrorKind::Exists),
             (409, "BlobArchived", ErrorKind::Archived),
-            (409, "BlobImmutableDueToPolicy", ErrorKind::Rejected),
+            (409, "BlobImmutableDueToPolicy", ErrorKind::Immutable),
             (412, "ConditionNotMet", ErrorKind::Exists),
             (412, "LeaseIdMissing", ErrorKind::Rejected),
             (403, "AuthorizationPermissionMismatch", ErrorKind::Denied(Permission::Write)),

@@ -1,6 +1,6 @@
 //! Lists a page of a container.
 
-use super::container::Container;
+use super::container::{API_VERSION, Container};
 use crate::backend::{Call, Position, query};
 use http::Request;
 use levada_store::{Error, Listed, Listing, Observer, Permission, Result};
@@ -8,8 +8,6 @@ use opendal_core::{Buffer, raw::Timestamp};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
-/// The first version of the API that knows `startFrom`.
-const API_VERSION: &str = "2023-05-03";
 const PAGE_KEYS: &str = "1000";
 
 #[derive(Deserialize)]

@@ -1,7 +1,7 @@
 //! Implements [`Store`] for a container on Azure.
 
 use super::{
-    container::{Container, check_name, write_options},
+    container::{Container, check_name},
     upload::BlockUpload,
 };
 use crate::{AzureOptions, backend::Position};
@@ -10,11 +10,7 @@ use levada_store::{
     Capabilities, Download, ErrorKind, Listed, Listing, NextPage, ObjectInfo, Observer, Result, ResumingDownload,
     Runtime, Store, Upload, WriteOptions, read_range,
 };
-use opendal_core::options;
 use std::{ops::Range, sync::Arc};
-
-/// No blob has this ETag.
-const UNKNOWN_ETAG: &str = "\"0x0\"";
 
 #[derive(Debug)]
 pub(crate) struct AzureStore(Arc<Container>);
@@ -30,7 +26,6 @@ impl Store for AzureStore {
         Capabilities { honours_conditions: true, allows_unequal_parts: true }
     }
 
-    /// OpenDAL writes an upload of one part with one request.
     fn put(
         &self,
         observer: &dyn Observer,
@@ -39,9 +34,7 @@ impl Store for AzureStore {
         metadata: &[(&str, String)],
         options: &WriteOptions,
     ) -> Result<()> {
-        let mut upload = self.begin_upload(observer, key, metadata, options)?;
-        upload.send_part(observer, body)?;
-        upload.complete(observer, options.only_new)
+        BlockUpload::new(Arc::clone(&self.0), key, metadata, options)?.put(observer, body, options.only_new)
     }
 
     fn begin_upload(
@@ -51,18 +44,11 @@ impl Store for AzureStore {
         metadata: &[(&str, String)],
         options: &WriteOptions,
     ) -> Result<Box<dyn Upload>> {
-        let write = write_options(key, metadata, options)?;
-        Ok(Box::new(BlockUpload::new(Arc::clone(&self.0), key, options, write)?))
+        Ok(Box::new(BlockUpload::new(Arc::clone(&self.0), key, metadata, options)?))
     }
 
-    /// Writes with a condition that can't hold. Azure checks the permission first.
     fn try_writing(&self, observer: &dyn Observer, key: &str, options: &WriteOptions) -> Result<()> {
-        let write =
-            options::WriteOptions { if_match: Some(UNKNOWN_ETAG.to_owned()), ..write_options(key, &[], options)? };
-        match BlockUpload::new(Arc::clone(&self.0), key, options, write)?.complete(observer, false) {
-            Err(error) if matches!(error.kind(), ErrorKind::Exists | ErrorKind::NotFound) => Ok(()),
-            other => other,
-        }
+        BlockUpload::new(Arc::clone(&self.0), key, &[], options)?.try_writing(observer)
     }
 
     fn head(&self, observer: &dyn Observer, key: &str) -> Result<Option<ObjectInfo>> {

@@ -3,7 +3,7 @@
 use super::{Credential, Dialect, wire::receive};
 use futures_util::stream;
 use http::{HeaderMap, Request, Response, StatusCode, header::CONTENT_LENGTH, request::Parts};
-use levada_store::{Error, Permission, Progress, Result, counted_body, root_cause};
+use levada_store::{Error, ErrorKind, Outage, Permission, Progress, Result, counted_body, root_cause};
 use opendal_core::{Buffer, HttpBody, HttpTransport, HttpTransporter, OperationContext};
 use parking_lot::Mutex;
 use reqwest::Url;
@@ -25,12 +25,14 @@ pub(crate) struct Call {
     pub permission: Permission,
     /// Whether the body of a successful response is an object, which is read later.
     pub streams: bool,
+    /// Whether each attempt uploads the whole object, so that a lost upload is a transient error.
+    pub restarts_upload: bool,
     amendment: Option<Amendment>,
 }
 
 impl Call {
     pub(crate) fn new(operation: String, permission: Permission) -> Self {
-        Self { operation, permission, streams: false, amendment: None }
+        Self { operation, permission, streams: false, restarts_upload: false, amendment: None }
     }
 
     /// Changes each request before it is authorized.
@@ -120,7 +122,11 @@ impl Connection {
         let is_progress = status == StatusCode::PERMANENT_REDIRECT && !headers.contains_key("location");
         if !status.is_success() && !is_progress {
             let response = receive(response, MAX_PROPERTIES_BYTES, &attempt.progress).await.map_err(unreachable)?;
-            return Err(self.dialect.explain(&method, *permission, &response).into_error(operation));
+            let mut rejection = self.dialect.explain(&method, *permission, &attempt.credential, &response);
+            if rejection.kind == ErrorKind::UploadLost && attempt.call.restarts_upload {
+                rejection.kind = ErrorKind::Transient(Outage::Store);
+            }
+            return Err(rejection.into_error(operation));
         }
 
         let foreign = || Error::invalid_response(operation, format!("{} does not respond like the store", self.origin));

@@ -16,8 +16,14 @@ pub(crate) trait Dialect: Debug + Send + Sync {
     /// Whether a successful response can be the store's. Any web server may respond with status 200.
     fn is_genuine(&self, headers: &HeaderMap, document: &[u8]) -> bool;
 
-    /// Interprets the rejection of a request that needs `permission`.
-    fn explain(&self, method: &Method, permission: Permission, response: &Response<Vec<u8>>) -> Rejection;
+    /// Interprets the rejection of a request that needs `permission`, and was sent with `credential`.
+    fn explain(
+        &self,
+        method: &Method,
+        permission: Permission,
+        credential: &Credential,
+        response: &Response<Vec<u8>>,
+    ) -> Rejection;
 }
 
 /// The store's response to a request that it rejected.

@@ -18,9 +18,9 @@ pub(crate) use channel::{Call, Channel};
 pub(crate) use client::{Client, base_url, build_service, direct_token_client};
 pub(crate) use credential::{Credential, CredentialCache, read_secret_file, variable};
 pub(crate) use dialect::{Dialect, Rejection, classify_status};
+pub(crate) use objects::check_untagged;
 #[cfg(feature = "azure")]
 pub(crate) use objects::invalid_key;
-pub(crate) use objects::{check_untagged, writer};
 pub(crate) use paging::Position;
 pub(crate) use token_client::TokenClient;
 #[cfg(feature = "gcs")]

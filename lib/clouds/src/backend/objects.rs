@@ -1,14 +1,14 @@
 //! The operations on objects that are the same on both clouds.
 
-use super::{Call, Channel, Client, Rejection};
+use super::{Call, Client, Rejection};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use levada_store::{Content, ContentRequest, Error, ErrorKind, Observer, Permission, Result, WriteOptions, check_key};
 use opendal_core::{
     BytesRange, Metadata, options,
     raw::{
-        OpDelete, OpRead, OpStat, OpWrite, Servicer,
-        oio::{self, Delete, Read, ReadStream},
+        OpDelete, OpRead, OpStat,
+        oio::{Delete, Read, ReadStream},
     },
 };
 
@@ -70,17 +70,6 @@ impl Client {
         });
         Ok(Some(Content { status: status.as_u16(), headers, body: body.boxed() }))
     }
-}
-
-/// Creates a writer, which sends nothing yet.
-pub(crate) fn writer(
-    service: &Servicer,
-    channel: &Channel,
-    key: &str,
-    options: options::WriteOptions,
-) -> opendal_core::Result<oio::Writer> {
-    let (write, _) = OpWrite::from_options(&service.capability_dyn(), options)?;
-    service.write_dyn(&channel.context, key, write)
 }
 
 pub(crate) fn invalid_key(key: &str, reason: &str) -> Error {

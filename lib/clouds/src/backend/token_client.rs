@@ -24,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// A token that claims a longer life is renewed after this time.
 const LONGEST_LIFE: Duration = Duration::from_secs(24 * 3600);
+/// One of these headers is in each request to a service for Azure's managed identities.
+const AZURE_IDENTITY_HEADERS: [&str; 2] = ["metadata", "x-identity-header"];
 /// The IPv6 addresses of the metadata services of AWS and Google Cloud.
 const METADATA_V6: [Ipv6Addr; 2] =
     [Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254), Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)];
@@ -83,6 +85,7 @@ impl TokenHttp {
     pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let request = reqwest::Request::try_from(request).map_err(|_| invalid_url())?;
         let service = request.url().origin().ascii_serialization();
+        let is_for_azure = AZURE_IDENTITY_HEADERS.iter().any(|name| request.headers().contains_key(*name));
         let unreachable = |cause: reqwest::Error| {
             Error::credential_provider(
                 format!("the token service {service} can't be reached: {}", root_cause(&cause)),
@@ -96,9 +99,14 @@ impl TokenHttp {
         let status = response.status();
         if !status.is_success() {
             let reason = oauth_error(response.body());
-            let message =
-                format!("the token service {service} rejects the credentials: {reason}status {}", status.as_u16());
-            return Err(Error::credential_provider(message, status.is_server_error() || status == 429));
+
+            // Azure's service responds like this during its updates.
+            let is_updating = is_for_azure && matches!(status.as_u16(), 404 | 410);
+            let is_transient = is_updating || status.is_server_error() || status == 429;
+
+            let outcome = if is_transient { "is unavailable" } else { "rejects the credentials" };
+            let message = format!("the token service {service} {outcome}: {reason}status {}", status.as_u16());
+            return Err(Error::credential_provider(message, is_transient));
         }
         Ok(response.map(Bytes::from))
     }

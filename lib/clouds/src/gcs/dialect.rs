@@ -32,7 +32,13 @@ impl Dialect for GcsDialect {
         matches!(document.trim_ascii_start(), [] | [b'{', ..] | [b'n', b'u', b'l', b'l', ..])
     }
 
-    fn explain(&self, method: &Method, permission: Permission, response: &Response<Vec<u8>>) -> Rejection {
+    fn explain(
+        &self,
+        method: &Method,
+        permission: Permission,
+        _: &Credential,
+        response: &Response<Vec<u8>>,
+    ) -> Rejection {
         let status = response.status().as_u16();
         let document: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let code = document["error"]["errors"][0]["reason"].as_str().unwrap_or_default();
@@ -61,6 +67,7 @@ fn classify(method: &Method, permission: Permission, status: u16, reason: Option
         (404, Some(_)) if matches!(permission, Permission::Read | Permission::Delete) => ErrorKind::NotFound,
         (404, Some(_)) => ErrorKind::NoBucket,
         (403, Some("rateLimitExceeded" | "userRateLimitExceeded")) => ErrorKind::Transient(Outage::Store),
+        (403, Some("retentionPolicyNotMet" | "objectUnderActiveHold")) => ErrorKind::Immutable,
         (403, Some("" | "forbidden" | "insufficientPermissions")) => ErrorKind::Denied(permission),
         // These come with status 412, which otherwise says that the object exists.
         (_, Some("orgPolicyConstraintFailed" | "kmsOrgPolicyConstraintFailed")) => ErrorKind::Forbidden,

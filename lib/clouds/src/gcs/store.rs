@@ -2,11 +2,11 @@
 
 use super::{
     bucket::Bucket,
-    upload::{ResumableUpload, cancelled},
+    upload::{ResumableUpload, cancelled, writer},
 };
 use crate::{
     GcsOptions,
-    backend::{Client, Position, check_untagged, query, writer},
+    backend::{Client, Position, check_untagged, query},
 };
 use bytes::Bytes;
 use http::{
@@ -54,12 +54,15 @@ impl Store for GcsStore {
         };
 
         let channel = bucket.client.channel();
-        let call = bucket.write_call(format!("writing {key}"), crc32c::crc32c(body));
-        bucket.client.run(observer, &channel, &call, async || {
+        let mut call = bucket.write_call(format!("writing {key}"), crc32c::crc32c(body));
+        call.restarts_upload = true;
+
+        let written = bucket.client.run(observer, &channel, &call, async || {
             let mut writer = writer(&service, &channel, key, write.clone())?;
             writer.write(body.clone().into()).await?;
             writer.close().await.map(drop)
-        })
+        });
+        written.map_err(|error| error.of_write(options.only_new))
     }
 
     fn begin_upload(

@@ -4,13 +4,13 @@
 //! generation that the object had at the beginning, and OpenDAL holds back the last chunk until the completion.
 
 use super::bucket::Bucket;
-use crate::backend::{Call, Channel, Rejection, writer};
+use crate::backend::{Call, Channel, Rejection};
 use bytes::Bytes;
 use levada_store::{Error, ErrorKind, Observer, Permission, Result, Upload};
 use opendal_core::{
     options,
     raw::{
-        Servicer,
+        OpWrite, Servicer,
         oio::{self, Write},
     },
 };
@@ -35,6 +35,8 @@ struct State {
     crc32c: u32,
     /// Whether GCS has rejected the condition, because another writer was faster. It may do so at any request.
     is_superseded: bool,
+    /// Whether it is superseded by an object that a retention policy protects.
+    is_retained: bool,
 }
 
 impl ResumableUpload {
@@ -83,7 +85,9 @@ impl ResumableUpload {
             step(writer).await
         });
 
-        state.is_superseded = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Exists);
+        let failure = result.as_ref().err().map(Error::kind);
+        state.is_retained = failure == Some(ErrorKind::Immutable);
+        state.is_superseded = state.is_retained || failure == Some(ErrorKind::Exists);
         if state.is_superseded { Ok(()) } else { result }
     }
 
@@ -113,9 +117,14 @@ impl Upload for ResumableUpload {
         }
 
         self.advance(observer, "completing", b"", async |writer| writer.close().await.map(drop))?;
-        match self.state.lock().is_superseded {
+
+        let state = self.state.lock();
+        match state.is_superseded {
             false => Ok(()),
             true if only_new => Err(self.exists()),
+            true if state.is_retained => {
+                Err(Error::new(ErrorKind::Immutable, format!("{} can't be replaced", self.key)))
+            }
             true => Err(self.lost()),
         }
     }
@@ -135,4 +144,15 @@ pub(super) fn cancelled(result: Result<()>) -> Result<()> {
         Err(error) if matches!(Rejection::status_of(&error), Some(404 | 410 | 499)) => Ok(()),
         other => other,
     }
+}
+
+/// Creates a writer, which sends nothing yet.
+pub(super) fn writer(
+    service: &Servicer,
+    channel: &Channel,
+    key: &str,
+    options: options::WriteOptions,
+) -> opendal_core::Result<oio::Writer> {
+    let (write, _) = OpWrite::from_options(&service.capability_dyn(), options)?;
+    service.write_dyn(&channel.context, key, write)
 }

@@ -31,6 +31,7 @@ fn run_contract(kind: &'static str, cloud: Cloud) {
         a_listing_continues_after_a_key_and_across_pages,
         an_odd_key_is_kept_or_rejected,
         faults::lost_responses_corrupt_nothing,
+        faults::a_lost_session_is_repeated_if_the_content_is_at_hand,
         faults::a_read_resumes_where_the_connection_broke,
         faults::the_check_names_the_permission_that_is_missing,
         faults::a_wrong_bucket_is_not_a_missing_object,

@@ -55,6 +55,18 @@ pub(crate) fn lost_responses_corrupt_nothing(emulator: &Emulator) {
     assert!(losses.load(Ordering::Relaxed) >= 6);
 }
 
+pub(crate) fn a_lost_session_is_repeated_if_the_content_is_at_hand(emulator: &Emulator) {
+    let mut is_first = true;
+    let store = emulator.through(move |request, forward| {
+        // Only GCS has sessions.
+        let is_lost = request.target().contains("upload_id=") && std::mem::take(&mut is_first);
+        Some(if is_lost { Message::response(410, &[], "") } else { forward(request) })
+    });
+
+    store.put(&(), "session", &Bytes::from("small"), &[], &only_new()).unwrap();
+    assert_eq!(emulator.read_by_vendor("session"), b"small");
+}
+
 pub(crate) fn a_read_resumes_where_the_connection_broke(emulator: &Emulator) {
     let content = large(6).slice(..300_000);
     put(&*emulator.store(), "broken", &content).unwrap();
