@@ -137,3 +137,19 @@ def test_infinite_and_zero_dates_are_equal(daemons: Any, database: Any) -> None:
         done = cli(pipe.daemon, "verify", sink, "--show-values")
         assert done.returncode == EQUAL, done.stdout
         assert "not compared" not in done.stdout
+
+
+@pytest.mark.slow
+def test_nothing_is_reported_about_a_dropped_work_table(daemons: Any, database: Any) -> None:  # noqa: F811
+    create_tables(database, "t", "work")
+    pipe = Pipeline(daemons(), database)
+    wait_until_complete(pipe)
+
+    for file in pipe.directory("work").iterdir():
+        file.unlink()
+    database.sql("CREATE TABLE copy.brief (id int PRIMARY KEY); INSERT INTO copy.brief VALUES (1); DROP TABLE copy.brief")
+    assert set(verify(pipe.daemon, DIFFERENT)) == {"t", "work"}
+    eventually(lambda: len(problems(pipe, "lake")), 1, pipe.worker)
+
+    database.sql("DROP TABLE copy.work")
+    eventually(lambda: problems(pipe, "lake"), [], pipe.worker)

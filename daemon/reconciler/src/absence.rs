@@ -4,6 +4,7 @@
 use crate::{
     change_log::Loss,
     command::{Command, Response},
+    dropped::forget_verdicts,
     pipeline::{PartitionPosition, Sink},
     turn::Turn,
 };
@@ -49,6 +50,7 @@ impl Absences {
         for sink in pipeline.sinks.iter().filter(|sink| sink.is_change_log() && sink.connector.is_working) {
             close_obsolete_gaps(turn, sink);
             forget_deletions(turn, sink);
+            turn.commands.extend(forget_verdicts(pipeline, sink));
 
             for (record, absence) in absences(turn, sink) {
                 let key = (sink.name().to_owned(), record.topic.clone(), absence);

@@ -52,6 +52,13 @@ pub enum Command {
         /// What distinguishes this loss from others.
         occurrence: String,
     },
+    /// Removes tables from what a sink's verifications have found.
+    ForgetVerdicts {
+        /// The sink.
+        sink: String,
+        /// The names of the tables in its target.
+        tables: Vec<String>,
+    },
     /// Ends gaps of a sink.
     CloseGaps {
         /// The sink.

@@ -24,6 +24,7 @@ mod command;
 mod comparison;
 mod conditions;
 mod consumers;
+mod dropped;
 mod freshness;
 mod log_plan;
 mod machine;

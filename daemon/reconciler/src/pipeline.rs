@@ -123,6 +123,8 @@ pub struct Sink {
     pub file_format: Option<FileFormat>,
     /// Its gaps.
     pub gaps: SinkGaps,
+    /// The target tables that its verifications have not found equal, with their source tables if those are known.
+    pub unequal_tables: BTreeMap<String, Vec<String>>,
     /// The ids of the reports that users have dismissed. These are not raised again.
     pub dismissals: Vec<String>,
     /// `None` until its group has been listed.

@@ -63,6 +63,9 @@ impl SinkFiles {
             };
 
             let files = |(folder, stored): (TopicFolder, StoredTopic)| {
+                // Programs keep this query, or run it on a copy of the folder, so it must not change with each file.
+                let folder = TopicFolder { last_file: None, ..folder };
+
                 // Programs expect a folder and a query only once there are files. The views cover empty tables too.
                 let query = format.filter(|_| folder.has_data).and_then(|format| folder.query(format, &folder.topic));
                 TableFiles {

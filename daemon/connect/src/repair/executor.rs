@@ -110,6 +110,7 @@ impl Executor {
                     host.add_lost_history(source, &sink, topic.as_deref(), occurrence);
                     self.with_unwritten_gaps.lock().insert(source.to_owned());
                 }
+                Command::ForgetVerdicts { sink, tables } => host.forget_verdicts(&sink, &tables).await,
                 Command::CloseGaps { sink, ids } => host.close_gaps(&sink, &ids),
                 Command::Signal { id, text } => self.deliver(source, Some((id, text))),
                 Command::DemandCommit => self.deliver(source, None),

@@ -147,6 +147,7 @@ async fn describe_sink(
         subscription: subscription(host, name, config).await,
         connector: connector(host, name, profile.as_deref(), host.monitor.facts(name)),
         gaps: host.gaps(name),
+        unequal_tables: host.monitor.last_verification(name).map(|last| last.unequal_tables()).unwrap_or_default(),
         dismissals: host.view().dismissals(name),
         positions,
     };

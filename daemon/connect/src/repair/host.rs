@@ -171,6 +171,14 @@ impl RepairHost {
         statuses.share(&statuses.notes.log_repairs, source, Some(repairs)).await;
     }
 
+    pub(super) async fn forget_verdicts(&self, sink: &str, tables: &[String]) {
+        let Some(mut last) = self.monitor.last_verification(sink) else { return };
+        last.forget(tables);
+
+        let statuses = self.statuses();
+        statuses.share(&statuses.notes.results, sink, Some(last)).await;
+    }
+
     /// Stores a connector's reviews of a source's tables.
     pub(super) async fn store_reviews(&self, connector: &str, source: &str, reviews: Vec<(String, Review)>) {
         reviews::store(self.view(), connector, source, reviews).await;

@@ -51,6 +51,22 @@ impl LastVerification {
         }
     }
 
+    /// The tables that were not equal, with the source tables of those that differ.
+    pub(crate) fn unequal_tables(&self) -> BTreeMap<String, Vec<String>> {
+        let unequal = self.tables.iter().filter(|(_, verdict)| **verdict != Verdict::Equal);
+        unequal.map(|(name, _)| (name.clone(), self.sources.get(name).cloned().unwrap_or_default())).collect()
+    }
+
+    /// Removes tables that no longer exist.
+    pub(crate) fn forget(&mut self, tables: &[String]) {
+        self.tables.retain(|name, _| !tables.contains(name));
+        self.sources.retain(|name, _| !tables.contains(name));
+
+        if self.reason.is_none() {
+            self.verdict = self.tables.values().copied().max().unwrap_or(Verdict::Inconclusive);
+        }
+    }
+
     /// Whether a table that `source_table` feeds differs.
     pub(crate) fn differs(&self, source_table: &str) -> bool {
         self.sources.values().flatten().any(|name| name == source_table)

@@ -596,6 +596,7 @@ impl World {
                 }
             }
             Command::StoreRepairs(repairs) => self.repairs = serde_json::from_value(json!(repairs)).unwrap(),
+            Command::ForgetVerdicts { .. } => unreachable!("no sink has stored verdicts"),
             Command::CloseGaps { sink, ids } => self.close_gaps(&sink, &ids),
             Command::Signal { id, text } => match Resumption::of(&text) {
                 Some(resumption) => self.permit(resumption),
