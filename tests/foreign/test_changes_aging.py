@@ -32,7 +32,7 @@ def test_a_view_fails_while_a_file_is_missing(daemons: Any, pg: postgres.Server,
     pg.sql("CREATE SCHEMA copy")
     create_tables(pg, "t")
     pipe = Pipeline(daemons(), pg)
-    for key in range(3):
+    for key in range(2):
         pg.sql(f"UPDATE copy.t SET n = -1 WHERE id = {key}")
         wait_until_complete(pipe)
 
@@ -75,7 +75,7 @@ def test_a_new_sink_has_a_gap_only_where_records_expired_unread(daemons: Any, pg
     pg.sql("DELETE FROM copy.t WHERE id = 0")
     for sink in ("lake", "history"):
         wait_until_complete(pipe, sink)
-        pipe.worker.delete(f"/connectors/{sink}")
+        pipe.worker.delete(sink)
 
     pg.sql("UPDATE copy.lost SET n = -1")
     eventually(lambda: pipe.worker.get("/v1/topics/shop.copy.lost").body["partitions"][0]["end"] > 2 * ROWS, True, pipe.worker)

@@ -275,11 +275,13 @@ impl Running {
     /// it already contains.
     fn open(&mut self, added: &[Committed]) -> Result<()> {
         let slots: Vec<Slot> = added.iter().map(|added| self.add(added)).collect();
+        self.continue_histories(&slots)?;
+
         if self.services.settings.keys.dynamic || self.services.settings.keys.is_mirror() || slots.is_empty() {
             return Ok(());
         }
         let mut seeks = BTreeMap::<Slot, i64>::new();
-        let has_several = self.has_several_tables() || self.services.settings.keys.is_history();
+        let has_several = self.has_several_tables();
         for (name, lane) in &mut self.tables {
             match lane.table.load(&self.services, &self.assignment) {
                 Ok(()) => {}
@@ -303,12 +305,32 @@ impl Running {
             // If the group has lost its offset, the tables' offsets take precedence over `auto.offset.reset`.
             let stored = || self.tables.values().map(|lane| lane.table.committed_offset(slot)).min().flatten();
             let offset = seeks.get(&slot).copied().or_else(|| stored().filter(|_| owned.group.is_none() && !is_routed));
-
-            // From the end of an earlier sink's history, the worker notices the records that have expired unread.
-            let history = self.tables.get(&owned.partition.topic).filter(|_| owned.is_trimmed);
-            if let Some(offset) = offset.or_else(|| history?.table.history_end_offset(owned)) {
+            if let Some(offset) = offset {
                 self.services.context.seek(&owned.partition, offset)?;
                 (owned.start, owned.previous) = (Some(offset), Previous::Delete(None));
+            }
+        }
+        Ok(())
+    }
+
+    /// Seeks to the end of an earlier sink's history in the new partitions that have lost records. The worker then knows
+    /// whether any has expired unread, even if no other record ever arrives.
+    fn continue_histories(&mut self, slots: &[Slot]) -> Result<()> {
+        for &slot in slots {
+            let Some(owned) = self.assignment.get(slot).filter(|owned| owned.is_trimmed) else { continue };
+            let Some(lane) = self.tables.get_mut(&owned.partition.topic) else { continue };
+
+            // The table is loaded again for its first record, which reports the error.
+            match lane.table.load(&self.services, &self.assignment) {
+                Ok(()) => {}
+                Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
+                Err(_) => continue,
+            }
+
+            let offset = lane.table.history_end_offset(owned);
+            if let Some((offset, owned)) = offset.zip(self.assignment.get_mut(slot)) {
+                self.services.context.seek(&owned.partition, offset)?;
+                owned.start = Some(offset);
             }
         }
         Ok(())
