@@ -5,10 +5,10 @@ use crate::{
     plan::RunReport,
     refill::LogRepairs,
     report::{ChangedTable, OutdatedCopy},
+    signal::Receipt,
 };
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{Outcome, Review};
-use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One effect for one source. The worker executes commands in their order, and may crash after any of them.
@@ -127,14 +127,6 @@ pub struct Publication {
     pub outdated: Option<BTreeMap<String, Vec<OutdatedCopy>>>,
     /// The reports of each change log. `None` keeps them in the same way.
     pub logs: Option<BTreeMap<String, Vec<Diagnostic>>>,
-}
-
-/// How far a source has come with its latest resynchronization. The default belongs to none.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct Receipt {
-    pub(crate) id: String,
-    pub(crate) done: bool,
-    pub(crate) unread: Vec<String>,
 }
 
 /// The result of reading a [`Receipt`].

@@ -5,7 +5,7 @@
 
 use crate::{
     change_log::ManualReason,
-    command::{Command, Receipt, ReceiptRead},
+    command::{Command, ReceiptRead},
     comparison::Comparison,
     conditions,
     pipeline::{Halt, Pipeline},
@@ -14,14 +14,13 @@ use crate::{
     rejection::Interruption,
     report::ChangedTable,
     resumption,
+    signal::{Receipt, ResyncSignal},
     turn::{ReceiptPoll, Turn},
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, TableCondition, TableFault};
 use levada_table_sync::{
-    Outcome, Resumption, Review, TableRecord, Verdict, change::LogRepair, resync_remedy, table_pattern,
-    target::Confirmation,
+    Outcome, Resumption, Review, TableRecord, Verdict, change::LogRepair, resync_remedy, target::Confirmation,
 };
-use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -83,7 +82,7 @@ fn latest<'a>(pipeline: &'a Pipeline, record: &TableRecord) -> Option<&'a TableR
 impl Run {
     pub(crate) fn new(number: u64, plan: Plan, log_repair: Option<LogRepair>, now: Duration) -> Self {
         let report = RunReport {
-            id: format!("levada-resync-{number:016x}"),
+            id: ResyncSignal::id(number),
             is_automatic: plan.confirmation.is_none(),
             phase: RunPhase::Reading,
             tables: plan.tables,
@@ -209,22 +208,21 @@ impl Run {
     }
 
     fn signal(&self, pipeline: &Pipeline) -> String {
-        let patterns: Vec<_> = self.records.iter().map(|record| table_pattern::escape(&record.table)).collect();
-        let mut data = json!({ "data-collections": patterns });
+        let mut signal = ResyncSignal::new(self.records.iter().map(|record| &record.table));
 
         if let Some(confirmation) = &self.confirmation {
-            confirmation.attach(&mut data);
+            confirmation.attach(&mut signal.data);
         }
         if let Some(repair) = self.log_repair {
-            repair.attach(&mut data);
+            repair.attach(&mut signal.data);
         }
         if self.report.is_automatic && self.log_repair.is_none_or(|repair| repair == LogRepair::Overwrite) {
-            conditions::attach(pipeline, &self.records, &mut data);
+            conditions::attach(pipeline, &self.records, &mut signal.data);
         }
         if self.repairs.iter().any(|repair| self.needs_reload(pipeline, &repair.scope.sink)) {
-            data["type"] = "blocking".into();
+            signal = signal.blocking();
         }
-        json!({ "type": "execute-snapshot", "data": data }).to_string()
+        signal.text()
     }
 
     /// Whether only a reload reaches one of a mirror's copies, because other records queue behind one that it has

@@ -11,7 +11,6 @@ use levada_reconciler::{
 };
 use levada_verify::{Control, State};
 use parking_lot::Mutex;
-use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -194,8 +193,7 @@ impl Executor {
             let read = match host.offsets().get(&name, &[partition]).await {
                 Ok(stored) => {
                     let position = stored.into_iter().flatten().next();
-                    let receipt =
-                        position.and_then(|position| Receipt::deserialize(position.get("levada_resync")?).ok());
+                    let receipt = position.and_then(|position| Receipt::of(&position));
                     ReceiptRead::Found(receipt.unwrap_or_default())
                 }
                 Err(error) if error.is_retriable() => ReceiptRead::Unavailable,

@@ -11,9 +11,8 @@ use levada_env::{
     Instant, Rng, SystemRng,
     time::{self, Duration},
 };
-use levada_table_sync::{TableRecord, table_pattern};
-use serde::Deserialize;
-use serde_json::json;
+use levada_reconciler::{Receipt, ResyncSignal};
+use levada_table_sync::TableRecord;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The least time between two checks. Up to as much again is added at random, so that two sources that have yielded to
@@ -53,18 +52,10 @@ pub(super) async fn follow(requests: Arc<Requests>) {
     }
 }
 
-/// How far a source has come with its latest resynchronization.
-#[derive(Deserialize)]
-struct Receipt {
-    id: String,
-    done: bool,
-}
-
-impl Receipt {
-    fn of(offsets: &StoredOffsets, prefix: &str) -> Option<Self> {
-        let mut own = offsets.iter().filter(|(partition, _)| partition.get("server").is_some_and(|it| it == prefix));
-        Self::deserialize(own.find_map(|(_, offset)| offset.get("levada_resync"))?).ok()
-    }
+/// The receipt of the latest resynchronization under a source's current prefix.
+fn stored_receipt(offsets: &StoredOffsets, prefix: &str) -> Option<Receipt> {
+    let mut own = offsets.iter().filter(|(partition, _)| partition.get("server").is_some_and(|it| it == prefix));
+    own.find_map(|(_, offset)| Receipt::of(offset))
 }
 
 /// A request to read the tables of some topics, which the task's offsets have yet to confirm.
@@ -79,17 +70,16 @@ impl Read {
     /// within its limit on deletes (invariant 15).
     fn of<'a>(unread: impl Iterator<Item = (&'a String, &'a Vec<String>)>) -> Option<Self> {
         let mut topics = Vec::new();
-        let mut patterns = Vec::new();
+        let mut wanted = Vec::new();
         for (topic, tables) in unread {
-            if !tables.is_empty() && patterns.len() < MAX_TABLES {
+            if !tables.is_empty() && wanted.len() < MAX_TABLES {
                 topics.push(topic.clone());
-                patterns.extend(tables.iter().map(|table| table_pattern::escape(table)));
+                wanted.extend(tables);
             }
         }
 
-        let id = format!("levada-resync-{:016x}", SystemRng.next_u64());
-        let text = json!({ "type": "execute-snapshot", "data": { "data-collections": patterns, "type": "blocking" } });
-        let signal = TaskSignal { id, text: text.to_string(), next: None };
+        let id = ResyncSignal::id(SystemRng.next_u64());
+        let signal = TaskSignal { id, text: ResyncSignal::new(wanted).blocking().text(), next: None };
         (!topics.is_empty()).then_some(Self { signal, topics, sent_at: None })
     }
 }
@@ -115,7 +105,7 @@ impl Takeover<'_> {
         }
 
         let offsets = context.offsets.list(&context.shared.id.connector).await?;
-        let receipt = Receipt::of(&offsets, &table_topics.prefix);
+        let receipt = stored_receipt(&offsets, &table_topics.prefix);
         self.confirm(receipt.as_ref()).await?;
 
         let tables = self.captured_tables(&offsets);
