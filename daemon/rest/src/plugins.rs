@@ -193,7 +193,7 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
         .skipped()
         .iter()
         .map(|file| RejectedLibrary { path: file.path.to_string_lossy().into_owned(), reason: file.reason.clone() });
-    let path = registry.loader().into_iter().flat_map(|loader| loader.path());
+    let path = rest.herder.view().loader().into_iter().flat_map(|loader| loader.path());
     let path = path.filter_map(|entry| Some(std::path::absolute(entry).ok()?.to_string_lossy().into_owned()));
     Json(PluginCatalog {
         path: path.collect(),

@@ -109,7 +109,8 @@ impl Node {
     ) -> Result<Self, NodeError> {
         let address = RestAddress::from_settings(&settings)?;
         let connectors = startup_connectors::load(&settings)?;
-        let registry = Arc::new(plugins::registry(&env, &settings).await?);
+        let (registry, loader) = plugins::registry(&env, &settings).await?;
+        let registry = Arc::new(registry);
         // Bind before opening the log, so that a port conflict is reported at once.
         let server = RestServer::bind(address.socket, server_options(&settings))
             .map_err(|cause| environment(&format!("the REST address {} can't be used", address.socket), &cause))?;
@@ -156,7 +157,7 @@ impl Node {
             None => Log::embedded(&env, start_broker(&env, &settings, config, progress, opened).await?, &settings),
         };
         let broker = log.broker.clone();
-        plugins::save_cache(&registry).await;
+        plugins::save_cache(loader.clone()).await;
         let providers = worker::providers(&env, &settings)?;
         let mut options =
             worker::options(&env, &settings, advertised.clone(), providers, Some(&*log.bus), log.defaults)?;
@@ -171,7 +172,7 @@ impl Node {
         let converters = Arc::new(worker::ConverterCatalog);
         let workload = group::first_workload(&env, &settings, &log);
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());
-        let herder = herder.on_workload(workload).pausing(paused);
+        let herder = herder.with_loader(loader).on_workload(workload).pausing(paused);
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
         let schemas = schemas.with_reserved_ids(recovered::reserved_schema_ids(&image));
         let schemas = Arc::new(schemas.enabled(options.policy.has_registry));

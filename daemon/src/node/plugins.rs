@@ -16,7 +16,7 @@ pub(super) const CACHE_FILE: &str = "java-plugins.json";
 
 /// Loads the plugin registry at startup. If a library hangs while loading, the process restarts without it. So call
 /// this before any step that the restart would have to undo.
-pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry, NodeError> {
+pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<(Registry, Arc<Loader>), NodeError> {
     let mut built_in = Registry::default();
     if settings.get(keys::worker::CONNECTOR_BUILTIN_ENABLE) {
         crate::catalogue::install();
@@ -34,8 +34,9 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
     node.identity_hosts = settings.get(keys::worker::CLOUD_IDENTITY_ALLOWED_HOSTS);
     NodeFiles::new(env, settings).for_plugins(node).install();
 
-    let loaded = Loader::new(plugin_settings(settings), env.disk.clone(), &built_in).load(Arc::default()).await;
-    let (registry, _) = loaded.map_err(|error| NodeError::Environment(error.to_string()))?;
+    let loader = Loader::new(plugin_settings(settings), env.disk.clone(), &built_in);
+    let scanned = Arc::clone(&loader).load(Arc::default()).await;
+    let (registry, _) = scanned.map_err(|error| NodeError::Environment(error.to_string()))?;
     registry.log();
     // A misspelled name would leave the class enabled.
     let key = keys::worker::CONNECTOR_CLASSES_DISABLED;
@@ -45,15 +46,13 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
             format!("worker.{} has `{unknown}`, which is not a connector class; `levada plugins` lists them", key.name);
         return Err(NodeError::Config(text));
     }
-    Ok(registry)
+    Ok((registry, loader))
 }
 
 /// Stores the results of the scan, once the data directory exists.
-pub(super) async fn save_cache(registry: &Registry) {
-    if let Some(loader) = registry.loader().cloned() {
-        // Without the file, the next start scans again.
-        let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
-    }
+pub(super) async fn save_cache(loader: Arc<Loader>) {
+    // Without the file, the next start scans again.
+    let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
 }
 
 /// The directory of plugins for a node without `plugin.path`.

@@ -28,6 +28,7 @@ pub(crate) async fn resolved(mut config: Config, prefixes: &[&str], providers: &
 mod tests {
     use super::*;
     use crate::config_provider::Reader;
+    use std::sync::Arc;
 
     struct Variables;
 

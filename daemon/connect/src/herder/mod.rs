@@ -56,7 +56,7 @@ pub(crate) use workload::Assignment;
 pub use workload::Workload;
 
 use super::{
-    plugin::Registry,
+    plugin::{Loader, Registry},
     preview,
     store::{ConfigStore, InternalTopic, OffsetStore, StatusStore},
     validate::Converters,
@@ -79,6 +79,7 @@ pub struct Herder {
     options: WorkerOptions,
     bus: Arc<dyn Bus>,
     registry: Arc<Registry>,
+    loader: Option<Arc<Loader>>,
     converters: Arc<dyn Converters>,
     statuses: Arc<StatusStore>,
     reports: Arc<TaskReports>,
@@ -104,6 +105,7 @@ impl Herder {
             options,
             bus,
             registry,
+            loader: None,
             converters,
             statuses,
             reports,
@@ -117,6 +119,12 @@ impl Herder {
     #[must_use]
     pub fn on_workload(self, workload: Workload) -> Self {
         Self { workload, ..self }
+    }
+
+    /// Sets the loader with which the plugins are reloaded.
+    #[must_use]
+    pub fn with_loader(self, loader: Arc<Loader>) -> Self {
+        Self { loader: Some(loader), ..self }
     }
 
     /// Selects the stored connectors that the herder pauses before it starts any task.
@@ -151,6 +159,7 @@ impl Herder {
             row_claims: Arc::clone(&self.reports.row_claims),
             topic_claims: Arc::clone(&self.reports.topic_claims),
             registry: RwLock::new(self.registry),
+            loader: self.loader,
             reloading: tokio::sync::Mutex::default(),
             events: Arc::clone(&self.reports.events),
             tasks: RwLock::default(),

@@ -14,7 +14,7 @@ use crate::{
     validate::Restrictions,
     worker::{Admission, Failure, Holds, RunningTask, TaskLaunch, Worker},
 };
-use levada_connector_api::{Config, ConnectorContext};
+use levada_connector_api::{Config, ConnectorContext, ConnectorError};
 use levada_env::time::{Duration, Instant};
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
@@ -56,7 +56,11 @@ impl Operation {
 
     async fn start(&self, plugin: Arc<Plugin>, config: &Config, asked: Sender<Done>) -> Result<Started, Failure> {
         let (name, raised) = (self.name.clone(), Raised::default());
-        let context = ConnectorContext::new(&*name).with_error_handler(raised.handler(name.clone(), asked.clone()));
+        let context = ConnectorContext::new(&*name).with_error_handler(error_handler(
+            raised.clone(),
+            name.clone(),
+            asked.clone(),
+        ));
         let context = context.with_reconfiguration(move || {
             // If the queue is full, the request is dropped and the connector repeats it.
             let _ = asked.try_send(Done { name: name.clone(), outcome: Outcome::ReconfigurationRequested });
@@ -178,4 +182,16 @@ async fn guarded<T: Send + 'static>(what: &str, part: impl Future<Output = T> + 
 /// Converts a connector's target state to a task's.
 fn task_target(target: TargetState) -> task::TargetState {
     if target == TargetState::Paused { task::TargetState::Paused } else { task::TargetState::Started }
+}
+
+/// The error handler for an instance's context. Must be created on the herder's runtime.
+fn error_handler(raised: Raised, name: String, done: Sender<Done>) -> impl Fn(ConnectorError) + Send + Sync {
+    let runtime = tokio::runtime::Handle::current();
+    move |error| {
+        if raised.set(&error) {
+            let message = Done { name: name.clone(), outcome: Outcome::ErrorRaised };
+            let done = done.clone();
+            runtime.spawn(async move { done.send(message).await.is_ok() });
+        }
+    }
 }

@@ -32,7 +32,7 @@ async fn reload(herder: &HerderHandle) -> Result<Reloaded, HerderError> {
     view.wait_ready().await;
     let _turn = view.reloading.lock().await;
     let previous = view.registry();
-    let Some(loader) = previous.loader().cloned() else { return Ok(Reloaded::default()) };
+    let Some(loader) = view.loader().cloned() else { return Ok(Reloaded::default()) };
     let loaded = Arc::clone(&loader).load(Arc::clone(&previous)).await;
     let (next, changes) = loaded.map_err(|error| HerderError::Plugin(error.to_string()))?;
     let next = Arc::new(next);

@@ -102,7 +102,7 @@ impl Restarts {
         // would never become idle and exit.
         if request.include_tasks
             && !request.only_failed
-            && let Some(loader) = self.view.registry().loader()
+            && let Some(loader) = self.view.loader()
         {
             loader.retire_processes(name);
         }

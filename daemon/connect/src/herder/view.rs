@@ -5,7 +5,7 @@ use super::{
     workload::Workload,
 };
 use crate::{
-    plugin::{Placement, Plugin, Registry},
+    plugin::{Loader, Placement, Plugin, Registry},
     preset::{self, Presets},
     row_claims::RowClaims,
     sink_task::SinkTaskOptions,
@@ -29,6 +29,7 @@ pub struct View {
     pub(crate) row_claims: Arc<RowClaims>,
     pub(crate) topic_claims: Arc<TopicClaims>,
     pub(super) registry: RwLock<Arc<Registry>>,
+    pub(super) loader: Option<Arc<Loader>>,
     /// Held during a reload of the plugins.
     pub(super) reloading: tokio::sync::Mutex<()>,
     pub(crate) events: Arc<EventLog>,
@@ -189,6 +190,11 @@ impl View {
     /// The plugins that are known now.
     pub fn registry(&self) -> Arc<Registry> {
         Arc::clone(&self.registry.read())
+    }
+
+    /// The loader of the next registry. `None` if the plugins cannot be reloaded.
+    pub fn loader(&self) -> Option<&Arc<Loader>> {
+        self.loader.as_ref()
     }
 
     /// The plugin of a connector, and where the connector runs.

@@ -318,3 +318,35 @@ impl Topology {
         found
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pipeline::tests::end;
+    use levada_connector_api::Declaration;
+
+    fn source(name: &str) -> End {
+        let mut declared = Declaration::default();
+        declared.topic_prefixes.push(format!("{name}."));
+        end(ConnectorKind::Source, declared, &format!("name={name}"))
+    }
+
+    fn names(ends: Vec<&End>) -> Vec<&str> {
+        ends.into_iter().map(|end| end.profile.name.as_str()).collect()
+    }
+
+    #[test]
+    fn a_running_sink_also_has_the_source_whose_tables_it_awaits() {
+        let topics = Some(vec!["shop1.public.orders".to_owned()]);
+        let running = End { topics: topics.clone(), ..source("shop1") };
+        let sink = End { topics, ..end(ConnectorKind::Sink, Declaration::default(), "name=lake topics.regex=shop.*") };
+        let mut topology = Topology::of(&[running, source("shop2"), source("crm"), sink.clone()]);
+
+        assert_eq!(names(topology.sources(sink.subscription())), ["shop1", "shop2"]);
+        assert_eq!(names(topology.dependents(&source("shop2"))), ["lake"]);
+        assert!(topology.dependents(&source("crm")).is_empty());
+
+        topology.remove("shop1");
+        assert_eq!(topology.written_topics().count(), 0);
+    }
+}

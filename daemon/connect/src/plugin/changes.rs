@@ -1,12 +1,7 @@
 //! Compares a scan of `plugin.path` with the plugins in use. Decides which files the next registry uses, which changes
 //! are reported, and which connectors are affected. Pure.
 
-use super::{
-    ComponentKind, Origin, Registry,
-    artifact::{Artifact, Revision},
-    bundle::Bundle,
-};
-use levada_connector_api::Config;
+use super::{Registry, bundle::Bundle, unavailable::Failed};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -54,27 +49,6 @@ impl ChangeKind {
             Self::Failed => "failed",
             Self::RestartRequired => "restart_required",
         }
-    }
-}
-
-/// A file from which no bundle could be loaded.
-#[derive(Clone, Debug)]
-pub(super) struct Failed {
-    pub(super) origin: Origin,
-    /// `None` if it cannot be read.
-    pub(super) revision: Option<Revision>,
-    pub(super) reason: String,
-    /// The classes that it is known to have.
-    pub(super) classes: Vec<String>,
-}
-
-impl Failed {
-    pub(super) fn java(path: PathBuf, revision: Option<Revision>, reason: String) -> Self {
-        Self { origin: Origin::Jar(path), revision, reason, classes: Vec::new() }
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        self.origin.path().unwrap_or(Path::new(""))
     }
 }
 
@@ -183,20 +157,5 @@ impl Plan {
 
     fn report(&mut self, path: &Path, kind: ChangeKind, classes: Vec<String>, reason: Option<String>) {
         self.changes.push(Change { path: path.to_owned(), kind, classes, reason });
-    }
-}
-
-impl Registry {
-    /// Whether the connector with this configuration runs other code under `next`. `components` are the classes of its
-    /// transforms, predicates and converters that are not built in.
-    pub(crate) fn differs_for(&self, next: &Self, config: &Config, components: &[(ComponentKind, String)]) -> bool {
-        let code = |registry: &Self| -> Vec<Option<(Origin, Revision)>> {
-            let of = |artifact: &Arc<Artifact>| (artifact.origin.clone(), artifact.revision);
-            let connector = registry.lookup(config).and_then(|plugin| plugin.artifact.as_ref()).map(of);
-            let components =
-                components.iter().map(|(kind, class)| Some(of(&registry.component(*kind, class)?.artifact)));
-            components.chain([connector]).collect()
-        };
-        code(self) != code(next)
     }
 }

@@ -3,12 +3,13 @@
 use super::{
     Origin, Placement,
     artifact::{Artifact, Launcher, Lifetime},
+    factory::Factory,
     queries::Queries,
-    session::{Instance, LibraryCalls},
+    session::LibraryCalls,
     version::{self, BUILT_IN_VERSIONS},
 };
 use levada_connector_api::{
-    Config, ConnectorError, ConnectorInfo, ConnectorKind, Diagnostic, Preset, SinkConnector, SourceConnector,
+    Config, ConnectorError, ConnectorInfo, ConnectorKind, Diagnostic, Preset,
     config::Rule,
     extension::{open_source_check, open_target_check},
     verify::{SourceCheck, TargetCheck},
@@ -16,54 +17,9 @@ use levada_connector_api::{
 use levada_plugin_host::{TaskSetup, Validation};
 use levada_table_sync::setup::{database::SourceDatabase, remote::RemoteDatabase};
 use std::{
-    fmt,
     path::{Path, PathBuf},
     sync::Arc,
 };
-
-/// Creates connectors of one class.
-#[derive(Clone)]
-pub enum Factory {
-    /// A source.
-    Source(Arc<dyn Fn() -> levada_connector_api::Result<Box<dyn SourceConnector>> + Send + Sync>),
-    /// A sink.
-    Sink(Arc<dyn Fn() -> levada_connector_api::Result<Box<dyn SinkConnector>> + Send + Sync>),
-}
-
-impl Factory {
-    /// A factory of sources that can't fail.
-    pub fn source<C: SourceConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
-        Self::Source(Arc::new(move || Ok(Box::new(make()))))
-    }
-
-    /// A factory of sinks that can't fail.
-    pub fn sink<C: SinkConnector + 'static>(make: impl Fn() -> C + Send + Sync + 'static) -> Self {
-        Self::Sink(Arc::new(move || Ok(Box::new(make()))))
-    }
-
-    /// Creates a connector for extension calls.
-    pub(super) fn instance(&self) -> levada_connector_api::Result<Instance> {
-        Ok(match self {
-            Self::Source(create) => {
-                let source = create()?;
-                Box::new(move |name, request| source.extension(name, request))
-            }
-            Self::Sink(create) => {
-                let sink = create()?;
-                Box::new(move |name, request| sink.extension(name, request))
-            }
-        })
-    }
-}
-
-impl fmt::Debug for Factory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Source(_) => "Source",
-            Self::Sink(_) => "Sink",
-        })
-    }
-}
 
 /// One connector class.
 #[derive(Clone, Debug)]
@@ -180,11 +136,16 @@ impl Plugin {
         artifact.presets.get(&self.info.class)?.get(preset)
     }
 
+    /// Blocking extension calls to this class, with a cache of their own.
+    pub(super) fn queries(&self) -> Queries {
+        Queries::new(self.factory.clone(), self.library_calls.clone())
+    }
+
     /// The database of a library's source, if it has one.
     pub(super) fn database(self: &Arc<Self>) -> Option<&'static dyn SourceDatabase> {
         let database = self.artifact.as_ref()?.databases.iter().find(|database| database.class == self.info.class)?;
         let create = || {
-            let queries = Queries::new(&self.placed(&Config::new(), Lifetime::Request));
+            let queries = self.placed(&Config::new(), Lifetime::Request).queries();
             RemoteDatabase::leak(database.traits.clone(), Box::new(queries))
         };
         Some(*database.proxy.get_or_init(create))

@@ -2,7 +2,7 @@
 //!
 //! The file is only a cache: if it is missing, damaged or cannot be written, plugins are scanned again.
 
-use super::artifact::Revision;
+use super::revision::Revision;
 use levada_env::Disk;
 use levada_plugin_host::Description;
 use std::{collections::BTreeMap, path::Path};

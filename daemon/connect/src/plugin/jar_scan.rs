@@ -5,12 +5,13 @@ use super::{
     Origin, Placement, PluginSettings, SkippedFile,
     artifact::Artifact,
     bundle::Bundle,
-    changes::{Failed, Found},
+    changes::Found,
     discovery::in_parallel,
     jar_cache::JarCache,
     jars::{self, Location},
     java::Java,
     processes::Processes,
+    unavailable::Failed,
 };
 use levada_env::Disk;
 use levada_plugin_host::Deadline;

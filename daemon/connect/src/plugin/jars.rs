@@ -2,7 +2,7 @@
 //!
 //! Each direct child of a directory is one location, with one class loader. Blocks.
 
-use super::{SkippedFile, artifact::Revision};
+use super::{SkippedFile, revision::Revision};
 use levada_connector_api::PLUGIN_MANIFEST;
 use levada_env::{Disk, FileIdentity, disk::FileKind};
 use std::{

@@ -1,6 +1,6 @@
 //! Finds the JVM and Levada's Java host. Only the worker's settings decide what is executed.
 
-use super::artifact::Revision;
+use super::revision::Revision;
 use levada_env::{Disk, disk::FileKind, process};
 use std::{
     path::{Path, PathBuf},

@@ -1,10 +1,10 @@
 //! Fills a registry from the built-in connectors and `plugin.path`, at the start and at each reload.
 
 use super::{
-    Change, Hangs, JavaSettings, Origin, Placement, Plugin, ProcessSettings, Registry, Scanned, Scanner, SkippedFile,
-    artifact::{Artifact, Revision},
+    Change, Hangs, Origin, Placement, Plugin, Registry, Scanned, Scanner, SkippedFile,
+    artifact::Artifact,
     bundle::Bundle,
-    changes::{Failed, Found, Plan},
+    changes::{Found, Plan},
     discovery::names,
     dylib,
     jar_cache::JarCache,
@@ -12,40 +12,18 @@ use super::{
     jars,
     processes::Processes,
     programs,
+    revision::Revision,
+    settings::PluginSettings,
+    unavailable::Failed,
 };
 use levada_bus::BoxFuture;
 use levada_env::Disk;
 use levada_plugin_host::Deadline;
 use parking_lot::Mutex;
-use std::{fmt, path::PathBuf, slice, sync::Arc, time::Duration};
+use std::{fmt, path::PathBuf, slice, sync::Arc};
 
 const HUNG: &str =
     "it hung when the daemon loaded it, for longer than plugin.scan.timeout.ms; the daemon restarted without it";
-
-/// The worker's settings about plugins.
-#[derive(Clone, Debug)]
-pub struct PluginSettings {
-    /// `plugin.path`.
-    pub path: Vec<PathBuf>,
-    /// Whether `path` is the default, which does not exist until a plugin is installed.
-    pub is_default_path: bool,
-    /// `plugin.placement`: where libraries run.
-    pub placement: Placement,
-    /// `plugin.scan.timeout.ms`.
-    pub scan_timeout: Duration,
-    /// `plugin.path.hangs`.
-    pub hung: Vec<PathBuf>,
-    /// The limits of plugin processes.
-    pub processes: ProcessSettings,
-    /// `plugin.java.*`.
-    pub java: JavaSettings,
-    /// The daemon's binary. The Java host is searched relative to it.
-    pub program: PathBuf,
-    /// Where the results of scanning jars are kept.
-    pub cache_file: PathBuf,
-    /// Restarts the process without these libraries, the last of which hangs. Returns only if it cannot, with the cause.
-    pub restart_without: fn(&[PathBuf]) -> std::io::Error,
-}
 
 /// Why no registry could be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -110,8 +88,7 @@ impl Loader {
             }
             found.extend(jars.found);
             let plan = Plan::new(&previous, found);
-            let mut registry = self.assemble(plan.bundles, plan.failed, jars.notes);
-            registry.loader = Some(self);
+            let registry = self.assemble(plan.bundles, plan.failed, jars.notes);
             Ok((registry, plan.changes))
         })
     }

@@ -1,6 +1,6 @@
 //! The plugin processes of this worker: one for each running connector and artifact, and a few for validations.
 
-use super::artifact::Revision;
+use super::revision::Revision;
 use levada_connector_api::{ConnectorError, Result};
 use levada_env::{Instant, time};
 use levada_plugin_host::{Host, HostSpec, JavaPlugin, running_jvms};

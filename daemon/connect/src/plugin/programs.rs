@@ -2,13 +2,15 @@
 
 use super::{
     Origin, Placement, PluginSettings,
-    artifact::{Artifact, Revision},
+    artifact::Artifact,
     bundle::Bundle,
-    changes::{Failed, Found},
+    changes::Found,
     discovery::in_parallel,
     jars::is_program,
     manifest::{self, ManifestError},
     processes::Processes,
+    revision::Revision,
+    unavailable::Failed,
 };
 use levada_connector_api::{ConnectorError, PLUGIN_MANIFEST};
 use levada_env::{Disk, disk::FileKind};

@@ -1,8 +1,13 @@
 //! Looks up plugins by name, and explains why a name is not found.
 
 use super::{
-    Component, ComponentKind, Loader, Origin, Placement, Plugin, Selector, artifact::Lifetime, bundle::Bundle,
-    changes::Failed, connector::is_name_of, version,
+    Component, ComponentKind, Origin, Placement, Plugin, Selector,
+    artifact::{Artifact, Lifetime},
+    bundle::Bundle,
+    connector::is_name_of,
+    revision::Revision,
+    unavailable::{Failed, NotFound, SkippedFile, Superseded},
+    version::{self, VERSION_KEY},
 };
 use levada_connector_api::{Config, ConnectorKind};
 use levada_plugin_host::JavaPlugin;
@@ -11,101 +16,6 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
-
-/// The key that selects one of the versions of a connector's class.
-pub(crate) const VERSION_KEY: &str = "connector.plugin.version";
-
-/// A file of `plugin.path` that provides no plugin, or that has an unusable class.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SkippedFile {
-    /// The file.
-    pub path: PathBuf,
-    /// Why it cannot be used.
-    pub reason: String,
-}
-
-/// A plugin that is not used because another one has its class.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Superseded {
-    /// The class of both.
-    pub class: String,
-    /// Version of the one that is not used.
-    pub version: String,
-    /// Where it comes from.
-    pub origin: Origin,
-    /// Where the one that is used comes from.
-    pub by: Origin,
-}
-
-/// Why a connector's class cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotFound {
-    /// No plugin has this name.
-    #[error(
-        "there is no connector class {class}; on every node, install the plugin and run `levada plugins reload`{hints}"
-    )]
-    Unknown {
-        /// The class name as configured.
-        class: String,
-        /// Possible reasons why jars were not found, as additional sentences.
-        hints: String,
-    },
-    /// The class is built in, but this binary was built without it.
-    #[error(
-        "this build omits the connector class {class} (Cargo feature `{feature}`); run `make build`, and use \
-         target/release/levada{hints}"
-    )]
-    Omitted {
-        /// The class name as configured.
-        class: String,
-        /// The Cargo feature that has the class.
-        feature: &'static str,
-        /// Possible reasons why jars were not found, as additional sentences.
-        hints: String,
-    },
-    /// The connector asks for a jar, and only a native plugin has the class.
-    #[error(
-        "plugin.placement=java, but no jar in plugin.path has the class {class}; install it and run `levada plugins reload`, or \
-         remove the key to use the native connector{hints}"
-    )]
-    NoJar {
-        /// The class name as configured.
-        class: String,
-        /// Possible reasons why jars were not found, as additional sentences.
-        hints: String,
-    },
-    /// A jar would take precedence over the built-in class, and the classes of some files are unknown.
-    #[error(
-        "a file in plugin.path cannot be read, and may have the class {class}; fix that, or set plugin.placement=static to use \
-         the built-in connector{hints}"
-    )]
-    UnknownJars {
-        /// The class name as configured.
-        class: String,
-        /// Why the files cannot be read, as additional sentences.
-        hints: String,
-    },
-    /// No jar has the class in the requested version.
-    #[error(
-        "{VERSION_KEY}={wanted} matches no installed version of {class} ({installed}); install that version, or change the key"
-    )]
-    NoVersion {
-        /// The class name as configured.
-        class: String,
-        /// The requested version or range.
-        wanted: String,
-        /// The installed versions.
-        installed: String,
-    },
-    /// A file has the class, but it cannot run.
-    #[error("{}: {reason}", path.display())]
-    Unusable {
-        /// The library or Java plugin.
-        path: PathBuf,
-        /// Why it cannot be used.
-        reason: String,
-    },
-}
 
 /// All plugins of a worker at one time.
 #[derive(Clone, Debug, Default)]
@@ -128,7 +38,6 @@ pub struct Registry {
     /// The source files of all plugins, for the next reload.
     pub(super) bundles: Vec<Arc<Bundle>>,
     pub(super) failed: Vec<Failed>,
-    pub(super) loader: Option<Arc<Loader>>,
 }
 
 impl Registry {
@@ -268,11 +177,6 @@ impl Registry {
     /// Files of `plugin.path` that provide no plugin.
     pub fn skipped(&self) -> &[SkippedFile] {
         &self.skipped
-    }
-
-    /// The loader of the next registry. `None` if this registry cannot be reloaded.
-    pub fn loader(&self) -> Option<&Arc<Loader>> {
-        self.loader.as_ref()
     }
 
     /// The plugin that a class name resolves to by default. Native plugins take precedence over jars, unless they yield.
@@ -429,6 +333,19 @@ impl Registry {
         self.bundles.iter().filter(|bundle| !bundle.classes().is_empty()).filter_map(describe).collect()
     }
 
+    /// Whether the connector with this configuration runs other code under `next`. `components` are the classes of its
+    /// transforms, predicates and converters that are not built in.
+    pub(crate) fn differs_for(&self, next: &Self, config: &Config, components: &[(ComponentKind, String)]) -> bool {
+        let code = |registry: &Self| -> Vec<Option<(Origin, Revision)>> {
+            let of = |artifact: &Arc<Artifact>| (artifact.origin.clone(), artifact.revision);
+            let connector = registry.lookup(config).and_then(|plugin| plugin.artifact.as_ref()).map(of);
+            let components =
+                components.iter().map(|(kind, class)| Some(of(&registry.component(*kind, class)?.artifact)));
+            components.chain([connector]).collect()
+        };
+        code(self) != code(next)
+    }
+
     /// `source`, `sink` or `unknown` for a connector, as in REST responses.
     pub(crate) fn kind_name(&self, config: &Config) -> &'static str {
         match self.lookup(config).map(|plugin| plugin.info.kind) {
@@ -462,134 +379,4 @@ fn kind_order(plugin: &Plugin) -> u8 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::plugin::Factory;
-    use levada_connector_api::{ConfigDef, ConnectorError, ConnectorInfo};
-
-    fn plugin(class: &str, kind: ConnectorKind) -> Plugin {
-        let info = ConnectorInfo {
-            class: class.into(),
-            aliases: vec!["dev.levada.FileSource".into()],
-            kind,
-            version: "1".into(),
-            config_def: ConfigDef::default(),
-        };
-        let factory = Factory::Source(Arc::new(|| Err(ConnectorError::fatal("not for tests"))));
-        Plugin::built_in(info, factory)
-    }
-
-    fn config(class: &str, placement: &str) -> Config {
-        [("connector.class".to_owned(), class.to_owned()), ("plugin.placement".to_owned(), placement.to_owned())].into()
-    }
-
-    #[test]
-    fn a_native_class_wins_over_a_jar_unless_the_connector_asks_for_the_jar() {
-        let mut registry = Registry::default();
-        registry.add(plugin("a.FileConnector", ConnectorKind::Source));
-        let jar = Origin::Jar("/p/x".into());
-        for class in ["a.FileConnector", "b.FileConnector", "b.OtherConnector"] {
-            let mut plugin = plugin(class, ConnectorKind::Source);
-            plugin.info.aliases.clear();
-            registry.add_jar(Plugin { origin: jar.clone(), placement: Placement::Java, ..plugin });
-        }
-        let found =
-            |class, placement| registry.lookup(&config(class, placement)).map(|it| (&*it.info.class, &it.origin));
-        for name in ["a.FileConnector", "File", "FileSource"] {
-            assert_eq!(found(name, "process"), Some(("a.FileConnector", &Origin::Static)));
-        }
-        for name in ["a.FileConnector", "FileSource"] {
-            assert_eq!(found(name, "java"), Some(("a.FileConnector", &jar)));
-        }
-        assert_eq!(found("b.FileConnector", ""), Some(("b.FileConnector", &jar)));
-        assert_eq!(found("Other", ""), Some(("b.OtherConnector", &jar)));
-        assert_eq!((registry.plugins().len(), registry.superseded().len()), (3, 1));
-        let shadowed = registry.lookup(&config("a.FileConnector", "java")).unwrap();
-        assert!(shadowed.is_called("FileSource") && shadowed.built_in_namesake().is_some());
-    }
-
-    #[test]
-    fn a_yielding_class_runs_only_where_no_jar_may_have_it_or_it_is_chosen() {
-        let mut registry = Registry::default();
-        registry.add(plugin("a.FileConnector", ConnectorKind::Source).yielding_to_jars());
-        let origin = |registry: &Registry, class, placement| {
-            registry.lookup(&config(class, placement)).map(|it| it.origin.clone())
-        };
-        assert_eq!(origin(&registry, "a.FileConnector", ""), Some(Origin::Static));
-
-        let mut without_java = registry.clone();
-        without_java.skip_with_hint(SkippedFile { path: "/p/x".into(), reason: "install Java".to_owned() });
-        let error = without_java.placed(&config("a.FileConnector", ""), Lifetime::Request).unwrap_err().to_string();
-        assert!(error.contains("install Java") && error.contains("plugin.placement=static"), "{error}");
-
-        let jar = Origin::Jar("/p/x".into());
-        let mut of_jar = plugin("a.FileConnector", ConnectorKind::Source);
-        of_jar.info.aliases.clear();
-        registry.add_jar(Plugin { origin: jar.clone(), placement: Placement::Java, ..of_jar });
-        for (class, placement) in
-            [("a.FileConnector", ""), ("File", ""), ("a.FileConnector", "process"), ("FileSource", "java")]
-        {
-            assert_eq!(origin(&registry, class, placement), Some(jar.clone()), "{class} {placement}");
-        }
-        for (class, placement) in [("a.FileConnector", "static"), ("FileSource", ""), ("FileSource", "process")] {
-            for registry in [&registry, &without_java] {
-                assert_eq!(origin(registry, class, placement), Some(Origin::Static), "{class} {placement}");
-            }
-        }
-        assert_eq!((registry.plugins().len(), &registry.superseded()[0].by), (1, &jar));
-    }
-
-    #[test]
-    fn a_class_is_found_by_each_of_its_names() {
-        let mut registry = Registry::default();
-        registry.add(plugin("org.apache.kafka.connect.file.FileStreamSourceConnector", ConnectorKind::Source));
-        for name in [
-            "org.apache.kafka.connect.file.FileStreamSourceConnector",
-            "org.apache.kafka.connect.file.FileStreamSource",
-            "FileStreamSourceConnector",
-            "FileStreamSource",
-            "FileSource",
-        ] {
-            assert!(registry.find(name).is_some(), "{name}");
-        }
-        for name in ["", "Connector", "FileStream", "filestreamsource"] {
-            assert!(registry.find(name).is_none(), "{name}");
-        }
-        assert_eq!(registry.kind_name(&config("FileStreamSource", "")), "source");
-        assert_eq!(registry.kind_name(&config("X", "")), "unknown");
-        let found = registry.find("FileStreamSource").unwrap();
-        assert_eq!(found.task_class(), "org.apache.kafka.connect.file.FileStreamSourceTask");
-    }
-
-    #[test]
-    fn an_omitted_class_is_rejected_with_the_command_that_builds_it() {
-        let mut registry = Registry::default();
-        registry.add_optional("s3", &["a.S3SinkConnector"]);
-        let config = Config::from_iter([("connector.class".to_owned(), "S3Sink".to_owned())]);
-
-        let error = registry.placed(&config, Lifetime::Connector).unwrap_err();
-        assert!(error.to_string().contains("S3Sink (Cargo feature `s3`); run `make build`"), "{error}");
-    }
-
-    #[test]
-    fn an_ambiguous_name_matches_nothing() {
-        let mut registry = Registry::default();
-        for class in ["a.JdbcSinkConnector", "b.JdbcSinkConnector"] {
-            registry.add(plugin(class, ConnectorKind::Sink));
-        }
-        assert!(registry.find("a.JdbcSink").is_some() && registry.find("b.JdbcSinkConnector").is_some());
-        assert!(registry.find("JdbcSinkConnector").is_none() && registry.find("JdbcSink").is_none());
-    }
-
-    #[test]
-    fn an_alias_takes_precedence_over_a_simple_class_name() {
-        let mut registry = Registry::default();
-        for (class, alias) in [("a.S3SourceConnector", "S3Source"), ("b.S3SourceConnector", "levada.OtherS3Source")] {
-            let mut listed = plugin(class, ConnectorKind::Source);
-            listed.info.aliases = vec![alias.to_owned()];
-            registry.add(listed);
-        }
-        assert_eq!(registry.find("S3Source").unwrap().info.class, "a.S3SourceConnector");
-        assert!(registry.find("S3SourceConnector").is_none());
-    }
-}
+mod tests;

@@ -4,7 +4,7 @@
 //! A plugin process enforces their deadlines by itself. A library in the daemon cannot be killed, so each call into it
 //! runs on a thread that can be abandoned (invariant 10).
 
-use super::{Factory, PluginCalls, ProcessSettings};
+use super::{Factory, PluginCalls, ProcessSettings, factory::Instance};
 use crate::task::AbandonedThreads;
 use levada_connector_api::{ConnectorError, Result, extension::Response};
 use parking_lot::Mutex;
@@ -13,9 +13,6 @@ use std::sync::Arc;
 /// The number of hanging calls at which a library gets no further ones. They do not count against the worker's limit,
 /// because a page that polls a status would soon exhaust that for all connectors.
 const MAX_HANGING_CALLS: usize = 8;
-
-/// An instance of a connector, reduced to its method `extension`.
-pub(super) type Instance = Box<dyn Fn(&str, &[u8]) -> Response + Send>;
 
 /// The deadlines of the calls into one library in the daemon. They are those that it would have in a process.
 #[derive(Clone, Debug)]

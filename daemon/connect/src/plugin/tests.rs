@@ -1,13 +1,8 @@
 //! Calls through the C interface into a library in the daemon that hangs or fails.
 
 use super::{
-    InputFilter, Origin, Plugin, ProcessSettings,
-    artifact::{Artifact, Revision},
-    dylib,
-    processes::Processes,
-    queries::Queries,
-    report,
-    session::LibraryCalls,
+    InputFilter, Origin, Plugin, ProcessSettings, artifact::Artifact, dylib, processes::Processes, report,
+    revision::Revision, session::LibraryCalls,
 };
 use levada_connector_api::{
     Config, ConfigDef, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ErrorKind, Result,
@@ -83,7 +78,7 @@ fn loaded(call_timeout: Duration, task_call_timeout: Duration) -> (Plugin, Libra
 
 #[test]
 fn hanging_queries_miss_their_deadline_until_the_library_gets_no_more() {
-    let queries = Queries::new(&loaded(SHORT, LONG).0);
+    let queries = loaded(SHORT, LONG).0.queries();
     let failure = || queries.query("hang", &[]).unwrap_err().message;
 
     for _ in 0..8 {

@@ -73,6 +73,9 @@ pub(super) fn newest<T>(items: impl Iterator<Item = T>, version: impl Fn(&T) -> 
     items.reduce(|best, item| if compare(version(&item), version(&best)).is_gt() { item } else { best })
 }
 
+/// The key that selects one of the versions of a connector's class.
+pub(crate) const VERSION_KEY: &str = "connector.plugin.version";
+
 #[cfg(test)]
 mod tests {
     use super::*;

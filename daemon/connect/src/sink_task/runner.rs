@@ -1,7 +1,7 @@
 //! The loop of a sink task's thread.
 
-mod flow_control;
-mod retries;
+mod batch;
+mod delivery;
 
 use super::{
     SinkTaskSpec,
@@ -13,18 +13,17 @@ use super::{
     merging::Collected,
     offsets::Offsets,
     put_limit::PutLimit,
-    record::{Needs, SharedDeadLetters, Unconverted, convert},
+    record::{Needs, SharedDeadLetters},
     unrecoverable,
 };
 use crate::task::{
-    BUS_RETRY, Body, CommitTimer, MIN_OVERLAP, MIN_RETRY_DELAY, Next, Overlapped, SharedTaskState, StartError,
-    TargetState, TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
+    BUS_RETRY, Body, CommitTimer, Next, Overlapped, SharedTaskState, StartError, TargetState, TaskFailure, TaskHandle,
+    TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
 };
-use flow_control::IdlePuts;
-use levada_bus::{BusConsumer, ConsumerEvent, PartitionRecords};
-use levada_connector_api::{
-    Committed, ConnectorError, ErrorKind, Preset, SinkTask, SinkTaskContext, TopicPartition, block::SinkBlock,
-};
+use batch::{Batch, Put};
+use delivery::IdlePuts;
+use levada_bus::{BusConsumer, ConsumerEvent};
+use levada_connector_api::{Committed, Preset, SinkTask, TopicPartition, block::SinkBlock};
 use levada_env::{Instant, memory};
 use parking_lot::Mutex;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -124,44 +123,6 @@ fn run(
             runner.run()
         }
         Err(error) => runner.end(Err(TaskFailure::call("start", &error))),
-    }
-}
-
-/// The converted records of one poll, or of several that were merged.
-struct Batch {
-    records: SinkBlock,
-    /// The next offset of each partition.
-    ends: Vec<(TopicPartition, i64)>,
-    /// How many records were read, including those that were dropped.
-    read: u64,
-    attempts: u32,
-    /// The duration of its failed puts.
-    spent: Duration,
-}
-
-/// A finished call of `put`.
-struct Put {
-    batch: Batch,
-    result: Result<(), ConnectorError>,
-    took: Duration,
-}
-
-/// The bytes of the keys and values.
-fn record_bytes(fetched: &PartitionRecords) -> usize {
-    fetched.records.iter().flat_map(|record| [&record.key, &record.value]).flatten().map(bytes::Bytes::len).sum()
-}
-
-impl Batch {
-    /// Whether the batch has one partition, and `fetched` has only later records of that partition.
-    fn is_continued_by(&self, fetched: &[PartitionRecords]) -> bool {
-        let ([(partition, end)], [next]) = (&self.ends[..], fetched) else { return false };
-        *partition == next.partition && next.records.first().map_or(next.next_offset, |record| record.offset) >= *end
-    }
-
-    fn put(self, task: &mut dyn SinkTask) -> Put {
-        let started = Instant::now();
-        let result = if self.records.is_empty() { Ok(()) } else { task.put_block(&self.records) };
-        Put { batch: self, result, took: started.elapsed() }
     }
 }
 
@@ -427,120 +388,6 @@ impl Runner {
         closed.map_err(|error| TaskFailure::call("close", &error))
     }
 
-    fn fetched(&mut self, mut fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
-        let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
-        unrecoverable::report(&self.shared, &self.spec.options, lost);
-        self.pause_stopped_tables(&mut fetched);
-        let gaps = self.spec.options.cut_topic.as_ref().map(|_| cuts::doubted_topics(&self.shared));
-        let started = Instant::now();
-        let is_merging = self.is_merging();
-        let earlier = self.waiting.pop_back_if(|batch| is_merging && batch.is_continued_by(&fetched));
-        let before = self.merging.take().filter(|_| earlier.is_some()).unwrap_or_default();
-        let mut batch = earlier.unwrap_or_else(|| {
-            let records = std::mem::take(&mut self.spare);
-            Batch { records, ends: Vec::new(), read: 0, attempts: 0, spent: Duration::ZERO }
-        });
-        // The end of a continued batch is replaced.
-        batch.ends.clear();
-        // The records of several partitions are never merged, so they are not measured.
-        let (read_before, bytes) = (batch.read, if let [only] = &fetched[..] { record_bytes(only) } else { 0 });
-        for mut partition in fetched {
-            let control = gaps.as_ref().map(|gaps| cuts::take_control(&self.spec.options, &mut partition, gaps));
-            let count = partition.records.len() as u64;
-            batch.read += count;
-            if count > 0 && self.shared.metrics.count_topic(&partition.partition.topic, count) {
-                self.shared.topic_active(&partition.partition.topic);
-            }
-            if !self.convert(partition, &mut batch)? {
-                return Ok(());
-            }
-            batch.records.extend(control.unwrap_or_default());
-        }
-        TaskMetrics::add(&self.shared.metrics.sink_record_read, batch.read - read_before);
-        self.last_conversion = before.conversion + started.elapsed();
-        let (polls, records, bytes) = (before.polls + 1, batch.read as usize, before.bytes + bytes);
-        let collected = Collected { polls, records, bytes, conversion: self.last_conversion };
-        // A rebalance or a stop drops the batch, and its dead letter records would then be written twice.
-        let may_have_reported = self.spec.options.dead_letters.is_some() && batch.records.len() < records;
-        let put = self.last_put.min(self.put_before_last);
-        if !may_have_reported && collected.wants_more(&self.spec.options, self.put_limit.records(), put) {
-            self.merging = Some(collected);
-        }
-        self.timer.touch(Instant::now());
-        self.waiting.push_back(batch);
-        Ok(())
-    }
-
-    /// Drops the records from their table's stop on, and fetches no further ones.
-    fn pause_stopped_tables(&mut self, fetched: &mut Vec<PartitionRecords>) {
-        let stops = self.context.stops.lock();
-        fetched.retain_mut(|table| {
-            if !stops.cut(table) {
-                return true;
-            }
-
-            self.consumer.set_partition_paused(&table.partition, true);
-            !table.records.is_empty()
-        });
-    }
-
-    /// Adds one partition's records to the batch. Returns false if the task is asked to stop first.
-    fn convert(&mut self, fetched: PartitionRecords, batch: &mut Batch) -> Result<bool, TaskFailure> {
-        let partition = fetched.partition.clone();
-        let next_offset = fetched.next_offset;
-
-        let converted =
-            convert(&self.shared, &mut self.spec, &self.needs, &self.dead_letters, fetched, &mut batch.records);
-        let end_offset = match converted {
-            Ok(true) => next_offset,
-            Ok(false) => return Ok(false),
-            Err(Unconverted::Broken(failure)) => return Err(failure),
-            Err(Unconverted::Rejected { offset, error }) => {
-                let stopped = self.context.stop_table(&partition, offset, error);
-                stopped.map_err(|error| TaskFailure::tolerance_exceeded(&error))?;
-                offset
-            }
-        };
-
-        batch.ends.push((partition, end_offset));
-        Ok(true)
-    }
-
-    /// Puts the waiting batches that are due, and returns true if it attempted one. The last put may still be in
-    /// progress on return.
-    fn put_waiting(&mut self) -> Result<bool, TaskFailure> {
-        let mut has_tried = false;
-        self.apply_requests()?;
-        while !self.paused
-            && self.retry_at.is_none_or(|retry_at| !has_tried && retry_at <= Instant::now())
-            && let Some(mut batch) = self.waiting.pop_front()
-        {
-            let rest = batch.split_after(self.put_limit.records());
-            let is_split = rest.is_some();
-            if let Some(rest) = rest {
-                self.waiting.push_front(rest);
-            }
-            (self.retry_at, has_tried) = (None, true);
-            let is_expensive = self.last_put.min(self.last_conversion) >= MIN_OVERLAP;
-            if !self.commit_start(&batch)? {
-                self.retry_after(batch, Duration::from_millis(300));
-            } else if self.context.has_changes() {
-                self.waiting.push_front(batch);
-            } else if self.is_movable && is_expensive && batch.attempts == 0 && self.waiting.is_empty() {
-                self.task.start("put", move |task| batch.put(task));
-            } else {
-                let put = self.task.call("put", |task| batch.put(task));
-                self.put_done(put)?;
-            }
-            self.apply_requests()?;
-            // A slow sink must be able to commit, rebalance and stop between the parts.
-            if is_split {
-                break;
-            }
-        }
-        Ok(has_tried)
-    }
-
     /// Commits the starting offsets of partitions that have no committed offset, before any of their records is put. A
     /// sink that stores state with its offsets must find that state after a crash that precedes its first regular
     /// commit. Returns false if the commit is not possible now.
@@ -561,66 +408,6 @@ impl Runner {
             self.offsets.unbegin();
         }
         Ok(done)
-    }
-
-    /// Waits for a put on the second thread. Every other call into the connector comes after this.
-    fn await_put(&mut self) -> Result<(), TaskFailure> {
-        self.task.finish().map_or(Ok(()), |put| self.put_done(put))
-    }
-
-    fn put_done(&mut self, Put { mut batch, result, took }: Put) -> Result<(), TaskFailure> {
-        let metrics = &self.shared.metrics;
-        match result {
-            Ok(()) => {
-                let (first_timestamp, count) = cuts::ordinary(&self.spec.options, &batch.records);
-                TaskMetrics::add(&metrics.sink_put_time_micros, took.as_micros() as u64);
-                TaskMetrics::add(&metrics.batch_count, 1);
-                TaskMetrics::add(&metrics.sink_record_send, count);
-                TaskMetrics::add(&metrics.sink_record_active_count, count);
-                self.shared.progressed();
-                self.shared.remember_converter_problems();
-                self.shared.call_succeeded("put");
-                self.shared.metrics.handled(batch.read);
-                for (partition, next) in &batch.ends {
-                    self.offsets.put(partition, *next);
-                }
-                if let Some(timestamp) = first_timestamp {
-                    self.idle_puts.iter_mut().for_each(IdlePuts::postpone);
-                    metrics.sink_batch_put(timestamp, self.shared.runtime.clock.wall_ms());
-                }
-                self.put_limit.accepted(batch.records.len(), batch.spent + took);
-                batch.records.clear();
-                (self.spare, self.put_before_last, self.last_put) = (batch.records, self.last_put, took);
-                Ok(())
-            }
-            Err(error) if error.kind == ErrorKind::Retriable => {
-                batch.spent += took;
-                self.retry_later(batch, &error);
-                Ok(())
-            }
-            Err(error) => Err(TaskFailure::put(&error)),
-        }
-    }
-
-    /// As in Kafka Connect, the same batch is retried for as long as its errors are retriable.
-    fn retry_later(&mut self, mut batch: Batch, error: &ConnectorError) {
-        let metrics = &self.shared.metrics;
-        TaskMetrics::add(&metrics.record_errors, 1);
-        TaskMetrics::add(&metrics.retries, 1);
-        batch.attempts += 1;
-        let growing = self.spec.options.errors.endless_delay(batch.attempts);
-        let delay = self.context.take_retry_backoff().map_or(growing, |asked| asked.max(MIN_RETRY_DELAY));
-        self.shared.call_failed("put", &error.to_string());
-        tracing::warn!(
-            connector = %self.shared.id.connector, task = self.shared.id.task, %error,
-            delay_ms = delay.as_millis() as u64, "put failed; retrying"
-        );
-        self.retry_after(batch, delay);
-    }
-
-    fn retry_after(&mut self, batch: Batch, delay: Duration) {
-        self.waiting.push_front(batch);
-        self.retry_at = Some(Instant::now() + delay);
     }
 
     fn commit(&mut self) -> Result<Round, TaskFailure> {

@@ -1,12 +1,11 @@
 //! The loop of a source task's thread.
 
-mod exactly_once;
-mod notifications;
+mod commits;
 
 use super::{
     SourceTaskSpec,
     boundary::{PollPosition, Transaction, TransactionBoundary},
-    commit::{commit, convert_last_position, convert_position},
+    commit::{convert_last_position, convert_position},
     context::Context,
     cuts::Cuts,
     outcomes::Outcomes,
@@ -19,12 +18,12 @@ use crate::{
     store::DeltaEncoder,
     submitted_records::SubmittedRecords,
     task::{
-        Body, CommitTimer, FailedRecord, Guarantee, MIN_OVERLAP, Next, Overlapped, SharedTaskState, Stage, StartError,
-        TargetState, TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
+        Body, CommitTimer, Guarantee, MIN_OVERLAP, Next, Overlapped, SharedTaskState, StartError, TargetState,
+        TaskFailure, TaskHandle, TaskMetrics, TaskRuntime, TaskStatus, ThreadKind, start_thread,
     },
 };
-use levada_bus::{AckReport, BusProducer, ProduceFailure};
-use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceTask, TransactionEnd, packed::PackedBatch};
+use levada_bus::BusProducer;
+use levada_connector_api::{ConnectorError, ErrorKind, SourceTask, TransactionEnd, packed::PackedBatch};
 use levada_env::{Instant, memory, time};
 use std::{
     sync::{
@@ -471,116 +470,6 @@ impl Runner {
         Ok(())
     }
 
-    fn checkpoint(&mut self, checkpoint: Checkpoint) {
-        if self.cuts.as_mut().is_some_and(|cuts| cuts.cutter.checkpoint(&checkpoint)) {
-            return;
-        }
-        self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
-        if !self.is_task_defined() {
-            self.set_covered(true);
-        }
-    }
-
-    fn acks(&mut self) -> AckReport {
-        let mut report = self.producer.acks();
-        if let Some(cuts) = &mut self.cuts {
-            cuts.acknowledged(&self.spec.options, std::mem::take(&mut report.end_offsets));
-        }
-        report
-    }
-
-    fn take_acks(&mut self) -> Result<(), TaskFailure> {
-        loop {
-            let AckReport { acknowledged, done, written, failures, metadata, .. } = self.acks();
-            if let Some(outcomes) = &mut self.outcomes {
-                outcomes.acknowledged(metadata);
-            }
-            self.settled += written;
-            self.timer.count(written);
-            TaskMetrics::add(&self.shared.metrics.source_record_write, written);
-            // A stuck batch shows as a stall even while others move (invariant 11).
-            if self.submitted.acknowledged(acknowledged, &done) {
-                self.shared.progressed();
-            }
-            let Some(first) = failures.first() else { break };
-            if self.transaction.is_some() {
-                return Err(self.batch_failed(first));
-            }
-            // A batch whose loss is tolerated here appears as done in the producer's next report.
-            failures.into_iter().map(|failure| self.batch_rejected(failure)).fold(Ok(()), Result::and)?;
-        }
-        self.shared.metrics.source_records_settled(self.settled, Instant::now());
-        let active = self.appended.saturating_sub(self.settled);
-        TaskMetrics::set(&self.shared.metrics.source_record_active_count, active);
-        self.shared.set_in_flight_bytes(self.producer.bytes_in_flight());
-        Ok(())
-    }
-
-    /// Handles a batch that the log rejected permanently. Skips the batch if errors are tolerated. In either case, the
-    /// runner stops waiting for it.
-    fn batch_rejected(&mut self, failure: ProduceFailure) -> Result<(), TaskFailure> {
-        self.settled += failure.records as u64;
-        let position = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
-        let error = ConnectorError::data(format!("{} records were rejected by the broker", failure.records));
-        let failed = FailedRecord { stage: Stage::KafkaProduce, class: "producer", position };
-        let (shared, now) = (&self.shared, self.shared.runtime.clock.wall_ms());
-        let error = error.caused_by(failure.error);
-        self.spec.options.errors.give_up(&shared.id, &shared.metrics, failed, &error, now)?;
-        self.producer.accept_failure(failure.first);
-        Ok(())
-    }
-
-    /// Passes the offsets whose records are in the log to the task, if it requested acknowledgements.
-    fn notify_acknowledged(&mut self) {
-        if self.context.wants_acks.load(Ordering::Acquire) && self.submitted.has_committable() {
-            let offsets = self.submitted.committable();
-            self.task.call("acknowledged", |task| task.acknowledged(&offsets));
-        }
-    }
-
-    fn commit_if_due(&mut self) -> Result<(), TaskFailure> {
-        if self.submitted.has_committable()
-            && (self.shared.is_commit_demanded.swap(false, std::sync::atomic::Ordering::Relaxed)
-                || self.timer.is_due(Instant::now(), self.is_idle()))
-        {
-            self.commit()?;
-        }
-        Ok(())
-    }
-
-    fn commit(&mut self) -> Result<(), TaskFailure> {
-        self.report_records();
-        let began = Instant::now();
-        let result = commit(&self.shared, &self.spec, &mut self.submitted, &mut **self.task.lock());
-        self.timer.committed(began, Instant::now());
-        if result? {
-            self.report_flush();
-        }
-        Ok(())
-    }
-
-    /// Waits, up to the flush timeout, until all sent records are acknowledged.
-    fn drain(&mut self) -> Result<(), TaskFailure> {
-        self.producer.flush().map_err(|error| TaskFailure::bus("could not produce", &error))?;
-        let deadline = Instant::now() + self.spec.options.times.offset_flush_timeout;
-        loop {
-            self.take_acks()?;
-            if self.is_idle() || self.shared.owner.is_revoked() {
-                return Ok(());
-            }
-            let progress = self.producer.progress();
-            let waited = self.shared.block_on(async { time::timeout_at(deadline, progress).await });
-            // A producer with nothing in flight returns at once, so the deadline must be checked explicitly.
-            if waited.is_err() || Instant::now() >= deadline {
-                tracing::warn!(
-                    connector = %self.shared.id.connector, task = self.shared.id.task,
-                    records = self.appended - self.settled, "not all records were acknowledged in time"
-                );
-                return Ok(());
-            }
-        }
-    }
-
     fn pause(&mut self) -> Result<(), TaskFailure> {
         if self.transaction.is_some() {
             self.end_transaction()?;
@@ -594,20 +483,6 @@ impl Runner {
             self.shared.report(TaskStatus::Running);
         }
         Ok(())
-    }
-
-    /// Shuts down, also after a failure. The offsets of acknowledged records are still valid, and are committed.
-    fn finish(&mut self) -> Result<(), TaskFailure> {
-        if self.transaction.is_some() {
-            self.end_transaction()?;
-            self.store_whole_offsets();
-            return Ok(());
-        }
-        if self.shared.owner.is_revoked() {
-            return Ok(());
-        }
-        let drained = self.drain();
-        drained.and(self.commit())
     }
 }
 

@@ -10,7 +10,7 @@
 //! before each plain write. A process that freezes between the confirmation and the write can then write late.
 //! A coordinator that is slow or fails only delays the writes.
 
-use super::write_lease::Membership;
+use super::membership::Membership;
 use levada_bus::{Bus, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, WriteRecord};
 use levada_env::time::{self, Duration, Instant};
 use std::{fmt::Display, sync::Arc};

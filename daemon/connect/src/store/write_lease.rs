@@ -3,16 +3,16 @@
 //! A member of the group holds one [`WriteLease`] from its join until the coordinator drops it. The group member begins and
 //! ends the lease, and the herder passes it to the stores as a [`WriteMode`].
 
-use super::fenced_writer::{FencedWriter, Request, TRANSACTION_TIMEOUT};
-use levada_bus::{BoxFuture, Bus, BusError, OwnerToken, ProducerOptions, WriteRecord};
+use super::{
+    fenced_writer::{FencedWriter, Request, TRANSACTION_TIMEOUT},
+    membership::{Membership, OwnerCheck},
+};
+use levada_bus::{Bus, BusError, OwnerToken, ProducerOptions, WriteRecord};
 use std::{fmt, sync::Arc};
 use tokio::sync::{mpsc, oneshot};
 
 /// The capacity of the writer's queue.
 const QUEUE: usize = 1024;
-
-/// Confirms with the cluster that a worker or task is still the owner. Fails with [`BusError::Revoked`] if it is not.
-pub(crate) type OwnerCheck = Arc<dyn Fn() -> BoxFuture<'static, levada_bus::Result<()>> + Send + Sync>;
 
 /// How a worker writes the records that only a task's owner may write.
 #[derive(Clone, Debug, Default)]
@@ -34,25 +34,6 @@ impl WriteMode {
             Self::Missing => true,
             Self::Fenced(lease) => lease.membership.token.is_revoked(),
         }
-    }
-}
-
-/// Tracks whether the group membership with which a lease began is still valid.
-#[derive(Clone)]
-pub(super) struct Membership {
-    /// Revoked once the worker knows that the membership has ended.
-    pub token: OwnerToken,
-    check: OwnerCheck,
-}
-
-impl Membership {
-    /// Succeeds if the coordinator confirms the membership at some point after this call began.
-    pub(super) async fn confirm(&self) -> levada_bus::Result<()> {
-        let response = if self.token.is_revoked() { Err(BusError::Revoked) } else { (self.check)().await };
-        if response == Err(BusError::Revoked) {
-            self.token.revoke();
-        }
-        response
     }
 }
 

@@ -4,14 +4,12 @@
 //! abandoned and counted. Invariant 8: nothing is reported for a run of a task after that run has ended.
 
 use super::{
-    Guarantee, StartError, StopOutcome, TargetState, TaskFailure, TaskHandle, TaskHealth, TaskId, TaskMetrics,
-    TaskRuntime, TaskStatus,
+    Guarantee, StopOutcome, TargetState, TaskFailure, TaskHealth, TaskId, TaskMetrics, TaskRuntime, TaskStatus,
     call_watch::{CallGuard, CallWatch},
     failing_calls::FailingCalls,
     problems::Problems,
     published::{KnownState, Published},
     signals::{SignalError, Signals as TaskSignals},
-    thread::{self, Next},
 };
 use crate::{
     catalogue,
@@ -22,7 +20,7 @@ use levada_connector_api::{
     ConnectorError, Diagnostic, DiagnosticKind, Ends, Progress, Severity, TaskSignal, TaskState, TopicPartition,
 };
 use levada_converters::Converter;
-use levada_env::{Instant, blocking::block_on};
+use levada_env::Instant;
 use levada_telemetry::secrets;
 use parking_lot::{Condvar, Mutex};
 use std::{
@@ -42,11 +40,11 @@ enum End {
 }
 
 #[derive(Debug, Default)]
-struct Signals {
-    stop: bool,
-    target: TargetState,
+pub(super) struct Signals {
+    pub stop: bool,
+    pub target: TargetState,
     /// Set by [`SharedTaskState::nudge`] when the task wakes itself, and cleared by the next wait.
-    nudged: bool,
+    pub nudged: bool,
     /// The error that the task raised, if that is why it stops.
     raised: Option<TaskFailure>,
 }
@@ -84,9 +82,9 @@ pub(crate) struct SharedTaskState {
     pub(crate) is_commit_demanded: AtomicBool,
     /// Whether it is a source that writes its last poll when it stops.
     pub(crate) writes_last_poll: AtomicBool,
-    signals: Mutex<Signals>,
-    signalled: Condvar,
-    signal: Notify,
+    pub(super) signals: Mutex<Signals>,
+    pub(super) signalled: Condvar,
+    pub(super) signal: Notify,
     /// Lets a sink's blocking poll return when the task is signalled.
     bus_waker: Mutex<Option<Arc<Notify>>>,
     call: CallWatch,
@@ -101,7 +99,7 @@ fn is_event(problem: &Diagnostic) -> bool {
 }
 
 impl SharedTaskState {
-    fn new(id: TaskId, runtime: TaskRuntime, target: TargetState, kind: ThreadKind) -> Self {
+    pub(super) fn new(id: TaskId, runtime: TaskRuntime, target: TargetState, kind: ThreadKind) -> Self {
         Self {
             thread_name: match kind {
                 ThreadKind::Source => format!("source-{id}"),
@@ -191,86 +189,6 @@ impl SharedTaskState {
 
     pub(crate) fn set_bus_waker(&self, waker: Arc<Notify>) {
         *self.bus_waker.lock() = Some(waker);
-    }
-
-    /// Blocks for up to `timeout`. Returns true as soon as the task is asked to stop.
-    pub(crate) fn wait_stop(&self, timeout: Duration) -> bool {
-        let deadline = Instant::now() + timeout.min(Duration::from_secs(3600));
-        let mut signals = self.signals.lock();
-        while !signals.stop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return false;
-            }
-            self.signalled.wait_for(&mut signals, left);
-        }
-        true
-    }
-
-    /// As [`SharedTaskState::wait_stop`], but also returns early when the task wakes itself, or is paused or resumed.
-    pub(crate) fn wait_nudged(&self, timeout: Duration) -> bool {
-        let deadline = Instant::now() + timeout.min(Duration::from_secs(3600));
-        let mut signals = self.signals.lock();
-        let target = signals.target;
-        while !signals.stop && !std::mem::take(&mut signals.nudged) && signals.target == target {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                break;
-            }
-            self.signalled.wait_for(&mut signals, left);
-        }
-        signals.stop
-    }
-
-    /// Ends a running [`SharedTaskState::wait_nudged`], or the next one.
-    pub(crate) fn nudge(&self) {
-        self.signals.lock().nudged = true;
-        self.signalled.notify_all();
-        self.signal.notify_waiters();
-    }
-
-    /// Waits, without a thread, until a running task nudges itself or is asked to pause or stop.
-    pub(crate) async fn nudged(&self) {
-        loop {
-            let signal = self.signal.notified();
-            {
-                let mut signals = self.signals.lock();
-                if std::mem::take(&mut signals.nudged) || signals.stop || signals.target == TargetState::Paused {
-                    return;
-                }
-            }
-            signal.await;
-        }
-    }
-
-    /// Blocks while the task is paused and not stopped.
-    pub(crate) fn wait_unpaused(&self) {
-        let mut signals = self.signals.lock();
-        while !signals.stop && signals.target == TargetState::Paused {
-            self.signalled.wait(&mut signals);
-        }
-    }
-
-    /// Waits for `future` on the task's thread; `None` when the task was asked to stop first.
-    pub(crate) fn wait_or_stop<F: Future>(&self, future: F) -> Option<F::Output> {
-        self.block_on(async {
-            let mut future = std::pin::pin!(future);
-            loop {
-                let signal = self.signal.notified();
-                if self.stopping() {
-                    return None;
-                }
-                tokio::select! {
-                    output = &mut future => return Some(output),
-                    () = signal => {}
-                }
-            }
-        })
-    }
-
-    /// Waits for `future` on the task's thread.
-    pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        block_on(&self.runtime.tokio, future)
     }
 
     /// Marks a call into the connector for the supervisor.
@@ -534,7 +452,7 @@ impl SharedTaskState {
     }
 
     /// Watches the task's calls until it ends.
-    async fn supervise(self: Arc<Self>, timeout: Duration) {
+    pub(super) async fn supervise(self: Arc<Self>, timeout: Duration) {
         loop {
             // A call that begins after this check cannot time out before the next one.
             let age = self.call.current().map_or(Duration::ZERO, |(_, age)| age);
@@ -555,25 +473,6 @@ impl SharedTaskState {
             self.finish(End::Abandoned, Some(TaskStatus::Failed { trace: failure.trace }));
         }
     }
-}
-
-/// Starts a task's thread around `body`, which gets the shared state, and its supervisor.
-pub(crate) fn start_thread(
-    id: TaskId,
-    runtime: TaskRuntime,
-    target: TargetState,
-    call_timeout: Duration,
-    kind: ThreadKind,
-    body: impl FnOnce(&Arc<SharedTaskState>) -> Result<Next, TaskFailure> + Send + 'static,
-) -> Result<TaskHandle, StartError> {
-    let abandoned = &runtime.abandoned;
-    if abandoned.exhausted() {
-        return Err(StartError::TooManyAbandoned { count: abandoned.count(), limit: abandoned.limit() });
-    }
-    let shared = Arc::new(SharedTaskState::new(id.clone(), runtime, target, kind));
-    thread::start(&shared, Box::new(body)).map_err(|cause| StartError::Thread { task: id, cause })?;
-    shared.runtime.tokio.spawn(shared.clone().supervise(call_timeout));
-    Ok(TaskHandle { shared })
 }
 
 /// Which loop a thread runs.

@@ -1,6 +1,9 @@
 //! Runs a task on a thread while it has work, and without one while it is suspended.
 
-use super::{BUS_RETRY, SharedTaskState, TaskFailure, huge_pages::CountedThread};
+use super::{
+    BUS_RETRY, SharedTaskState, StartError, TargetState, TaskFailure, TaskHandle, TaskId, TaskRuntime, ThreadKind,
+    huge_pages::CountedThread,
+};
 use levada_bus::BoxFuture;
 use levada_env::{crash::ThreadLabel, memory, time};
 use parking_lot::Mutex;
@@ -29,7 +32,7 @@ pub(crate) enum Next {
 }
 
 /// Starts the first thread of a task.
-pub(super) fn start(shared: &Arc<SharedTaskState>, body: Body) -> io::Result<()> {
+fn start(shared: &Arc<SharedTaskState>, body: Body) -> io::Result<()> {
     spawn(shared, &Arc::new(Mutex::new(Some(body))))
 }
 
@@ -83,4 +86,23 @@ async fn resume(shared: Arc<SharedTaskState>, woken: BoxFuture<'static, Body>) {
         time::sleep(BUS_RETRY).await;
     }
     shared.call_succeeded(STARTING);
+}
+
+/// Starts a task's thread around `body`, which gets the shared state, and its supervisor.
+pub(crate) fn start_thread(
+    id: TaskId,
+    runtime: TaskRuntime,
+    target: TargetState,
+    call_timeout: Duration,
+    kind: ThreadKind,
+    body: impl FnOnce(&Arc<SharedTaskState>) -> Result<Next, TaskFailure> + Send + 'static,
+) -> Result<TaskHandle, StartError> {
+    let abandoned = &runtime.abandoned;
+    if abandoned.exhausted() {
+        return Err(StartError::TooManyAbandoned { count: abandoned.count(), limit: abandoned.limit() });
+    }
+    let shared = Arc::new(SharedTaskState::new(id.clone(), runtime, target, kind));
+    start(&shared, Box::new(body)).map_err(|cause| StartError::Thread { task: id, cause })?;
+    shared.runtime.tokio.spawn(shared.clone().supervise(call_timeout));
+    Ok(TaskHandle { shared })
 }

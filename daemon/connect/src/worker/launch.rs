@@ -3,6 +3,7 @@
 use super::{
     ConverterDefaults, Failure, PluginCalls, RunningConnector, RunningTask, TaskLaunch, Worker, WorkerOptions,
     connector::{Instance, PluginConnector, Stored},
+    converters::converter_of,
     recoveries,
     task_offsets::TaskOffsets,
 };
@@ -18,18 +19,18 @@ use crate::{
     source_task::{self, Backups, SourceTaskOptions, SourceTaskSpec},
     stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
-    task::{KnownState, SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime, exception_class},
+    task::{StartError, TaskHandle, TaskRuntime, exception_class},
     topic_claims::TableTopics,
     validate::Transactions,
 };
 use levada_bus::BoxFuture;
 use levada_client::{Transport, cluster::Dial};
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorKind, Declaration, Diagnostic, ErrorKind, OffsetChange, Preset,
-    Progress, SinkTask, SourceTask, TaskSignal, cluster::Cluster,
+    Config, ConnectorContext, ConnectorError, ConnectorKind, Declaration, ErrorKind, OffsetChange, Preset, SinkTask,
+    SourceTask, cluster::Cluster,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
-use levada_env::{crash::ThreadLabel, time::Duration};
+use levada_env::crash::ThreadLabel;
 use levada_plugin_host::{Deadline, TaskSetup};
 use levada_telemetry::secrets;
 use std::sync::Arc;
@@ -468,27 +469,6 @@ impl Worker for ConnectWorker {
     }
 }
 
-/// The connector's converter, or else the worker's. A connector's own converter inherits none of the worker's settings.
-pub(crate) fn converter_of(config: &Config, key: &str, default: &ConverterDefaults) -> (String, Config) {
-    let (class, mut own) = match config.get(key).map(|class| class.trim()).filter(|class| !class.is_empty()) {
-        Some(class) => (class.to_owned(), levada_transforms::below(config, &format!("{key}."))),
-        None => (default.class.clone(), default.config.clone()),
-    };
-
-    // An inference must get every digit. A plugin's transform would not recognize such a long number.
-    let is_json = || levada_converters::full_name(&class) == Some(levada_converters::JsonConverter::CLASS);
-    let has_only_builtin_transforms = || {
-        levada_transforms::aliases(config, "transforms").iter().all(|alias| {
-            let class = config.get(&format!("transforms.{alias}.type"));
-            class.is_some_and(|class| levada_transforms::find(class.trim()).is_some())
-        })
-    };
-    if guesses::infers_types(config) && is_json() && has_only_builtin_transforms() {
-        own.entry("exact.numbers".to_owned()).or_insert_with(|| "true".to_owned());
-    }
-    (class, own)
-}
-
 fn local_path(instance: &Instance, config: &Config) -> Option<String> {
     match instance {
         Instance::Source(connector) => connector.declare(config).local_path,
@@ -502,60 +482,4 @@ fn config_failure(message: impl std::fmt::Display) -> Failure {
 
 fn start_failure(error: StartError) -> Failure {
     Failure::connect(error.to_string())
-}
-
-impl RunningTask for TaskHandle {
-    fn resume(&self) {
-        Self::resume(self);
-    }
-
-    fn pause(&self) {
-        Self::pause(self);
-    }
-
-    fn request_stop(&self) {
-        Self::request_stop(self);
-    }
-
-    fn stop(&self, graceful: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            Self::stop(self, graceful).await;
-        })
-    }
-
-    fn stop_extension(&self) -> Duration {
-        Self::stop_extension(self)
-    }
-
-    fn metrics(&self) -> Option<Arc<TaskMetrics>> {
-        Some(Arc::clone(Self::metrics(self)))
-    }
-
-    fn health(&self) -> TaskHealth {
-        Self::health(self)
-    }
-
-    fn progress(&self) -> Option<(i64, Progress)> {
-        Self::progress(self)
-    }
-
-    fn state(&self) -> KnownState {
-        Self::state(self)
-    }
-
-    fn demand_commit(&self) {
-        Self::demand_commit(self);
-    }
-
-    fn signal(&self, signal: TaskSignal) -> Result<(), SignalError> {
-        Self::signal(self, signal)
-    }
-
-    fn signal_once(&self, signal: TaskSignal, kind: &str) -> Result<(), SignalError> {
-        Self::signal_once(self, signal, kind)
-    }
-
-    fn has_signal(&self, report: &Diagnostic) -> bool {
-        Self::has_signal(self, report)
-    }
 }

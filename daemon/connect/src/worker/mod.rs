@@ -5,17 +5,19 @@
 
 mod clients;
 mod connector;
+mod converters;
 mod holds;
 mod launch;
 mod options;
 mod recoveries;
+mod running_task;
 mod task_offsets;
 
 pub use crate::plugin::{Failure, PluginCalls};
 pub use clients::ClientDefaults;
+pub(crate) use converters::converter_of;
 pub use holds::{Holds, VALIDATION_LABEL};
 pub use launch::ConnectWorker;
-pub(crate) use launch::converter_of;
 pub use options::{ConverterDefaults, RestartPolicy, WorkerOptions};
 
 use super::{

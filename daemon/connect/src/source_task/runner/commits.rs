@@ -1,22 +1,207 @@
-//! How an exactly-once source task commits and aborts (KIP-618).
+//! How a source task takes acknowledgements and commits its offsets, and what its connector learns of that.
 //!
-//! The task's producer writes the source offsets into the transaction of the records, so both become visible together (invariant 6). The
-//! producer takes over the task's transactional id before the task reads its offsets. That fences earlier instances of the task.
+//! The producer of an exactly-once task (KIP-618) writes the source offsets into the transaction of the records, so both
+//! become visible together (invariant 6). It takes over the task's transactional id before the task reads its offsets.
+//! That fences earlier instances of the task.
 
 use super::Runner;
 use crate::{
-    source_task::{boundary::PollPosition, commit::committed, producer},
+    source_task::{
+        boundary::PollPosition,
+        commit::{commit, committed},
+        producer,
+    },
     store::{DeltaEncoder, EncodedOffsets, base_owner},
     submitted_records::{Committable, SubmittedRecords},
-    task::{BUS_RETRY, Guarantee, TargetState, TaskFailure, TaskMetrics, Tolerance},
+    task::{BUS_RETRY, FailedRecord, Guarantee, Stage, TargetState, TaskFailure, TaskMetrics, Tolerance},
 };
-use levada_bus::{BoxFuture, BusError, BusProducer, ProduceFailure, ProducerRecord};
-use levada_connector_api::{ConnectorError, TransactionEnd};
+use levada_bus::{AckReport, BoxFuture, BusError, BusProducer, ProduceFailure, ProducerRecord};
+use levada_connector_api::{Checkpoint, ConnectorError, TransactionEnd};
 use levada_env::{Instant, time};
+use std::{sync::atomic::Ordering, time::Duration};
 
 /// The name of a commit in the task's health.
 const COMMIT: &str = "offset commit";
+/// The longest wait for acknowledgements before the loop checks for a pause or a due commit.
+const BACKLOG_WAIT: Duration = Duration::from_millis(100);
 
+impl Runner {
+    pub(super) fn checkpoint(&mut self, checkpoint: Checkpoint) {
+        if self.cuts.as_mut().is_some_and(|cuts| cuts.cutter.checkpoint(&checkpoint)) {
+            return;
+        }
+        self.submitted.checkpoint(checkpoint.partition, checkpoint.offset, checkpoint.reach);
+        if !self.is_task_defined() {
+            self.set_covered(true);
+        }
+    }
+
+    fn acks(&mut self) -> AckReport {
+        let mut report = self.producer.acks();
+        if let Some(cuts) = &mut self.cuts {
+            cuts.acknowledged(&self.spec.options, std::mem::take(&mut report.end_offsets));
+        }
+        report
+    }
+
+    pub(super) fn take_acks(&mut self) -> Result<(), TaskFailure> {
+        loop {
+            let AckReport { acknowledged, done, written, failures, metadata, .. } = self.acks();
+            if let Some(outcomes) = &mut self.outcomes {
+                outcomes.acknowledged(metadata);
+            }
+            self.settled += written;
+            self.timer.count(written);
+            TaskMetrics::add(&self.shared.metrics.source_record_write, written);
+            // A stuck batch shows as a stall even while others move (invariant 11).
+            if self.submitted.acknowledged(acknowledged, &done) {
+                self.shared.progressed();
+            }
+            let Some(first) = failures.first() else { break };
+            if self.transaction.is_some() {
+                return Err(self.batch_failed(first));
+            }
+            // A batch whose loss is tolerated here appears as done in the producer's next report.
+            failures.into_iter().map(|failure| self.batch_rejected(failure)).fold(Ok(()), Result::and)?;
+        }
+        self.shared.metrics.source_records_settled(self.settled, Instant::now());
+        let active = self.appended.saturating_sub(self.settled);
+        TaskMetrics::set(&self.shared.metrics.source_record_active_count, active);
+        self.shared.set_in_flight_bytes(self.producer.bytes_in_flight());
+        Ok(())
+    }
+
+    /// Handles a batch that the log rejected permanently. Skips the batch if errors are tolerated. In either case, the
+    /// runner stops waiting for it.
+    fn batch_rejected(&mut self, failure: ProduceFailure) -> Result<(), TaskFailure> {
+        self.settled += failure.records as u64;
+        let position = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
+        let error = ConnectorError::data(format!("{} records were rejected by the broker", failure.records));
+        let failed = FailedRecord { stage: Stage::KafkaProduce, class: "producer", position };
+        let (shared, now) = (&self.shared, self.shared.runtime.clock.wall_ms());
+        let error = error.caused_by(failure.error);
+        self.spec.options.errors.give_up(&shared.id, &shared.metrics, failed, &error, now)?;
+        self.producer.accept_failure(failure.first);
+        Ok(())
+    }
+
+    /// Passes the offsets whose records are in the log to the task, if it requested acknowledgements.
+    pub(super) fn notify_acknowledged(&mut self) {
+        if self.context.wants_acks.load(Ordering::Acquire) && self.submitted.has_committable() {
+            let offsets = self.submitted.committable();
+            self.task.call("acknowledged", |task| task.acknowledged(&offsets));
+        }
+    }
+
+    pub(super) fn commit_if_due(&mut self) -> Result<(), TaskFailure> {
+        if self.submitted.has_committable()
+            && (self.shared.is_commit_demanded.swap(false, std::sync::atomic::Ordering::Relaxed)
+                || self.timer.is_due(Instant::now(), self.is_idle()))
+        {
+            self.commit()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn commit(&mut self) -> Result<(), TaskFailure> {
+        self.report_records();
+        let began = Instant::now();
+        let result = commit(&self.shared, &self.spec, &mut self.submitted, &mut **self.task.lock());
+        self.timer.committed(began, Instant::now());
+        if result? {
+            self.report_flush();
+        }
+        Ok(())
+    }
+
+    /// Waits, up to the flush timeout, until all sent records are acknowledged.
+    pub(super) fn drain(&mut self) -> Result<(), TaskFailure> {
+        self.producer.flush().map_err(|error| TaskFailure::bus("could not produce", &error))?;
+        let deadline = Instant::now() + self.spec.options.times.offset_flush_timeout;
+        loop {
+            self.take_acks()?;
+            if self.is_idle() || self.shared.owner.is_revoked() {
+                return Ok(());
+            }
+            let progress = self.producer.progress();
+            let waited = self.shared.block_on(async { time::timeout_at(deadline, progress).await });
+            // A producer with nothing in flight returns at once, so the deadline must be checked explicitly.
+            if waited.is_err() || Instant::now() >= deadline {
+                tracing::warn!(
+                    connector = %self.shared.id.connector, task = self.shared.id.task,
+                    records = self.appended - self.settled, "not all records were acknowledged in time"
+                );
+                return Ok(());
+            }
+        }
+    }
+
+    /// Shuts down, also after a failure. The offsets of acknowledged records are still valid, and are committed.
+    pub(super) fn finish(&mut self) -> Result<(), TaskFailure> {
+        if self.transaction.is_some() {
+            self.end_transaction()?;
+            self.store_whole_offsets();
+            return Ok(());
+        }
+        if self.shared.owner.is_revoked() {
+            return Ok(());
+        }
+        let drained = self.drain();
+        drained.and(self.commit())
+    }
+
+    /// Reports the records whose outcome is final.
+    pub(super) fn report_records(&mut self) {
+        let Some(outcomes) = &mut self.outcomes else { return };
+        // The open transaction may still be aborted.
+        let is_open = |opened: Option<Instant>| opened.is_some() || self.submitted.has_committable();
+        if self.transaction.as_ref().is_some_and(|transaction| is_open(transaction.opened)) {
+            return;
+        }
+        let records = outcomes.take();
+        if !records.is_empty() {
+            self.task.call("records_committed", |task| task.records_committed(&records));
+        }
+    }
+
+    pub(super) fn report_flush(&mut self) {
+        if self.outcomes.is_none() {
+            return;
+        }
+        if let Err(error) = self.task.call("offsets_flushed", |task| task.offsets_flushed()) {
+            let id = &self.shared.id;
+            tracing::warn!(connector = %id.connector, task = id.task, %error, "the task's own commit failed");
+        }
+        self.last_flush = Instant::now();
+    }
+
+    /// As in Connect, a flush interval without offsets counts as a flush.
+    pub(super) fn report_empty_flush(&mut self) {
+        if self.outcomes.is_some()
+            && self.last_flush.elapsed() >= self.spec.options.times.offset_flush_interval
+            && !self.submitted.has_committable()
+            && self.is_covered()
+        {
+            self.report_flush();
+        }
+    }
+
+    /// Whether too many records are unreported to poll more. A transaction is limited by its boundary and its timeout instead.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.transaction.is_none() && self.outcomes.as_ref().is_some_and(super::Outcomes::is_full)
+    }
+
+    pub(super) fn wait_for_backlog(&mut self) -> Result<(), TaskFailure> {
+        self.producer.flush().map_err(|error| TaskFailure::bus("could not produce", &error))?;
+        let progress = self.producer.progress();
+        self.shared.wait_or_stop(async { time::timeout(BACKLOG_WAIT, progress).await.is_ok() });
+        self.take_acks()?;
+        self.report_records();
+        self.commit_if_due()
+    }
+}
+
+/// The transactions of an exactly-once task.
 impl Runner {
     /// Whether the task may commit now. Always true without transactions.
     pub(super) fn is_covered(&self) -> bool {

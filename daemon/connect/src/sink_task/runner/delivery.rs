@@ -1,0 +1,320 @@
+//! Delivers fetched records to a sink task: conversion, puts and their retries, and the seeks and pauses that it requests.
+
+use super::{
+    Runner,
+    batch::{Batch, Put},
+};
+use crate::{
+    sink_task::{
+        cuts,
+        merging::Collected,
+        record::{Unconverted, convert},
+        requests::Changes,
+        unrecoverable,
+    },
+    task::{MIN_OVERLAP, MIN_RETRY_DELAY, TaskFailure, TaskMetrics},
+};
+use levada_bus::PartitionRecords;
+use levada_connector_api::{ConnectorError, ErrorKind, SinkTaskContext, TopicPartition};
+use levada_env::Instant;
+use std::time::Duration;
+
+/// The schedule of a task that wants empty puts.
+pub(super) struct IdlePuts {
+    interval: Duration,
+    due: Instant,
+}
+
+impl IdlePuts {
+    pub(super) fn new(interval: Duration) -> Self {
+        let interval = interval.clamp(MIN_RETRY_DELAY, Duration::from_secs(24 * 3600));
+        Self { interval, due: Instant::now() + interval }
+    }
+
+    pub(super) fn postpone(&mut self) {
+        self.due = Instant::now() + self.interval;
+    }
+
+    pub(super) fn remaining(&self) -> Duration {
+        self.due.saturating_duration_since(Instant::now())
+    }
+}
+
+impl Runner {
+    /// Applies the task's seeks and pauses to the consumer and to batches that were already fetched. The requests are
+    /// deferred in two cases: during a put, because its completion still advances the consumed offsets, and while a
+    /// fetch has not yet been added to the batches.
+    pub(super) fn apply_requests(&mut self) -> Result<(), TaskFailure> {
+        if self.task.is_pending() || self.polled.is_some() {
+            return Ok(());
+        }
+        let Some(Changes { seeks, paused }) = self.context.take_changes() else { return Ok(()) };
+        for (partition, offset) in seeks {
+            self.seek(&partition, offset)?;
+        }
+        for partition in self.offsets.partitions() {
+            self.consumer.set_partition_paused(&partition, paused.contains(&partition));
+        }
+        let is_resumed = |batch: &mut Batch| batch.ends.iter().all(|(partition, _)| !paused.contains(partition));
+        self.waiting.extend(self.held.extract_if(.., is_resumed));
+        for batch in self.waiting.iter_mut().filter(|batch| batch.attempts == 0) {
+            self.held.extend(paused.iter().filter_map(|partition| batch.split_off(partition)));
+        }
+        Ok(())
+    }
+
+    fn seek(&mut self, partition: &TopicPartition, offset: i64) -> Result<(), TaskFailure> {
+        tracing::info!(
+            connector = %self.shared.id.connector, task = self.shared.id.task, topic = %partition.topic,
+            partition = partition.partition, offset, "seeking to the offset that the task requested"
+        );
+        // Also remove the records from a batch that is being retried. Its success would advance the consumed offset
+        // past records that must be redelivered.
+        for batch in self.waiting.iter_mut().chain(&mut self.held) {
+            batch.split_off(partition);
+        }
+        let is_owned = self.offsets.seek(partition, offset);
+        match self.consumer.seek(partition, offset) {
+            Err(error) if !is_owned => {
+                Err(TaskFailure::bus("could not seek to the offset that the task requested", &error))
+            }
+            // The consumer releases a partition just before the task does, so the seek can fail. The last commit then
+            // records the new offset instead.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Makes an empty put if one is due.
+    pub(super) fn put_if_idle(&mut self) -> Result<(), TaskFailure> {
+        let is_busy = self.paused || !self.waiting.is_empty() || self.task.is_pending() || self.shared.stopping();
+        let Some(idle) = self.idle_puts.as_mut().filter(|idle| !is_busy && idle.remaining().is_zero()) else {
+            return Ok(());
+        };
+        let result = self.task.call("put", |task| task.put(&[]));
+        idle.postpone();
+        match result {
+            Ok(()) => self.shared.call_succeeded("put"),
+            Err(error) if error.kind == ErrorKind::Retriable => {
+                let id = &self.shared.id;
+                tracing::warn!(connector = %id.connector, task = id.task, %error, "put failed; retrying");
+                self.shared.call_failed("put", &error.to_string());
+            }
+            Err(error) => return Err(TaskFailure::put(&error)),
+        }
+        Ok(())
+    }
+
+    pub(super) fn fetched(&mut self, mut fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
+        let lost = [self.consumer.take_lost(), self.consumer.take_unrecoverable()].concat();
+        unrecoverable::report(&self.shared, &self.spec.options, lost);
+        self.pause_stopped_tables(&mut fetched);
+        let gaps = self.spec.options.cut_topic.as_ref().map(|_| cuts::doubted_topics(&self.shared));
+        let started = Instant::now();
+        let is_merging = self.is_merging();
+        let earlier = self.waiting.pop_back_if(|batch| is_merging && batch.is_continued_by(&fetched));
+        let before = self.merging.take().filter(|_| earlier.is_some()).unwrap_or_default();
+        let mut batch = earlier.unwrap_or_else(|| {
+            let records = std::mem::take(&mut self.spare);
+            Batch { records, ends: Vec::new(), read: 0, attempts: 0, spent: Duration::ZERO }
+        });
+        // The end of a continued batch is replaced.
+        batch.ends.clear();
+        // The records of several partitions are never merged, so they are not measured.
+        let (read_before, bytes) = (batch.read, if let [only] = &fetched[..] { record_bytes(only) } else { 0 });
+        for mut partition in fetched {
+            let control = gaps.as_ref().map(|gaps| cuts::take_control(&self.spec.options, &mut partition, gaps));
+            let count = partition.records.len() as u64;
+            batch.read += count;
+            if count > 0 && self.shared.metrics.count_topic(&partition.partition.topic, count) {
+                self.shared.topic_active(&partition.partition.topic);
+            }
+            if !self.convert(partition, &mut batch)? {
+                return Ok(());
+            }
+            batch.records.extend(control.unwrap_or_default());
+        }
+        TaskMetrics::add(&self.shared.metrics.sink_record_read, batch.read - read_before);
+        self.last_conversion = before.conversion + started.elapsed();
+        let (polls, records, bytes) = (before.polls + 1, batch.read as usize, before.bytes + bytes);
+        let collected = Collected { polls, records, bytes, conversion: self.last_conversion };
+        // A rebalance or a stop drops the batch, and its dead letter records would then be written twice.
+        let may_have_reported = self.spec.options.dead_letters.is_some() && batch.records.len() < records;
+        let put = self.last_put.min(self.put_before_last);
+        if !may_have_reported && collected.wants_more(&self.spec.options, self.put_limit.records(), put) {
+            self.merging = Some(collected);
+        }
+        self.timer.touch(Instant::now());
+        self.waiting.push_back(batch);
+        Ok(())
+    }
+
+    /// Drops the records from their table's stop on, and fetches no further ones.
+    fn pause_stopped_tables(&mut self, fetched: &mut Vec<PartitionRecords>) {
+        let stops = self.context.stops.lock();
+        fetched.retain_mut(|table| {
+            if !stops.cut(table) {
+                return true;
+            }
+
+            self.consumer.set_partition_paused(&table.partition, true);
+            !table.records.is_empty()
+        });
+    }
+
+    /// Adds one partition's records to the batch. Returns false if the task is asked to stop first.
+    fn convert(&mut self, fetched: PartitionRecords, batch: &mut Batch) -> Result<bool, TaskFailure> {
+        let partition = fetched.partition.clone();
+        let next_offset = fetched.next_offset;
+
+        let converted =
+            convert(&self.shared, &mut self.spec, &self.needs, &self.dead_letters, fetched, &mut batch.records);
+        let end_offset = match converted {
+            Ok(true) => next_offset,
+            Ok(false) => return Ok(false),
+            Err(Unconverted::Broken(failure)) => return Err(failure),
+            Err(Unconverted::Rejected { offset, error }) => {
+                let stopped = self.context.stop_table(&partition, offset, error);
+                stopped.map_err(|error| TaskFailure::tolerance_exceeded(&error))?;
+                offset
+            }
+        };
+
+        batch.ends.push((partition, end_offset));
+        Ok(true)
+    }
+
+    /// Puts the waiting batches that are due, and returns true if it attempted one. The last put may still be in
+    /// progress on return.
+    pub(super) fn put_waiting(&mut self) -> Result<bool, TaskFailure> {
+        let mut has_tried = false;
+        self.apply_requests()?;
+        while !self.paused
+            && self.retry_at.is_none_or(|retry_at| !has_tried && retry_at <= Instant::now())
+            && let Some(mut batch) = self.waiting.pop_front()
+        {
+            let rest = batch.split_after(self.put_limit.records());
+            let is_split = rest.is_some();
+            if let Some(rest) = rest {
+                self.waiting.push_front(rest);
+            }
+            (self.retry_at, has_tried) = (None, true);
+            let is_expensive = self.last_put.min(self.last_conversion) >= MIN_OVERLAP;
+            if !self.commit_start(&batch)? {
+                self.retry_after(batch, Duration::from_millis(300));
+            } else if self.context.has_changes() {
+                self.waiting.push_front(batch);
+            } else if self.is_movable && is_expensive && batch.attempts == 0 && self.waiting.is_empty() {
+                self.task.start("put", move |task| batch.put(task));
+            } else {
+                let put = self.task.call("put", |task| batch.put(task));
+                self.put_done(put)?;
+            }
+            self.apply_requests()?;
+            // A slow sink must be able to commit, rebalance and stop between the parts.
+            if is_split {
+                break;
+            }
+        }
+        Ok(has_tried)
+    }
+
+    /// Waits for a put on the second thread. Every other call into the connector comes after this.
+    pub(super) fn await_put(&mut self) -> Result<(), TaskFailure> {
+        self.task.finish().map_or(Ok(()), |put| self.put_done(put))
+    }
+
+    fn put_done(&mut self, Put { mut batch, result, took }: Put) -> Result<(), TaskFailure> {
+        let metrics = &self.shared.metrics;
+        match result {
+            Ok(()) => {
+                let (first_timestamp, count) = cuts::ordinary(&self.spec.options, &batch.records);
+                TaskMetrics::add(&metrics.sink_put_time_micros, took.as_micros() as u64);
+                TaskMetrics::add(&metrics.batch_count, 1);
+                TaskMetrics::add(&metrics.sink_record_send, count);
+                TaskMetrics::add(&metrics.sink_record_active_count, count);
+                self.shared.progressed();
+                self.shared.remember_converter_problems();
+                self.shared.call_succeeded("put");
+                self.shared.metrics.handled(batch.read);
+                for (partition, next) in &batch.ends {
+                    self.offsets.put(partition, *next);
+                }
+                if let Some(timestamp) = first_timestamp {
+                    self.idle_puts.iter_mut().for_each(IdlePuts::postpone);
+                    metrics.sink_batch_put(timestamp, self.shared.runtime.clock.wall_ms());
+                }
+                self.put_limit.accepted(batch.records.len(), batch.spent + took);
+                batch.records.clear();
+                (self.spare, self.put_before_last, self.last_put) = (batch.records, self.last_put, took);
+                Ok(())
+            }
+            Err(error) if error.kind == ErrorKind::Retriable => {
+                batch.spent += took;
+                self.retry_later(batch, &error);
+                Ok(())
+            }
+            Err(error) => Err(TaskFailure::put(&error)),
+        }
+    }
+
+    /// As in Kafka Connect, the same batch is retried for as long as its errors are retriable.
+    fn retry_later(&mut self, mut batch: Batch, error: &ConnectorError) {
+        let metrics = &self.shared.metrics;
+        TaskMetrics::add(&metrics.record_errors, 1);
+        TaskMetrics::add(&metrics.retries, 1);
+        batch.attempts += 1;
+        let growing = self.spec.options.errors.endless_delay(batch.attempts);
+        let delay = self.context.take_retry_backoff().map_or(growing, |asked| asked.max(MIN_RETRY_DELAY));
+        self.shared.call_failed("put", &error.to_string());
+        tracing::warn!(
+            connector = %self.shared.id.connector, task = self.shared.id.task, %error,
+            delay_ms = delay.as_millis() as u64, "put failed; retrying"
+        );
+        self.retry_after(batch, delay);
+    }
+
+    fn retry_after(&mut self, batch: Batch, delay: Duration) {
+        self.waiting.push_front(batch);
+        self.retry_at = Some(Instant::now() + delay);
+    }
+
+    /// Ends the stops of the tables that work again, and reopens those whose attempt is due, as if their partitions had
+    /// just been assigned.
+    pub(super) fn retry_stopped_tables(&mut self) -> Result<(), TaskFailure> {
+        let mut stops = self.context.stops.lock();
+        if !stops.has_retries() || self.paused {
+            return Ok(());
+        }
+
+        let now = Instant::now();
+        if stops.settle(now, |partition| self.offsets.progress(partition)) {
+            self.shared.set_stopped_tables(stops.diagnostics(self.context.connector()));
+        }
+
+        let due = stops.take_due(now, |partition| self.offsets.last_commit(partition).is_some());
+        drop(stops);
+        if due.is_empty() {
+            return Ok(());
+        }
+
+        // The task drops what it has not committed, so the records have to be fetched again (invariant 7).
+        self.task.call("close", |task| task.close(&due, true)).map_err(|error| TaskFailure::call("close", &error))?;
+        let reopened: Vec<_> = due.iter().filter_map(|partition| self.offsets.last_commit(partition)).collect();
+        self.offsets.add(&reopened);
+        for (partition, offset) in reopened.iter().filter_map(|one| Some((&one.partition, one.offset?))) {
+            self.seek(partition, offset)?;
+            self.consumer.set_partition_paused(partition, false);
+        }
+
+        let owned = self.offsets.partitions();
+        self.task
+            .call("open", |task| task.open(&reopened, &owned))
+            .map_err(|error| TaskFailure::call("open", &error))?;
+        self.apply_requests()
+    }
+}
+
+/// The bytes of the keys and values.
+fn record_bytes(fetched: &PartitionRecords) -> usize {
+    fetched.records.iter().flat_map(|record| [&record.key, &record.value]).flatten().map(bytes::Bytes::len).sum()
+}
