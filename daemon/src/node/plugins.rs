@@ -105,10 +105,10 @@ fn restart_without(hung: &[PathBuf]) -> io::Error {
 
 /// The databases of the JDBC-compatible classes in this build.
 #[cfg(any(feature = "postgres", feature = "sql"))]
-struct Databases;
+struct JdbcDrivers;
 
 #[cfg(any(feature = "postgres", feature = "sql"))]
-impl levada_connector_jdbc::Drivers for Databases {
+impl levada_connector_jdbc::Drivers for JdbcDrivers {
     const ALL: &'static [&'static dyn levada_connector_jdbc::Driver] = &[
         #[cfg(feature = "postgres")]
         &levada_connector_postgres::PostgresDriver,
@@ -135,8 +135,8 @@ pub(crate) fn builtin(registry: &mut Registry) {
     ]);
     #[cfg(any(feature = "postgres", feature = "sql"))]
     let (sources, sinks) = (
-        sources.chain(levada_connector_jdbc::sources::<Databases>()),
-        sinks.chain(levada_connector_jdbc::sinks::<Databases>()),
+        sources.chain(levada_connector_jdbc::sources::<JdbcDrivers>()),
+        sinks.chain(levada_connector_jdbc::sinks::<JdbcDrivers>()),
     );
     #[cfg(feature = "s3")]
     let (sources, sinks) = (sources.chain(levada_connector_s3::sources()), sinks.chain(levada_connector_s3::sinks()));
