@@ -10,7 +10,7 @@ use crate::{
     config::SourceConfig,
     datatype::{Column, ColumnType, declared_type},
     error::Result,
-    table::{Planner, Table, type_id, type_modifier},
+    table::{Planner, TYPE_RULES, Table, type_id, type_modifier},
 };
 use levada_connector_api::{SourceOffset, SourcePartition, verify::StoredOffsets};
 use levada_connector_debezium::{
@@ -79,14 +79,14 @@ impl Tracker {
             (*stored == lineage_partition(prefix, name.clone())).then(|| (name, offset.clone()))
         };
         Self {
-            copies: is_mirror.then(|| Copies::load(histories(prefix, offsets))),
+            copies: is_mirror.then(|| Copies::load(histories(prefix, offsets)).with_types(TYPE_RULES)),
             histories: if is_mirror {
                 Histories::default()
             } else {
                 Histories::load(histories(prefix, offsets))
                     .archiving(config.preset.archives_partitions)
                     .of_change_log(config.snapshot.reloads_new_tables())
-                    .uniting(crate::table::unites_types)
+                    .with_types(TYPE_RULES)
             },
             lineages: Lineages::load(offsets.iter().filter_map(lineage)),
             seen: BTreeMap::new(),

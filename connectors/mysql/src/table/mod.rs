@@ -9,7 +9,7 @@ mod planner;
 mod redaction;
 mod scope;
 mod select;
-mod union;
+mod type_rules;
 
 pub(crate) use definition::Definition;
 pub(crate) use fallback::fitted;
@@ -20,4 +20,4 @@ pub(crate) use planner::Planner;
 pub(crate) use redaction::{column_changes, mentions, seen_columns};
 pub(crate) use scope::{Scope, is_helper_table, is_system};
 pub(crate) use select::{Selection, quote_table};
-pub(crate) use union::unites_types;
+pub(crate) use type_rules::TYPE_RULES;

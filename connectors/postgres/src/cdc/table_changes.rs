@@ -5,7 +5,7 @@ use super::machine::{Member, ScanPacer};
 use crate::{
     catalog::{self, Horizon, TableId, TableIdentity},
     config::SourceConfig,
-    datatype::{Codec, Placeholder, TypeRegistry},
+    datatype::{Codec, Placeholder, TYPE_RULES, TypeRegistry},
     error::Result,
     filter::Filters,
     naming::Naming,
@@ -74,7 +74,7 @@ impl TableChanges {
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?))
                 .archiving(config.preset.archives_partitions)
                 .of_change_log(config.reloads_new_tables())
-                .uniting(crate::datatype::unites_types);
+                .with_types(TYPE_RULES);
         // A mirror never forgets a dropped table, because another one with its name would overwrite its copy.
         for table in if config.preset.is_mirror() { Vec::new() } else { histories.prune() } {
             if let Err(error) = context.store_offset(&partition(config, table), None) {

@@ -229,7 +229,7 @@ impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
         self.session.take();
         let (config, planner) = (&self.config, &mut self.capture.planner);
-        planner.copies = Copies::load(self.copies.borrow().clone());
+        planner.copies = Copies::load(self.copies.borrow().clone()).with_types(datatype::TYPE_RULES);
         let planned = self.runtime.block_on(Box::pin(async {
             let mut database = open(config).await?;
             catalog::load_types(&database.sql, &mut planner.types).await?;

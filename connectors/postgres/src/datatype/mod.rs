@@ -15,8 +15,8 @@ mod interval;
 mod mapping;
 mod numeric;
 mod registry;
+mod rules;
 mod time;
-mod union;
 
 use levada_connector_debezium::logical as schemas;
 
@@ -29,6 +29,6 @@ pub(crate) use interval::interval_precision;
 pub(crate) use numeric::fixed;
 pub(crate) use registry::Kind;
 pub(crate) use registry::{TypeInfo, TypeRegistry, length_and_scale};
+pub(crate) use rules::TYPE_RULES;
 pub(crate) use schemas::decimal;
 pub(crate) use time::{timestamp_number, zoned};
-pub(crate) use union::unites_types;

@@ -7,6 +7,7 @@ use crate::{
         Change, DROPPED, REDEFINED, REFILTERED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
     },
     identity::{Column, ColumnId, Table},
+    type_rules::TypeRules,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +20,13 @@ pub(crate) fn diff(
     former: &BTreeSet<String>,
     filled: &BTreeSet<ColumnId>,
     conditions: &BTreeMap<u64, String>,
+    types: TypeRules,
 ) -> Vec<Change> {
     let is_rewritten = before.is_rewritten_in(after);
     let mut changes = Vec::new();
     for column in &after.columns {
         match before.column(column.number) {
-            Some(old) => altered(old, column, is_rewritten, after.key.contains(&column.number), &mut changes),
+            Some(old) => altered(old, column, is_rewritten, after.key.contains(&column.number), types, &mut changes),
             None => {
                 // A column that was dropped long ago may never have had a value.
                 let reused = before.has_column_named(&column.name).then_some(Certain);
@@ -139,15 +141,18 @@ fn remasked(column: &str) -> Change {
     Change::new(Likely, format!("mask {column}"), format!("the mask of column {column} changed"))
 }
 
-fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, changes: &mut Vec<Change>) {
+fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, types: TypeRules, changes: &mut Vec<Change>) {
     let name = &new.name;
     if old.name != *name {
         let text = format!("column {} was renamed to {name}", old.name);
         changes.push(Change::new(Certain, format!("renamed {name}"), text).keeping_rows(!is_key));
     }
     // Without a rewrite the stored values are the same, but another type may show them differently.
-    let is_retyped =
-        if is_rewritten { old.kind() != new.kind() } else { old.type_id != new.type_id && !old.is_widened_in(new) };
+    let is_retyped = if is_rewritten {
+        old.kind() != new.kind()
+    } else {
+        old.type_id != new.type_id && types.is_retyped(old.kind(), new.kind())
+    };
     if is_retyped {
         let certainty = if is_rewritten { Likely } else { Possible };
         changes.push(Change::new(certainty, format!("type {name}"), format!("the type of column {name} changed")));

@@ -8,8 +8,9 @@ use crate::{
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
     identity::{ColumnId, Table, is_default},
-    log_repair::{self, UnitesTypes},
+    log_repair,
     partitions::{NewFiles, ProbedFiles},
+    type_rules::TypeRules,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -225,8 +226,7 @@ pub struct Histories {
     is_change_log: bool,
     /// See [`Self::archiving`].
     archives: bool,
-    /// See [`Self::uniting`].
-    unites_types: Option<UnitesTypes>,
+    types: TypeRules,
     /// See [`Self::note_divergence`].
     has_diverged: bool,
     /// See [`Self::note_recoveries`].
@@ -253,9 +253,9 @@ impl Histories {
         Self { archives, ..self }
     }
 
-    /// Takes the database's changes of type that need no truncation of a change log.
-    pub fn uniting(self, unites_types: UnitesTypes) -> Self {
-        Self { unites_types: Some(unites_types), ..self }
+    /// Takes the rules of the source's database.
+    pub fn with_types(self, types: TypeRules) -> Self {
+        Self { types, ..self }
     }
 
     /// Forgets the oldest tables that no longer exist, if there are too many. Returns the names whose offsets can be deleted.
@@ -542,7 +542,7 @@ impl Histories {
             changes.push(Change::new(Likely, REDEFINED, "its key or the type of a column changed"));
         }
 
-        let of_table = log_repair::of_table(history, table, self.unites_types);
+        let of_table = log_repair::of_table(history, table, self.types);
         let converts_key = history.identity.as_ref().is_some_and(|before| log_repair::converts_key(before, table));
 
         // The columns of a dropped table with this name are forgotten.
@@ -577,7 +577,7 @@ impl Histories {
             }
             Some(History { identity: Some(before), former, announced, .. }) => {
                 let before = &*scan.probed.applied(before, table);
-                let mut changes = diff(before, table, former, &scan.filled, &scan.probed.conditions);
+                let mut changes = diff(before, table, former, &scan.filled, &scan.probed.conditions, self.types);
                 if self.is_change_log {
                     changes.extend(suspect_rewrite(before, table));
                     changes.extend(log_changes(before, table));

@@ -1,6 +1,6 @@
 //! The identity of a table: what stays the same when it or its columns are renamed.
 
-use crate::widening::is_widened;
+use crate::type_rules::TypeKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,13 +101,8 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl Column {
     /// Its type with the modifier.
-    pub(crate) fn kind(&self) -> (u64, i32) {
+    pub(crate) fn kind(&self) -> TypeKind {
         (self.type_id, self.type_modifier)
-    }
-
-    /// Whether its type in `later` holds all its values.
-    pub(crate) fn is_widened_in(&self, later: &Self) -> bool {
-        is_widened(self.kind(), later.kind())
     }
 
     /// Whether a label of its enum type has another name in `later`.

@@ -26,16 +26,16 @@ pub mod target;
 #[cfg(test)]
 mod tests;
 mod topics;
-mod widening;
+mod type_rules;
 
 pub use change::{LogRepair, Revision, StreamEvent, Unlogged};
 pub use evidence::{Probes, SourceEvidence, UnreadTables};
 pub use history::{Continuity, Histories, Scan, TABLE_KEY};
 pub use identity::{Column, ColumnId, ColumnRules, Table};
-pub use log_repair::UnitesTypes;
 pub use partitions::{NewFiles, ProbedFiles};
 pub use record::TableRecord;
 pub use remedy::{emptying_remedy, name_source, resync_remedy};
 pub use review::{FailedAttempt, Outcome, Review, Verdict};
 pub use stream_gap::{Resumption, StreamGap};
 pub use topics::UsedTopics;
+pub use type_rules::{TypeKind, TypeRules};

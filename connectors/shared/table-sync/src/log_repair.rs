@@ -4,13 +4,11 @@ use crate::{
     change::{Change, LogRepair, MIXED},
     history::History,
     identity::{Column, Table},
+    type_rules::TypeRules,
 };
 
-/// Whether readers unite the files in which a column has the first type with those in which it has the second.
-pub type UnitesTypes = fn(&Column, &Column) -> bool;
-
 /// The repair that a table needs for a change which may alter any of its rows, if `history` is followed by `after`.
-pub(crate) fn of_table(history: &History, after: &Table, unites: Option<UnitesTypes>) -> LogRepair {
+pub(crate) fn of_table(history: &History, after: &Table, types: TypeRules) -> LogRepair {
     // The definition of the earlier events is unknown.
     let Some(before) = &history.identity else { return LogRepair::Reload };
 
@@ -29,7 +27,7 @@ pub(crate) fn of_table(history: &History, after: &Table, unites: Option<UnitesTy
         let rules = before.rules.as_ref().zip(after.rules.as_ref());
         let has_same_mask = rules.is_none_or(|(then, now)| then.masks.get(&old.number) == now.masks.get(&new.number));
 
-        has_same_mask && (is_unchanged || unites.is_some_and(|unites| unites(old, new)))
+        has_same_mask && (is_unchanged || (types.unites)(old.kind(), new.kind()))
     };
     if after.columns.iter().all(is_readable) { LogRepair::Compare } else { LogRepair::Reload }
 }

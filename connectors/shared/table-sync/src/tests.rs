@@ -1,6 +1,6 @@
 //! Migrations, as sequences of scans.
 
-use crate::{Column, Continuity, Histories, Scan, StreamEvent, Table};
+use crate::{Column, Continuity, Histories, Scan, StreamEvent, Table, TypeRules};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,8 @@ impl Source {
 
     /// Returns how many offsets the step has written.
     fn step(&mut self, step: impl FnOnce(&mut Histories)) -> usize {
-        let mut histories = Histories::load(self.offsets.clone());
+        let types = TypeRules { widens: |old, new| (old, new) == ((1043, 54), (25, -1)), ..TypeRules::default() };
+        let mut histories = Histories::load(self.offsets.clone()).with_types(types);
         step(&mut histories);
         let written = histories.take_unstored();
         let count = written.len();

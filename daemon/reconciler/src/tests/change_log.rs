@@ -5,7 +5,7 @@ use levada_connector_api::TopicPartition;
 use levada_table_sync::{
     Column, ColumnRules, Continuity, Histories,
     LogRepair::{self, Compare, Overwrite, Reload},
-    Outcome, Review, Scan, Table, TableRecord, Verdict,
+    Outcome, Review, Scan, Table, TableRecord, TypeRules, Verdict,
 };
 use std::{collections::BTreeSet, time::Duration};
 
@@ -53,7 +53,8 @@ fn migrated_in_steps(migrations: &[&dyn Fn(&mut Table)], is_empty: bool) -> Tabl
         versions.push(after);
     }
 
-    let mut histories = Histories::default().of_change_log(true).uniting(|_, new| new.type_id == WIDER_TYPE);
+    let types = TypeRules { unites: |_, (new, _)| new == WIDER_TYPE, ..TypeRules::default() };
+    let mut histories = Histories::default().of_change_log(true).with_types(types);
     for table in versions {
         let scan = Scan { tables: [("t".to_owned(), ("t".to_owned(), table))].into(), ..Scan::default() };
         histories.observe(&scan, &BTreeSet::from_iter(is_empty.then_some(1)), |_| true, 10);

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     catalog::{Holder, SlotState, TableId, TableInfo},
     config::MismatchStrategy,
+    datatype::TYPE_RULES,
     doctor,
     error::{Error, Result},
     lsn::Lsn,
@@ -132,7 +133,7 @@ pub(crate) struct Start {
 impl Start {
     /// The start of a reader of this `connector`.
     pub(crate) fn new(mut capture: Capture, mut restart: Restart, connector: &str) -> Self {
-        capture.planner.copies = Copies::load(std::mem::take(&mut restart.copies));
+        capture.planner.copies = Copies::load(std::mem::take(&mut restart.copies)).with_types(TYPE_RULES);
         let inspection = Inspection {
             server: ServerFacts::default(),
             slot: None,

@@ -1,7 +1,10 @@
 //! The numbered columns of a table at one position of the stream, and how they follow from an announcement without numbers.
 
 use super::declared::DeclaredType;
-use crate::{identity::is_default, widening::is_widened};
+use crate::{
+    identity::is_default,
+    type_rules::{TypeKind, TypeRules},
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -47,13 +50,8 @@ pub struct LayoutColumn {
 
 impl LayoutColumn {
     /// Its type with the modifier, which decides too how events and targets represent a value.
-    pub(crate) fn kind(&self) -> (u64, i32) {
+    pub(crate) fn kind(&self) -> TypeKind {
         (self.type_id, self.type_modifier)
-    }
-
-    /// Whether it has another type in `later`, with which a target may lose or alter values.
-    pub(crate) fn is_retyped_in(&self, later: &Self) -> bool {
-        self.kind() != later.kind() && !is_widened(self.kind(), later.kind())
     }
 }
 
@@ -77,9 +75,9 @@ impl Layout {
     }
 
     /// Whether its rows are found by the key of the `later` layout. A key column may have become longer.
-    pub(crate) fn has_key_of(&self, later: &Self) -> bool {
+    pub(crate) fn has_key_of(&self, later: &Self, types: TypeRules) -> bool {
         let is_alike = |number: &i32| match (self.column(*number), later.column(*number)) {
-            (Some(old), Some(new)) => old.type_id == new.type_id && !old.is_retyped_in(new),
+            (Some(old), Some(new)) => old.type_id == new.type_id && !types.is_retyped(old.kind(), new.kind()),
             (old, new) => old.is_none() && new.is_none(),
         };
         self.key == later.key && self.key.iter().all(is_alike)
@@ -87,14 +85,15 @@ impl Layout {
 
     /// Whether events with the `later` layout can be applied to the rows that were written with this one. Without a key, a row
     /// is found by all its values.
-    pub(crate) fn is_continued_by(&self, later: &Self) -> bool {
-        let is_retyped = |new: &LayoutColumn| self.column(new.number).is_some_and(|old| old.is_retyped_in(new));
-        self.has_key_of(later) && !(self.key.is_empty() && later.columns.iter().any(is_retyped))
+    pub(crate) fn is_continued_by(&self, later: &Self, types: TypeRules) -> bool {
+        let is_retyped =
+            |new: &LayoutColumn| self.column(new.number).is_some_and(|old| types.is_retyped(old.kind(), new.kind()));
+        self.has_key_of(later, types) && !(self.key.is_empty() && later.columns.iter().any(is_retyped))
     }
 
     /// The layout of an announcement that lies between this layout and the catalog's `present` one, which a dropped table
     /// lacks. `None` if several histories are possible, or if the announced rows cannot be applied to the earlier ones.
-    pub(crate) fn at(&self, announced: &Announced, present: Option<&Self>) -> Option<Self> {
+    pub(crate) fn at(&self, announced: &Announced, present: Option<&Self>, types: TypeRules) -> Option<Self> {
         let is_alike =
             |(old, new): (&LayoutColumn, &LayoutColumn)| (&old.name, old.type_id) == (&new.name, new.type_id);
         if present.is_none() && !self.sent().zip(&announced.columns).all(is_alike) {
@@ -134,7 +133,7 @@ impl Layout {
         let layout = Self { columns, highest, dropped: dropped.collect(), ..self.clone() };
 
         let names: BTreeSet<_> = layout.columns.iter().map(|column| &column.name).collect();
-        let is_applicable = has_same_key && self.has_key_of(present) && self.is_continued_by(&layout);
+        let is_applicable = has_same_key && self.has_key_of(present, types) && self.is_continued_by(&layout, types);
         (is_applicable && names.len() == layout.columns.len()).then_some(layout)
     }
 
@@ -201,7 +200,7 @@ pub(crate) mod tests {
             ("id a", "id a b", "id a", None),
         ];
         for (before, then, now, expected) in cases {
-            let found = layout(before).at(&announced(then), Some(&layout(now)));
+            let found = layout(before).at(&announced(then), Some(&layout(now)), TypeRules::default());
             let numbers = found.map(|layout| layout.columns.iter().map(|column| column.number).collect::<Vec<_>>());
             assert_eq!(numbers.as_deref(), *expected, "{before} / {then} / {now}");
         }
@@ -209,22 +208,32 @@ pub(crate) mod tests {
 
     #[test]
     fn a_column_counts_as_dropped_only_once_the_stream_lacks_it() {
-        let dropped = |then| layout("id a b").at(&announced(then), Some(&layout("id - b"))).unwrap().dropped;
+        let dropped = |then| {
+            layout("id a b").at(&announced(then), Some(&layout("id - b")), TypeRules::default()).unwrap().dropped
+        };
         assert_eq!((dropped("id a b"), dropped("id b")), (vec![], vec![2]));
     }
 
     #[test]
     fn a_key_must_have_held_at_the_announcement() {
         let (known, full) = (layout("id a"), Announced { identity: None, ..announced("id a") });
-        assert!(known.at(&full, Some(&known)).is_some());
-        assert!(known.at(&full, Some(&Layout { key_id: 10, ..known.clone() })).is_none());
-        assert!(known.at(&Announced { identity: Some(Vec::new()), ..announced("id a") }, Some(&known)).is_none());
-        assert!(known.at(&announced("id a"), Some(&Layout { key: Vec::new(), ..known.clone() })).is_none());
+        assert!(known.at(&full, Some(&known), TypeRules::default()).is_some());
+        assert!(known.at(&full, Some(&Layout { key_id: 10, ..known.clone() }), TypeRules::default()).is_none());
+        assert!(
+            known
+                .at(&Announced { identity: Some(Vec::new()), ..announced("id a") }, Some(&known), TypeRules::default())
+                .is_none()
+        );
+        assert!(
+            known
+                .at(&announced("id a"), Some(&Layout { key: Vec::new(), ..known.clone() }), TypeRules::default())
+                .is_none()
+        );
     }
 
     #[test]
     fn a_dropped_table_is_followed_only_while_its_columns_are_unchanged() {
-        assert!(layout("id a").at(&announced("id a"), None).is_some());
-        assert!(layout("id a").at(&announced("id b"), None).is_none());
+        assert!(layout("id a").at(&announced("id a"), None, TypeRules::default()).is_some());
+        assert!(layout("id a").at(&announced("id b"), None, TypeRules::default()).is_none());
     }
 }

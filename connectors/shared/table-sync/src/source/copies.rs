@@ -15,6 +15,7 @@ use crate::{
     identity::ColumnId,
     partitions::NewFiles,
     target::{Confirmation, StreamedDeletes},
+    type_rules::TypeRules,
 };
 use levada_connector_api::Header;
 use serde_json::{Map, Value};
@@ -48,6 +49,7 @@ pub struct Copies {
     deletes: HashMap<u64, StreamedDeletes>,
     /// The number of the cluster's restores that all copies have allowed for.
     recoveries: Option<u64>,
+    types: TypeRules,
 }
 
 impl Copies {
@@ -74,6 +76,11 @@ impl Copies {
 
         let may_have_sent = copies.fed().any(|copy| copy.last_scan.precedes_gap);
         Self { may_have_sent, ..copies }
+    }
+
+    /// Takes the rules of the source's database.
+    pub fn with_types(self, types: TypeRules) -> Self {
+        Self { types, ..self }
     }
 
     /// The offsets of the copies that have changed since the last call, by name.
@@ -256,8 +263,9 @@ impl Copies {
     /// Takes the stream's announcement of a table, and the catalog's `present` layout. The copy gets the announced
     /// layout, or needs a reload.
     pub fn announced(&mut self, table_id: u64, announced: &Announced, present: Option<&Layout>) {
-        self.update(table_id, |copy| match copy.layout.at(announced, present) {
-            Some(layout) => copy.take_announced(layout),
+        let types = self.types;
+        self.update(table_id, |copy| match copy.layout.at(announced, present, types) {
+            Some(layout) => copy.take_announced(layout, types),
             None => {
                 copy.reload_with_evidence();
                 if present.is_some_and(|present| present.key.is_empty()) {
@@ -269,8 +277,13 @@ impl Copies {
 
     /// Like [`Self::announced`], for a stream whose own statements have numbered the columns.
     pub fn numbered(&mut self, table_id: u64, layout: Layout) {
+        let types = self.types;
         self.update(table_id, |copy| {
-            if copy.layout.is_continued_by(&layout) { copy.take_announced(layout) } else { copy.reload_with_evidence() }
+            if copy.layout.is_continued_by(&layout, types) {
+                copy.take_announced(layout, types);
+            } else {
+                copy.reload_with_evidence();
+            }
         });
     }
 
@@ -395,7 +408,8 @@ impl Copies {
     /// Begins a part of a read. Returns the table's copy as it was before, but with the present layout. If that has a
     /// [`TableCopy::read_progress`], the part continues a read. Otherwise it is the first one.
     pub fn begin_read(&mut self, seen: &SeenTable, now_ms: i64) -> Option<TableCopy> {
-        self.update(seen.identity.id, |copy| copy.begin_read(seen, now_ms))
+        let types = self.types;
+        self.update(seen.identity.id, |copy| copy.begin_read(seen, types, now_ms))
     }
 
     /// Stores the `progress` of the read that began with the copy `before`. From the first call on, the copy takes the
@@ -444,7 +458,8 @@ impl Copies {
 
     /// The ids of the tables and partitions whose changes matter only if they have rows.
     pub fn relations_to_probe(&self, tables: &[SeenTable]) -> BTreeSet<u64> {
-        let changes = tables.iter().filter_map(|seen| Some(self.fed_by(seen.identity.id)?.value_changes(seen)));
+        let changes =
+            tables.iter().filter_map(|seen| Some(self.fed_by(seen.identity.id)?.value_changes(seen, self.types)));
         changes.flatten().filter_map(|change| change.needs_rows_in).collect()
     }
 
@@ -460,7 +475,12 @@ impl Copies {
 
     /// Takes a scan that the stream has reached. `is_selected` says whether the configuration selects a table name.
     pub fn observe(&mut self, scan: &Observation, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
-        let known = KnownCopies { by_name: &self.by_name, fed: &self.fed, may_have_sent: self.may_have_sent };
+        let known = KnownCopies {
+            by_name: &self.by_name,
+            fed: &self.fed,
+            may_have_sent: self.may_have_sent,
+            types: self.types,
+        };
         for (name, copy) in scan.updated_copies(known, &is_selected, now_ms) {
             self.put(name, copy);
         }

@@ -4,7 +4,7 @@ use super::{
     copy_state::{Detachment, Phase, ReloadLimit},
     table_copy::{HoldCause, SeenTable, TableCopy},
 };
-use crate::{change::GONE, format::migration, topics::UsedTopics};
+use crate::{change::GONE, format::migration, topics::UsedTopics, type_rules::TypeRules};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// A scan of the catalog.
@@ -33,6 +33,7 @@ pub(super) struct KnownCopies<'a> {
     pub fed: &'a HashMap<u64, String>,
     /// Whether an earlier run may have sent rows of the tables that have no copy.
     pub may_have_sent: bool,
+    pub types: TypeRules,
 }
 
 impl Observation {
@@ -145,7 +146,7 @@ impl<'a> Matcher<'a> {
 
     fn followed(&self, mut copy: TableCopy, seen: &SeenTable) -> TableCopy {
         let is_outdated = self.scan.outdated.contains(&seen.identity.id);
-        copy.follow(seen, &self.scan.empty, is_outdated, self.now_ms);
+        copy.follow(seen, &self.scan.empty, is_outdated, self.known.types, self.now_ms);
         copy
     }
 

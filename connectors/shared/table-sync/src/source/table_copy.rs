@@ -15,6 +15,7 @@ use crate::{
     history::{GAP, History},
     identity::{Column, ColumnId, Table},
     partitions::ProbedFiles,
+    type_rules::TypeRules,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -272,9 +273,9 @@ impl TableCopy {
 
 /// The steps of a read. `Copies` documents them for its callers.
 impl TableCopy {
-    pub(super) fn begin_read(&mut self, seen: &SeenTable, now_ms: i64) -> Self {
+    pub(super) fn begin_read(&mut self, seen: &SeenTable, types: TypeRules, now_ms: i64) -> Self {
         if self.read_progress().is_some() {
-            self.resume_or_abandon_read(seen);
+            self.resume_or_abandon_read(seen, types);
         }
         if self.read_progress().is_some() {
             return self.clone();
@@ -289,8 +290,8 @@ impl TableCopy {
     }
 
     /// Abandons the unfinished read unless it can resume in the table as it is now.
-    fn resume_or_abandon_read(&mut self, seen: &SeenTable) {
-        if self.is_rekeyed(seen) {
+    fn resume_or_abandon_read(&mut self, seen: &SeenTable, types: TypeRules) {
+        if self.is_rekeyed(seen, types) {
             return self.reload_with_evidence();
         }
         if self.layout.columns != seen.layout.columns {
@@ -390,7 +391,7 @@ impl TableCopy {
 /// What the stream and the catalog show about the table.
 impl TableCopy {
     /// Takes a layout of the stream.
-    pub(super) fn take_announced(&mut self, layout: Layout) {
+    pub(super) fn take_announced(&mut self, layout: Layout, types: TypeRules) {
         if layout.columns != self.layout.columns {
             self.abandon_read_after_migration();
         }
@@ -399,7 +400,7 @@ impl TableCopy {
         // undone meanwhile.
         for known in self.history.identity.iter_mut().flat_map(|table| &mut table.columns) {
             let kinds = self.layout.column(known.number).zip(layout.column(known.number));
-            if kinds.is_some_and(|(old, new)| old.is_retyped_in(new)) {
+            if kinds.is_some_and(|(old, new)| types.is_retyped(old.kind(), new.kind())) {
                 known.type_id = UNKNOWN_TYPE;
             }
         }
@@ -440,7 +441,7 @@ impl TableCopy {
     }
 
     /// How values have changed without events since the last scan.
-    pub(super) fn value_changes(&self, seen: &SeenTable) -> Vec<Change> {
+    pub(super) fn value_changes(&self, seen: &SeenTable, types: TypeRules) -> Vec<Change> {
         let Some(known) = self.history.identity.as_ref().filter(|known| **known != seen.identity) else {
             return Vec::new();
         };
@@ -459,9 +460,9 @@ impl TableCopy {
         }
 
         let is_rewritten = before.is_rewritten_in(&after);
-        let mut changes = diff(&before, &after, &BTreeSet::new(), &seen.filled, &seen.probed.conditions);
+        let mut changes = diff(&before, &after, &BTreeSet::new(), &seen.filled, &seen.probed.conditions, types);
         if !is_rewritten {
-            changes.extend(resized_columns(&before, &after));
+            changes.extend(resized_columns(&before, &after, types));
         }
 
         let constants = seen.constants.0.keys().filter(|number| **number > self.last_scan.highest_column);
@@ -490,8 +491,8 @@ impl TableCopy {
     }
 
     /// Whether the table has another key now, or the key's values may all be different.
-    fn is_rekeyed(&self, seen: &SeenTable) -> bool {
-        if !self.layout.has_key_of(&seen.layout) {
+    fn is_rekeyed(&self, seen: &SeenTable, types: TypeRules) -> bool {
+        if !self.layout.has_key_of(&seen.layout, types) {
             return true;
         }
 
@@ -506,13 +507,20 @@ impl TableCopy {
     }
 
     /// Takes a scan that the stream has reached. `empty` has the probed relations without rows.
-    pub(super) fn follow(&mut self, seen: &SeenTable, empty: &BTreeSet<u64>, is_outdated: bool, now_ms: i64) {
+    pub(super) fn follow(
+        &mut self,
+        seen: &SeenTable,
+        empty: &BTreeSet<u64>,
+        is_outdated: bool,
+        types: TypeRules,
+        now_ms: i64,
+    ) {
         if self.phase() == Phase::Following {
-            let mut changes = self.value_changes(seen);
+            let mut changes = self.value_changes(seen, types);
             changes.retain(|change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation)));
 
             let is_unaddressable = !self.has_key() && !changes.is_empty();
-            if is_unaddressable || self.is_rekeyed(seen) {
+            if is_unaddressable || self.is_rekeyed(seen, types) {
                 self.reload_with_evidence();
             } else {
                 for change in changes {
@@ -607,10 +615,10 @@ impl TableCopy {
 }
 
 /// Another precision needs no rewrite, but a target may need another column for it, which then has no values.
-fn resized_columns(before: &Table, after: &Table) -> impl Iterator<Item = Change> {
-    let is_resized = |new: &&Column| {
+fn resized_columns(before: &Table, after: &Table, types: TypeRules) -> impl Iterator<Item = Change> {
+    let is_resized = move |new: &&Column| {
         let old = before.column(new.number);
-        old.is_some_and(|old| old.type_id == new.type_id && old.kind() != new.kind() && !old.is_widened_in(new))
+        old.is_some_and(|old| old.type_id == new.type_id && types.is_retyped(old.kind(), new.kind()))
     };
 
     after.columns.iter().filter(is_resized).map(|Column { name, .. }| {
