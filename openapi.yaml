@@ -3420,6 +3420,7 @@ components:
               reason: {type: [string, "null"], description: Why the source could not read it}
               other_sinks: {type: array, items: {type: string}, description: They receive its rows and do not keep them by key}
               reloaded_sinks: {type: array, items: {type: string}, description: Those of other_sinks whose files a truncation and the rows correct}
+              hides_archive: {type: boolean, description: That truncation hides the archived rows of its dropped partitions}
               sinks:
                 type: array
                 items:

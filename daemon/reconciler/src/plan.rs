@@ -79,6 +79,8 @@ pub struct ResyncTable {
     pub other_sinks: Vec<String>,
     /// Those of `other_sinks` whose files a truncation and the rows correct. The rest cannot be repaired.
     pub reloaded_sinks: Vec<String>,
+    /// Whether that truncation hides the archived rows of its dropped partitions.
+    pub hides_archive: bool,
     /// Why the source could not read it.
     pub reason: Option<String>,
     /// Whether it is resynchronized, and its report closed.
@@ -174,6 +176,7 @@ impl Plan {
                 .map(|sink| ResyncSink { sink: sink.name, ..ResyncSink::default() })
                 .collect(),
             other_sinks: consumers.unkeyed(record).map(|sink| sink.name().to_owned()).collect(),
+            hides_archive: record.has_archive && pipeline.source.connector.rows.truncates_before_snapshot,
             reloaded_sinks,
             ..ResyncTable::default()
         });

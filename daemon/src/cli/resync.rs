@@ -126,8 +126,14 @@ pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
 /// Who receives the rows, and what happens to each copy.
 fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
     let mut lines = Vec::new();
-    for ResyncTable { table, has_lost_rows, sinks, other_sinks, reloaded_sinks, .. } in &plan.tables {
+    for ResyncTable { table, has_lost_rows, sinks, other_sinks, reloaded_sinks, hides_archive, .. } in &plan.tables {
         lines.push(format!("{table}: all rows are read again"));
+        if *hides_archive {
+            lines.push(
+                "  this ends its archive: queries will no longer return the rows of its dropped partitions".to_owned(),
+            );
+        }
+
         let limit = match max_deletes {
             Some(rows) => format!("up to {rows}; if there are more, none is"),
             None if *has_lost_rows => "any number of them".to_owned(),

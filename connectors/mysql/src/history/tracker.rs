@@ -19,7 +19,7 @@ use levada_connector_debezium::{
 };
 use levada_table_sync as cdc;
 use levada_table_sync::{
-    Continuity, Histories, Scan, StreamEvent, Unlogged,
+    Continuity, Fact, Histories, Scan, StreamEvent, Unlogged,
     format::{Layout, LayoutColumn, Reload},
     source::{Copies, Observation, Phase, SeenTable, TableCopy},
 };
@@ -150,8 +150,11 @@ impl Tracker {
         self.forget(name);
     }
 
-    /// Notes that the stream has rows of a table.
-    pub(crate) fn note_rows(&mut self, name: &TableName) {
+    /// Notes that the stream has rows of a table with this plan.
+    pub(crate) fn note_rows(&mut self, table: &Table, now_ms: i64) {
+        self.streamed(&table.name, StreamEvent::Written(facts(table)), now_ms);
+
+        let name = &table.table_name();
         if self.lineages.get(name).is_some_and(|lineage| lineage.is_new) {
             self.lineages.update(name, |lineage| lineage.has_early_rows = true);
         }
@@ -398,7 +401,7 @@ impl Tracker {
                     // Without a key, the rows that were streamed before the read would count twice.
                     self.joined.push((
                         name.to_string(),
-                        was_captured || seen.identity.key.is_empty() || self.replaces_targets,
+                        was_captured || seen.identity.row_key().is_empty() || self.replaces_targets,
                     ));
                 }
                 empty.extend(std::mem::take(&mut lineage.is_new).then_some(id));
@@ -454,6 +457,23 @@ fn column_names(table: &Table) -> Vec<&str> {
     table.visible_columns().map(|(_, column)| column.name.as_str()).collect()
 }
 
+fn event_key(table: &Table) -> impl Iterator<Item = &Column> {
+    let is_key = |index: &usize| table.key.as_ref().is_some_and(|(_, key)| key.contains(index));
+    table.visible_columns().filter(move |(index, _)| is_key(index)).map(|(_, column)| column)
+}
+
+/// How the events of a plan are written.
+fn facts(table: &Table) -> Vec<Fact> {
+    let mut key = BTreeSet::new();
+    if event_key(table).all(|column| !column.nullable) {
+        key.extend(event_key(table).map(|column| column.name.clone()));
+    }
+
+    let sent = table.visible_columns().filter(|(index, _)| table.field_of(*index).is_some());
+    let fact = |column: &Column| Fact::Column(column.name.clone(), (type_id(column), type_modifier(column, None)));
+    sent.map(|(_, column)| fact(column)).chain([Fact::Key(key)]).collect()
+}
+
 /// A table in the terms of the histories and the copies. A mirror's key must reach its sink unchanged.
 fn see(table: &Table, lineage: &Lineage, is_mirror: bool, copy: Option<&TableCopy>) -> SeenTable {
     let number = |index: &usize| Some(lineage.column(&table.columns.get(*index)?.name)?.number);
@@ -474,6 +494,11 @@ fn see(table: &Table, lineage: &Lineage, is_mirror: bool, copy: Option<&TableCop
         key: layout.key.iter().copied().collect(),
         omissions: Vec::from_iter(cascade::finding(&lineage.triggers, is_mirror)),
         rules: (!is_mirror).then(cdc::ColumnRules::default),
+        log: (!is_mirror).then(|| cdc::LogDetails {
+            is_key_nullable: event_key(table).any(|column| column.nullable),
+            highest_column: lineage.highest,
+            ..cdc::LogDetails::default()
+        }),
         ..cdc::Table::default()
     };
     for (index, column) in table.visible_columns() {

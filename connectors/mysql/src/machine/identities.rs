@@ -107,7 +107,11 @@ pub(super) fn table_changed(change: &TableChange, log: &LogPosition, capture: &m
         TableChange::DatabaseDropped(database) => tracker.dropped(|name| name.database == *database),
         TableChange::Truncated(table) => {
             tracker.rebuilt(table);
-            let event = if emitter.skips("t") { StreamEvent::SkippedTruncation } else { StreamEvent::Truncated };
+            let event = if emitter.skips("t") {
+                StreamEvent::SkippedTruncation
+            } else {
+                StreamEvent::Truncated { position: None }
+            };
             tracker.streamed(&table.to_string(), event, now_ms);
             false
         }

@@ -11,7 +11,6 @@ use crate::{
 use levada_connector_api::{Str, Value};
 use levada_connector_debezium::{envelope::SnapshotMark, record_limit::LARGE_ROW_BYTES};
 use levada_table_sync::{
-    StreamEvent,
     format::Reload,
     source::{
         Phase, ReadPoint, SeenTable, TableCopy,
@@ -44,10 +43,7 @@ pub(super) fn adapt(table: &mut Table, capture: &mut Capture) -> Result<()> {
     let (name, now_ms) = (table.table_name(), capture.now_ms());
     let history = &mut capture.history;
     if history.tracker.copies.is_none() {
-        let sent = table.visible_columns().filter(|(index, _)| table.field_of(*index).is_some());
-        let names = sent.map(|(_, column)| column.name.clone()).collect();
-        history.tracker.streamed(&table.name, StreamEvent::Columns(names), now_ms);
-        history.tracker.note_rows(&name);
+        history.tracker.note_rows(table, now_ms);
         return Ok(());
     }
     table.mirrored = None;

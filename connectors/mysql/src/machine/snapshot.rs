@@ -192,7 +192,7 @@ impl Snapshot {
             capture.emitter.truncate(&table, capture.emitter.source(&self.moment, &table));
 
             let now_ms = capture.now_ms();
-            capture.history.tracker.streamed(&table.name, StreamEvent::Truncated, now_ms);
+            capture.history.tracker.streamed(&table.name, StreamEvent::Truncated { position: None }, now_ms);
         } else if replaces_rows && !is_repeated {
             let now_ms = capture.now_ms();
             capture.history.tracker.streamed(&table.name, StreamEvent::SkippedTruncation, now_ms);

@@ -3,7 +3,7 @@
 use super::mirror::hash;
 use levada_table_sync::{TypeKind, TypeRules};
 
-pub(crate) const TYPE_RULES: TypeRules = TypeRules { widens, unites };
+pub(crate) const TYPE_RULES: TypeRules = TypeRules { widens, unites, conversion: |_| None };
 
 /// The widest decimal that Parquet's readers and Iceberg support.
 const MAX_PRECISION: i32 = 38;

@@ -28,6 +28,14 @@ const PROBE_ACTION: &str = "a table can't be probed for rows";
 /// Old servers have neither column. The positions in a filter's expression tree depend on the text of its statement.
 const FILTER_HASH: &str = "hashtext(nullif(concat(to_jsonb(r) ->> 'prattrs', \
     regexp_replace(to_jsonb(r) ->> 'prqual', ':(location|list_start|list_end) -?[0-9]+', '', 'g')), ''))";
+/// An expression for [`TableIdentity::partition_keys`]. Each partition has its table's primary key, if there is one.
+const PARTITION_KEYS: &str = "CASE WHEN c.relkind = 'p' THEN (SELECT json_agg(json_build_object( \
+    'partition', format('%s.%I', l.relnamespace::regnamespace, l.relname), \
+    'columns', ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = l.oid \
+    AND attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]))) ORDER BY l.oid) \
+    FROM pg_class l JOIN pg_index i ON i.indrelid = l.oid WHERE l.oid = ANY (leaves.oids) \
+    AND (l.relreplident = 'i' AND i.indisreplident OR l.relreplident = 'd' AND i.indisprimary AND (c.relreplident = 'i' \
+    OR NOT EXISTS (SELECT FROM pg_index k WHERE k.indrelid = c.oid AND k.indisprimary)))) END";
 
 /// A published table.
 #[derive(Clone, Debug, Deserialize)]
@@ -58,8 +66,21 @@ pub(crate) struct TableIdentity {
     /// Whether tables other than partitions inherit from it.
     #[serde(default)]
     pub has_children: bool,
+    /// The highest column number so far.
+    #[serde(default)]
+    pub highest: i32,
+    /// The partitions whose replica identity is an index that may lack the table's key. A mirror does not ask for them.
+    pub partition_keys: Option<Vec<PartitionKey>>,
     /// What only a mirror asks for.
     pub mirror: Option<MirrorFacts>,
+}
+
+/// The replica identity of a partition.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct PartitionKey {
+    /// The partition's qualified name, as SQL.
+    pub partition: String,
+    pub columns: BTreeSet<String>,
 }
 
 /// What a mirror needs to know of a table besides its columns.
@@ -121,6 +142,8 @@ impl Labels {
 /// A unique index.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct KeyIdentity {
+    /// The OID of its constraint, which survives a `REINDEX`, or else its own.
+    pub id: Option<u64>,
     pub columns: BTreeSet<i32>,
     pub is_deferrable: bool,
     /// Whether the table has a primary key with a column that this index lacks.
@@ -219,18 +242,21 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
          AND ({list} IS NULL OR a.attnum = ANY ({list}))"
     );
     let key = "SELECT json_build_object('columns', (i.indkey::int2[])[0:i.indnkeyatts - 1], 'is_deferrable', NOT i.indimmediate, \
+         'id', coalesce((SELECT min(k.oid::int8) FROM pg_constraint k WHERE k.conrelid = c.oid \
+         AND k.conindid = i.indexrelid AND k.contype IN ('p', 'u')), i.indexrelid::int8), \
          'omits_primary_key', EXISTS (SELECT FROM pg_index k WHERE k.indrelid = c.oid AND k.indisprimary \
          AND NOT (k.indkey::int2[])[0:k.indnkeyatts - 1] <@ (i.indkey::int2[])[0:i.indnkeyatts - 1])) \
          FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid \
          AND i.indpred IS NULL AND i.indexprs IS NULL \
          ORDER BY (c.relreplident = 'i' AND i.indisreplident) DESC, i.indisprimary DESC, i.indisreplident DESC, x.relname LIMIT 1";
+    let partition_keys = if is_mirror { "NULL" } else { PARTITION_KEYS };
     let indirect = indirect_entries(version);
     // The planner overestimates the recursive queries, and would spend far longer on compiling them than on running them.
     format!(
         "SET LOCAL jit = off; \
          SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
          'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
-         'filter_hash', {FILTER_HASH}, \
+         'filter_hash', {FILTER_HASH}, 'highest', c.relnatts, 'partition_keys', {partition_keys}, \
          'entry', r.oid::int8, 'indirect_entries', {indirect}, 'publication_version', p.xmin::text::int8, \
          'has_children', c.relkind = 'r' AND EXISTS (SELECT FROM pg_inherits h WHERE h.inhparent = c.oid), \
          'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'restriction', {restriction}, 'mirror', {mirror}) \
@@ -278,6 +304,13 @@ pub(crate) async fn recreated(sql: &Sql, successions: &[(u64, u64)]) -> Result<B
         pairs.join(", ")
     );
     sql.rows(ACTION, &query).await?.iter().map(|row| number(row, 0)).collect()
+}
+
+/// A log position after all commits that earlier queries have seen.
+pub(crate) async fn seen_position(sql: &Sql) -> Result<u64> {
+    let query = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END \
+         - '0/0'::pg_lsn";
+    sql.row(ACTION, query).await?.map_or(Ok(0), |row| number(&row, 0))
 }
 
 /// The relations among `oids` that certainly have no rows. One that cannot be read at once counts as having some.

@@ -14,7 +14,9 @@ use crate::{
     problems::Problems,
 };
 use levada_connector_api::{self as api, Checkpoint, Diagnostic, ErrorKind, SourceTaskContext};
-use levada_table_sync::{Column, ColumnRules, Continuity, Histories, Revision, Scan, StreamEvent, Table, TableRecord};
+use levada_table_sync::{
+    Column, ColumnRules, Continuity, Histories, LogDetails, Revision, Scan, StreamEvent, Table, TableRecord,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
@@ -27,6 +29,8 @@ use tokio::time::Instant;
 
 /// The pause after a scan is this many times its cost.
 const PAUSE_FACTOR: u32 = 30;
+/// The partitions that one notice names.
+const NAMED_PARTITIONS: usize = 50;
 /// Debezium's snapshots do the same.
 const INHERITED_ROWS: &str = "its snapshots include the rows of the tables that inherit from it, but its topic gets none of \
                               their changes; capture only those tables, or use preset=mirror";
@@ -242,6 +246,10 @@ impl TableChanges {
         }
         let mut scan =
             Scan { continuity: scanner.continuity, reloads_new: config.reloads_new_tables(), ..Scan::default() };
+        if config.preset.archives_partitions {
+            scan.position = catalog::seen_position(sql).await?;
+        }
+
         // The first scan of a task precedes its read of the new tables.
         let reads_new = scanner.paused_until.is_none() && config.snapshot.new_tables != "off";
         for table in identities {
@@ -253,8 +261,9 @@ impl TableChanges {
             let is_overridden = config.snapshot.overrides.iter().flatten().any(|other| *other == name);
             let has_generated = config.reads_generated() && !is_overridden && is_key_sent(&table);
             let masks = scanner.masks(&table);
-            let mut captured = scanner.captured_part(table, has_generated);
+            let mut captured = scanner.captured_part(table.clone(), has_generated);
             if scan.reloads_new {
+                add_log_details(&mut captured, &table);
                 captured.omissions.extend(other_key);
                 captured.column_versions = versions;
                 let mut omitted: BTreeSet<_> = captured.column_versions.keys().copied().collect();
@@ -305,6 +314,35 @@ fn other_key(table: &TableIdentity) -> Option<String> {
         "its deletes omit the primary key, because its replica identity is another index; identify its rows by ({})",
         columns.map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ")
     ))
+}
+
+/// Adds what decides whether a change log's events identify their rows.
+fn add_log_details(captured: &mut Table, table: &TableIdentity) {
+    let key = captured.key_names();
+    let is_key_nullable = table.columns.iter().any(|column| !column.is_required && key.contains(&column.name.as_str()));
+
+    // Two partitions can have the same values in their own keys.
+    let has_key = !key.is_empty() && !is_key_nullable;
+    let needed = if has_key { key } else { captured.columns.iter().map(|column| column.name.as_str()).collect() };
+    let lacking =
+        table.partition_keys.iter().flatten().filter(|own| !needed.iter().all(|name| own.columns.contains(*name)));
+    let fixes: Vec<_> = lacking
+        .take(NAMED_PARTITIONS)
+        .map(|own| format!("ALTER TABLE {} REPLICA IDENTITY FULL", own.partition))
+        .collect();
+
+    let lacks_old_values = !fixes.is_empty();
+    if lacks_old_values {
+        let notice = format!(
+            "a partition's own key does not identify a row of the table, so updates and deletes cause a read of the \
+             whole table; to avoid that, run `{}`",
+            fixes.join("; ")
+        );
+        captured.omissions.insert(0, notice);
+    }
+
+    let key_id = table.key.as_ref().filter(|key| key.columns == captured.key).and_then(|key| key.id);
+    captured.log = Some(LogDetails { is_key_nullable, key_id, highest_column: table.highest, lacks_old_values });
 }
 
 impl Scanner {

@@ -1,9 +1,9 @@
 //! The changes of a column's type that keep its values, or keep a change log's files readable.
 
-use levada_table_sync::{TypeKind, TypeRules};
+use levada_table_sync::{Conversion, TypeKind, TypeRules};
 use tokio_postgres::types::Type;
 
-pub(crate) const TYPE_RULES: TypeRules = TypeRules { widens, unites };
+pub(crate) const TYPE_RULES: TypeRules = TypeRules { widens, unites, conversion };
 
 /// The widest decimal that Parquet's readers and Iceberg support.
 const MAX_PRECISION: i32 = 38;
@@ -16,7 +16,13 @@ enum Family {
     Integer,
     Float,
     Text,
-    Decimal { scale: i32 },
+    Address,
+    Decimal {
+        scale: i32,
+        is_text: bool,
+    },
+    /// A type whose length or precision leaves its values as they are written.
+    Sized(u64),
 }
 
 fn built_in(id: u64) -> Option<Type> {
@@ -28,10 +34,18 @@ fn family((id, modifier): TypeKind) -> Option<Family> {
         Type::INT2 | Type::INT4 | Type::INT8 => Some(Family::Integer),
         Type::FLOAT4 | Type::FLOAT8 => Some(Family::Float),
         Type::TEXT | Type::VARCHAR | Type::BPCHAR => Some(Family::Text),
-        Type::NUMERIC => {
-            // The modifier is -1, or 4 more than the precision and the scale in 16 bits each.
+        Type::INET | Type::CIDR => Some(Family::Address),
+        Type::TIMESTAMP
+        | Type::TIMESTAMPTZ
+        | Type::TIME
+        | Type::TIMETZ
+        | Type::INTERVAL
+        | Type::VARBIT
+        | Type::VARCHAR_ARRAY => Some(Family::Sized(id)),
+        Type::NUMERIC if modifier != UNLIMITED => {
+            // The modifier is 4 more than the precision and the scale in 16 bits each.
             let arguments = modifier.saturating_sub(4);
-            (1..=MAX_PRECISION).contains(&(arguments >> 16)).then_some(Family::Decimal { scale: arguments & 0xffff })
+            Some(Family::Decimal { scale: arguments & 0xffff, is_text: arguments >> 16 > MAX_PRECISION })
         }
         _ => None,
     }
@@ -47,6 +61,15 @@ fn widens((old, shorter): TypeKind, (new, longer): TypeKind) -> bool {
 
 fn unites(old: TypeKind, new: TypeKind) -> bool {
     family(old).is_some_and(|old| Some(old) == family(new))
+}
+
+fn conversion((id, modifier): TypeKind) -> Option<Conversion> {
+    match built_in(id)? {
+        Type::TIMESTAMPTZ => Some(Conversion::Instant),
+        Type::TIMESTAMP => Some(Conversion::LocalTime),
+        Type::NUMERIC if modifier == UNLIMITED => Some(Conversion::Decimal),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -76,7 +99,9 @@ mod tests {
         assert!(unites(plain(&Type::INT4), plain(&Type::INT8)));
         assert!(unites(plain(&Type::TEXT), plain(&Type::VARCHAR)));
         assert!(unites(numeric(10, 2), numeric(38, 2)));
+        assert!(unites((Type::TIMESTAMP.oid().into(), 3), plain(&Type::TIMESTAMP)));
 
+        assert!(!unites(plain(&Type::TIMESTAMP), plain(&Type::TIMESTAMPTZ)));
         assert!(!unites(plain(&Type::INT4), plain(&Type::TEXT)));
         assert!(!unites(plain(&Type::DATE), plain(&Type::TIMESTAMP)));
         assert!(!unites(numeric(10, 2), numeric(10, 3)));

@@ -149,6 +149,7 @@ impl Builder {
             row_keys: [row_key(relation, info, &Self::own_key(relation, info)), row_key(relation, info, &keys)],
             // The partitions of a table may have other identities.
             has_full_identity: relation.identity == b'f' && info.is_some_and(|info| info.kind != b'p'),
+            is_partitioned: info.is_some_and(|info| info.kind == b'p'),
             labels: Labels::of(relation, types),
             ..self.assemble(relation, topic, &keys, columns, |_| {})
         }
@@ -190,6 +191,7 @@ impl Builder {
             value_schema,
             key,
             names: relation.columns.iter().map(|column| column.name.clone()).collect(),
+            kinds: relation.columns.iter().map(|column| (column.type_oid.into(), column.modifier)).collect(),
             key_places: keys
                 .iter()
                 .filter_map(|key| relation.columns.iter().position(|column| column.name == *key))
@@ -199,6 +201,7 @@ impl Builder {
             row_keys: Default::default(),
             labels: Labels::default(),
             has_full_identity: false,
+            is_partitioned: false,
             unsent: 0,
             mirrored: None,
             templates: Default::default(),

@@ -24,7 +24,11 @@ use levada_connector_api::{
     packed::{Part, RecordTemplate},
 };
 use levada_connector_debezium::row_event::{EventLayout, Operation};
-use std::sync::{Arc, OnceLock};
+use levada_table_sync::{Fact, TypeKind};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 /// The plan of a table. It is built once, and again when the server announces the table again.
 #[derive(Clone, Debug)]
@@ -47,6 +51,8 @@ pub(crate) struct Table {
     key: Option<KeyPlan>,
     /// The column names of a received row.
     names: Vec<String>,
+    /// Their types.
+    kinds: Vec<TypeKind>,
     /// The indexes of the key columns among them.
     key_places: Vec<usize>,
     /// The maximum size of a value in bytes.
@@ -59,6 +65,8 @@ pub(crate) struct Table {
     pub labels: Labels,
     /// Whether the old rows of its changes have all columns.
     has_full_identity: bool,
+    /// Whether its rows come from partitions, which have their own replica identities.
+    pub is_partitioned: bool,
     /// How many of the last `columns` a row of the stream lacks.
     unsent: usize,
     /// What only the plan of a mirrored table has.
@@ -115,6 +123,23 @@ impl Table {
     /// Schema of the key.
     pub(crate) fn key_schema(&self) -> Option<&Arc<Schema>> {
         self.key.as_ref().map(|key| &key.schema)
+    }
+
+    /// The names and types with which its events are written.
+    pub(crate) fn written_columns(&self) -> impl Iterator<Item = Fact> {
+        self.fields
+            .iter()
+            .filter_map(|place| Some(Fact::Column(self.names.get(*place)?.clone(), *self.kinds.get(*place)?)))
+    }
+
+    /// The key by which a change log identifies its rows.
+    pub(crate) fn written_key(&self) -> Fact {
+        if self.key_schema().is_none_or(|key| key.fields.iter().any(|field| field.schema.optional)) {
+            return Fact::Key(BTreeSet::new());
+        }
+
+        let sent = self.key_places.iter().filter(|place| matches!(self.columns.get(**place), Some(Some(_))));
+        Fact::Key(sent.filter_map(|place| self.names.get(*place).cloned()).collect())
     }
 
     /// What the table's events share.

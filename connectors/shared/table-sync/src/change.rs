@@ -4,7 +4,7 @@ mod scope;
 
 pub use scope::RowScope;
 
-use crate::identity::is_default;
+use crate::{identity::is_default, written::Fact};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -51,6 +51,8 @@ pub const REFILTERED: &str = "refiltered";
 pub const UNPUBLISHED: &str = "unpublished";
 /// The subject of a topic that has the rows of several tables.
 pub(crate) const MIXED: &str = "mixed";
+/// The subject of events whose key or types no scan has seen.
+pub(crate) const MISMATCHED: &str = "mismatched";
 /// The subject of changes that the stream could not read.
 pub const SKIPPED: &str = "skipped";
 
@@ -156,6 +158,12 @@ impl Change {
         Self::new(Certainty::Likely, DETACHED_PARTITION, "a partition was detached or dropped").sparse().removing_rows()
     }
 
+    /// Events do not say which rows they have replaced.
+    pub(crate) fn unidentified_rows() -> Self {
+        let text = "the updates and deletes of a partition may lack the old values that identify their rows";
+        Self::new(Certainty::Likely, "unidentified", text).removing_rows()
+    }
+
     /// Marks it as affecting few rows.
     pub fn sparse(self) -> Self {
         Self { is_sparse: true, ..self }
@@ -189,10 +197,15 @@ impl Change {
 /// What only a source's stream shows about a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamEvent {
-    /// The next rows have these columns.
-    Columns(Vec<String>),
+    /// The next rows are written like this.
+    Written(Vec<Fact>),
     /// The source has sent a truncation.
-    Truncated,
+    Truncated {
+        /// The log position of its statement, if a scan may have seen later ones already.
+        position: Option<u64>,
+    },
+    /// A row of one of its partitions was updated or deleted.
+    PartitionRowChanged,
     /// It was truncated, and the source is configured to send no event for that.
     SkippedTruncation,
     /// An update has changed a row's key.

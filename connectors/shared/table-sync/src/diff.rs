@@ -4,7 +4,7 @@ use crate::{
     change::{
         CONVERTED,
         Certainty::{self, Certain, Likely, Notice, Possible},
-        Change, DROPPED, REDEFINED, REFILTERED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
+        Change, DROPPED, INTERIM, REDEFINED, REFILTERED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
     },
     identity::{Column, ColumnId, Table},
     type_rules::TypeRules,
@@ -101,7 +101,7 @@ pub(crate) fn suspect_rewrite(before: &Table, after: &Table) -> Option<Change> {
 }
 
 /// The changes for which only a change log needs the rows again.
-pub(crate) fn log_changes(before: &Table, after: &Table) -> Vec<Change> {
+pub(crate) fn log_changes(before: &Table, after: &Table, types: TypeRules) -> Vec<Change> {
     let mut changes = Vec::new();
 
     if let Some((old, new)) = before.rules.as_ref().zip(after.rules.as_ref()) {
@@ -115,26 +115,67 @@ pub(crate) fn log_changes(before: &Table, after: &Table) -> Vec<Change> {
         }
     }
 
+    // The database keeps the stored values, but the files get another type.
+    if !before.is_rewritten_in(after) {
+        let is_retyped =
+            |new: &&Column| before.column(new.number).is_some_and(|old| !types.is_readable_as(old.kind(), new.kind()));
+        changes.extend(after.columns.iter().filter(is_retyped).map(|column| retyped(Likely, &column.name)));
+    }
+
+    if before.key_names() == after.key_names() && !before.keeps_key_in(after) {
+        let state = if after.row_key().is_empty() { "allows nulls now" } else { "no longer allows nulls" };
+        changes.push(Change::new(Likely, "key", format!("its key {} {state}", key(after))));
+    }
+    changes.extend(undone(before, after).map(|text| Change::new(Likely, INTERIM, text)));
+
     // Without a key, a removed row is matched by all its values.
-    if after.key.is_empty() && before.columns.iter().any(|old| after.column(old.number).is_none()) {
+    if after.row_key().is_empty() && before.columns.iter().any(|old| after.column(old.number).is_none()) {
         changes.push(Change::new(Likely, REDEFINED, "it has no key, and has lost a column"));
     }
 
     changes.into_iter().map(|change| change.unless_empty(after.id)).collect()
 }
 
+/// What has happened between two scans, although neither they nor the events differ in names and types.
+fn undone(before: &Table, after: &Table) -> Option<&'static str> {
+    let (old, new) = before.log.zip(after.log)?;
+
+    let is_omitted = |number: i32| after.rules.as_ref().is_some_and(|rules| rules.omitted.contains(&number));
+    let mut added = old.highest_column.saturating_add(1)..after.columns.last()?.number;
+    if added.any(|number| after.column(number).is_none() && !is_omitted(number)) {
+        return Some("a column was added and dropped, and a new one may have taken its name");
+    }
+
+    // Another type, such as a longer string, recreates the constraint within one statement.
+    let keeps_type = |number: &i32| before.column(*number).map(Column::kind) == after.column(*number).map(Column::kind);
+    let has_same_key = before.key == after.key && !after.row_key().is_empty() && after.key.iter().all(keeps_type);
+    (has_same_key && old.key_id != new.key_id).then_some("its key was added again, and rows may have shared it before")
+}
+
 /// Whether one query cannot read the events of both, because the key differs or a name may have another type.
-pub(crate) fn is_redefined(before: &Table, after: &Table, former: &BTreeSet<String>) -> bool {
+pub(crate) fn is_redefined(before: &Table, after: &Table, former: &BTreeSet<String>, types: TypeRules) -> bool {
     let is_converted = before.id != after.id || before.is_rewritten_in(after);
     let has_other_type = |new: &Column| {
-        let Some(old) = before.columns.iter().find(|old| old.name == new.name) else {
+        let Some(old) = before.column_named(&new.name) else {
             return former.contains(&new.name);
         };
-        let differs = (old.type_id, old.type_modifier) != (new.type_id, new.type_modifier);
-        differs && (is_converted || old.number != new.number)
+        let keeps_values = !is_converted && old.number == new.number;
+        if keeps_values { !types.is_readable_as(old.kind(), new.kind()) } else { old.kind() != new.kind() }
     };
 
-    before.key_names() != after.key_names() || after.columns.iter().any(has_other_type)
+    !before.keeps_key_in(after) || after.columns.iter().any(has_other_type)
+}
+
+pub(crate) fn renamed_subject(column: &str) -> String {
+    format!("renamed {column}")
+}
+
+pub(crate) fn retyped_subject(column: &str) -> String {
+    format!("type {column}")
+}
+
+fn retyped(certainty: Certainty, column: &str) -> Change {
+    Change::new(certainty, retyped_subject(column), format!("the type of column {column} changed"))
 }
 
 fn remasked(column: &str) -> Change {
@@ -145,7 +186,7 @@ fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, types: 
     let name = &new.name;
     if old.name != *name {
         let text = format!("column {} was renamed to {name}", old.name);
-        changes.push(Change::new(Certain, format!("renamed {name}"), text).keeping_rows(!is_key));
+        changes.push(Change::new(Certain, renamed_subject(name), text).keeping_rows(!is_key));
     }
     // Without a rewrite the stored values are the same, but another type may show them differently.
     let is_retyped = if is_rewritten {
@@ -155,7 +196,7 @@ fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, types: 
     };
     if is_retyped {
         let certainty = if is_rewritten { Likely } else { Possible };
-        changes.push(Change::new(certainty, format!("type {name}"), format!("the type of column {name} changed")));
+        changes.push(retyped(certainty, name));
     }
     if old.mask != new.mask {
         changes.push(remasked(name));

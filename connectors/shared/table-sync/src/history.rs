@@ -1,5 +1,7 @@
 //! The last identity and the recent changes of each table name, and their form as source offsets.
 
+mod events;
+
 use crate::{
     change::{
         Certainty::{Likely, Notice, Possible},
@@ -7,10 +9,12 @@ use crate::{
         UNPUBLISHED, Unlogged,
     },
     diff::{diff, is_redefined, log_changes, suspect_rewrite},
+    earlier_files::EarlierFiles,
     identity::{ColumnId, Table, is_default},
     log_repair,
     partitions::{NewFiles, ProbedFiles},
     type_rules::TypeRules,
+    written::{Fact, Written},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -19,10 +23,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The member of a source partition that names the table whose history it stores.
 pub const TABLE_KEY: &str = "levada_table";
 
-/// The limits of one history, and of the histories of tables that no longer exist (invariant 9).
+/// The limits of one history, and of the histories of tables that no longer exist or are new (invariant 9).
 pub const MAX_CHANGES: usize = 16;
 const MAX_NAMES: usize = 256;
 const MAX_GONE: usize = 1000;
+const MAX_UNSCANNED: usize = 10_000;
 /// An offset must fit one record. A larger identity is not stored, so it is compared only while the task runs.
 const MAX_OFFSET_BYTES: usize = 512 << 10;
 /// The omitted columns that a notice names.
@@ -75,6 +80,8 @@ pub struct Scan {
     pub reloads_new: bool,
     /// How it relates to earlier events.
     pub continuity: Continuity,
+    /// A log position after all commits that it has seen, if it can be ahead of the stream. Only an archive needs it.
+    pub position: u64,
 }
 
 /// What is known of one table name. The worker reads the members that have a prefix.
@@ -117,6 +124,18 @@ pub struct History {
     /// Whether its change logs keep the rows of dropped partitions as an archive. A truncation ends that.
     #[serde(rename = "levada_archived", skip_serializing_if = "is_default")]
     pub has_archive: bool,
+    /// The [`Scan::position`] at which a partition was last found to be dropped.
+    #[serde(skip_serializing_if = "is_default")]
+    pub archived_at: u64,
+    /// How a change log's events differ from the identity.
+    #[serde(skip_serializing_if = "is_default")]
+    pub written: Written,
+    /// How a query reads the files that no repair replaces.
+    #[serde(skip_serializing_if = "is_default")]
+    pub earlier: EarlierFiles,
+    /// Whether the running task has seen [`StreamEvent::PartitionRowChanged`].
+    #[serde(skip)]
+    pub has_changed_rows: bool,
     /// See [`Histories::note_recoveries`].
     #[serde(skip_serializing_if = "is_default")]
     pub recoveries: u16,
@@ -158,7 +177,7 @@ impl History {
     /// The names in the key of all its events. `None` if some may have another key.
     fn only_key(&self) -> Option<Vec<String>> {
         let Some(table) = &self.identity else { return self.former_key.clone() };
-        (!self.is_redefined || self.is_only_retyped).then(|| table.key_names().into_iter().map(str::to_owned).collect())
+        (!self.is_redefined || self.is_only_retyped).then(|| table.row_key().into_iter().map(str::to_owned).collect())
     }
 
     /// Whether `table` is the one that it describes, and has left its publication in between.
@@ -233,6 +252,8 @@ pub struct Histories {
     recoveries: u16,
     /// The column names that the stream has first used since [`Self::begin_scan`], by table. That scan may be older than they.
     recent: BTreeMap<String, BTreeSet<String>>,
+    /// How the events of a change log's new tables were written, until their first scan.
+    unscanned: BTreeMap<String, Written>,
 }
 
 impl Histories {
@@ -331,29 +352,53 @@ impl Histories {
             // A source that does not stream never scans, and a new table can have rows before its first scan.
             self.tables.entry(name.to_owned()).or_default();
         }
+        if let StreamEvent::Written(facts) = &event
+            && self.is_change_log
+            && !self.contains(name)
+            && self.unscanned.len() < MAX_UNSCANNED
+        {
+            self.unscanned.entry(name.to_owned()).or_default().note(facts, None);
+        }
+
         let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone || is_unsendable) else {
-            return matches!(event, StreamEvent::Columns(_));
+            return matches!(event, StreamEvent::Written(_));
         };
-        let has_key = history.identity.as_ref().is_some_and(|table| !table.key.is_empty());
+        let has_key = history.identity.as_ref().is_some_and(|table| !table.row_key().is_empty());
         let log_repair = self.is_change_log.then_some(if has_key { LogRepair::Compare } else { LogRepair::Reload });
         let is_announcement = match event {
-            StreamEvent::Columns(mut names) => {
-                names.retain(|name| history.identity.as_ref().is_some_and(|table| !table.has_column_named(name)));
-                if names.is_empty() {
-                    return false;
-                }
-                for column in names {
-                    if history.announced.len() < MAX_NAMES && history.announced.insert(column.clone()) {
-                        self.recent.entry(name.to_owned()).or_default().insert(column);
+            StreamEvent::Written(facts) => {
+                let Some(table) = &history.identity else { return false };
+                let mut is_new = self.is_change_log && history.written.note(&facts, Some(table));
+
+                for fact in facts {
+                    if let Fact::Column(column, _) = fact
+                        && !table.has_column_named(&column)
+                    {
+                        is_new = true;
+                        if history.announced.len() < MAX_NAMES && history.announced.insert(column.clone()) {
+                            self.recent.entry(name.to_owned()).or_default().insert(column);
+                        }
                     }
+                }
+                if !is_new {
+                    return false;
                 }
                 true
             }
-            StreamEvent::Truncated if history.has_archive => {
-                history.has_archive = false;
+            StreamEvent::Truncated { position } => {
+                if !history.truncate(position) {
+                    return false;
+                }
                 false
             }
-            StreamEvent::Truncated => return false,
+            StreamEvent::PartitionRowChanged => {
+                history.has_changed_rows = true;
+                if !history.identity.as_ref().is_some_and(Table::lacks_old_values) {
+                    return false;
+                }
+                history.add(Change { log_repair, ..Change::unidentified_rows() }, now_ms);
+                false
+            }
             StreamEvent::Unlogged(Unlogged::DetachedPartition) if self.archives => {
                 history.has_archive = true;
                 false
@@ -401,6 +446,9 @@ impl Histories {
     /// Must be called before the catalog is read for a scan.
     pub fn begin_scan(&mut self) {
         self.recent.clear();
+
+        let known = self.tables.values_mut().map(|history| &mut history.written);
+        known.chain(self.unscanned.values_mut()).for_each(Written::begin_scan);
     }
 
     /// The new columns in `scan` of which only the rows show whether they were filled.
@@ -444,20 +492,31 @@ impl Histories {
                             add a new table to the publication in the transaction that creates it";
                 changes.push(Change::new(Notice, "emptied", text));
             }
-            let has_archive = self.archive(known, &mut changes);
+
             let is_same = |known: &History| {
-                known.identity.as_ref() == Some(table) && known.topic == *topic && known.announced.is_empty()
+                let has_news = !known.announced.is_empty() || known.written.awaits_scan();
+                known.identity.as_ref() == Some(table) && known.topic == *topic && !has_news
             };
-            if changes.is_empty() && known.is_some_and(is_same) {
+            let ends_archive = !self.archives && known.is_some_and(|known| known.has_archive);
+            if changes.is_empty() && !ends_archive && known.is_some_and(is_same) {
                 continue;
             }
-            let mut history =
-                History { recoveries: self.recoveries, has_archive, ..known.cloned().unwrap_or_default() };
+
+            let mut history = History { recoveries: self.recoveries, ..known.cloned().unwrap_or_default() };
+            if let Some(written) = self.unscanned.remove(name) {
+                history.written = written;
+            }
+            if self.is_change_log {
+                changes.extend(history.compare_events(table, scan.reloads_new, self.types));
+            }
+            self.archive(&mut history, &mut changes, scan.position);
+
             if let Some(before) = &mut history.identity {
                 *before = scan.probed.applied(before, table).into_owned();
             }
             if self.is_change_log {
                 self.plan_log_repairs(&mut history, table, &mut changes);
+                changes.extend(history.follow_earlier_files(table, self.archives, self.types));
             }
             let reports_loss =
                 |change: &Change| change.certainty == Likely && [GAP, RESTRICTED].contains(&change.subject.as_str());
@@ -495,22 +554,22 @@ impl Histories {
             history.set_notice(GONE, is_selected.then_some(text), now_ms);
             updated.push((name.clone(), history));
         }
+        self.unscanned.retain(|_, written| written.is_newer_than_scan());
         self.has_diverged = false;
         self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));
         self.tables.extend(updated);
         self.has_baseline = true;
     }
 
-    /// Applies [`Self::archiving`] to a table's `changes`, and returns whether it has an archive after them.
-    fn archive(&self, known: Option<&History>, changes: &mut Vec<Change>) -> bool {
-        let had_archive = known.is_some_and(|known| known.has_archive);
+    /// Applies [`Self::archiving`] to the `changes` that a scan has found at this `position`.
+    fn archive(&self, history: &mut History, changes: &mut Vec<Change>, position: u64) {
         if !self.archives {
-            changes.extend(had_archive.then(Change::detached_partition));
-            return false;
+            changes.extend(std::mem::take(&mut history.has_archive).then(Change::detached_partition));
+            history.earlier.names.clear();
+        } else if changes.extract_if(.., |change| change.subject == DETACHED_PARTITION).count() > 0 {
+            history.has_archive = true;
+            history.archived_at = position;
         }
-
-        let detached = changes.extract_if(.., |change| change.subject == DETACHED_PARTITION).count();
-        had_archive || detached > 0
     }
 
     /// The topics of a change log that several names map to, if one of those has arrived or left. The rows of a table
@@ -534,7 +593,8 @@ impl Histories {
 
     /// Decides what corrects a change log after each of the `changes` that lead from `history` to `table`.
     fn plan_log_repairs(&self, history: &mut History, table: &Table, changes: &mut Vec<Change>) {
-        let redefined = history.identity.as_ref().filter(|before| is_redefined(before, table, &history.former));
+        let redefined =
+            history.identity.as_ref().filter(|before| is_redefined(before, table, &history.former, self.types));
 
         // The log has the earlier events even if the table is empty now. A swapped table is reloaded anyway.
         let is_reported = changes.iter().any(|change| change.certainty >= Likely);
@@ -542,15 +602,14 @@ impl Histories {
             changes.push(Change::new(Likely, REDEFINED, "its key or the type of a column changed"));
         }
 
-        let of_table = log_repair::of_table(history, table, self.types);
+        let of_table = log_repair::of_table(history.identity.as_ref(), table, &history.former, self.types);
         let converts_key = history.identity.as_ref().is_some_and(|before| log_repair::converts_key(before, table));
 
         // The columns of a dropped table with this name are forgotten.
         if redefined.is_some() || history.is_gone {
-            let keeps_key = redefined.is_some_and(|before| before.key_names() == table.key_names())
-                || history.former_key.take().is_some_and(|key| key == table.key_names());
-            history.is_only_retyped = keeps_key && (history.is_only_retyped || !history.is_redefined);
-            history.is_redefined = true;
+            let keeps_key = redefined.is_some_and(|before| before.keeps_key_in(table))
+                || history.former_key.take().is_some_and(|key| key == table.row_key());
+            history.redefine(keeps_key);
         }
 
         if !self.has_diverged {
@@ -580,7 +639,7 @@ impl Histories {
                 let mut changes = diff(before, table, former, &scan.filled, &scan.probed.conditions, self.types);
                 if self.is_change_log {
                     changes.extend(suspect_rewrite(before, table));
-                    changes.extend(log_changes(before, table));
+                    changes.extend(log_changes(before, table, self.types));
                 }
                 // The catalog cannot show whether that column was dropped, or lives on under another name.
                 let is_recent = |column: &str| self.recent.get(name).is_some_and(|recent| recent.contains(column));

@@ -52,6 +52,26 @@ pub struct Table {
     /// For a change log, what the configuration does to its columns. Earlier releases do not store this.
     #[serde(skip_serializing_if = "is_default")]
     pub rules: Option<ColumnRules>,
+    /// What else a change log needs. Releases up to 0.3.0 do not store this.
+    #[serde(skip_serializing_if = "is_default")]
+    pub log: Option<LogDetails>,
+}
+
+/// The details of a table that decide whether its events give its rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogDetails {
+    /// Whether its events' key has a nullable column, so that several rows can share it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_key_nullable: bool,
+    /// The id of the key's constraint, unless the stream shows whether each event had the key.
+    #[serde(skip_serializing_if = "is_default")]
+    pub key_id: Option<u64>,
+    /// The highest column number so far.
+    pub highest_column: i32,
+    /// Whether the updates and deletes of some partition lack old values that identify a row in the whole table.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lacks_old_values: bool,
 }
 
 /// The columns that a source's configuration leaves out or alters, by their numbers.
@@ -145,7 +165,31 @@ impl Table {
         self.key.iter().filter_map(|number| self.column(*number)).map(|column| column.name.as_str()).collect()
     }
 
+    /// The columns that identify a row in a change log. Sinks and the verifier find the same in a record's key schema.
+    pub fn row_key(&self) -> Vec<&str> {
+        if self.log.is_some_and(|log| log.is_key_nullable) { Vec::new() } else { self.key_names() }
+    }
+
+    /// Whether `later` has the same key. That an upgrade finds it nullable is no change.
+    pub(crate) fn keeps_key_in(&self, later: &Self) -> bool {
+        let details = self.log.zip(later.log);
+        self.key_names() == later.key_names()
+            && details.is_none_or(|(old, new)| old.is_key_nullable == new.is_key_nullable)
+    }
+
+    pub(crate) fn lacks_old_values(&self) -> bool {
+        self.log.is_some_and(|log| log.lacks_old_values)
+    }
+
+    pub(crate) fn mask_of(&self, column: &Column) -> Option<u32> {
+        self.rules.as_ref()?.masks.get(&column.number).copied()
+    }
+
+    pub(crate) fn column_named(&self, name: &str) -> Option<&Column> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
     pub(crate) fn has_column_named(&self, name: &str) -> bool {
-        self.columns.iter().any(|column| column.name == name)
+        self.column_named(name).is_some()
     }
 }

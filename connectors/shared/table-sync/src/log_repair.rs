@@ -1,40 +1,43 @@
 //! Chooses what corrects a change log after a migration. Pure.
 
 use crate::{
-    change::{Change, LogRepair, MIXED},
-    history::History,
+    change::{Change, LogRepair, MISMATCHED, MIXED},
     identity::{Column, Table},
     type_rules::TypeRules,
 };
+use std::collections::BTreeSet;
 
-/// The repair that a table needs for a change which may alter any of its rows, if `history` is followed by `after`.
-pub(crate) fn of_table(history: &History, after: &Table, types: TypeRules) -> LogRepair {
+/// The repair that a table needs for a change which may alter any of its rows, if `before` is followed by `after`.
+/// `former` has the names of earlier columns.
+pub(crate) fn of_table(
+    before: Option<&Table>,
+    after: &Table,
+    former: &BTreeSet<String>,
+    types: TypeRules,
+) -> LogRepair {
     // The definition of the earlier events is unknown.
-    let Some(before) = &history.identity else { return LogRepair::Reload };
+    let Some(before) = before else { return LogRepair::Reload };
 
-    if after.key.is_empty() || before.key_names() != after.key_names() {
+    if after.row_key().is_empty() || !before.keeps_key_in(after) {
         return LogRepair::Reload;
     }
 
-    let is_converted = before.id != after.id || before.is_rewritten_in(after);
     let is_readable = |new: &Column| {
-        let Some(old) = before.columns.iter().find(|old| old.name == new.name) else {
-            return !history.former.contains(&new.name);
+        let Some(old) = before.column_named(&new.name) else {
+            return !former.contains(&new.name);
         };
 
-        let has_same_type = (old.type_id, old.type_modifier) == (new.type_id, new.type_modifier);
-        let is_unchanged = has_same_type || (!is_converted && old.number == new.number);
         let rules = before.rules.as_ref().zip(after.rules.as_ref());
         let has_same_mask = rules.is_none_or(|(then, now)| then.masks.get(&old.number) == now.masks.get(&new.number));
 
-        has_same_mask && (is_unchanged || (types.unites)(old.kind(), new.kind()))
+        has_same_mask && types.is_readable_as(old.kind(), new.kind())
     };
     if after.columns.iter().all(is_readable) { LogRepair::Compare } else { LogRepair::Reload }
 }
 
 /// The repair of one change. `of_table` is the result of [`of_table`].
 pub(crate) fn of_change(change: &Change, of_table: LogRepair) -> LogRepair {
-    if change.subject == MIXED {
+    if [MIXED, MISMATCHED].contains(&change.subject.as_str()) {
         return LogRepair::Reload;
     }
 

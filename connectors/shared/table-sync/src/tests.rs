@@ -1,6 +1,8 @@
 //! Migrations, as sequences of scans.
 
-use crate::{Column, Continuity, Histories, Scan, StreamEvent, Table, TypeRules};
+mod events;
+
+use crate::{Column, Continuity, Fact, Histories, Scan, StreamEvent, Table, TypeRules};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +74,10 @@ fn changes_of(migrate: impl FnOnce(&mut Table)) -> Vec<String> {
     let mut source = Source::with(table());
     source.observe(&scan(&[("t", migrated(migrate))]));
     source.changes("t")
+}
+
+fn announce(names: &[&str]) -> StreamEvent {
+    StreamEvent::Written(names.iter().map(|name| Fact::Column((*name).to_owned(), (23, 0))).collect())
 }
 
 fn rewrite(table: &mut Table) {
@@ -147,7 +153,6 @@ fn a_name_is_remembered_after_its_column_is_dropped() {
 #[test]
 fn a_column_that_only_the_stream_has_seen_causes_a_comparison() {
     let mut source = Source::with(table());
-    let announce = |names: &[&str]| StreamEvent::Columns(names.iter().map(|name| (*name).to_owned()).collect());
     assert_eq!(source.step(|histories| assert!(!histories.streamed("t", announce(&["id", "a"]), 100))), 0);
     source.step(|histories| assert!(histories.streamed("t", announce(&["id", "c"]), 100)));
     source.observe(&scan(&[("t", migrated(|table| table.columns.push(column(4, "d"))))]));
@@ -160,7 +165,7 @@ fn a_scan_does_not_judge_a_column_that_was_announced_after_it_began() {
         let mut source = Source::with(table());
         source.step(|histories| {
             histories.begin_scan();
-            histories.streamed("t", StreamEvent::Columns(vec!["c".to_owned()]), 100);
+            histories.streamed("t", announce(&["c"]), 100);
             histories.observe(&scan(&[("t", table())]), &BTreeSet::new(), |_| true, 100);
         });
         assert!(source.changes("t").is_empty());
@@ -348,7 +353,9 @@ fn an_archive_lasts_until_a_truncation_or_until_it_is_turned_off() {
 
     let mut source = archived();
     assert!(has_archive(&source));
-    change_log(&mut source, true, |histories| _ = histories.streamed("t", StreamEvent::Truncated, 100));
+    change_log(&mut source, true, |histories| {
+        _ = histories.streamed("t", StreamEvent::Truncated { position: None }, 100);
+    });
     assert!(!has_archive(&source));
     assert!(source.changes("t").is_empty());
 

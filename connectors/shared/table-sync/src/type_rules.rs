@@ -1,9 +1,23 @@
 //! What a source says about the changes between its database's types.
 
+use serde::{Deserialize, Serialize};
+
 /// The id of a type, and its length, precision or scale in the database's encoding.
 pub type TypeKind = (u64, i32);
 
-/// The rules of one database. Each takes a column's old and new type. By default, no change is harmless.
+/// A type to which a query has to convert a column's earlier files itself. It is a stored format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Conversion {
+    /// A timestamp with a time zone, from one in UTC without.
+    Instant,
+    /// The reverse of `Instant`.
+    LocalTime,
+    /// A decimal without a declared scale, from one with a scale.
+    Decimal,
+}
+
+/// The rules of one database. A column's old type precedes its new one. By default, no change is harmless.
 #[derive(Clone, Copy, Debug)]
 pub struct TypeRules {
     /// Whether the new type holds all values of the old one, in the database and in every target. A statement can
@@ -11,15 +25,22 @@ pub struct TypeRules {
     pub widens: fn(TypeKind, TypeKind) -> bool,
     /// Whether readers unite a change log's files of both types without altering a value.
     pub unites: fn(TypeKind, TypeKind) -> bool,
+    /// Set for a type that a column can get without a rewrite, although readers unite the files wrongly.
+    pub conversion: fn(TypeKind) -> Option<Conversion>,
 }
 
 impl Default for TypeRules {
     fn default() -> Self {
-        Self { widens: |_, _| false, unites: |_, _| false }
+        Self { widens: |_, _| false, unites: |_, _| false, conversion: |_| None }
     }
 }
 
 impl TypeRules {
+    /// Whether one query reads the files of both types.
+    pub(crate) fn is_readable_as(self, old: TypeKind, new: TypeKind) -> bool {
+        old == new || (self.unites)(old, new)
+    }
+
     /// Whether the new type is another one, with which a target may lose or alter values.
     pub(crate) fn is_retyped(self, old: TypeKind, new: TypeKind) -> bool {
         old != new && !(self.widens)(old, new)

@@ -5,7 +5,7 @@ use super::{
     sql::{distinct, list, nulls, quoted, unused_name, with_columns},
 };
 use levada_connector_api::{Diagnostic, Remedy, SourceOffset};
-use levada_table_sync::{Column, TableRecord, history::History, kinds::QUERY_CHANGED};
+use levada_table_sync::{Column, EarlierFiles, TableRecord, history::History, kinds::QUERY_CHANGED};
 use serde::Deserialize;
 use std::hash::Hasher as _;
 
@@ -18,7 +18,11 @@ const OLD_ROW: &str = "__before";
 pub struct LogQuery {
     /// The columns that its events have now, in their order.
     pub(super) columns: Vec<String>,
+    /// The columns that identify a row.
     key: Vec<String>,
+    /// The key of its records, even if that is nullable.
+    record_key: Vec<String>,
+    earlier: EarlierFiles,
     /// The columns that only earlier files have.
     pub(super) former: Vec<String>,
     /// Whether earlier files have other types or another key.
@@ -48,17 +52,27 @@ impl LogQuery {
         let rules = table.rules.clone().unwrap_or_default();
         let sent = table.columns.iter().filter(|column| !rules.omitted.contains(&column.number));
 
+        let has_key = !table.row_key().is_empty();
+
+        // Only an archive has rows that were not written again under the present names.
+        let mut earlier = history.earlier.clone();
+        if !history.has_archive {
+            earlier.names.clear();
+        }
+
         // DuckDB ignores the case of names.
         let is_current = |name: &str| table.columns.iter().any(|column| column.name.eq_ignore_ascii_case(name));
         Some(Self {
             columns: sent.map(|column| column.name.clone()).collect(),
-            key: table.key_names().into_iter().map(str::to_owned).collect(),
+            key: table.row_key().into_iter().map(str::to_owned).collect(),
+            earlier,
+            record_key: table.key_names().into_iter().map(str::to_owned).collect(),
             former: history.former.iter().filter(|name| !is_current(name)).cloned().collect(),
             is_redefined: history.is_redefined,
             may_have_other_key: history.is_redefined && !history.is_only_retyped,
             definitions: definitions(&table.columns),
-            has_omitted_key: !table.key.is_disjoint(&rules.omitted),
-            has_masked_key: table.key.iter().any(|number| rules.masks.contains_key(number)),
+            has_omitted_key: has_key && !table.key.is_disjoint(&rules.omitted),
+            has_masked_key: has_key && table.key.iter().any(|number| rules.masks.contains_key(number)),
         })
     }
 
@@ -107,49 +121,48 @@ impl LogQuery {
         Diagnostic::note(format!("the earlier files of {table} may have other columns, other types or another key"))
             .with_kind(QUERY_CHANGED)
             .with_table(table)
-            .with_occurrence(format!("{}; {}", self.key.join(", "), self.former.join(", ")))
+            .with_occurrence(format!("{}; {}", self.record_key.join(", "), self.former.join(", ")))
             .with_remedy(Remedy::sql("For its current rows, run this with DuckDB in the sink's directory", sql))
     }
 
     /// The names under which DuckDB reads its columns from a change log.
     pub(super) fn stored_names(&self) -> Vec<String> {
-        let added = ADDED.into_iter().chain(self.key.is_empty().then_some(OLD_ROW));
-        let stored = |name: &String| {
-            let is_taken = added.clone().any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
-            if is_taken { format!("{name}_") } else { name.clone() }
-        };
-        distinct(self.columns.iter().map(stored))
+        distinct(self.columns.iter().map(|name| self.stored_name(name)))
+    }
+
+    fn stored_name(&self, name: &str) -> String {
+        let mut added = ADDED.into_iter().chain(self.key.is_empty().then_some(OLD_ROW));
+        let is_taken = added.any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
+        if is_taken { format!("{name}_") } else { name.to_owned() }
     }
 
     /// The query for its rows, given the relation of its changes.
     pub(super) fn current_rows(&self, changes: &str) -> String {
-        let mut selected = Vec::new();
-        let mut key = Vec::new();
-        let mut others = Vec::new();
+        let mut parts = Parts::default();
         for (name, stored) in self.columns.iter().zip(self.stored_names()) {
-            let is_renamed = stored == format!("{name}_");
-            selected.push(if is_renamed {
-                format!("{} AS {}", quoted(&stored), quoted(name))
-            } else {
-                quoted(&stored)
-            });
-            if self.key.contains(name) { &mut key } else { &mut others }.push(stored);
+            let column = quoted(&stored);
+            let is_escaped = stored == format!("{name}_");
+            parts.selected.push(if is_escaped { format!("{column} AS {}", quoted(name)) } else { column.clone() });
+
+            let earlier = self.earlier.names.get(name).into_iter().flatten();
+            let earlier: Vec<_> = earlier.map(|name| self.stored_name(name)).collect();
+            if !earlier.is_empty() {
+                parts.renames.push(format!("coalesce({column}, {}) AS {column}", list(&earlier)));
+            }
+
+            // Files that lack a column of the key must fail the query, which would take all their rows for one.
+            if !self.key.contains(name) || !earlier.is_empty() {
+                parts.optional.push(stored.clone());
+            }
+            parts.optional.extend(earlier);
+
+            if self.record_key.contains(name) {
+                parts.key.push(stored.clone());
+            }
+            parts.columns.push(stored);
         }
 
-        let selected = selected.join(", ");
-        if key.is_empty() {
-            return rows_without_key(&selected, changes, &others);
-        }
-
-        // Files that lack a column of the key must fail the query, which would take all their rows for one.
-        let changes = with_columns(changes, &others);
-        format!(
-            "SELECT {selected}
-FROM {changes}
-QUALIFY row_number() OVER (PARTITION BY {} ORDER BY __offset DESC) = 1 AND __op <> 'd'
-    AND {AFTER_TRUNCATION}",
-            list(&key)
-        )
+        if self.key.is_empty() { parts.rows_without_key(changes) } else { parts.rows_by_key(changes) }
     }
 }
 
@@ -163,26 +176,81 @@ fn definitions(columns: &[Column]) -> Vec<u64> {
     columns.iter().map(add).collect()
 }
 
-/// Counts how often each distinct row was added and removed. It fails instead of keeping a removed row.
-fn rows_without_key(selected: &str, changes: &str, columns: &[String]) -> String {
-    let count = unused_name("__count", columns);
-    let missing = nulls(columns);
-    let columns = list(columns);
+/// The parts of a query. Columns have their stored names.
+#[derive(Default)]
+struct Parts {
+    /// The expressions of its result.
+    selected: Vec<String>,
+    columns: Vec<String>,
+    /// The key of the records.
+    key: Vec<String>,
+    /// The present and earlier columns that all files may lack.
+    optional: Vec<String>,
+    /// The expressions that give columns the values of their earlier names.
+    renames: Vec<String>,
+}
 
-    format!(
-        "WITH changes AS (
+impl Parts {
+    fn renamed(&self, relation: String) -> String {
+        if self.renames.is_empty() {
+            return relation;
+        }
+        format!("(SELECT * REPLACE ({}) FROM {relation})", self.renames.join(", "))
+    }
+
+    fn rows_by_key(&self, changes: &str) -> String {
+        format!(
+            "SELECT {}
+FROM {}
+QUALIFY row_number() OVER (PARTITION BY {} ORDER BY __offset DESC) = 1 AND __op <> 'd'
+    AND {AFTER_TRUNCATION}",
+            self.selected.join(", "),
+            self.renamed(with_columns(changes, &self.optional)),
+            list(&self.key)
+        )
+    }
+
+    /// Counts how often each distinct row was added and removed. It fails instead of keeping a removed row.
+    fn rows_without_key(&self, changes: &str) -> String {
+        let count = unused_name("__count", &self.optional);
+        let missing = nulls(&self.optional);
+        let columns = list(&self.columns);
+        let selected = self.selected.join(", ");
+        let images = self.renamed(self.images(&count));
+
+        format!(
+            "WITH changes AS (
   SELECT DISTINCT ON (__offset) * FROM (
     FROM {changes}
     UNION ALL BY NAME SELECT {missing}, {{__op: ''}} AS {OLD_ROW} WHERE false)
   QUALIFY {AFTER_TRUNCATION}),
 versions AS (
-  SELECT {columns}, sum({count})::bigint AS {count} FROM (
-    SELECT {columns}, if(__op = 'd', -1, 1) AS {count} FROM changes
-    UNION ALL BY NAME SELECT {OLD_ROW}.*, -1 AS {count} FROM changes WHERE __op = 'u')
+  SELECT {columns}, sum({count})::bigint AS {count} FROM {images}
   GROUP BY ALL)
 SELECT {selected} FROM (
   SELECT * REPLACE (
     unnest(range(if({count} >= 0, {count}, error('A removed row matches no earlier one.')))) AS {count})
   FROM versions)"
-    )
+        )
+    }
+
+    /// The relation of the rows that `changes` add and remove, with 1 or -1 in the column `count`.
+    fn images(&self, count: &str) -> String {
+        let own = format!("SELECT {}, if(__op = 'd', -1, 1) AS {count} FROM changes", list(&self.optional));
+        let old = format!("SELECT {OLD_ROW}.*, -1 AS {count} FROM changes WHERE __op = 'u'");
+        if self.key.is_empty() {
+            return format!("(\n    {own}\n    UNION ALL BY NAME {old})");
+        }
+
+        // Up to 0.3.0, no truncation followed when a key became nullable. The updates until then have no old rows.
+        let key = list(&self.key);
+        let values: Vec<_> = self.key.iter().map(|name| format!("{} IS NOT NULL", quoted(name))).collect();
+        let is_by_key = format!("__op = 'u' AND {OLD_ROW} IS NULL AND {}", values.join(" AND "));
+        format!(
+            "(
+    {own}
+    QUALIFY lead({is_by_key}) OVER (PARTITION BY {key} ORDER BY __offset) IS NOT TRUE
+    UNION ALL BY NAME {old} AND NOT ({is_by_key}))"
+        )
+    }
 }

@@ -93,7 +93,7 @@ impl<'a> Change<'a> {
                 None
             }
             Self::Truncate => {
-                capture.output.truncate(table, moment);
+                capture.output.truncate(table, moment, Some(moment.lsn));
                 return Ok(());
             }
         };
@@ -107,6 +107,9 @@ impl<'a> Change<'a> {
         // An update has several events only if it changes the key.
         if matches!(self, Self::Update(..)) && batch.records.len() > records + 1 {
             capture.output.note(&table.id, StreamEvent::KeyUpdated);
+        }
+        if table.is_partitioned && !matches!(self, Self::Insert(_)) {
+            capture.output.note_partition_row(&table.id);
         }
         if is_later_value {
             capture.output.note(&table.id, StreamEvent::LaterValue);

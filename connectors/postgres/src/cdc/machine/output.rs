@@ -121,11 +121,13 @@ impl Output {
         self.batch.grow(bytes + ROW_OVERHEAD);
     }
 
-    /// Adds a truncation, unless the configuration skips those, and tells the table's history.
-    pub(super) fn truncate(&mut self, table: &Table, moment: &Moment) {
+    /// Adds a truncation, unless the configuration skips those, and tells the table's history. One that precedes a read
+    /// has no `position`.
+    pub(super) fn truncate(&mut self, table: &Table, moment: &Moment, position: Option<u64>) {
         self.emitter.truncate(table, moment, &mut self.batch);
 
-        let event = if self.emitter.skips("t") { StreamEvent::SkippedTruncation } else { StreamEvent::Truncated };
+        let event =
+            if self.emitter.skips("t") { StreamEvent::SkippedTruncation } else { StreamEvent::Truncated { position } };
         self.note(&table.id, event);
     }
 
@@ -147,6 +149,15 @@ impl Output {
     /// Reports what only the stream shows about a table.
     pub(crate) fn note(&mut self, table: &TableId, event: StreamEvent) {
         self.notices.push(Notice::Table(table.clone(), event));
+    }
+
+    /// Reports an update or a delete in a partitioned table, once for consecutive rows.
+    pub(super) fn note_partition_row(&mut self, table: &TableId) {
+        let is_noted =
+            matches!(self.notices.last(), Some(Notice::Table(last, StreamEvent::PartitionRowChanged)) if last == table);
+        if self.is_change_log && !is_noted {
+            self.note(table, StreamEvent::PartitionRowChanged);
+        }
     }
 
     /// Whether [`Self::bad_row`] fails.

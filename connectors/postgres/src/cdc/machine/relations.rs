@@ -22,7 +22,7 @@ use crate::{
     table::{RowError, Table, with_text_for},
 };
 use levada_connector_api::Bytes;
-use levada_table_sync::StreamEvent;
+use levada_table_sync::{Fact, StreamEvent};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// Time between two snapshots of step 2.
@@ -58,6 +58,8 @@ pub(super) struct Relations {
     /// What the plans of the captured tables were built from.
     sources: HashMap<u32, (Relation, Option<TableInfo>)>,
     lookup: Option<Lookup>,
+    /// The OIDs of the last two announcements since the last change.
+    last_announced: [Option<u32>; 2],
     /// The last snapshot of step 2, and its time. It also sees the rest of a backlog.
     snapshot: Option<(DatabaseSnapshot, Duration)>,
 }
@@ -67,6 +69,20 @@ impl Relations {
     pub(super) fn table(&self, oid: u32) -> Result<Option<Arc<Table>>> {
         let table = self.tables.get(&oid).cloned();
         table.ok_or_else(|| Error::Protocol("a row of a table that it did not announce".to_owned()))
+    }
+
+    /// Takes a change of a table. Before a partition's first row, the server announces its table and then the partition,
+    /// which may be dropped before any scan sees it.
+    pub(super) fn note_partition(&mut self, capture: &mut Capture, oid: u32, is_row: bool) {
+        if let [Some(root), Some(partition)] = std::mem::take(&mut self.last_announced)
+            && is_row
+            && root == oid
+            && partition != oid
+            && let Some(Some(table)) = self.tables.get(&oid)
+            && table.is_partitioned
+        {
+            capture.output.note(&table.id, StreamEvent::Written(vec![Fact::Partition(partition.into())]));
+        }
     }
 
     /// Whether a table is being looked up.
@@ -83,6 +99,8 @@ impl Relations {
         commits: &PendingCommits,
         now: Now,
     ) -> Option<Command> {
+        self.last_announced = [self.last_announced[1], Some(relation.oid)];
+
         let (oid, is_captured) = (relation.oid, capture.planner.captures(&relation));
         let xid = xid.filter(|xid| !self.is_visible(*xid, commits, now));
         self.lookup = Some(Lookup { relation, xid, since: None, row: None });
@@ -213,8 +231,10 @@ impl Relations {
                 capture.output.warn(warning);
             }
             capture.ledger.members.use_name(&table.id.to_string());
-            let fields = (0..table.value_schema.fields.len()).map(|field| table.field_column(field).to_owned());
-            capture.output.note(&table.id, StreamEvent::Columns(fields.collect()));
+
+            // The key is partly the catalog's, so it is unknown for a dropped table. A partition's is not its table's.
+            let key = info.as_ref().filter(|info| info.id == table.id).map(|_| table.written_key());
+            capture.output.note(&table.id, StreamEvent::Written(table.written_columns().chain(key).collect()));
             capture.table_schemas.announce(relation, info);
         }
         self.tables.insert(oid, Some(Arc::new(table)));

@@ -221,7 +221,7 @@ impl Snapshot {
         if capture.ledger.members.take_truncation(&info.id.to_string()) {
             let (output, moment) = (&mut capture.output, Moment { micros: time.micros(), ..self.moment.clone() });
             output.emitter.set_time(time.0);
-            output.truncate(&table, &moment);
+            output.truncate(&table, &moment, None);
         }
         let filter = self.filters.remove(&info.oid);
         let check = SnapshotCommand::Check(Box::new(TablePlan::new(info, table, filter, &capture.planner)));

@@ -295,6 +295,7 @@ impl Stream {
     fn change(&mut self, lsn: u64, owner: &Bytes, oid: u32, change: Change<'_>) -> Result<()> {
         self.change_count += 1;
         let (table, capture) = (self.table(oid)?, &mut self.capture);
+        self.relations.note_partition(capture, oid, !matches!(change, Change::Truncate));
         let (xid, commit) = self.transactions.open.as_ref().map(|open| (open.xid, open.commit)).unzip();
         if table
             .as_ref()

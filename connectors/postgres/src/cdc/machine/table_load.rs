@@ -103,7 +103,7 @@ impl TableLoad {
         let adds_to_events = self.division.is_some() && ledger.members.load(oid) == Some(&Load::First);
         if may_have_rows && !adds_to_events {
             if !output.emitter.skips("t") {
-                output.truncate(&plan.source.table, &plan.moment);
+                output.truncate(&plan.source.table, &plan.moment, None);
             }
             streamed_keys.watch(name);
         }

@@ -7,6 +7,7 @@ const limit = (one, maxDeletes) => maxDeletes ? `up to ${maxDeletes}` : one.has_
 /** Who receives the rows, and what happens to each copy. */
 const effects = (plan, maxDeletes) => [
   ...plan.tables.flatMap(one => [`${one.table}: all rows are read again.`,
+    ...(one.hides_archive ? ["This ends its archive: queries will no longer return the rows of its dropped partitions."] : []),
     ...one.sinks.map(({ sink }) => `Sink ${sink}: rows that the source lacks are deleted, ${limit(one, maxDeletes)}.`),
     ...one.other_sinks.map(sink => one.reloaded_sinks?.includes(sink)
       ? `Sink ${sink} gets a truncation, and then the rows.`

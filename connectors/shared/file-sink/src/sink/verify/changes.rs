@@ -130,8 +130,8 @@ impl<'a> StoredChanges<'a> {
     pub fn finish(self, added: &AddedColumns) -> Result<()> {
         if self.last_update_without_old_row > self.last_truncation {
             return Err(ConnectorError::config(format!(
-                "it has no key, and an update in its files lacks {}; set transforms.changes.keyless.old.rows=true, \
-                 and run `levada resync`",
+                "it has no key, and an update in its files lacks {}; give the table and its partitions REPLICA IDENTITY \
+                 FULL in PostgreSQL, set transforms.changes.keyless.old.rows=true, and run `levada resync`",
                 added.old_row
             )));
         }

@@ -1,0 +1,82 @@
+//! Keeps a history in step with what its change log contains, as opposed to what the catalog shows.
+
+use super::{History, MAX_CHANGES};
+use crate::{
+    change::{Certainty::Likely, Change, MISMATCHED},
+    earlier_files::unfollowed_renames,
+    identity::Table,
+    type_rules::TypeRules,
+};
+
+impl History {
+    /// Notes that a query must skip the files before the last truncation.
+    pub(super) fn redefine(&mut self, keeps_key: bool) {
+        self.is_only_retyped = keeps_key && (self.is_only_retyped || !self.is_redefined);
+        self.is_redefined = true;
+    }
+
+    /// Takes a truncation, and returns whether that changes anything.
+    pub(super) fn truncate(&mut self, position: Option<u64>) -> bool {
+        // A partition may have been filled and dropped after a statement that is older than the scan (invariant 15).
+        let ends_archive = self.has_archive && position.is_none_or(|position| position >= self.archived_at);
+        if ends_archive {
+            self.has_archive = false;
+            self.archived_at = 0;
+        }
+
+        // After a statement in a backlog, the requested repairs are still due.
+        let ends_repairs = position.is_none() && self.written.truncate();
+        ends_archive || ends_repairs
+    }
+
+    /// The changes that only the events since the last scan show, given the `table` of the next one.
+    pub(super) fn compare_events(&mut self, table: &Table, reloads_new: bool, types: TypeRules) -> Vec<Change> {
+        let before = self.identity.as_ref();
+        let mismatch = self.written.compare(before, table, types);
+        let is_reloaded = reloads_new && before.is_none_or(|before| before.id != table.id);
+
+        // The stream does not show a partition's replica identity, and may be ahead of the scan or behind it.
+        let has_unidentified_rows = match (before.is_some_and(Table::lacks_old_values), table.lacks_old_values()) {
+            (false, true) => self.has_changed_rows,
+            (true, false) => true,
+            _ => false,
+        };
+
+        let mut changes = Vec::new();
+        if mismatch.has_other_key {
+            changes.push(Change::new(Likely, MISMATCHED, "its events had another key for a while"));
+        }
+        if !is_reloaded {
+            let retyped = |name| Change::new(Likely, MISMATCHED, format!("column {name} had another type for a while"));
+            changes.extend(mismatch.retyped.as_ref().map(retyped));
+            changes.extend(mismatch.has_lost_partition.then(Change::detached_partition));
+            changes.extend(has_unidentified_rows.then(Change::unidentified_rows));
+        }
+
+        // Readers unite the old rows of a table without a key as a whole, including its former columns.
+        let has_other_rows = table.row_key().is_empty() && !mismatch.lost_columns.is_empty();
+        if mismatch.has_other_key || mismatch.retyped.is_some() || has_other_rows {
+            self.redefine(!mismatch.has_other_key);
+        }
+        self.former.extend(mismatch.lost_columns);
+        changes
+    }
+
+    /// Follows a migration to `table`. Returns the notices about archived values that a query cannot find.
+    pub(super) fn follow_earlier_files(&mut self, table: &Table, archives: bool, types: TypeRules) -> Vec<Change> {
+        let Some(before) = &self.identity else { return Vec::new() };
+        let mut notices = Vec::new();
+
+        if before.log.is_none() && table.log.is_some() {
+            self.earlier.upgrade(before, &self.changes, self.changes.len() >= MAX_CHANGES, types);
+            notices = unfollowed_renames(before, &self.changes);
+        }
+        self.earlier.follow_types(before, table, self.has_archive, types);
+
+        // The first partition may be dropped before its rows are sent under a new name.
+        if archives {
+            notices.extend(self.earlier.follow_names(before, table, &self.former, types));
+        }
+        if self.has_archive { notices } else { Vec::new() }
+    }
+}

@@ -1,0 +1,148 @@
+//! Change logs whose events differ from what the scans show.
+
+use super::*;
+use crate::{
+    LogDetails,
+    LogRepair::{self, Compare, Reload},
+    change::Certainty::Likely,
+    history::History,
+};
+
+/// A source with `preset=changes` and one table.
+struct Log {
+    source: Source,
+    archives: bool,
+}
+
+impl Log {
+    fn of(table: Table, archives: bool) -> Self {
+        let mut log = Self { source: Source::default(), archives };
+        log.scan(table);
+        log
+    }
+
+    fn scan(&mut self, table: Table) {
+        change_log(&mut self.source, self.archives, observing(Scan { position: 50, ..scan(&[("t", table)]) }));
+    }
+
+    fn stream(&mut self, event: StreamEvent) {
+        change_log(&mut self.source, self.archives, |histories| _ = histories.streamed("t", event, 100));
+    }
+
+    fn history(&self) -> History {
+        serde_json::from_value(self.source.offsets["t"].clone().into()).unwrap()
+    }
+
+    fn repair(&self) -> Option<LogRepair> {
+        self.history()
+            .changes
+            .iter()
+            .filter(|change| change.certainty >= Likely)
+            .filter_map(|change| change.log_repair)
+            .max()
+    }
+}
+
+fn detailed(edit: impl FnOnce(&mut LogDetails)) -> Table {
+    let mut log = LogDetails { highest_column: 3, ..LogDetails::default() };
+    edit(&mut log);
+    Table { log: Some(log), ..table() }
+}
+
+fn archive() -> Log {
+    let mut log = Log::of(migrated(|table| table.files.extend([(5, 50)])), true);
+    log.scan(table());
+    log
+}
+
+#[test]
+fn what_is_undone_between_two_scans_is_repaired() {
+    for (fact, expected) in [
+        (Fact::Column("a".to_owned(), (23, 0)), None),
+        (Fact::Column("a".to_owned(), (25, 0)), Some(Reload)),
+        (Fact::Key(["id".to_owned()].into()), None),
+        (Fact::Key(BTreeSet::new()), Some(Reload)),
+        (Fact::Partition(9), Some(Compare)),
+    ] {
+        let mut log = Log::of(table(), false);
+        log.stream(StreamEvent::Written(vec![fact.clone()]));
+        log.scan(table());
+
+        assert_eq!(log.repair(), expected, "{fact:?}");
+        assert_eq!(log.history().is_redefined, expected == Some(Reload), "{fact:?}");
+    }
+}
+
+#[test]
+fn a_type_without_a_rewrite_is_replaced_once_despite_a_backlog() {
+    let retyped = || migrated(|table| table.columns[1].type_modifier = -1);
+    let mut log = Log::of(table(), false);
+    log.scan(retyped());
+    assert_eq!(log.repair(), Some(Reload));
+
+    log.stream(announce(&["a"]));
+    log.scan(retyped());
+    assert_eq!(log.source.changes("t"), ["likely type a"]);
+
+    log.stream(StreamEvent::Truncated { position: None });
+    log.stream(announce(&["a"]));
+    log.scan(retyped());
+    assert_eq!(log.source.changes("t"), ["likely type a", "likely mismatched"]);
+}
+
+#[test]
+fn a_nullable_key_is_a_change_except_at_the_upgrade() {
+    for (before, expected) in [(table(), None), (detailed(|_| {}), Some(Reload))] {
+        let mut log = Log::of(before, false);
+        log.scan(detailed(|log| log.is_key_nullable = true));
+
+        assert_eq!(log.repair(), expected);
+        assert!(log.history().identity.unwrap().row_key().is_empty());
+    }
+}
+
+#[test]
+fn a_key_or_a_column_that_was_added_twice_is_compared() {
+    let mut with_column = detailed(|log| log.highest_column = 5);
+    with_column.columns.push(column(5, "c"));
+
+    for after in [with_column, detailed(|log| log.key_id = Some(2))] {
+        let mut log = Log::of(detailed(|_| {}), false);
+        log.scan(after);
+        assert_eq!(log.repair(), Some(Compare));
+    }
+}
+
+#[test]
+fn a_partition_without_old_values_needs_a_repair_only_once_a_row_changes() {
+    let mut log = Log::of(table(), false);
+    log.scan(detailed(|log| log.lacks_old_values = true));
+    assert_eq!(log.repair(), None);
+
+    log.stream(StreamEvent::PartitionRowChanged);
+    assert_eq!(log.source.changes("t"), ["likely unidentified!"]);
+}
+
+#[test]
+fn a_truncation_before_the_drop_keeps_the_archive() {
+    for (position, is_kept) in [(49, true), (50, false)] {
+        let mut log = archive();
+        log.stream(StreamEvent::Truncated { position: Some(position) });
+        assert_eq!(log.history().has_archive, is_kept);
+    }
+}
+
+#[test]
+fn an_archive_follows_a_renamed_column_until_its_name_is_reused() {
+    let named = |name: &str| migrated(|table| table.columns[1] = column(2, name));
+    let mut log = archive();
+    log.scan(named("x"));
+    log.scan(named("y"));
+    assert_eq!(log.history().earlier.names["y"], ["a", "x"]);
+
+    let mut reused = named("y");
+    reused.columns.push(column(4, "a"));
+    log.scan(reused);
+    assert!(log.history().earlier.names.is_empty());
+    assert!(log.source.changes("t").contains(&"notice archived y".to_owned()));
+}
