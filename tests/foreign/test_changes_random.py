@@ -3,6 +3,9 @@
 After each step, the test waits only until the sink is HEALTHY and says that it is complete. The files must then give
 the rows at once. While it waits, it queries the files, which must not lack a row. Each step says how many rows it may
 cause to be written again, and whether a truncation may precede them. `LEVADA_TEST_SEED` selects another long run.
+
+A second run has random keys and types on both databases, and reads the printed views. `LEVADA_TEST_SEEDS` is the number
+of its seeds.
 """
 import math
 import os
@@ -23,11 +26,13 @@ import connect
 import levada
 import postgres
 from change_files import QUERY, download, eventually
-from test_changes import FILES, pg, source  # noqa: F401
+from random_tables import KEYS, RandomTable
+from test_changes import FILES, database, pg, source  # noqa: F401
 from test_changes_repairs import RETENTION, expire
 from test_data_health import health, problems
 from test_restore import Site, checked, cli, site  # noqa: F401
 from test_s3 import bucket, store  # noqa: F401
+from view_oracle import Lake
 
 TABLES = ["a", "b", "c"]
 PARTITIONED = "c"
@@ -35,6 +40,7 @@ PARTITIONED = "c"
 PARTITION_IDS = 10_000
 PARTITION_ROWS = 10
 SEED = int(os.environ.get("LEVADA_TEST_SEED", "1"))
+SEEDS = range(SEED, SEED + int(os.environ.get("LEVADA_TEST_SEEDS", "1")))
 
 
 class Directory:
@@ -70,7 +76,8 @@ class Bucket:
 class Run:
     """The pipeline, and what its files had at the last check."""
 
-    def __init__(self, nodes: Site, database: postgres.Server, target: Directory | Bucket, workers: Any, seed: int):
+    def __init__(self, nodes: Site, database: postgres.Server,  # noqa: F811
+                 target: Directory | Bucket, workers: Any, seed: int):
         self.site = nodes
         self.database = database
         self.target = target
@@ -450,3 +457,65 @@ def test_complete_files_give_the_rows_and_keep_their_history(
         if index >= unchecked:
             run.check()
             run.check_rows_written_again()
+
+
+def migrate_while_running(lake: Lake, tables: list[RandomTable]) -> None:
+    for table in tables:
+        statements = ";\n".join(table.write() + table.migrate())
+        print(statements, flush=True)
+        lake.database.sql(statements)
+
+
+def migrate_after_crash(lake: Lake, tables: list[RandomTable]) -> None:
+    lake.node.kill9()
+    migrate_while_running(lake, tables)
+    lake.node.start()
+
+
+def migrate_after_retention(lake: Lake, tables: list[RandomTable]) -> None:
+    for table in tables[:2]:
+        expire(lake.node, f"shop.{table.table}")
+    migrate_while_running(lake, tables)
+
+
+def expire_files(lake: Lake, tables: list[RandomTable]) -> None:
+    """A lifecycle rule leaves only the newest file. The view is whole or fails, and its remedy works."""
+    table = tables[0]
+    lake.database.sql(table.insert())
+    lake.wait()
+    for file in sorted(lake.node.directory.glob(f"lake/shop.{table.table}/*.parquet"))[:-1]:
+        file.unlink()
+
+    with pytest.raises(duckdb.Error, match="levada resync"), lake.reader() as sql:
+        lake.compare(sql, table.name)
+    lake.run("resync", "shop", table.table, "--yes")
+
+
+Round = Callable[[Lake, list[RandomTable]], None]
+ROUNDS: list[Round] = [migrate_while_running, migrate_after_crash, migrate_after_retention, expire_files]
+
+
+@pytest.mark.parametrize(("database", "rounds", "seed"), [
+    pytest.param("postgres", ROUNDS[:1], 0, id="short"),
+    *(pytest.param(kind, ROUNDS, seed, id=f"{kind}-{seed}", marks=SLOW)
+      for seed in SEEDS for kind in ("postgres", "mariadb")),
+], indirect=["database"])
+def test_views_equal_tables_with_random_keys_and_types(
+    daemons: Any, database: Any, rounds: list[Round], seed: int,  # noqa: F811
+) -> None:
+    dice = random.Random(seed)
+    is_postgres = isinstance(database, postgres.Server)
+    if not is_postgres:
+        database.sql("SET GLOBAL time_zone = '+00:00'")
+
+    tables = [RandomTable(f"t{index}", key, is_postgres, dice) for index, key in enumerate(KEYS)]
+    for table in tables:
+        database.sql("; ".join(table.create()))
+    lake = Lake(daemons([RETENTION]), database)
+    lake.wait()
+
+    for step in dice.sample(rounds, len(rounds)):
+        print(f"seed {seed}: {step.__name__}", flush=True)
+        step(lake, dice.sample(tables, len(tables)))
+        lake.check(*(table.name for table in tables))
+    lake.run("verify", "lake")
