@@ -11,6 +11,12 @@ use levada_transforms::aliases;
 /// The alias of the transform that `preset=changes` gives a sink.
 const PRESET_ALIAS: &str = "changes";
 
+/// Whether a setting only gives the tables without a key their old rows, as the preset does. A remedy for one such table
+/// sets it, which must not affect the others.
+pub(super) fn adds_old_rows(key: &str, value: &str) -> bool {
+    key == format!("transforms.{PRESET_ALIAS}.keyless.old.rows") && value.trim().eq_ignore_ascii_case("true")
+}
+
 /// The transforms that a user has given a connector.
 pub(crate) struct Chain {
     routers: Routers,
@@ -32,7 +38,8 @@ impl Chain {
 
         if connector.kind == ConnectorKind::Sink && connector.has_preset(PresetKind::Changes) {
             let prefix = format!("transforms.{PRESET_ALIAS}.");
-            keeps_preset = !is_off && !stored.keys().any(|key| key.starts_with(&prefix));
+            keeps_preset =
+                !is_off && stored.iter().all(|(key, value)| !key.starts_with(&prefix) || adds_old_rows(key, value));
             own.retain(|alias| *alias != PRESET_ALIAS);
         }
 

@@ -1,6 +1,6 @@
 //! Whether a source sends all that a sink with `preset=changes` needs. Pure.
 
-use super::profile::Profile;
+use super::{chain::adds_old_rows, profile::Profile};
 use crate::{
     guesses::FORMAT_KEYS,
     kinds::{INCOMPLETE_CHANGES, MIXED_FORMATS},
@@ -13,7 +13,8 @@ use levada_table_sync::TableRecord;
 /// affected tables are unknown, so only a user decides to read them all.
 pub(crate) fn mixed_formats(before: &Profile, after: &Profile, source: &str) -> Option<Diagnostic> {
     let shapes_rows = |key: &str| FORMAT_KEYS.contains(&key) || key.starts_with("transforms.");
-    let mut keys = before.stored.keys().chain(after.stored.keys());
+    let is_harmless = |key: &str| after.stored.get(key).is_some_and(|value| adds_old_rows(key, value));
+    let mut keys = before.stored.keys().chain(after.stored.keys()).filter(|key| !is_harmless(key));
     let key = keys.find(|key| shapes_rows(key) && before.stored.get(*key) != after.stored.get(*key))?;
 
     let text = format!("{key} of {} has changed, so earlier rows may have other columns, types or values", after.name);

@@ -2,6 +2,7 @@
 
 use super::{
     ADDED, FileFormat, FolderFormat, LogQuery, Query,
+    conversion::SCHEMA_COLUMNS,
     links::{missing_files, unless_missing},
     sql::{distinct, list, literal, quoted, unused_name, with_columns},
 };
@@ -56,18 +57,26 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         let stored = table.stored_names();
         let empty = [stored.as_slice(), &ADDED.map(str::to_owned)].concat();
 
+        let is_parquet = self.format == FolderFormat::Files(FileFormat::Parquet);
+        let conversions = if is_parquet { table.conversions() } else { None };
         let format = match self.format {
-            FolderFormat::Files(format) if table.is_redefined => format,
+            FolderFormat::Files(format) if table.is_redefined || conversions.is_some() => format,
             _ => return self.whole_table(table, &self.relation(&empty)),
         };
 
         // DuckDB cannot unite all types with those of earlier files, and a view cannot choose its own files.
         let files = format!("{} files", self.label);
         let has_file_name = stored.iter().chain(&table.former).any(|name| name.eq_ignore_ascii_case(FILE_NAME));
-        let latest = self.since_truncation(format, &format!("getvariable({})", literal(&files)), has_file_name);
+        let value = format!("getvariable({})", literal(&files));
+        let latest = self.since_truncation(format, &value, has_file_name, conversions.is_some());
         let mut query = self.whole_table(table, &self.unless_empty(latest, &empty));
 
         query.variables.push(set_variable(&files, &self.latest_files(format, &stored)));
+        if let Some(conversions) = conversions {
+            let schemas =
+                self.unless_empty(format!("parquet_schema({value}.latest)"), &SCHEMA_COLUMNS.map(str::to_owned));
+            query.variables.push(set_variable(&files, &conversions.plan(&value, &schemas)));
+        }
         Query { has_fixed_files: true, ..query }
     }
 
@@ -142,10 +151,11 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
     }
 
     /// The records of the `files` that [`Self::latest_files`] has found, and those of later files. It fails rather than
-    /// omit a later file that it cannot read.
-    fn since_truncation(self, format: FileFormat, files: &str, has_file_name: bool) -> String {
+    /// omit a later file that it cannot read. If it `converts`, the variable has the result of `Conversions::plan`.
+    fn since_truncation(self, format: FileFormat, files: &str, has_file_name: bool, converts: bool) -> String {
         let pattern = self.pattern();
-        let latest = read_all(format, &format!("{files}.latest"));
+        let latest =
+            if converts { format!("query({files}.read)") } else { read_all(format, &format!("{files}.latest")) };
         let is_later = |file: &str| format!("NOT list_contains({files}.known, {file})");
 
         if format == FileFormat::Json || has_file_name {
@@ -157,13 +167,19 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
             );
         }
 
+        let mut later =
+            format!("read_parquet([{files}.newest, {pattern}], filename = true, hive_partitioning = false)");
+        if converts {
+            later = format!("query({files}.projection || {})", literal(&format!(" FROM {later}")));
+        }
+
         // Without `union_by_name`, the first file decides the columns, and DuckDB would drop or convert others silently.
         let message = self.outdated("new files with other columns");
         format!(
             "(FROM (
     FROM {latest}
     UNION ALL BY NAME
-    FROM read_parquet([{files}.newest, {pattern}], filename = true, hive_partitioning = false)
+    FROM {later}
     WHERE {})
   WHERE (SELECT if(count(DISTINCT fields) = 1, true, error({message})) FROM (
     SELECT list_sort(list((name, type, converted_type, logical_type, scale)::varchar)) AS fields

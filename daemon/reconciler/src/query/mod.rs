@@ -1,5 +1,6 @@
 //! Generates the DuckDB queries that return a table's rows from a sink's files. Pure.
 
+mod conversion;
 mod folder;
 mod links;
 mod sql;

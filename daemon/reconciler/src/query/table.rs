@@ -2,6 +2,7 @@
 
 use super::{
     ADDED, FileFormat, FolderFormat, LogFolder,
+    conversion::Conversions,
     sql::{distinct, list, nulls, quoted, unused_name, with_columns},
 };
 use levada_connector_api::{Diagnostic, Remedy, SourceOffset};
@@ -134,6 +135,13 @@ impl LogQuery {
         let mut added = ADDED.into_iter().chain(self.key.is_empty().then_some(OLD_ROW));
         let is_taken = added.any(|added| added.eq_ignore_ascii_case(name.trim_end_matches('_')));
         if is_taken { format!("{name}_") } else { name.to_owned() }
+    }
+
+    /// `None` if no file can have a type that needs a conversion.
+    pub(super) fn conversions(&self) -> Option<Conversions> {
+        let columns = self.earlier.conversions.iter().map(|(name, conversion)| (self.stored_name(name), *conversion));
+        let columns: Vec<_> = columns.collect();
+        (!columns.is_empty()).then_some(Conversions { columns, has_old_rows: self.key.is_empty() })
     }
 
     /// The query for its rows, given the relation of its changes.
