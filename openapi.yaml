@@ -539,6 +539,7 @@ paths:
                 required: [defaults, fitting_preset, labelled_keys, secret_keys, findings]
                 properties:
                   defaults: {type: object, additionalProperties: {type: string}, description: What the preset and the worker supply for absent keys}
+                  profile: {$ref: "#/components/schemas/Profile"}
                   fitting_preset: {type: [string, "null"], description: The preset for a new connector of this class with these topics}
                   labelled_keys: {type: array, items: {type: string}, description: The connector's own keys that have a display name}
                   secret_keys: {type: array, items: {type: string}, description: The given keys whose values are or contain a secret}
@@ -1114,6 +1115,7 @@ paths:
                     description: for a sink, the sources that write one of its topics or declare that they will
                     type: array
                     items: {type: string}
+                  profile: {$ref: "#/components/schemas/Profile"}
                   preset_defaults:
                     description: the values that `preset` gives to the keys that `config` lacks
                     type: object
@@ -3586,6 +3588,24 @@ components:
     Config:
       type: object
       additionalProperties: {type: [string, "null"]}
+    Profile:
+      description: What a connector declares for its configuration. Its strings keep the placeholders of config providers
+      type: object
+      properties:
+        preset: {type: [string, "null"], enum: [mirror, changes, table, import, json, other, null]}
+        skips_truncations: {type: boolean}
+        imports_files: {type: boolean}
+        database:
+          description: that of a CDC source
+          type: [object, "null"]
+          properties: {host: {type: string}, port: {type: [integer, "null"]}, name: {type: [string, "null"]}}
+          additionalProperties: false
+        cdc_prefix: {type: [string, "null"]}
+        password_key: {type: [string, "null"]}
+        can_verify: {type: boolean}
+        offset_keys: {type: array, items: {type: string}, description: the keys whose change invalidates a source's offsets}
+        input_keys: {type: array, items: {type: string}, description: the keys whose change may invalidate them}
+      additionalProperties: false
     ConfigInput:
       type: object
       description: Numbers and booleans are converted to strings.

@@ -71,6 +71,8 @@ def test_a_script_needs_yes_only_to_end_the_rule_of_an_edit(shop):
     assert "! reveals data" in shop.cli.text("connectors", "diff", shop.files, code=4)
     assert "--yes" in shop.apply({}, code=2)
     assert "--yes" in shop.apply({}, "--prune", name="renamed", code=2)
+    respelled = {"database.hostname": "localhost", "topic.prefix": "renamed"}
+    assert "edit of its pipeline has hidden" in shop.apply(respelled, "--prune", name="renamed", code=2)
     shop.cli.refused("connectors", "rollback", "shop", code=2, words=["! reveals data", "--yes"])
     assert MASK in shop.stored()
 

@@ -3,10 +3,11 @@
 //! It also has the keys that must be known before a plugin runs. `cargo xtask tidy` keeps connectors' keys out of the daemon's
 //! other files. A new connector adds nothing here: it implements `declare`.
 
-use crate::preset::{self, PresetKind};
+use crate::preset_kind::PresetKind;
 use levada_connector_api::{CapturedDatabase, Config, ConnectorKind, Declaration, Preset, SourceInput};
 use levada_reconciler::FileFormat;
 use levada_table_sync::setup::url::for_display;
+use levada_telemetry::credentials;
 use levada_transforms::aliases;
 
 /// Keys that name the topic of a source's records, before its transforms.
@@ -63,6 +64,16 @@ pub const TLS_ENDINGS: [&str; 10] = [
 /// The keys under which a check reports a server that does not respond. The configuration was accepted earlier, so such an
 /// error more likely means an outage.
 pub const ADDRESS_KEYS: [&str; 2] = ["database.hostname", JDBC_URL];
+/// The keys with which a source may give a column another name in its events than in the database.
+pub(crate) const NAMING_KEYS: [&str; 2] = ["field.name.adjustment.mode", "column.propagate.source.type"];
+/// The prefixes of the masks that give different values the same result.
+pub(crate) const LOSSY_MASKS: [&str; 2] = ["column.mask.with.", "column.truncate.to."];
+/// The keys that distinguish the slots of sources whose plugin is missing. None is a secret. The class is omitted, so that a
+/// plugin that is installed later derives no name from keys that may be incomplete.
+pub const UNNAMED_SLOT_KEYS: [&str; 6] =
+    ["name", Preset::KEY, "database.hostname", "database.port", "database.dbname", "slot.name"];
+/// The keys of the password of a CDC source, and of a JDBC connector.
+pub const PASSWORD_KEYS: [&str; 2] = ["database.password", "connection.password"];
 /// The key of the JDBC connectors' URL.
 pub const JDBC_URL: &str = "connection.url";
 
@@ -190,10 +201,18 @@ fn has_class(config: &Config, words: &[&str]) -> bool {
     words.iter().any(|word| class.contains(word))
 }
 
+/// Whether a source's class is named like one of Levada's CDC sources.
+pub fn is_cdc_class(class: &str) -> bool {
+    let class = class.to_ascii_lowercase();
+    ["postgres", "mysql", "mariadb"].iter().any(|word| class.contains(word)) && !class.contains("query")
+}
+
 /// Levada's older libraries have verifiers without declaring them.
 fn can_verify(kind: ConnectorKind, config: &Config) -> bool {
     match kind {
-        ConnectorKind::Source => database(config).is_some() && has_class(config, &["postgres", "mysql", "mariadb"]),
+        ConnectorKind::Source => {
+            database(config).is_some() && value(config, &["connector.class"]).is_some_and(is_cdc_class)
+        }
         ConnectorKind::Sink => {
             let writes_change_files = Preset::Changes.is_selected(config)
                 && has_class(config, &["directorysink", "s3sink", "gcssink", "azureblob"]);
@@ -241,6 +260,25 @@ fn shared_topics(config: &Config, prefix: &str, delimiter: &str) -> Vec<String> 
     topics
 }
 
+/// The key of a connector's password: that of its database, or else its only secret.
+pub fn password_key(config: &Config, is_secret: impl Fn(&str, &str) -> bool) -> Option<&str> {
+    let [of_source, of_jdbc] = PASSWORD_KEYS;
+    if database(config).is_some() {
+        return Some(of_source);
+    }
+
+    // A password in the URL would remain, and a file has none.
+    if let Some(url) = config.get(JDBC_URL) {
+        let takes_key = !url.contains("sqlite:") && credentials::embedded(JDBC_URL, url).is_empty();
+        return takes_key.then_some(of_jdbc);
+    }
+
+    let is_named_so = |key: &str| ["password", "secret", "token"].iter().any(|word| key.contains(word));
+    let mut secrets = config.iter().filter(|(key, value)| is_named_so(key) && is_secret(key, value));
+    let (key, _) = secrets.next()?;
+    secrets.next().is_none().then_some(key.as_str())
+}
+
 /// Whether a sink infers the types of plain JSON. Its converter is chosen before the sink can be asked.
 pub(crate) fn infers_types(config: &Config) -> bool {
     is(config, &["schemaless.schema.infer"], "true")
@@ -261,7 +299,7 @@ fn cdc_prefix(config: &Config) -> Option<String> {
     let is_debezium = value(config, &["connector.class"]).is_some_and(|class| class.starts_with("io.debezium."));
     let captures = is_debezium || config.contains_key("database.hostname") || Preset::Changes.is_selected(config);
 
-    preset::setting(config, "topic.prefix").filter(|_| captures).map(|prefix| prefix.trim().to_owned())
+    value(config, &["topic.prefix", "database.server.name"]).filter(|_| captures).map(str::to_owned)
 }
 
 /// The keys of Confluent's, Aiven's and Debezium's JDBC sinks.

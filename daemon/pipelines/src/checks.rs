@@ -6,13 +6,13 @@ use crate::{
     error::{PipelineError, Result},
     v1::MirrorFinding,
 };
+use levada_connect::guesses::PASSWORD_KEYS;
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, Impact};
 use levada_table_sync::setup::survey::{SourceSurvey, TargetSurvey};
 use std::collections::BTreeMap;
 
 pub(crate) const SOURCE: &str = "source";
 pub(crate) const TARGET: &str = "target";
-pub(crate) const PASSWORD_KEYS: [&str; 2] = ["database.password", "connection.password"];
 /// The tables that a message names.
 pub(crate) const NAMED_TABLES: usize = 20;
 

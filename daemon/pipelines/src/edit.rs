@@ -2,7 +2,7 @@
 //! state, and one that was interrupted can be repeated.
 
 use crate::{
-    checks::{self, Concern, PASSWORD_KEYS, SOURCE, TARGET, error, warning},
+    checks::{self, Concern, SOURCE, TARGET, error, warning},
     context::Context,
     control::Command,
     databases::Databases,
@@ -19,6 +19,7 @@ use crate::{
 };
 use levada_connect::{
     control::{Cutover, EditedRules},
+    guesses,
     secret_keys::SecretKeys,
 };
 use levada_connector_api::Config;
@@ -27,7 +28,6 @@ use levada_table_sync::{
     setup::survey::{SourceSurvey, SourceTable, TargetTable},
     source::{Phase, TableCopy},
 };
-use levada_telemetry::credentials;
 use std::collections::{BTreeMap, BTreeSet};
 
 const RECREATE: &str = "To use another database, remove the pipeline, and create it again";
@@ -286,7 +286,7 @@ fn explicit_patches(cx: &Context, members: &Members, request: &PipelineEdit) -> 
     for (connector, password) in &request.passwords {
         let member = members.connectors().find(|member| member.name == *connector);
         let member = member.ok_or_else(|| not_a_member(members, connector))?;
-        let key = password_key(cx, &member.config).ok_or_else(|| {
+        let key = password_key(cx, member).ok_or_else(|| {
             PipelineError::invalid(format!("connector {connector} has no single password; set its keys by their names"))
         })?;
 
@@ -299,24 +299,12 @@ fn explicit_patches(cx: &Context, members: &Members, request: &PipelineEdit) -> 
     Ok(patches)
 }
 
-/// The key of a connector's password: that of its database, or else its only secret.
-pub(crate) fn password_key(cx: &Context, config: &Config) -> Option<String> {
-    let [of_source, of_jdbc] = PASSWORD_KEYS;
-    if config.contains_key("database.hostname") {
-        return Some(of_source.to_owned());
-    }
-
-    // A password in the URL would remain, and a file has none.
-    if let Some(url) = config.get("connection.url") {
-        let takes_key = !url.contains("sqlite:") && credentials::embedded("connection.url", url).is_empty();
-        return takes_key.then(|| of_jdbc.to_owned());
-    }
-
-    let declared = SecretKeys::of(&cx.herder.view().registry(), config);
-    let mut secrets: Vec<_> =
-        config.iter().filter(|(key, value)| declared.hides(key, value)).map(|(key, _)| key.clone()).collect();
-    secrets.retain(|key| ["password", "secret", "token"].iter().any(|word| key.contains(word)));
-    secrets.pop().filter(|_| secrets.is_empty())
+/// The key of a connector's password, if it has a single one.
+pub(crate) fn password_key(cx: &Context, member: &Member) -> Option<String> {
+    member.profile.password_key.clone().or_else(|| {
+        let secrets = SecretKeys::of(&cx.herder.view().registry(), &member.config);
+        guesses::password_key(&member.config, |key, value| secrets.hides(key, value)).map(str::to_owned)
+    })
 }
 
 async fn survey(cx: &Context, config: &Config) -> Result<SourceSurvey> {

@@ -8,7 +8,10 @@ use crate::{
     error::{PipelineError, Result, not_found, or_absent},
     v1::{ConnectorLeftovers, DeletedConnector, Problem},
 };
-use levada_connect::{control::DeletedConnectors, sink_task::SinkTaskOptions, store::Remains};
+use levada_connect::{
+    control::DeletedConnectors, guesses::UNNAMED_SLOT_KEYS, preset::spellings::HOST_KEY, sink_task::SinkTaskOptions,
+    store::Remains,
+};
 use levada_connector_api::{Config, Diagnostic, DiagnosticKind, ErrorKind, Preset, Remedy};
 use levada_env::{
     Instant,
@@ -29,11 +32,6 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const NAMED_TOPICS: usize = 3;
 
 const UNCHECKED: &str = ". The server was not asked, so the slot may already be gone";
-
-/// The keys that distinguish the slots of sources whose plugin is missing. None is a secret. The class is omitted, so that a
-/// plugin that is installed later derives no name from keys that may be incomplete.
-const UNNAMED_SLOT_KEYS: [&str; 6] = ["name", Preset::KEY, HOST, "database.port", "database.dbname", "slot.name"];
-const HOST: &str = "database.hostname";
 
 fn problem(report: &Diagnostic) -> Problem {
     Problem { dismissible: false, ..Problem::from(report) }
@@ -144,7 +142,7 @@ fn unnamed_slot_keys(config: &Config) -> Config {
 
 /// The report on a slot that no plugin of this worker can name.
 fn unnamed_slot_report(keys: &Config) -> Diagnostic {
-    let host = keys.get(HOST).map_or("its server", |host| host.trim());
+    let host = keys.get(HOST_KEY).map_or("its server", |host| host.trim());
     let text = format!(
         "replication slot of the source, if it has one, stays on {host} and can fill the server's disk. Its name is not \
          known, because a worker lacks or lacked the source's plugin"

@@ -6,7 +6,7 @@ use crate::{
     mirror_name::MirrorName,
     v1::PipelineKind,
 };
-use levada_connect::pipeline::Wiring;
+use levada_connect::{pipeline::Wiring, profile_summary::ProfileSummary};
 use levada_connector_api::{Config, Preset, Remedy};
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -17,6 +17,7 @@ pub struct Member {
     pub name: String,
     /// Its configuration as it is stored.
     pub(crate) config: Config,
+    pub(crate) profile: ProfileSummary,
     /// The other pipelines whose topics a sink reads.
     pub(crate) shared_with: Vec<String>,
     pub(crate) revision: String,
@@ -153,6 +154,7 @@ pub(crate) fn derive(
         let member = |connector: &Wiring| Member {
             name: connector.name.clone(),
             config: connector.config.clone(),
+            profile: connector.profile.clone(),
             shared_with: connector
                 .sources
                 .iter()
@@ -169,7 +171,7 @@ pub(crate) fn derive(
         let kind = match &source {
             _ if mirror.is_some() => PipelineKind::Mirror,
             Some(source) if is_cdc(&source.config) => PipelineKind::Database,
-            Some(source) if levada_connect::preset::imports_files(&source.config) => PipelineKind::Import,
+            Some(source) if source.profile.imports_files => PipelineKind::Import,
             _ => PipelineKind::Other,
         };
         Members {

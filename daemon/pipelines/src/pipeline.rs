@@ -82,7 +82,7 @@ pub fn settings<'a>(cx: &'a Context, name: &'a str) -> Pending<'a, Versioned<Pip
     Box::pin(async move {
         let members = Members::find(cx, name)?;
         let source = &members.existing_source()?.config;
-        let with_password = members.connectors().filter(|member| edit::password_key(cx, &member.config).is_some());
+        let with_password = members.connectors().filter(|member| edit::password_key(cx, member).is_some());
         let mut settings = PipelineSettings {
             name: members.name.clone(),
             has_tables: cx.databases().source(source).is_ok(),

@@ -6,13 +6,11 @@ use crate::{
     settings::{self, EXCLUDED_COLUMNS_KEY, EXCLUDED_TABLES_KEY, MASK_KEY, Patch, TABLES_KEY},
     v1::{ColumnState, PipelineEdit, TableChoice},
 };
-use levada_connect::preset::present_key;
+use levada_connect::preset::{present_key, spellings::COLUMNS_KEY};
 use levada_connector_api::{Config, config::nearest};
 use levada_java_compat::regex::{JavaRegex, Options, quote, split_list};
 use levada_table_sync::setup::survey::SourceTable;
 use std::collections::BTreeMap;
-
-const COLUMNS_KEY: &str = "column.include.list";
 
 pub(crate) fn is_changed_by(request: &PipelineEdit) -> bool {
     let PipelineEdit { add_tables, remove_tables, exclude_columns, mask_columns, reveal_columns, .. } = request;

@@ -2,7 +2,11 @@
 
 use crate::v1::MirrorSettings;
 pub(crate) use levada_connect::hiding::{hides, rules_beyond, selects, shown};
-use levada_connect::preset::present_key;
+pub(crate) use levada_connect::preset::spellings::{EXCLUDED_COLUMNS_KEY, EXCLUDED_TABLES_KEY, MASK_KEY, TABLES_KEY};
+use levada_connect::preset::{
+    present_key,
+    spellings::{MIRROR_ID_KEY, SLOT_KEY, TOPIC_PREFIX},
+};
 use levada_connector_api::{Config, ConnectorKind};
 use levada_java_compat::regex::split_list;
 use levada_table_sync::{
@@ -11,16 +15,12 @@ use levada_table_sync::{
 };
 use std::collections::BTreeMap;
 
-pub(crate) const TABLES_KEY: &str = "table.include.list";
-pub(crate) const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
-pub(crate) const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
-pub(crate) const MASK_KEY: &str = "column.mask.with.8.chars";
 /// The keys of the excluded tables, the excluded columns and the masked columns.
 pub const RULE_KEYS: [&str; 3] = [EXCLUDED_TABLES_KEY, EXCLUDED_COLUMNS_KEY, MASK_KEY];
 const VERIFY_KEY: &str = "verify.interval.ms";
 /// The keys that tie the two connectors, their topics and their slot to the mirror's name.
 const OWN_KEYS: [&str; 8] =
-    ["name", "connector.class", "preset", "topic.prefix", "slot.name", "topics", "topics.regex", "mirror.id"];
+    ["name", "connector.class", "preset", TOPIC_PREFIX, SLOT_KEY, "topics", "topics.regex", MIRROR_ID_KEY];
 
 /// Keys to set, or with `None` to remove.
 pub(crate) type Patch = BTreeMap<String, Option<String>>;

@@ -10,9 +10,9 @@ use crate::{
     v1::{Mirror, Pipeline, PipelineConnector, Problem, VerificationSummary},
 };
 use levada_connect::facts::RunState;
-use levada_connector_api::{Activity, Config, TableCondition, TableFault};
+use levada_connector_api::{Activity, TableCondition, TableFault};
 use levada_reconciler::{CopyFreshness, MirrorFacts, TableState, TableStatus};
-use levada_table_sync::{consistency::Applied, setup::url::for_display};
+use levada_table_sync::consistency::Applied;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The healths from worst to best.
@@ -264,30 +264,16 @@ fn connector(cx: &Context, members: &Members, member: &Member, health: Option<&H
     PipelineConnector {
         name: member.name.clone(),
         class: member.config.get("connector.class").cloned().unwrap_or_default(),
-        address: address(cx, &member.config),
+        address: address(cx, member),
         health: health.map(|health| health.state.clone()).unwrap_or_default(),
         lag: lags(cx, &member.name).map(own_lag),
         shared_with: member.shared_with.clone(),
     }
 }
 
-/// The keys that name a connector's bucket, each with the scheme of its cloud.
-const BUCKET_KEYS: [(&str, &str); 5] = [
-    ("s3.bucket.name", "s3"),
-    ("aws.s3.bucket.name", "s3"),
-    ("gcs.bucket.name", "gs"),
-    ("azblob.container.name", "az"),
-    ("azure.storage.container.name", "az"),
-];
-
-/// The database, bucket or directory of a connector, without credentials.
-pub(crate) fn address(cx: &Context, config: &Config) -> String {
-    let database = Some(cx.databases().address(config)).filter(|address| !address.is_empty());
-    let bucket =
-        || BUCKET_KEYS.iter().find_map(|(key, scheme)| Some(format!("{scheme}://{}", config.get(*key)?.trim())));
-    let path =
-        || ["path", "file", "input.path"].iter().find_map(|key| config.get(*key)).map(|path| for_display(path.trim()));
-    database.or_else(bucket).or_else(path).unwrap_or_default()
+/// Where a connector's data is, without credentials. A jar or an older library leaves that to its registered database.
+pub(crate) fn address(cx: &Context, member: &Member) -> String {
+    member.profile.address.clone().unwrap_or_else(|| cx.databases().address(&member.config))
 }
 
 async fn health(cx: &Context, connector: &str) -> Health {

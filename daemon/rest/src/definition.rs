@@ -32,6 +32,9 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
     if !defaults.is_empty() {
         definition["preset_defaults"] = json!(defaults);
     }
+    if let Some(profile) = rest.monitor.profiles.summary(name).await {
+        definition["profile"] = json!(profile);
+    }
     if definition["type"] == "sink" {
         definition["sources"] = json!(rest.monitor.profiles.known_sources(name));
     }

@@ -37,6 +37,7 @@ pub(crate) async fn describe(
 
     Ok(Json(DraftDescription {
         defaults,
+        profile: draft.profile,
         fitting_preset: draft.fitting_preset,
         labelled_keys: draft.labelled_keys,
         secret_keys: auth::secret_keys(&rest, &config),

@@ -1,9 +1,11 @@
 //! `cargo xtask tidy`: the rules that the compiler does not enforce.
 //!
 //! It checks file sizes, headers and names, calls to the operating system, cited invariants, import cycles, types that are
-//! implemented in many files, where tests lie, the catalogue of reports, the vocabulary, and what the development build relies on.
+//! implemented in many files, where tests lie, the catalogue of reports, connectors' keys in the daemon, the vocabulary,
+//! and what the development build relies on.
 
 mod catalogue;
+mod connector_keys;
 mod cycles;
 mod development_build;
 mod glossary;
@@ -38,6 +40,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         findings.extend(glossary::check_rust(file));
     }
     findings.extend(catalogue::check(root, &files)?);
+    findings.extend(connector_keys::check(&files));
     findings.extend(development_build::check(root, &files)?);
     findings.extend(invariants::check(root, &files)?);
     findings.extend(source::read_files(root, "md")?.iter().flat_map(glossary::check_markdown));

@@ -84,7 +84,7 @@ impl Connectors {
         target: Option<TargetState>,
     ) -> Result<ConnectorDescription, HerderError> {
         let (config, examined) = self.checked(name, config).await?;
-        let inherited = deleted::inherited_offsets(self.herder(), name, &config).await;
+        let inherited = deleted::inherited_offsets(self.herder(), name, examined.as_ref()).await;
 
         let saved = self.herder().insert(name, config, target).await?;
         deleted::note_inheritance(self.view(), name, inherited).await;
@@ -102,7 +102,7 @@ impl Connectors {
         // An outdated configuration may be invalid by now, which would hide the actual cause.
         expected.check(name, self.view().revision(name))?;
         let (config, examined) = self.checked(name, config).await?;
-        let inherited = deleted::inherited_offsets(self.herder(), name, &config).await;
+        let inherited = deleted::inherited_offsets(self.herder(), name, examined.as_ref()).await;
 
         let saved = self.herder().upsert(name, config, expected).await?;
         deleted::note_inheritance(self.view(), name, inherited).await;

@@ -2,11 +2,11 @@
 
 use crate::{
     herder::{HerderError, HerderHandle, View},
-    preset,
+    pipeline::End,
     store::Remains,
 };
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, SourceOffset};
+use levada_connector_api::SourceOffset;
 use levada_env::time::{self, Duration};
 use levada_reconciler::LogQuery;
 use levada_table_sync::TableRecord;
@@ -114,8 +114,8 @@ pub(super) async fn note_former_tables(herder: &HerderHandle, name: &str) -> Res
 }
 
 /// The number of offsets that a new import would inherit. It is read before the import can store its own.
-pub(super) async fn inherited_offsets(herder: &HerderHandle, name: &str, config: &Config) -> usize {
-    if !preset::imports_files(config) || herder.view.contains(name) {
+pub(super) async fn inherited_offsets(herder: &HerderHandle, name: &str, saved: Option<&End>) -> usize {
+    if !saved.is_some_and(|end| end.profile.summary.imports_files) || herder.view.contains(name) {
         return 0;
     }
 

@@ -6,6 +6,8 @@ use crate::{
     monitor::{Monitor, pipeline_checks},
     pipeline::{End, Topology},
     plugin::Plugin,
+    preset::PresetKind,
+    profile_summary::ProfileSummary,
     validate::{self, FindingList, RawConfig},
 };
 use levada_bus::BoxFuture;
@@ -23,6 +25,8 @@ pub struct Draft {
     pub labelled_keys: Vec<String>,
     /// The errors and warnings that need no connection.
     pub findings: FindingList,
+    /// What the connector declares. For an invalid configuration, it is a guess.
+    pub profile: ProfileSummary,
 }
 
 impl Draft {
@@ -36,7 +40,9 @@ impl Draft {
 
             let mut warnings = Vec::new();
             let mut fitting_preset = None;
+            let mut summary = ProfileSummary::default();
             if let Some(profile) = monitor.profiles.build(&written, is_valid).await {
+                summary.clone_from(&profile.summary);
                 let end = End::new(profile, Vec::new());
                 let candidates = candidates(&end, &monitor.profiles.topology());
                 let has_preset = |preset: &&str| !monitor.view().presets.keys_of(plugin, preset).is_empty();
@@ -49,7 +55,13 @@ impl Draft {
             let labelled = plugin.info.config_def.keys.iter().filter(|key| key.display_name != key.name);
             let labelled_keys = labelled.map(|key| key.name.clone()).collect();
             let defaults = defaults(monitor, Arc::clone(plugin), &written).await?;
-            Ok(Self { defaults, fitting_preset, labelled_keys, findings: validation.findings(&warnings) })
+            Ok(Self {
+                defaults,
+                fitting_preset,
+                labelled_keys,
+                findings: validation.findings(&warnings),
+                profile: summary,
+            })
         })
     }
 }
@@ -64,7 +76,7 @@ fn candidates(joining: &End, topology: &Topology) -> Vec<&'static str> {
     // Until a sink names its topics, it may be meant for any source.
     if connector.topics.is_empty() && connector.pattern.is_none() {
         let sends_changes =
-            |end: &End| end.profile.kind == ConnectorKind::Source && Preset::Changes.is_selected(&end.profile.stored);
+            |end: &End| end.profile.kind == ConnectorKind::Source && end.profile.has_preset(PresetKind::Changes);
         return if topology.all().into_iter().any(sends_changes) {
             vec![Preset::Changes.name(), keyed_rows::PRESET]
         } else {

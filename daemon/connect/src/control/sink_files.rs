@@ -2,16 +2,18 @@
 
 use crate::{
     config_provider::Resolved,
+    guesses::{LOSSY_MASKS, NAMING_KEYS},
     herder::HerderError,
     monitor::Monitor,
     pipeline::{Chain, Profile},
     plugin::Factory,
+    preset::PresetKind,
     sink_task::SinkTaskOptions,
     views::{Contents, TopicFolder, ViewScript},
 };
 use levada_bus::BoxFuture;
 use levada_connector_api::{
-    Config, ConnectorKind, Preset,
+    Config, ConnectorKind,
     inventory::{CompletedFile, Inventory, RecordOrigin, StoredTopic},
 };
 use levada_reconciler::{FolderFormat, LogQuery};
@@ -19,12 +21,8 @@ use levada_table_sync::TableRecord;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The keys with which a source may give a column another name in its events than in the database.
-const NAMING_KEYS: [&str; 2] = ["field.name.adjustment.mode", "column.propagate.source.type"];
 /// The `.*` of the presets does not match these, so a sink cannot restore the adjusted names of such a table or column.
 const LINE_BREAKS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
-/// The prefixes of the masks that give different values the same result.
-const LOSSY_MASKS: [&str; 2] = ["column.mask.with.", "column.truncate.to."];
 
 /// `GET /v1/connectors/{connector}/files`.
 #[derive(Debug, Serialize)]
@@ -258,12 +256,12 @@ fn keeps_name(source: &Profile, table: &str, column: &str) -> bool {
 }
 
 fn has_key(connector: &Profile, prefixes: &[&str]) -> bool {
-    connector.stored.keys().any(|key| prefixes.iter().any(|prefix| key.starts_with(prefix)))
+    connector.translated.keys().any(|key| prefixes.iter().any(|prefix| key.starts_with(prefix)))
 }
 
 /// What a sink writes for a table whose records have this `definition`.
 fn contents(source: &Profile, sink: &Profile, definition: Option<LogQuery>) -> Contents {
-    if Preset::Mirror.is_selected(&sink.stored) {
+    if sink.has_preset(PresetKind::Mirror) {
         return Contents::Rows(definition);
     }
 

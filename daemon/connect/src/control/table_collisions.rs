@@ -2,9 +2,11 @@
 //!
 //! What cannot be found out here is left to the tasks; see [`crate::topic_claims`].
 
-use crate::{herder::HerderError, monitor::Monitor, pipeline::Profile, plugin::Factory, topic_claims::Writer};
+use crate::{
+    herder::HerderError, monitor::Monitor, pipeline::Profile, plugin::Factory, preset::PresetKind, topic_claims::Writer,
+};
 use levada_bus::BoxFuture;
-use levada_connector_api::{Config, ConnectorKind, Preset};
+use levada_connector_api::{Config, ConnectorKind};
 use levada_env::time::{self, Duration};
 use levada_table_sync::TableRecord;
 use std::{collections::BTreeSet, sync::Arc};
@@ -35,7 +37,8 @@ pub(super) async fn reject(monitor: &Monitor, saved: &Arc<Profile>, replaced: &[
 /// The other source and the topic of a new collision.
 async fn find(monitor: &Monitor, saved: &Arc<Profile>, replaced: &[String]) -> Option<(String, String)> {
     let own = Source::of(monitor, Arc::clone(saved))?;
-    let has_preset = |profile: &Profile| Preset::of(&profile.stored).is_some();
+    let has_preset =
+        |profile: &Profile| matches!(profile.summary.preset, Some(PresetKind::Mirror | PresetKind::Changes));
 
     let mut others = own.neighbours();
     others.retain(|other| other.name != saved.name && !replaced.contains(&other.name));
@@ -84,7 +87,7 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     fn of(monitor: &'a Monitor, profile: Arc<Profile>) -> Option<Self> {
-        let writer = Writer::of(&profile.stored).filter(|_| profile.kind == ConnectorKind::Source)?;
+        let writer = Writer::of(&profile.stored, &profile.summary).filter(|_| profile.kind == ConnectorKind::Source)?;
         Some(Self { monitor, profile, writer })
     }
 

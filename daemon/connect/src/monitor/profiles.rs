@@ -2,9 +2,11 @@
 
 use super::positions::Positions;
 use crate::{
+    guesses,
     herder::{HerderHandle, View},
-    pipeline::{self, End, Profile, Topology, guesses},
+    pipeline::{self, End, Profile, Topology},
     plugin::Lifetime,
+    profile_summary::ProfileSummary,
     worker::VALIDATION_LABEL,
 };
 use levada_connector_api::{Config, ConnectorKind, Declaration, RowHandling};
@@ -17,12 +19,19 @@ pub struct Profiles {
     herder: HerderHandle,
     positions: Arc<Positions>,
     /// A change copies it only while a reader holds a snapshot. No plugin is called under this lock (invariant 10).
-    topology: Mutex<Arc<Topology>>,
+    topology: Arc<Mutex<Arc<Topology>>>,
 }
 
 impl Profiles {
     pub(super) fn new(herder: HerderHandle, positions: Arc<Positions>) -> Self {
-        Self { herder, positions, topology: Mutex::default() }
+        let topology = Arc::<Mutex<Arc<Topology>>>::default();
+
+        let published = Arc::clone(&topology);
+        herder.view().topic_claims.set_profiles(Box::new(move |name, stored| {
+            let profile = Arc::clone(&published.lock().get(name)?.profile);
+            (profile.stored == *stored).then(|| profile.summary.clone())
+        }));
+        Self { herder, positions, topology }
     }
 
     fn view(&self) -> &View {
@@ -163,6 +172,11 @@ impl Profiles {
         self.build(&stored, self.herder.options.holds.check(name).is_ok())
             .await
             .inspect(|profile| self.install(profile))
+    }
+
+    /// What users may see of a connector's current profile. `None` if this worker lacks its class.
+    pub async fn summary(&self, name: &str) -> Option<ProfileSummary> {
+        Some(self.current(name).await?.summary.clone())
     }
 
     /// Profiles the connectors whose configurations have just changed, so that [`Self::wiring`] has them.

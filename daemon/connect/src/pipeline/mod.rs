@@ -17,13 +17,11 @@ mod index;
 pub(crate) mod lookups;
 mod profile;
 mod shared_output;
-mod summary;
 #[cfg(test)]
 mod tests;
 mod topology;
 mod wiring;
 
-pub(crate) use crate::guesses;
 pub(crate) use chain::Chain;
 pub(crate) use change_log::{earlier_files, incomplete_changes, mixed_formats};
 pub use checks::check;
@@ -32,7 +30,6 @@ pub(crate) use findings::Findings;
 pub(crate) use imported_output::{UnknownInput, imported_output};
 pub use profile::Profile;
 pub(crate) use shared_output::shared_output;
-pub use summary::ProfileSummary;
 pub use topology::End;
 pub(crate) use topology::Topology;
 pub use wiring::Wiring;

@@ -1,10 +1,11 @@
 //! Collects what one configuration of a connector writes or expects.
 
-use super::{converter_keys, hiding, summary::ProfileSummary};
+use super::{converter_keys, hiding};
 use crate::{
     guesses,
     plugin::{Factory, InputFilter, Placement, Plugin},
     preset::{self, PresetKind},
+    profile_summary::ProfileSummary,
     validate::{self, Converters},
     worker::{ConverterDefaults, WorkerOptions, converter_of},
 };

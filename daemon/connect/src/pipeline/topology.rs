@@ -61,7 +61,7 @@ impl End {
         }
 
         self.profile.declaration.cdc_prefix.as_ref()?;
-        Some(Writer::of(&self.profile.stored)?.namespace().to_owned())
+        Some(Writer::of(&self.profile.stored, &self.profile.summary)?.namespace().to_owned())
     }
 
     /// What a sink reads.

@@ -1,11 +1,8 @@
 //! Which topics each connector writes or reads, from which the REST API derives pipelines. Pure.
 
-use super::{
-    guesses,
-    topology::{End, Subscription, Topology},
-};
-use crate::{kinds::OLD_OFFSETS, sink_task::SinkTaskOptions};
-use levada_connector_api::{Config, ConnectorKind, Declaration, Diagnostic, Remedy};
+use super::topology::{End, Subscription, Topology};
+use crate::{kinds::OLD_OFFSETS, profile_summary::ProfileSummary, sink_task::SinkTaskOptions};
+use levada_connector_api::{Config, ConnectorKind, Diagnostic, Remedy};
 use levada_java_compat::regex::JavaRegex;
 use levada_transforms::aliases;
 use std::collections::BTreeSet;
@@ -17,6 +14,8 @@ pub struct Wiring {
     pub name: String,
     /// Its configuration as it is stored.
     pub config: Config,
+    /// What it declares for that configuration.
+    pub profile: ProfileSummary,
     /// Whether it is a source. A connector whose class this worker lacks is a source unless it has a subscription.
     pub is_source: bool,
     /// The topics that a source has written or declares.
@@ -41,15 +40,18 @@ impl Wiring {
     pub fn new(name: String, config: Config, is_source: bool, used: Vec<String>) -> Self {
         let value = |key: &str| config.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
         let is_source = is_source || value("topics").or(value("topics.regex")).is_none();
+        let kind = if is_source { ConnectorKind::Source } else { ConnectorKind::Sink };
+        let profile = ProfileSummary::guessed(kind, &config);
         let client = if is_source { "producer" } else { "consumer" };
         let cluster = value(&format!("{client}.override.bootstrap.servers")).map(str::to_owned);
 
         if is_source {
             let may_route = value("transforms").is_some();
-            let cdc_prefix = guesses::complete(Declaration::default(), ConnectorKind::Source, &config).cdc_prefix;
+            let cdc_prefix = profile.cdc_prefix.clone();
             return Self {
                 name,
                 config,
+                profile,
                 is_source,
                 written: used.into_iter().collect(),
                 cdc_prefix,
@@ -61,7 +63,7 @@ impl Wiring {
 
         let named = aliases(&config, "topics").into_iter().map(str::to_owned).collect();
         let pattern = value("topics.regex").and_then(|pattern| JavaRegex::new(pattern).ok());
-        Self { name, config, named, cluster, pattern, ..Self::default() }
+        Self { name, config, profile, named, cluster, pattern, ..Self::default() }
     }
 
     /// A sink's consumer group.
@@ -91,6 +93,8 @@ impl Wiring {
 
     /// Adds what the connector declares, with its placeholders resolved and its preset applied.
     fn add_profile(&mut self, end: &End) {
+        self.profile.clone_from(&end.profile.summary);
+
         if self.is_source {
             self.written.extend(end.written().cloned());
             self.cdc_prefix.clone_from(&end.profile.declaration.cdc_prefix);

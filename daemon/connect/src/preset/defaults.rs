@@ -40,13 +40,6 @@ pub(crate) fn is_mirror(config: &Config) -> bool {
     Preset::Mirror.is_selected(config)
 }
 
-/// Whether a source's configuration selects the import of a directory, a bucket or a container.
-pub fn imports_files(config: &Config) -> bool {
-    let names_files =
-        |key: &String| key == "input.path" || key.ends_with(".bucket.name") || key.ends_with(".container.name");
-    is(config, Preset::KEY, "import") || (keyed_rows::is_selected(config) && config.keys().any(names_files))
-}
-
 /// Whether `key` has this value, ignoring case and surrounding spaces.
 pub(crate) fn is(config: &Config, key: &str, value: &str) -> bool {
     config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))

@@ -4,15 +4,14 @@
 
 mod checks;
 mod defaults;
-mod kind;
 pub mod spellings;
 #[cfg(test)]
 mod tests;
 
 pub use crate::kept_formats::KeptFormats;
+pub use crate::preset_kind::PresetKind;
 pub(crate) use checks::{errors, warnings};
 pub(crate) use defaults::{COMMIT_INTERVAL, is, is_mirror};
-pub use defaults::{Effective, Presets, imports_files, supplied_keys};
-pub use kind::PresetKind;
+pub use defaults::{Effective, Presets, supplied_keys};
 pub use spellings::present_key;
 pub(crate) use spellings::{modernized, setting};

@@ -1,4 +1,4 @@
-//! The keys that all native CDC sources share with the worker, which sets or edits them, and the translation of their spellings
+//! The keys that CDC sources and mirrors share with the worker, which sets or edits them, and the translation of their spellings
 //! in Debezium 1.x where the meaning is the same.
 
 use crate::plugin::{Placement, Plugin};
@@ -8,6 +8,23 @@ use levada_connector_api::{Config, ConfigDef};
 pub const TOPIC_PREFIX: &str = "topic.prefix";
 /// Selects tables.
 pub const TABLES_KEY: &str = "table.include.list";
+/// Leaves out tables.
+pub const EXCLUDED_TABLES_KEY: &str = "table.exclude.list";
+/// Selects columns.
+pub const COLUMNS_KEY: &str = "column.include.list";
+/// Leaves out columns.
+pub const EXCLUDED_COLUMNS_KEY: &str = "column.exclude.list";
+/// The mask that an edit of a pipeline adds.
+pub const MASK_KEY: &str = "column.mask.with.8.chars";
+/// A source's server.
+pub const HOST_KEY: &str = "database.hostname";
+/// That server's port.
+pub const PORT_KEY: &str = "database.port";
+/// A source's replication slot.
+pub const SLOT_KEY: &str = "slot.name";
+/// Identifies a mirror to its sink.
+pub const MIRROR_ID_KEY: &str = "mirror.id";
+pub(crate) const SNAPSHOT_RATE_KEY: &str = "snapshot.max.rows.per.second";
 pub(crate) const TOPIC_DELIMITER: &str = "topic.delimiter";
 pub(crate) const EXEMPTIONS_KEY: &str = "masking.exempt.list";
 /// Makes a snapshot begin with truncations.
@@ -24,9 +41,9 @@ const KEYS: [(&str, &str); 13] = [
     ("schema.whitelist", "schema.include.list"),
     ("schema.blacklist", "schema.exclude.list"),
     ("table.whitelist", TABLES_KEY),
-    ("table.blacklist", "table.exclude.list"),
-    ("column.whitelist", "column.include.list"),
-    ("column.blacklist", "column.exclude.list"),
+    ("table.blacklist", EXCLUDED_TABLES_KEY),
+    ("column.whitelist", COLUMNS_KEY),
+    ("column.blacklist", EXCLUDED_COLUMNS_KEY),
     ("database.history.store.only.monitored.tables.ddl", CAPTURED_DDL),
     ("database.history.store.only.captured.tables.ddl", CAPTURED_DDL),
     ("toasted.value.placeholder", "unavailable.value.placeholder"),
@@ -66,7 +83,7 @@ pub(crate) fn setting<'a>(config: &'a Config, key: &str) -> Option<&'a String> {
 /// An old list that contradicts a present one stays, so that the connector rejects it.
 fn translate(definition: &ConfigDef, mut config: Config) -> Config {
     let has = |key: &str| definition.key(key).is_some();
-    if !(has(TOPIC_PREFIX) && has("database.hostname") && has("snapshot.mode")) {
+    if !(has(TOPIC_PREFIX) && has(HOST_KEY) && has("snapshot.mode")) {
         return config;
     }
     let is_old = config.contains_key(SERVER_NAME) && !config.contains_key(TOPIC_PREFIX);

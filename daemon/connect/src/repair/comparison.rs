@@ -1,7 +1,7 @@
 //! Runs a verification of some tables. It runs on the source's owner, and does not replace the sink's last verification.
 
 use super::host::RepairHost;
-use crate::{monitor::reviews::outcome, store::LastVerification};
+use crate::{monitor::reviews::outcome, preset::spellings::SNAPSHOT_RATE_KEY, store::LastVerification};
 use levada_connector_api::ErrorKind;
 use levada_converters::BuiltinRegistry;
 use levada_env::{Clock, RealClock};
@@ -33,7 +33,7 @@ pub(super) fn control(host: &RepairHost, source: &str, order: &CompareRequest) -
 
 /// The rate limit of a source's own reads. The comparison of a change log takes the place of such a read.
 fn snapshot_rate(host: &RepairHost, source: &str) -> Option<u64> {
-    host.view().setting(source, "snapshot.max.rows.per.second")?.trim().parse().ok().filter(|rate| *rate > 0)
+    host.view().setting(source, SNAPSHOT_RATE_KEY)?.trim().parse().ok().filter(|rate| *rate > 0)
 }
 
 /// Returns the outcome of each requested table, or nothing if it was cancelled before it began.

@@ -6,21 +6,26 @@ use super::{
     status_state::{StatusKey, StatusValue},
     status_store::StatusStore,
 };
+use crate::profile_summary::ProfileSummary;
 use levada_bus::Result;
-use levada_connector_api::{Config, Diagnostic};
+use levada_connector_api::{Config, ConnectorKind, Diagnostic};
 use parking_lot::RwLock;
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 
 /// The claims in one append.
 const BATCH: usize = 256;
 
+/// Finds the profile of a connector with this name and stored configuration.
+type ProfileLookup = dyn Fn(&str, &Config) -> Option<ProfileSummary> + Send + Sync;
+
 /// The claims of all sources.
 pub struct TopicClaims {
     statuses: Arc<StatusStore>,
     configs: Arc<RwLock<ConfigState>>,
+    profiles: OnceLock<Box<ProfileLookup>>,
     /// Held from a decision until it is stored.
     pub(crate) turn: tokio::sync::Mutex<()>,
     is_shared: AtomicBool,
@@ -28,7 +33,13 @@ pub struct TopicClaims {
 
 impl TopicClaims {
     pub(crate) fn new(statuses: Arc<StatusStore>, configs: Arc<RwLock<ConfigState>>) -> Self {
-        Self { statuses, configs, turn: tokio::sync::Mutex::default(), is_shared: AtomicBool::new(false) }
+        Self {
+            statuses,
+            configs,
+            profiles: OnceLock::new(),
+            turn: tokio::sync::Mutex::default(),
+            is_shared: AtomicBool::new(false),
+        }
     }
 
     /// Whether other workers may write claims too.
@@ -42,6 +53,17 @@ impl TopicClaims {
 
     pub(crate) fn config(&self, name: &str) -> Option<Config> {
         self.configs.read().config(name).cloned()
+    }
+
+    /// Connects the monitor, which starts after the herder.
+    pub(crate) fn set_profiles(&self, lookup: Box<ProfileLookup>) {
+        self.profiles.get_or_init(|| lookup);
+    }
+
+    /// A task may have to judge a source before the worker has profiled it. It then gets a guess.
+    pub(crate) fn profile(&self, source: &str, stored: &Config) -> ProfileSummary {
+        let declared = self.profiles.get().and_then(|lookup| lookup(source, stored));
+        declared.unwrap_or_else(|| ProfileSummary::guessed(ConnectorKind::Source, stored))
     }
 
     pub(crate) fn is_deleted(&self, name: &str) -> bool {

@@ -80,7 +80,8 @@ impl Arbiter<'_> {
 
     /// `None` for a sink or a deleted connector.
     pub(crate) fn writer(&self, name: &str) -> Option<Writer> {
-        Writer::of(&self.claims.config(name)?)
+        let config = self.claims.config(name)?;
+        Writer::of(&config, &self.claims.profile(name, &config))
     }
 
     /// Ends the claims of deleted sources to the topics that this one takes. If it may replace their rows, a source that
@@ -136,7 +137,8 @@ impl Arbiter<'_> {
 
     /// Whether another source could be requesting the same topic now.
     fn may_race(&self, own: &Writer) -> bool {
-        let mut others = self.claims.connectors(|config| preset::setting(config, "topic.prefix").is_some());
+        let mut others =
+            self.claims.connectors(|config| preset::setting(config, preset::spellings::TOPIC_PREFIX).is_some());
         others.retain(|name| name != self.source);
         others
             .iter()

@@ -4,7 +4,10 @@ use super::{
     TableTopics, Usage, Usages, Writer,
     rules::{holder, next_state},
 };
-use crate::store::{ClaimState, TopicClaim};
+use crate::{
+    profile_summary::ProfileSummary,
+    store::{ClaimState, TopicClaim},
+};
 use levada_connector_api::{Config, ConnectorKind, Declaration};
 use levada_table_sync::TableRecord;
 
@@ -18,7 +21,8 @@ fn declaration(keys: &str) -> Declaration {
 }
 
 fn writer(keys: &str) -> Writer {
-    Writer::of(&config(keys)).unwrap()
+    let config = config(keys);
+    Writer::of(&config, &ProfileSummary::guessed(ConnectorKind::Source, &config)).unwrap()
 }
 
 fn stored(source: &str, since_ms: i64) -> TopicClaim {
@@ -53,6 +57,17 @@ fn only_a_preset_whose_truncations_arrive_needs_a_topic_for_itself() {
         assert_eq!(writer(keys).excludes(&writer("")), expected, "{keys}");
         assert_eq!(writer("").excludes(&writer(keys)), expected, "{keys}");
     }
+}
+
+#[test]
+fn a_declared_prefix_needs_none_of_debeziums_keys() {
+    let config = Config::from([("preset".to_owned(), "changes".to_owned())]);
+    let profile =
+        ProfileSummary { cdc_prefix: Some("p".to_owned()), ..ProfileSummary::guessed(ConnectorKind::Source, &config) };
+    let declared = Writer::of(&config, &profile).unwrap();
+
+    assert!(declared.excludes(&writer("")));
+    assert!(!declared.may_write("q.s.t"));
 }
 
 #[test]

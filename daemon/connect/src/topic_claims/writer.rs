@@ -1,12 +1,11 @@
-//! What a source's configuration says about the topics of its tables. Pure.
-//!
-//! A task has to judge the other sources before the worker has profiled them, so no plugin is asked.
+//! What a source's profile and transforms say about the topics of its tables. Pure.
 
 use crate::{
-    preset,
+    preset::{self, PresetKind, spellings::TOPIC_PREFIX},
+    profile_summary::ProfileSummary,
     routers::{REGEX_ROUTER, Routers, TABLE_ROUTER},
 };
-use levada_connector_api::{Config, Declaration, Preset};
+use levada_connector_api::{Config, Declaration};
 use levada_transforms::{Effects, aliases};
 
 fn value<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
@@ -26,17 +25,18 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Reads a stored configuration. `None` for a sink.
-    pub(crate) fn of(config: &Config) -> Option<Self> {
+    /// Reads the worker's keys of a stored configuration, and its profile. `None` for a sink.
+    pub(crate) fn of(config: &Config, profile: &ProfileSummary) -> Option<Self> {
         if value(config, "topics").or_else(|| value(config, "topics.regex")).is_some() {
             return None;
         }
 
-        let prefix = value(config, "topic.prefix");
+        // A query source has a prefix too.
+        let prefix = profile.cdc_prefix.as_deref().or_else(|| value(config, TOPIC_PREFIX));
         let links = levada_transforms::effects(config);
-        let truncates = |is_unrouted| match Preset::of(config).filter(|_| prefix.is_some()) {
-            Some(Preset::Changes) => sends_truncations(config, &links, is_unrouted),
-            other => other.is_some(),
+        let truncates = |is_unrouted| match profile.preset.filter(|_| prefix.is_some()) {
+            Some(PresetKind::Changes) => !profile.skips_truncations && passes_truncations(config, &links, is_unrouted),
+            other => other == Some(PresetKind::Mirror),
         };
 
         // What a placeholder routes to is unknown here. A replacement's named group has no colon.
@@ -81,8 +81,8 @@ impl Writer {
     }
 }
 
-/// Whether the truncations of a source with `preset=changes` reach its topics.
-fn sends_truncations(config: &Config, links: &[Effects], is_unrouted: bool) -> bool {
+/// Whether the truncations of a source with `preset=changes` pass its transforms.
+fn passes_truncations(config: &Config, links: &[Effects], is_unrouted: bool) -> bool {
     let passes = |(alias, link): (&str, &Effects)| {
         let key = |name: &str| format!("transforms.{alias}.{name}");
         let is_outbox = value(config, &key("type")).is_some_and(|class| class.ends_with("EventRouter"));
@@ -93,8 +93,7 @@ fn sends_truncations(config: &Config, links: &[Effects], is_unrouted: bool) -> b
         is_bypassed || (!is_outbox && keeps_truncations)
     };
 
-    !aliases(config, "skipped.operations").contains(&"t")
-        && aliases(config, "transforms").into_iter().zip(links).all(passes)
+    aliases(config, "transforms").into_iter().zip(links).all(passes)
 }
 
 /// Distinguishes the topics of a CDC source's tables from those that all sources with its prefix share, such as the

@@ -6,6 +6,7 @@ use crate::{
     settings::{self, TABLES_KEY},
     v1::{MirrorConnector, MirrorFinding, MirrorPlan, MirrorRequest},
 };
+use levada_connect::preset::spellings::{PORT_KEY, RELOAD_KEY, TOPIC_PREFIX};
 use levada_connector_api::Config;
 use levada_table_sync::{
     consistency,
@@ -14,9 +15,6 @@ use levada_table_sync::{
 };
 use levada_telemetry::credentials::{is_hidden, is_literal};
 use std::cell::RefCell;
-
-/// The source's key with which its first snapshot replaces the rows of the target's tables.
-const ADOPT_KEY: &str = "snapshot.reload";
 
 /// A mirror as a request describes it. It holds passwords, so it has no `Debug` (invariant 12).
 pub struct Definition {
@@ -75,13 +73,13 @@ impl Definition {
         let mut defaults = origin.defaults(name.as_str(), &databases.address(&sink));
         defaults.extend(target.has_indexes().then(|| (indexes::KEY.to_owned(), "true".to_owned())));
         let is_default = |key: &&String| !request.settings.source_config.contains_key(*key);
-        let adoption = [ADOPT_KEY, target.adoption_key()].map(str::to_owned);
+        let adoption = [RELOAD_KEY, target.adoption_key()].map(str::to_owned);
         let mut incidental_keys: Vec<_> = defaults.keys().filter(is_default).cloned().chain(adoption).collect();
         source.extend(defaults);
-        source.insert("topic.prefix".to_owned(), name.topic_prefix());
+        source.insert(TOPIC_PREFIX.to_owned(), name.topic_prefix());
         sink.insert("topics.regex".to_owned(), name.topics_regex());
         if request.adopt {
-            source.insert(ADOPT_KEY.to_owned(), "true".to_owned());
+            source.insert(RELOAD_KEY.to_owned(), "true".to_owned());
             sink.insert(target.adoption_key().to_owned(), "true".to_owned());
         }
         let (of_source, of_sink) = settings::patches(&request.settings)?;
@@ -137,7 +135,7 @@ impl Definition {
     }
 
     pub(super) fn adopts(&self) -> bool {
-        self.source.contains_key(ADOPT_KEY)
+        self.source.contains_key(RELOAD_KEY)
     }
 }
 
@@ -169,6 +167,6 @@ pub(super) fn differing_keys(wanted: &Config, stored: &Config, incidental: &[Str
         }
         !incidental.iter().any(|known| known == key) && !is_placeholder(key) && wanted.get(*key) != stored.get(*key)
     };
-    let absent = [TABLES_KEY, "database.port"].into_iter().filter(|key| !wanted.contains_key(*key));
+    let absent = [TABLES_KEY, PORT_KEY].into_iter().filter(|key| !wanted.contains_key(*key));
     wanted.keys().map(String::as_str).chain(absent).filter(differs).map(|key| settings::shown(key).to_owned()).collect()
 }

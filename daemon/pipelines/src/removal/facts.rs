@@ -122,8 +122,7 @@ impl Facts {
 
     /// Adds the targets, and the objects on the source's server.
     fn with_ends(mut self, cx: &Context, members: &Members) -> Self {
-        self.targets =
-            members.sinks.iter().map(|sink| (sink.name.clone(), status::address(cx, &sink.config))).collect();
+        self.targets = members.sinks.iter().map(|sink| (sink.name.clone(), status::address(cx, sink))).collect();
 
         let databases = cx.databases();
         let mirror = members.mirror.as_ref().map(MirrorName::as_str);

@@ -1,6 +1,6 @@
 //! Bodies of `/v1/drafts`.
 
-use levada_connect::validate::Finding;
+use levada_connect::{profile_summary::ProfileSummary, validate::Finding};
 use levada_connector_api::Config;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -10,6 +10,7 @@ use serde_json::Value;
 pub(crate) struct DraftDescription {
     /// What the preset and the worker supply for absent keys.
     pub(crate) defaults: Config,
+    pub(crate) profile: ProfileSummary,
     pub(crate) fitting_preset: Option<&'static str>,
     pub(crate) labelled_keys: Vec<String>,
     /// The keys whose values are or contain a secret.

@@ -6,7 +6,7 @@ use crate::cli::{
 };
 use crate::connector_files::parse_state;
 use levada_connect::{
-    pipeline::ProfileSummary,
+    profile_summary::ProfileSummary,
     store::TargetState,
     validate::{RawConfig, without_nulls},
 };

@@ -1,6 +1,6 @@
 //! What a changed key means for a connector's committed offsets. Pure.
 
-use levada_connect::pipeline::ProfileSummary;
+use levada_connect::profile_summary::ProfileSummary;
 use serde::Serialize;
 
 /// The effect of a change on the committed offsets.

@@ -177,7 +177,7 @@ mod tests {
     fn deployed(state: TargetState) -> Deployed {
         let config = config(&[("file", "a"), ("same", "1"), ("gone", "2")]);
         let profile =
-            levada_connect::pipeline::ProfileSummary { offset_keys: vec!["file".into()], ..Default::default() };
+            levada_connect::profile_summary::ProfileSummary { offset_keys: vec!["file".into()], ..Default::default() };
         Deployed { config, state, kind: "source".into(), profile, ..Deployed::default() }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A value that was sent in clear cannot be taken back (invariant 16), so whatever is unknown counts as equal.
 
-use levada_connect::pipeline::ProfileSummary;
+use levada_connect::profile_summary::ProfileSummary;
 use std::net::IpAddr;
 
 pub(super) fn is_cdc_source(profile: &ProfileSummary) -> bool {

@@ -11,7 +11,7 @@ use crate::cli::{
     remote::{Rest, RestFailure, decode},
 };
 use levada_connect::{
-    pipeline::ProfileSummary,
+    profile_summary::ProfileSummary,
     validate::{RawConfig, without_nulls},
 };
 use levada_connector_api::ConnectorKind;

@@ -3,7 +3,7 @@
 use super::{Overview, overview::progress_text, overview_of};
 use crate::cli::{CliError, output::say, remote::Rest};
 use clap::Args;
-use levada_connect::{store::TargetState, topic_claims::TOPIC_TAKEN};
+use levada_connect::{guesses, store::TargetState, topic_claims::TOPIC_TAKEN};
 use levada_connector_api::{Action, Activity};
 use levada_env::{
     Instant,
@@ -148,10 +148,7 @@ fn status_text(found: Option<Overview>, wanted: Wanted) -> String {
 }
 
 fn is_cdc_source(found: &Overview) -> bool {
-    let class = found.class.to_ascii_lowercase();
-    found.kind == "source"
-        && ["postgres", "mysql", "mariadb"].iter().any(|it| class.contains(it))
-        && !class.contains("query")
+    found.kind == "source" && guesses::is_cdc_class(&found.class)
 }
 
 /// Whether a task has reported progress. Also true if the worker does not support progress reports.

@@ -84,5 +84,3 @@ export function findPlugin(plugins, name) {
 
 /** Values for keys whose definition lists none. */
 export const choicesOf = name => JOBS.find(job => Object.hasOwn(job.classes, name))?.choices ?? {};
-
-export const isCdc = plugin => JOBS.some(({ job, classes }) => job === "CDC" && Object.hasOwn(classes, plugin?.class));

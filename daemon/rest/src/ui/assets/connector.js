@@ -4,7 +4,6 @@ import { callText, get, path, query, remove } from "./api.js";
 import { act, actionButtons, badge, isUnhealthy } from "./health.js";
 import { chart } from "./chart.js";
 import { letters } from "./letters.js";
-import { findPlugin, isCdc } from "./catalog.js";
 import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
 import { firstRisk, problemItems } from "./problems.js";
@@ -16,10 +15,12 @@ import { viewsCard } from "./views.js";
 
 const TABS = { "": "Overview", config: "Configuration", history: "History", offsets: "Offsets", letters: "Dead letters", log: "Log" };
 
+/** Whether it is a CDC source whose tables the node can read. */
+const isCdc = profile => Boolean(profile.cdc_prefix && profile.can_verify);
+
 export async function show({ main, life, parts: [name, tab = ""], parameters }) {
   const at = path`/connectors/${name}`, own = `#/connector/${encodeURIComponent(name)}`;
-  const [info, { plugins }] = await Promise.all([get(at, life.signal), get("/v1/plugins", life.signal)]);
-  const cdc = isCdc(findPlugin(plugins, info.config["connector.class"]));
+  const info = await get(at, life.signal);
   const health = h("span"), origin = h("span"), lead = h("p.lead", {}, info.type, " · ", info.config["connector.class"], origin);
   const tabs = Object.entries(TABS).filter(([key]) => key !== "letters" || info.type === "sink");
   const place = h("div");
@@ -45,7 +46,7 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
     h("nav.tabs", { "aria-label": "Connector tabs" }, tabs.map(([key, text]) =>
       h("a", { href: own + (key && `/${key}`), "aria-current": key === tab ? "page" : null }, text))),
     place);
-  const context = { name, at, info, life, parameters, own, refresh, cdc };
+  const context = { name, at, info, life, parameters, own, refresh, profile: {} };
   const after = await ({ "": overview, config, history: configHistory, offsets, letters: dead, log }[tab] || overview)(place, context);
   const look = life.watch(async signal => {
     const now = await get(`/v1${at}/health`, signal);
@@ -53,9 +54,14 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
     const placement = [null, "static"].includes(now.placement) ? "" : ` · ${now.placement} placement${now.location ? `, from ${now.location}` : ""}`;
     if (origin.textContent !== placement) origin.textContent = placement;
     buttons.update([now]);
-    snapshot.hidden = resync.hidden = !cdc || now.progress !== null || !["HEALTHY", "DEGRADED"].includes(now.health);
+    snapshot.hidden = resync.hidden = !isCdc(context.profile) || now.progress !== null || !["HEALTHY", "DEGRADED"].includes(now.health);
     await after?.(now, signal);
   });
+  // The node may have to ask a plugin that hangs, so the health does not wait for the profile.
+  get(`/v1${at}/definition`, life.signal).then(({ profile = {} }) => {
+    context.profile = profile;
+    refresh();
+  }, error => life.signal.aborted || toast(error.message, true));
   return name;
 }
 
@@ -110,8 +116,8 @@ function overview(place, context) {
       phase && figure("Phase", phase.phase),
       phase?.lag_ms != null && figure("Replication lag", short(phase.lag_ms), "ms"));
     snapshot.update(now.progress ? progress.tasks : []);
-    tableChanges.update(context.cdc);
-    verification.update(context.info.type === "sink" && /jdbc|postgres|iceberg/i.test(context.info.config["connector.class"]));
+    tableChanges.update(isCdc(context.profile));
+    verification.update(context.info.type === "sink" && context.profile.can_verify);
     fill(charts, chart("Records per second", metrics.timestamps, metrics.records_per_second, rate),
       metrics.lag.some(lag => lag !== null) && chart("Lag in offsets", metrics.timestamps, metrics.lag, short),
       metrics.failed_records.some(failed => failed) && chart("Failed records", metrics.timestamps, metrics.failed_records, short, "warn"));

@@ -1,6 +1,6 @@
-//! The part of a connector's profile that pipelines, the CLI and the web UI read. Pure.
+//! The part of a connector's profile that claims, pipelines, the CLI and the web UI read. Pure.
 
-use crate::{guesses, preset::PresetKind};
+use crate::{guesses, preset_kind::PresetKind};
 use levada_connector_api::{CapturedDatabase, Config, ConnectorKind, Declaration, SourceInput};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,8 @@ pub struct ProfileSummary {
     pub database: Option<CapturedDatabase>,
     /// The name that begins a CDC source's topics.
     pub cdc_prefix: Option<String>,
+    /// Whether a CDC source leaves out truncations.
+    pub skips_truncations: bool,
     /// The key of its password, if it declares one.
     pub password_key: Option<String>,
     /// Whether it can take part in a verification.
@@ -37,7 +39,7 @@ impl ProfileSummary {
     }
 
     /// `unresolved` is the declaration for the same configuration with its placeholders.
-    pub(super) fn new(preset: Option<PresetKind>, resolved: &Declaration, unresolved: &Declaration) -> Self {
+    pub(crate) fn new(preset: Option<PresetKind>, resolved: &Declaration, unresolved: &Declaration) -> Self {
         let reads_files = matches!(resolved.input, Some(SourceInput::Directory(_) | SourceInput::Bucket { .. }));
         Self {
             preset,
@@ -45,6 +47,7 @@ impl ProfileSummary {
             address: unresolved.address.clone(),
             database: unresolved.database.clone(),
             cdc_prefix: unresolved.cdc_prefix.clone(),
+            skips_truncations: unresolved.rows.skips_truncations,
             password_key: resolved.password_key.clone(),
             can_verify: resolved.can_verify == Some(true),
             offset_keys: resolved.offset_keys.clone(),
