@@ -20,7 +20,7 @@ pub(super) struct DirectorySinkConfig {
     pub path: String,
     /// Whether a missing directory is created, with its parents. Leave it off for a directory on a volume that may not be
     /// mounted.
-    #[config(key = "path.create", default = "false", importance = "low", group = "Local files")]
+    #[config(key = "path.create", default = "false", importance = "low", group = "Directory")]
     pub creates_path: bool,
     /// Compression codec for JSON and byte array files: `none`, `gzip`, `snappy` or `zstd`.
     #[config(key = "compression.type", default = "none", group = "Format")]
@@ -29,7 +29,7 @@ pub(super) struct DirectorySinkConfig {
     #[config(key = "compression.level", default = "-1", min = -1, max = 22, importance = "low", group = "Format")]
     pub level: i32,
     /// Delay before a failed file write is retried, as on a full disk.
-    #[config(key = "retry.backoff.ms", default = "5000", importance = "low", group = "Local files")]
+    #[config(key = "retry.backoff.ms", default = "5000", importance = "low", group = "Directory")]
     pub retry_backoff: Duration,
     /// The format of the files.
     #[config(flatten)]
