@@ -1,7 +1,7 @@
 //! The sink's failures, by how the task reacts to them.
 
 use crate::assignment::Slot;
-use levada_connector_api::ConnectorError;
+use levada_connector_api::{ConnectorError, ErrorKind};
 use levada_iceberg::{Error, catalog::CatalogError};
 use levada_table_sync::target::follower::TableError;
 use std::{fmt::Display, io};
@@ -53,6 +53,21 @@ pub(crate) fn restart(message: String) -> ConnectorError {
     ConnectorError::retries_used_up(message, cause)
 }
 
+/// Whether an error concerns one table, as opposed to a record or the task.
+pub(crate) fn is_confined(error: &ConnectorError) -> bool {
+    match error.kind {
+        ErrorKind::Retriable | ErrorKind::Config => true,
+        ErrorKind::Fatal => !asks_for_restart(error),
+        ErrorKind::Data | ErrorKind::Cancelled => false,
+    }
+}
+
+/// The worker's restart policy recognizes a [`restart`] by its retriable cause.
+fn asks_for_restart(error: &ConnectorError) -> bool {
+    let cause = error.source.as_ref().and_then(|cause| cause.downcast_ref::<ConnectorError>());
+    cause.is_some_and(|cause| cause.kind == ErrorKind::Retriable)
+}
+
 impl From<Rejection> for Failure {
     fn from(reason: Rejection) -> Self {
         Self::Record(reason)
@@ -97,5 +112,19 @@ impl From<io::Error> for Failure {
         Self::Task(ConnectorError::retriable(format!(
             "could not use a spill file: {error}; free disk space, or set buffer.spill.directory"
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_with_a_cause_stops_only_its_table_unless_it_asks_for_a_restart() {
+        let stops_only_its_table = |error| is_confined(&Failure::Task(error).of_table("t"));
+
+        assert!(stops_only_its_table(ConnectorError::fatal("unreadable").caused_by(io::Error::other("damaged"))));
+        assert!(!stops_only_its_table(restart("replaced".to_owned())));
+        assert!(!stops_only_its_table(ConnectorError::cancelled()));
     }
 }

@@ -38,12 +38,6 @@ pub(crate) struct Outage {
     retry_at: Instant,
 }
 
-/// Whether an error concerns one table, as opposed to a record or the task. An error with another cause asks for a restart.
-pub(crate) fn is_confined(error: &ConnectorError) -> bool {
-    matches!(error.kind, ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Fatal)
-        && (error.source.is_none() || error.rejection().is_some() || TableError::within(error).is_some())
-}
-
 /// A table and its position in the task's records.
 pub(crate) struct Lane {
     pub table: TableSink,

@@ -3,10 +3,10 @@
 use crate::{
     assignment::{AFTER_DELETE, Assignment, Previous, Slot},
     config::{Routing, Settings},
-    error::{Failure, restart},
+    error::{self, Failure, restart},
     event::{Action, Event},
     index::Pages,
-    lane::{self, Lane},
+    lane::Lane,
     route::Router,
     schedule::Schedule,
     table::{Maintainer, Services, TableSink},
@@ -295,7 +295,7 @@ impl Running {
                 }
                 // Returning the error from `open` would fail the task. The table is loaded again for its first record.
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
-                Err(Failure::Task(error)) if has_several && lane::is_confined(&error) => {}
+                Err(Failure::Task(error)) if has_several && error::is_confined(&error) => {}
                 Err(failure) => return Err(failure.of_table(name)),
             }
         }
@@ -482,7 +482,7 @@ impl Running {
                 Failure::Table(_) | Failure::Task(_) => {
                     let (error, failing) =
                         (failure.of_table(table), self.tables.values().filter(|it| it.is_skipping()).count());
-                    let is_confined = has_several && lane::is_confined(&error) && failing < MAX_MISSING_TABLES;
+                    let is_confined = has_several && error::is_confined(&error) && failing < MAX_MISSING_TABLES;
                     let Some(lane) = self.tables.get_mut(name).filter(|_| is_confined) else { return Err(error) };
                     tracing::warn!(connector = services.context.connector(), %error, "a table skips its records");
                     lane.block(slot, event.record);
@@ -569,7 +569,7 @@ impl Running {
                 }
                 Err(failure) => {
                     let error = failure.of_table(name);
-                    if !lane::is_confined(&error) {
+                    if !error::is_confined(&error) {
                         return Err(error);
                     }
                     tracing::warn!(connector = services.context.connector(), %error, "commit failed; retrying");

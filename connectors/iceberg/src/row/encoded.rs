@@ -60,9 +60,7 @@ impl Row {
 
     /// A copy of all values.
     pub(crate) fn values(&self) -> Vec<Value> {
-        let mut encoded = Vec::with_capacity(self.bytes.len() + self.spans.len() + 2);
-        self.encode(&mut encoded);
-        codec::decode(&encoded.into(), 0).unwrap_or_default()
+        (0..self.spans.len()).map(|column| self.value(column)).collect()
     }
 
     /// Appends the encoding of one column.
@@ -115,7 +113,10 @@ mod tests {
             }
 
             assert_eq!(row.values(), expected);
-            assert_eq!((0..4).map(|column| row.value(column)).collect::<Vec<_>>(), expected);
+
+            let mut encoded = Vec::new();
+            row.encode(&mut encoded);
+            assert_eq!(codec::decode(&encoded.into(), 0), Some(expected));
         }
     }
 }

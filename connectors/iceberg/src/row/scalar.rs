@@ -151,36 +151,38 @@ impl Plan {
             (Form::Float, ValueRef::Float32(number)) => codec::put_float(number, out),
             (Form::Double, ValueRef::Float64(number)) => codec::put_double(number, out),
             (Form::Text, ValueRef::String(text)) => codec::put_string(text, out),
-            _ => return self.put_converted(datum, out),
+            _ => return self.with_converted(datum, |value| codec::put_value(value, out)),
         }
         Ok(())
     }
 
-    fn put_converted(&self, datum: Datum<'_>, out: &mut Vec<u8>) -> Result<(), Misfit> {
+    /// Calls `take` with the value in the column's type.
+    fn with_converted<T>(&self, datum: Datum<'_>, take: impl FnOnce(ValueRef<'_>) -> T) -> Result<T, Misfit> {
         let (value, logical) = (datum.value, self.logical);
-        match (self.form, value) {
-            (Form::Boolean, _) => codec::put_boolean(boolean(value)?, out),
-            (Form::Int, _) => codec::put_int(whole(value, logical)?, out),
-            (Form::Long, _) => codec::put_long(whole(value, logical)?, out),
-            (Form::Float, _) => codec::put_float(float(value, logical)?, out),
-            (Form::Double, _) => codec::put_double(double(value, logical)?, out),
+        Ok(match (self.form, value) {
+            (Form::Boolean, ValueRef::Boolean(_))
+            | (Form::Float, ValueRef::Float32(_))
+            | (Form::Text, ValueRef::String(_)) => take(value),
+            (Form::Boolean, _) => take(ValueRef::Boolean(boolean(value)?)),
+            (Form::Int, _) => take(ValueRef::Int32(whole(value, logical)?)),
+            (Form::Long, _) => take(ValueRef::Int64(whole(value, logical)?)),
+            (Form::Float, _) => take(ValueRef::Float32(float(value, logical)?)),
+            (Form::Double, _) => take(ValueRef::Float64(double(value, logical)?)),
             (Form::Decimal { precision, scale }, _) => {
-                codec::put_decimal(exact(value, logical, precision, scale)?, out);
+                let unscaled = exact(value, logical, precision, scale)?;
+                take(ValueRef::Bytes(&unscaled.to_be_bytes()[decimal::sign_bytes(unscaled)..]))
             }
-            (Form::Temporal(target, unit), _) => {
-                codec::put_value((&temporal(value, logical, target, unit)?).into(), out);
-            }
-            (Form::TimeText, ValueRef::String(text)) => codec::put_string(&iso_timestamp(text), out),
-            (Form::Text | Form::TimeText, _) => codec::put_string(&text(datum, logical)?, out),
+            (Form::Temporal(target, unit), _) => take((&temporal(value, logical, target, unit)?).into()),
+            (Form::TimeText, ValueRef::String(text)) => take(ValueRef::String(&iso_timestamp(text))),
+            (Form::Text | Form::TimeText, _) => take(ValueRef::String(&text(datum, logical)?)),
             (Form::Uuid, ValueRef::String(text)) => {
                 let uuid = uuid::Uuid::try_parse(text).map_err(|_| Misfit::InvalidUuid)?;
-                codec::put_bytes(uuid.as_bytes(), out);
+                take(ValueRef::Bytes(uuid.as_bytes()))
             }
-            (Form::Uuid, _) => codec::put_bytes(&binary(value, logical, Some(16))?, out),
-            (Form::Binary(length), _) => codec::put_bytes(&binary(value, logical, length)?, out),
+            (Form::Uuid, _) => take(ValueRef::Bytes(&binary(value, logical, Some(16))?)),
+            (Form::Binary(length), _) => take(ValueRef::Bytes(&binary(value, logical, length)?)),
             (Form::Rejected(reason), _) => return Err(reason),
-        }
-        Ok(())
+        })
     }
 
     /// Like [`Self::put`], for a number that has more decimal places than its column.
@@ -193,9 +195,7 @@ impl Plan {
 
 /// Converts a single value that is not null.
 pub(super) fn convert(datum: Datum<'_>, target: &Type, unit: EpochUnit) -> Result<Value, Misfit> {
-    let mut encoded = Vec::new();
-    Plan::new(datum.schema, target, unit).put(datum, &mut encoded)?;
-    codec::decode_value(&encoded).ok_or(Misfit::Type)
+    Plan::new(datum.schema, target, unit).with_converted(datum, |value| value.to_value())
 }
 
 fn boolean(value: ValueRef<'_>) -> Result<bool, Misfit> {
