@@ -130,15 +130,9 @@ impl Process {
             return Self { user: uid, runtime: Runtime::Container };
         }
 
-        let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Self { user: user_name(&users, &uid).to_owned(), runtime: runtime_of(&cgroups) }
+        Self { user: whoami::username().unwrap_or(uid), runtime: runtime_of(&cgroups) }
     }
-}
-
-fn user_name<'a>(passwd: &'a str, uid: &'a str) -> &'a str {
-    let entry = passwd.lines().find(|line| line.split(':').nth(2) == Some(uid));
-    entry.and_then(|line| line.split(':').next()).unwrap_or(uid)
 }
 
 fn runtime_of(cgroups: &str) -> Runtime {
@@ -207,13 +201,6 @@ mod tests {
     fn a_terminal_is_not_a_service() {
         assert_eq!(runtime_of("0::/user.slice/user-1000.slice/user@1000.service/app.slice/a.scope\n"), Runtime::Plain);
         assert_eq!(runtime_of("0::/system.slice/docker-1.scope\n"), Runtime::Plain);
-    }
-
-    #[test]
-    fn a_user_without_a_name_has_its_number() {
-        let passwd = "root:x:0:0::/root:/bin/sh\nlevada:x:998:997::/var/lib/levada:/usr/sbin/nologin\n";
-        assert_eq!(user_name(passwd, "998"), "levada");
-        assert_eq!(user_name(passwd, "997"), "997");
     }
 
     #[test]

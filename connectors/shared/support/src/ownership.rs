@@ -1,7 +1,7 @@
 //! Keeps files usable by their owner when another user, usually root, changes them.
 
 use rustix::{
-    fs::{AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Uid, fchown, fstat, openat, statat},
+    fs::{AtFlags, CWD, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchmod, fchown, fstat, openat, statat},
     io::Errno,
     process::geteuid,
 };
@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The depth below which [`Owner::adopt`] gives up, far beyond that of a data directory.
+/// The depth below which the visit of a tree gives up, far beyond that of a data directory.
 const MAX_DEPTH: usize = 32;
 
 /// The user and the group of a file.
@@ -43,47 +43,75 @@ impl Owner {
 
     /// Gives this owner the files and directories of root in the tree at `directory`, which need not exist.
     pub fn adopt(self, directory: &Path) -> io::Result<()> {
-        let directory = match fs::canonicalize(directory) {
-            Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(()),
-            found => found?,
-        };
-        self.adopt_entry(CWD, &CString::new(directory.as_os_str().as_bytes())?, 0)
+        visit_tree(directory, &|file, stat| {
+            if stat.st_uid == 0 && (is_directory(stat) || stat.st_nlink == 1) {
+                self.assign(file)?;
+            }
+            Ok(())
+        })
     }
+}
 
-    /// The owner can change the tree meanwhile. No link is followed, so that it cannot obtain a file outside it.
-    fn adopt_entry(self, parent: BorrowedFd<'_>, name: &CStr, depth: usize) -> io::Result<()> {
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let kind = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).map(|stat| FileType::from_raw_mode(stat.st_mode));
-        let opened = match kind {
-            Ok(FileType::Directory | FileType::RegularFile) => openat(parent, name, flags, Mode::empty()),
-            Ok(_) => return Ok(()),
-            Err(cause) => Err(cause),
-        };
-        let file = match opened {
-            Err(Errno::NOENT) => return Ok(()),
-            opened => opened?,
-        };
-
-        let stat = fstat(&file)?;
-        let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
-        if stat.st_uid == 0 && (is_directory || stat.st_nlink == 1) {
-            self.assign(&file)?;
-        }
-        if !is_directory {
+/// Lets every user read the files and directories of root in the tree at `path`, as `chmod go+rX` does.
+pub fn share_files_of_root(path: &Path) -> io::Result<()> {
+    visit_tree(path, &|file, stat| {
+        if stat.st_uid != 0 {
             return Ok(());
         }
-        if depth == MAX_DEPTH {
-            return Err(io::Error::other("its directories are nested too deeply"));
-        }
 
-        for entry in Dir::read_from(&file)? {
-            let entry = entry?;
-            if ![c".", c".."].contains(&entry.file_name()) {
-                self.adopt_entry(file.as_fd(), entry.file_name(), depth + 1)?;
-            }
+        let mut mode = Mode::from_raw_mode(stat.st_mode) | Mode::RGRP | Mode::ROTH;
+        if is_directory(stat) || mode.intersects(Mode::XUSR | Mode::XGRP | Mode::XOTH) {
+            mode |= Mode::XGRP | Mode::XOTH;
         }
-        Ok(())
+        Ok(fchmod(file, mode)?)
+    })
+}
+
+fn is_directory(stat: &Stat) -> bool {
+    FileType::from_raw_mode(stat.st_mode) == FileType::Directory
+}
+
+type Visitor<'a> = &'a dyn Fn(BorrowedFd<'_>, &Stat) -> io::Result<()>;
+
+/// Visits the regular files and directories of a tree, which need not exist.
+fn visit_tree(directory: &Path, visit: Visitor<'_>) -> io::Result<()> {
+    let directory = match fs::canonicalize(directory) {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(()),
+        found => found?,
+    };
+    visit_entry(visit, CWD, &CString::new(directory.as_os_str().as_bytes())?, 0)
+}
+
+/// The tree's owner can change it meanwhile. No link is followed, so that it cannot obtain a file outside it.
+fn visit_entry(visit: Visitor<'_>, parent: BorrowedFd<'_>, name: &CStr, depth: usize) -> io::Result<()> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let kind = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).map(|stat| FileType::from_raw_mode(stat.st_mode));
+    let opened = match kind {
+        Ok(FileType::Directory | FileType::RegularFile) => openat(parent, name, flags, Mode::empty()),
+        Ok(_) => return Ok(()),
+        Err(cause) => Err(cause),
+    };
+    let file = match opened {
+        Err(Errno::NOENT) => return Ok(()),
+        opened => opened?,
+    };
+
+    let stat = fstat(&file)?;
+    visit(file.as_fd(), &stat)?;
+    if !is_directory(&stat) {
+        return Ok(());
     }
+    if depth == MAX_DEPTH {
+        return Err(io::Error::other("its directories are nested too deeply"));
+    }
+
+    for entry in Dir::read_from(&file)? {
+        let entry = entry?;
+        if ![c".", c".."].contains(&entry.file_name()) {
+            visit_entry(visit, file.as_fd(), entry.file_name(), depth + 1)?;
+        }
+    }
+    Ok(())
 }
 
 /// The right to replace a file that another process reads. Edits in one directory wait for each other.
@@ -173,6 +201,25 @@ mod tests {
         assert_eq!(owner(&file), before);
         assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o640);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn files_of_root_are_shared_without_what_their_links_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let tree = dir.path().join("plugin");
+        fs::create_dir(&tree).unwrap();
+        symlink("../outside", tree.join("link")).unwrap();
+
+        let files = [("plugin/data", 0o600, 0o644), ("plugin/run", 0o700, 0o755), ("outside", 0o600, 0o600)];
+        for (name, mode, _) in files {
+            File::create(dir.path().join(name)).unwrap().set_permissions(fs::Permissions::from_mode(mode)).unwrap();
+        }
+        share_files_of_root(&tree).unwrap();
+
+        for (name, before, shared) in files {
+            let expected = if geteuid().is_root() { shared } else { before };
+            assert_eq!(fs::metadata(dir.path().join(name)).unwrap().mode() & 0o777, expected, "{name}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::cli::{
 };
 use clap::Args;
 use levada_connect::plugin::{ChangeKind, INSTALLING_PREFIX};
-use levada_connector_support::ownership::Owner;
+use levada_connector_support::ownership::{Owner, share_files_of_root};
 use levada_env::{Disk, RealDisk, disk::FileKind};
 use levada_rest::v1::{PluginCatalog, PluginReload};
 use reqwest::Method;
@@ -19,7 +19,6 @@ use serde_json::Value as Json;
 use std::{
     io,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 const IN_DAEMON: &str = "the previous version is loaded into the daemon (plugin.placement=dylib) and cannot be \
@@ -113,13 +112,7 @@ fn make_readable(directory: &Path, path: &Path) -> io::Result<()> {
     }
 
     // The node reads a directory of root as any other user does, so the directory's own mode limits who can.
-    // A `Disk` has neither owners nor modes.
-    let open_files_of_root = ["-user", "0", "!", "-type", "l", "-exec", "chmod", "go+rX", "{}", "+"];
-    let output = Command::new("find").arg(std::path::absolute(path)?).args(open_files_of_root).output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+    share_files_of_root(path)
 }
 
 /// Moves `new` to `target`, and what was there to `old`. Undoes that unless the node loads the plugin.
