@@ -4,7 +4,7 @@
 //! reads the health (invariant 11).
 
 use crate::store::{ConnectorStatus, State};
-use levada_connector_api::{Activity, TableCondition, TableFault};
+use levada_connector_api::{Activity, Diagnostic, TableCondition, TableFault};
 
 /// Whether a connector moves records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +88,8 @@ pub struct ConnectorFacts {
     pub activities: Vec<Activity>,
     /// The faults of its tables. A gap is among them until it is closed or dismissed; no other dismissal has an effect.
     pub faults: Vec<TableFault>,
+    /// Its reports of wrong or missing data, including those that name no table, unless a user has accepted the damage.
+    pub losses: Vec<Diagnostic>,
     /// False if some faults may be missing, because a plugin or an older worker has shortened its reports.
     pub is_complete: bool,
     /// Whether it runs with its stored configuration.

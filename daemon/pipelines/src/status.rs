@@ -64,8 +64,8 @@ pub(crate) async fn of_pipeline(cx: &Context, members: &Members, existing: &BTre
     pipeline
 }
 
-/// The same as a mirror, with what only a mirror's sink reports. Also returns why a part is missing, if one is.
-pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> (Mirror, Option<PipelineError>) {
+/// The same as a mirror, with what only a mirror's sink reports.
+pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> Mirror {
     let mut reads = Reads::default();
     let sink = members.sink_names().pop().unwrap_or_default();
     let cuts = reads.take(&sink, "progress", cx.control.first_task(&sink).await).state.applied;
@@ -78,7 +78,7 @@ pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> (Mirror, Optio
     let ages: Option<Vec<_>> =
         tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.age_ms).collect();
 
-    let mirror = Mirror {
+    Mirror {
         name: pipeline.name,
         source: pipeline.source.map(|source| source.address).unwrap_or_default(),
         target: pipeline.sinks.into_iter().next().map(|sink| sink.address).unwrap_or_default(),
@@ -96,8 +96,7 @@ pub(crate) async fn of_mirror(cx: &Context, members: &Members) -> (Mirror, Optio
             finished_ms: report.finished_ms.unwrap_or_default(),
         }),
         tables,
-    };
-    (mirror, reads.failure)
+    }
 }
 
 /// Returns the pipeline, and the phase in its source's own words.
@@ -107,7 +106,6 @@ async fn observe(
     existing: &BTreeSet<String>,
     reads: &mut Reads,
 ) -> (Pipeline, String) {
-    let view = cx.herder.view();
     let source = members.source_name();
 
     let of_source = health(cx, &source).await;
@@ -116,26 +114,15 @@ async fn observe(
         of_sinks.push(health(cx, &sink).await);
     }
 
-    let TaskReport { progress, state } = reads.take(&source, "progress", cx.control.first_task(&source).await);
-    let copies = reads.take(&source, "freshness", cx.control.freshness(&source).await);
-
-    // Only a worker with the plugin reads offsets, and the source may run well on another one.
-    let offsets = if view.plugin_of(&source).is_some() { cx.connectors.offsets(&source).await } else { Ok(Vec::new()) };
-    let mut facts = MirrorFacts {
-        is_running: is_running(cx, &source),
-        offsets: reads.take(&source, "offsets", offsets.map_err(Into::into)),
-        progress,
-        changes: reads.take(&source, "changed tables", cx.control.changed_tables(&source).await),
-        source_causes: causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect(),
-        source_faults: cx.monitor.facts(&source).faults,
-        ..MirrorFacts::default()
-    };
+    let (mut facts, copies, activity) = source_facts(cx, &source, reads).await;
+    facts.source_causes = causes_of(&of_source).map(|cause| cause.diagnostic.clone()).collect();
 
     let topics: Vec<_> = existing.iter().filter(|topic| members.has_topic(topic)).cloned().collect();
     let mut tables = BTreeMap::new();
     for sink in &of_sinks {
-        add_sink_facts(&mut facts, cx, members, sink, &copies);
-        let mut found = tables_of(&facts, members, &topics, state.activity);
+        add_sink_facts(&mut facts, cx, members, &sink.name, &copies);
+        facts.sink_causes = causes_of(sink).map(|cause| cause.diagnostic.clone()).collect();
+        let mut found = tables_of(&facts, members, &topics, activity);
         found.retain(|table| table.topic.as_ref().is_none_or(|topic| members.is_read_by(&sink.name, topic)));
         for table in found {
             merge(&mut tables, table);
@@ -152,7 +139,7 @@ async fn observe(
         source_faults: facts.source_faults,
         ..MirrorFacts::default()
     };
-    for table in tables_of(&facts, members, &topics, state.activity) {
+    for table in tables_of(&facts, members, &topics, activity) {
         tables.entry(table.table.clone()).or_insert(table);
     }
 
@@ -174,7 +161,7 @@ async fn observe(
         health: HEALTHS[states.map(rank).min().unwrap_or(0)].to_owned(),
         causes,
         problems: healths().flat_map(causes_of).cloned().collect(),
-        activity: if is_retired { Activity::Retired } else { state.activity },
+        activity: if is_retired { Activity::Retired } else { activity },
         source: members.source.as_ref().map(shown),
         lag: sinks.iter().filter_map(|sink| sink.lag).max(),
         sinks,
@@ -186,22 +173,52 @@ async fn observe(
     (pipeline, std::mem::take(&mut facts.progress.phase))
 }
 
+/// The tables of a mirror for a decision. Their states do not depend on the healths, and no read may fail.
+pub(crate) async fn mirror_tables(cx: &Context, members: &Members, sink: &str) -> Result<Vec<TableStatus>> {
+    let mut reads = Reads::default();
+    let (mut facts, copies, _) = source_facts(cx, &members.source_name(), &mut reads).await;
+    if let Some(cause) = reads.failure {
+        return Err(PipelineError::conflict(format!("{cause}; try again")));
+    }
+
+    add_sink_facts(&mut facts, cx, members, sink, &copies);
+    Ok(facts.tables())
+}
+
+/// The source's part of the facts, without its causes. Also returns the freshness of its copies, and its activity.
+async fn source_facts(cx: &Context, source: &str, reads: &mut Reads) -> (MirrorFacts, Vec<CopyFreshness>, Activity) {
+    let view = cx.herder.view();
+    let TaskReport { progress, state } = reads.take(source, "progress", cx.control.first_task(source).await);
+    let copies = reads.take(source, "freshness", cx.control.freshness(source).await);
+
+    // Only a worker with the plugin reads offsets, and the source may run well on another one.
+    let offsets = if view.plugin_of(source).is_some() { cx.connectors.offsets(source).await } else { Ok(Vec::new()) };
+    let facts = MirrorFacts {
+        is_running: is_running(cx, source),
+        offsets: reads.take(source, "offsets", offsets.map_err(Into::into)),
+        progress,
+        changes: reads.take(source, "changed tables", cx.control.changed_tables(source).await),
+        source_faults: cx.monitor.facts(source).faults,
+        ..MirrorFacts::default()
+    };
+    (facts, copies, state.activity)
+}
+
 fn is_running(cx: &Context, connector: &str) -> bool {
     let view = cx.herder.view();
     view.contains(connector) && matches!(cx.monitor.facts(connector).run, RunState::Starting | RunState::Working)
 }
 
-/// Replaces the sink's part of the `facts`.
-fn add_sink_facts(facts: &mut MirrorFacts, cx: &Context, members: &Members, sink: &Health, copies: &[CopyFreshness]) {
+/// Replaces the sink's part of the `facts`, apart from its causes.
+fn add_sink_facts(facts: &mut MirrorFacts, cx: &Context, members: &Members, sink: &str, copies: &[CopyFreshness]) {
     let view = cx.herder.view();
-    let own_copies = copies.iter().filter(|copy| copy.sink == sink.name);
-    let verdicts = cx.monitor.stored_verification(&sink.name).into_iter().flat_map(|report| report.tables);
+    let own_copies = copies.iter().filter(|copy| copy.sink == sink);
+    let verdicts = cx.monitor.stored_verification(sink).into_iter().flat_map(|report| report.tables);
 
-    facts.is_running = is_running(cx, &members.source_name()) && is_running(cx, &sink.name);
-    facts.name_format = cx.databases().naming_keys().find_map(|key| view.setting(&sink.name, key));
-    facts.sink_causes = causes_of(sink).map(|cause| cause.diagnostic.clone()).collect();
-    facts.sink_faults = cx.monitor.facts(&sink.name).faults;
-    facts.lags = lags(cx, &sink.name).unwrap_or_default();
+    facts.is_running = is_running(cx, &members.source_name()) && is_running(cx, sink);
+    facts.name_format = cx.databases().naming_keys().find_map(|key| view.setting(sink, key));
+    facts.sink_faults = cx.monitor.facts(sink).faults;
+    facts.lags = lags(cx, sink).unwrap_or_default();
     facts.freshness = own_copies.map(|copy| (copy.table.clone(), copy.clone())).collect();
     facts.verdicts = verdicts.map(|table| (table.table, table.verdict)).collect();
 }

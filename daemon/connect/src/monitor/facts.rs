@@ -11,7 +11,7 @@ use crate::{
     store::{ConnectorStatus, State, Status, TaskNote},
     task::{KnownState, TaskHealth, TaskId},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, Severity, TableCondition, TableFault};
+use levada_connector_api::{Diagnostic, DiagnosticKind, Impact, Severity, TableCondition, TableFault};
 
 /// Stands for the reasons that were dropped from a long list of faults.
 const OMITTED_REASON: &str =
@@ -59,6 +59,7 @@ pub(super) fn gather(monitor: &Monitor, name: &str) -> ConnectorFacts {
         run,
         activities,
         faults,
+        losses: losses(view, name, &reports),
         is_complete,
         configuration,
         has_failure,
@@ -93,6 +94,19 @@ fn with_hindrances(monitor: &Monitor, name: &str, status: Option<&ConnectorStatu
         RunState::Working if monitor.positions(name).is_some_and(|sink| sink.is_blocked()) => RunState::Stalled,
         run => run,
     }
+}
+
+/// The stored and the `current` reports of wrong or missing data that are still open.
+fn losses(view: &View, name: &str, current: &[&Diagnostic]) -> Vec<Diagnostic> {
+    let dismissals = view.dismissals(name);
+    let stored = view.statuses.read(|all| all.gaps(name));
+
+    let is_open_loss = |report: &&Diagnostic| {
+        let is_loss = report.severity != Severity::Note
+            && matches!(report.kind.impact(), Impact::MissingData | Impact::WrongData);
+        is_loss && !(health::is_dismissible(report) && dismissals.contains(&report.id()))
+    };
+    stored.iter().chain(current.iter().copied()).filter(is_open_loss).cloned().collect()
 }
 
 /// A dismissal of a gap states that the user accepts the damage (invariant 17), so only the others are faults.
@@ -222,8 +236,10 @@ mod tests {
 
         handle.view().statuses.put_gap("c", &gap);
         assert_eq!(handle.monitor.facts("c").faults, [TableFault::new(TableCondition::Damaged, &gap)]);
+        assert_eq!(handle.monitor.facts("c").losses.len(), 1);
 
         handle.connectors.set_dismissed("c", &gap.id(), true).await.unwrap();
         assert_eq!(handle.monitor.facts("c").faults, []);
+        assert_eq!(handle.monitor.facts("c").losses, []);
     }
 }

@@ -153,7 +153,7 @@ pub fn list(cx: &Context) -> BoxFuture<'_, Vec<Mirror>> {
     Box::pin(async move {
         let mut mirrors = Vec::new();
         for members in Members::all(cx).into_iter().filter_map(Members::into_mirror) {
-            mirrors.push(Box::pin(status::of_mirror(cx, &members)).await.0);
+            mirrors.push(Box::pin(status::of_mirror(cx, &members)).await);
         }
         mirrors
     })
@@ -163,7 +163,7 @@ pub fn list(cx: &Context) -> BoxFuture<'_, Vec<Mirror>> {
 pub fn get<'a>(cx: &'a Context, name: &'a MirrorName) -> Pending<'a, Versioned<Mirror>> {
     Box::pin(async move {
         let members = Members::of_mirror(cx, name)?;
-        let (mirror, _) = Box::pin(status::of_mirror(cx, &members)).await;
+        let mirror = Box::pin(status::of_mirror(cx, &members)).await;
         Ok(revision::versioned(&members, mirror))
     })
 }

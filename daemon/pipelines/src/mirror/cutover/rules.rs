@@ -1,15 +1,40 @@
 //! What prevents a cutover. Pure.
 
-use crate::v1::Mirror;
-use levada_connect::store::CutoverCheck;
-use levada_connector_api::{Action, Config, Impact};
-use levada_reconciler::TableState;
+use levada_connect::{facts::ConnectorFacts, store::CutoverCheck};
+use levada_connector_api::{Action, Config, TableCondition};
+use levada_reconciler::{TableState, TableStatus};
 use levada_table_sync::cutover::{Activity, Finding, ObjectKind};
 use levada_verify::{Report, State, Verdict};
 use std::collections::BTreeSet;
 
 /// The items that a message names.
 const NAMED: usize = 10;
+
+/// What a cutover knows of a mirror. None of it comes from the health, which shortens its lists (invariant 11).
+pub(super) struct MirrorState {
+    pub name: String,
+    /// The source's address.
+    pub source: String,
+    /// The target's address.
+    pub target: String,
+    pub tables: Vec<TableStatus>,
+    /// The [`damage`] of both connectors.
+    pub damage: BTreeSet<String>,
+}
+
+/// What a connector is known to have lost or altered.
+pub(super) fn damage(connector: &str, facts: &ConnectorFacts) -> BTreeSet<String> {
+    let mut found: BTreeSet<_> = facts.losses.iter().map(ToString::to_string).collect();
+
+    // A task shortens its reports, but not its faults.
+    if found.is_empty() {
+        found.extend(facts.with_condition(TableCondition::NotCaptured).map(|fault| fault.reason.clone()));
+    }
+    if !facts.is_complete {
+        found.insert(format!("not all problems of {connector} are known; correct those that `levada why` shows"));
+    }
+    found
+}
 
 /// A sentence that lists `items`, if there are any.
 pub(super) fn listing(subject: &str, items: impl IntoIterator<Item = String>) -> Option<String> {
@@ -20,25 +45,23 @@ pub(super) fn listing(subject: &str, items: impl IntoIterator<Item = String>) ->
 }
 
 /// The tables that the source still has.
-pub(super) fn tables(mirror: &Mirror) -> BTreeSet<String> {
+pub(super) fn tables(mirror: &MirrorState) -> BTreeSet<String> {
     mirror.tables.iter().filter(|table| table.state != TableState::Dropped).map(|table| table.table.clone()).collect()
 }
 
 /// The tables that the source has lost, and whose copies were kept.
-pub(super) fn dropped_tables(mirror: &Mirror) -> BTreeSet<String> {
+pub(super) fn dropped_tables(mirror: &MirrorState) -> BTreeSet<String> {
     mirror.tables.iter().filter(|table| table.state == TableState::Dropped).map(|table| table.table.clone()).collect()
 }
 
-/// What the mirror's status holds against a cutover.
-pub(super) fn out_of_step(mirror: &Mirror) -> Vec<String> {
+/// What the mirror's state holds against a cutover.
+pub(super) fn out_of_step(mirror: &MirrorState) -> Vec<String> {
     let tables =
         mirror.tables.iter().filter(|table| !matches!(table.state, TableState::Streaming | TableState::Dropped));
     let tables =
         listing("tables are out of step", tables.map(|table| format!("{} ({})", table.table, table.state.name())));
-    let reports = mirror.problems.iter().map(|problem| &problem.diagnostic);
-    let losses = reports.filter(|report| matches!(report.kind.impact(), Impact::MissingData | Impact::WrongData));
     let empty = mirror.tables.is_empty().then(|| "the mirror has no table yet".to_owned());
-    tables.into_iter().chain(empty).chain(losses.take(NAMED).map(ToString::to_string)).collect()
+    tables.into_iter().chain(empty).chain(mirror.damage.iter().take(NAMED).cloned()).collect()
 }
 
 /// What shows that the application still uses the source.
@@ -49,7 +72,7 @@ pub(super) fn in_use(before: &Activity, now: &Activity) -> Vec<String> {
 }
 
 /// Why a check does not show that all rows are equal.
-pub(super) fn unverified(mirror: &Mirror, report: &Report, check: &CutoverCheck) -> Vec<String> {
+pub(super) fn unverified(mirror: &MirrorState, report: &Report, check: &CutoverCheck) -> Vec<String> {
     let describe = |table: String| {
         let own = report.tables.iter().find(|own| own.source_tables.contains(&table));
         let reason = own.and_then(|own| own.reason.as_ref()).map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -87,7 +110,7 @@ pub(super) fn uncompared(report: &Report) -> Vec<Finding> {
     findings.collect()
 }
 
-fn table_id(mirror: &Mirror, table: &str) -> u32 {
+fn table_id(mirror: &MirrorState, table: &str) -> u32 {
     const_fnv1a_hash::fnv1a_hash_str_32(&format!("{} {} {table}", mirror.source, mirror.target))
 }
 
@@ -97,7 +120,12 @@ fn finding_id(finding: &Finding) -> u32 {
 
 /// The check after a verification. It keeps the earlier results of the tables that were not compared, so that only a table which
 /// cannot be verified while it is written to has to wait for the writers to stop.
-pub(super) fn updated(mut check: CutoverCheck, mirror: &Mirror, report: &Report, findings: &[Finding]) -> CutoverCheck {
+pub(super) fn updated(
+    mut check: CutoverCheck,
+    mirror: &MirrorState,
+    report: &Report,
+    findings: &[Finding],
+) -> CutoverCheck {
     let ids = |is_equal: bool| -> BTreeSet<u32> {
         let tables = report
             .tables
@@ -116,7 +144,7 @@ pub(super) fn updated(mut check: CutoverCheck, mirror: &Mirror, report: &Report,
 
 /// What the last check, and the user's acceptance of it, do not cover.
 pub(super) fn unchecked(
-    mirror: &Mirror,
+    mirror: &MirrorState,
     check: Option<&CutoverCheck>,
     findings: &[Finding],
     accepts: bool,
@@ -135,4 +163,33 @@ pub(super) fn unchecked(
     let listed = listing("the check has listed", listed.into_iter().map(name).chain(columns)).filter(|_| !accepts);
     let new = new.map(|text| format!("{text}; run `{command}` again"));
     new.into_iter().chain(listed.map(|text| format!("{text}; correct the target, or pass --accept"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connect::facts::{Configuration, RunState};
+    use levada_connector_api::{Diagnostic, TableFault};
+
+    #[test]
+    fn damage_counts_even_if_no_report_shows_it() {
+        let mut facts = ConnectorFacts {
+            run: RunState::Working,
+            activities: Vec::new(),
+            faults: Vec::new(),
+            losses: Vec::new(),
+            is_complete: true,
+            configuration: Configuration::Unknown,
+            has_failure: false,
+            has_problem: false,
+            is_login_rejected: false,
+        };
+        assert!(damage("c", &facts).is_empty());
+
+        facts.faults.push(TableFault::new(TableCondition::NotCaptured, &Diagnostic::degraded("not published")));
+        assert_eq!(Vec::from_iter(damage("c", &facts)), ["not published"]);
+
+        facts.is_complete = false;
+        assert_eq!(damage("c", &facts).len(), 2);
+    }
 }

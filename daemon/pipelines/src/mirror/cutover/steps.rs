@@ -1,6 +1,6 @@
 //! The check and the cutover. The retirement in the target is the only step that cannot be undone, and each step can be repeated.
 
-use super::rules;
+use super::rules::{self, MirrorState};
 use crate::{
     context::Context,
     control::Command,
@@ -8,7 +8,7 @@ use crate::{
     members::Members,
     mirror_name::MirrorName,
     status,
-    v1::{CutoverPlan, CutoverRequest, CutoverResult, Mirror},
+    v1::{CutoverPlan, CutoverRequest, CutoverResult},
 };
 use levada_connect::{control::Cutover, schemas::for_converters, store::CutoverCheck};
 use levada_connector_api::{Config, Remedy};
@@ -51,7 +51,7 @@ impl Steps {
     /// Compares the catalogs. With a verification of the rows this is a check, which is remembered. Neither database is changed.
     pub(in crate::mirror) async fn plan(&self, verification: Option<&str>) -> Result<CutoverPlan> {
         require_none(self.retirement().await?.map(|_| format!("mirror {} is already cut over", self.name)))?;
-        let mirror = self.status().await?;
+        let mirror = self.state().await?;
         let (source, target) = self.inventories(&mirror).await?;
         let tables = rules::tables(&mirror);
         let Comparison { mut findings, notes, values, obstacles } =
@@ -103,7 +103,7 @@ impl Steps {
     }
 
     async fn retire(&self, accepts: bool, timeout_ms: u64) -> Result<Retirement> {
-        let (mirror, before, check) = (self.status().await?, self.activity().await?, self.worker.check());
+        let (mirror, before, check) = (self.state().await?, self.activity().await?, self.worker.check());
         let unchecked = rules::unchecked(&mirror, check.as_ref(), &[], accepts);
         require_none([unchecked, rules::out_of_step(&mirror), rules::in_use(&before, &before)].concat())?;
 
@@ -111,7 +111,7 @@ impl Steps {
         let schemas = for_converters(Arc::clone(&self.cx.schemas), tokio::runtime::Handle::current());
         let (drained, inventories) = tokio::join!(self.worker.drain(timeout_ms, schemas), self.inventories(&mirror));
         let (mut drained, (source, target)) = (drained?, inventories?);
-        let (now, mirror) = (self.activity().await?, self.status().await?);
+        let (now, mirror) = (self.activity().await?, self.state().await?);
         let topics = || mirror.tables.iter().filter_map(|table| Some((table.topic.as_ref()?, &table.table)));
         let busy = topics().filter(|(topic, _)| drained.busy_topics.contains(*topic));
         let busy = busy.map(|(_, table)| format!("table {table} has changed"));
@@ -154,15 +154,20 @@ impl Steps {
             .chain(rules::transformed(&self.worker.sink, &self.target.1))
     }
 
-    async fn status(&self) -> Result<Mirror> {
+    async fn state(&self) -> Result<MirrorState> {
         let members = Members::of_mirror(&self.cx, &self.name)?;
+        let (source, sink) = members.mirror_configs()?;
+        let tables = Box::pin(status::mirror_tables(&self.cx, &members, &self.worker.sink)).await?;
 
-        // A table can seem to be in step while a part of the status is missing.
-        let (mirror, failure) = Box::pin(status::of_mirror(&self.cx, &members)).await;
-        match failure {
-            None => Ok(mirror),
-            Some(cause) => Err(PipelineError::conflict(format!("{cause}; try again"))),
-        }
+        let damage = |connector: &String| rules::damage(connector, &self.cx.monitor.facts(connector));
+        let databases = self.cx.databases();
+        Ok(MirrorState {
+            name: self.name.to_string(),
+            source: databases.address(&source),
+            target: databases.address(&sink),
+            tables,
+            damage: members.connector_names().iter().flat_map(damage).collect(),
+        })
     }
 
     async fn retirement(&self) -> Result<Option<Retirement>> {
@@ -175,7 +180,7 @@ impl Steps {
         Ok(self.cx.herder.inspect(&self.source.1, move |config| database.activity(config)).await?)
     }
 
-    async fn inventories(&self, mirror: &Mirror) -> Result<(Inventory, Inventory)> {
+    async fn inventories(&self, mirror: &MirrorState) -> Result<(Inventory, Inventory)> {
         let (herder, from, to) = (&self.cx.herder, self.source.0, self.target.0);
         let mut source = herder.inspect(&self.source.1, move |config| from.inventory(config)).await?;
         source.dropped_tables = rules::dropped_tables(mirror);
