@@ -228,6 +228,27 @@ def test_an_interrupted_removal_is_repeated_and_spares_the_users_objects(shops):
     assert shop.on_server() == []
 
 
+def test_a_slot_on_a_host_that_the_removal_cannot_reach_is_listed_until_it_is_dropped(shops):
+    shop = shops()
+    with postgres.temporary_server(fsync="off") as former:
+        former.sql(f"CREATE DATABASE {shop.name}")
+        former.sql(f"SELECT pg_create_logical_replication_slot('{shop.slot}', 'pgoutput')", shop.name)
+        former.stop()
+        shop.create(**{"database.hostname": f"127.0.0.1:{shop.server.port},127.0.0.1:{former.port}"})
+
+        assert names(shop.remove()["keeps"], "slot") == [shop.slot]
+        assert shop.on_server() == []
+        [slot] = shop.leftovers()
+        assert f"may remain on 127.0.0.1:{former.port}" in slot["text"]
+
+        former.start()
+        former.sql("SELECT pg_sleep(1)")  # The worker asks at most once a second.
+        assert shop.leftovers() == [slot]
+
+        former.sql(slot["actions"][0], shop.name)
+        shop.until(lambda: shop.leftovers() == [])
+
+
 def test_what_deleted_connectors_leave_is_listed_until_it_is_gone(shops):
     shop = shops()
     shop.create()

@@ -141,6 +141,27 @@ impl SourceSlot for MirrorSlot {
         }))
     }
 
+    fn is_dropped(&self, raw: &Config) -> api::Result<bool> {
+        let config = SourceConfig::parse(raw)?;
+        let slot = Slot::new(&config.streaming);
+
+        run(Box::pin(async {
+            let (server, sql) = SourceServer::open_to_validate(&config).await?;
+            if exists(&sql, &slot).await? {
+                return Ok(false);
+            }
+
+            // A former primary keeps its own slot.
+            for peer in server.peers(&config)? {
+                let check = async { exists(&server.connect_to_peer(&config, &peer).await?, &slot).await };
+                if tokio::time::timeout(PEER_TIMEOUT, check).await.unwrap_or(Ok(true))? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        }))
+    }
+
     fn missing(&self, config: &Config) -> SlotObservation {
         slot_watch::missing(&SLOT.name_in(config))
     }
@@ -309,6 +330,10 @@ impl SourceSlot for MirrorSlot {
             mirror_slot_name(mirror)
         )
     }
+}
+
+async fn exists(sql: &Sql, slot: &Slot) -> Result<bool> {
+    Ok(slot.state(sql, catalog::server_version(sql).await?).await?.is_some())
 }
 
 /// The session that still holds this database's slot after that of a stopped source has had time to end.

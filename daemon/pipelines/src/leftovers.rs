@@ -6,6 +6,7 @@ use crate::{
     checks::other_connectors,
     context::Context,
     error::{PipelineError, Result, not_found, or_absent},
+    members::Member,
     v1::{ConnectorLeftovers, DeletedConnector, Problem},
 };
 use levada_connect::{
@@ -91,6 +92,7 @@ impl Deletion {
             remains.slots.truncate(MAX_SLOTS);
         } else if let Some(keys) = slot_keys(cx, &self.config) {
             remains.slots.retain(|known| !is_adopted(cx, known, slice::from_ref(&keys)));
+            remains.partly_dropped.retain(|(known, _)| *known != keys && remains.slots.contains(known));
 
             let mut configs = cx.state.deleted_sources.lock();
             configs.retain(|(config, _)| slot_keys(cx, config).as_ref() != Some(&keys));
@@ -116,6 +118,32 @@ impl Deletion {
         if !matches!(time::timeout(TIMEOUT * 2, store).await, Ok(Ok(()))) {
             tracing::warn!(connector = self.name, "what the deleted connector leaves behind could not be noted");
         }
+    }
+}
+
+/// Notes what a removal could not drop of a deleted source's objects. Without this note, all of them are reported.
+pub(crate) async fn note_undropped(cx: &Context, source: &Member, objects: &[ServerObject]) {
+    let Some(keys) = slot_keys(cx, &source.config) else { return };
+
+    // The source's owner has noted the slot.
+    cx.herder.catch_up().await;
+    let deleted = DeletedConnectors(&cx.herder);
+    let Some(mut remains) = deleted.remains().remove(&source.name).filter(|remains| remains.slots.contains(&keys))
+    else {
+        return;
+    };
+
+    remains.partly_dropped.insert(0, (keys, objects.iter().filter_map(report_on).collect()));
+    if let Err(error) = deleted.note(&source.name, remains).await {
+        tracing::warn!(connector = source.name, %error, "the hosts that may still have its slot could not be noted");
+    }
+}
+
+/// The report on a slot, which alone has the kind `IDLE_OBJECT`, or on the source's own publication.
+fn report_on(object: &ServerObject) -> Option<Diagnostic> {
+    match object.kind {
+        ServerObjectKind::Slot => Some(object.report.clone().with_kind(DiagnosticKind::IDLE_OBJECT)),
+        ServerObjectKind::Publication => (object.ownership == Ownership::Own).then(|| object.report.clone()),
     }
 }
 
@@ -185,7 +213,7 @@ fn has_credentials(cx: &Context, keys: &Config) -> bool {
     cx.state.deleted_sources.lock().iter().any(|(config, _)| slot_keys(cx, config).as_ref() == Some(keys))
 }
 
-/// Whether the server says that a slot is gone. Only the worker that has deleted its source can ask, until it restarts.
+/// Whether all its hosts say that a slot is gone. Only the worker that has deleted its source can ask, until it restarts.
 async fn is_dropped(cx: &Context, keys: &Config) -> bool {
     let is_its = |config: &Config| slot_keys(cx, config).as_ref() == Some(keys);
     let due = cx.state.deleted_sources.lock().iter_mut().find(|(config, _)| is_its(config)).and_then(
@@ -199,9 +227,9 @@ async fn is_dropped(cx: &Context, keys: &Config) -> bool {
     );
     let Some((config, slot)) = due.zip(cx.databases().slot(keys)) else { return false };
 
-    let check = cx.herder.inspect(&config, move |config| match slot.observe(config) {
+    let check = cx.herder.inspect(&config, move |config| match slot.is_dropped(config) {
         Err(error) if error.kind == ErrorKind::Retriable && error.rejection().is_none() => Ok(false),
-        observed => observed.map(|slot| slot.is_none()),
+        outcome => outcome,
     });
     let dropped = time::timeout(TIMEOUT, check).await.unwrap_or(Ok(false));
 
@@ -218,22 +246,25 @@ async fn server_reports(cx: &Context, name: &str, remains: &mut Remains, may_con
 
     let mut reports = Vec::new();
     for keys in std::mem::take(&mut remains.slots) {
-        let mut objects = objects(cx, &keys, &connectors);
+        let mut found = match remains.partly_dropped.iter().find(|(known, _)| *known == keys) {
+            Some((_, left)) => left.clone(),
+            None => objects(cx, &keys, &connectors).iter().filter_map(report_on).collect(),
+        };
         if is_adopted(cx, &keys, &connectors) {
-            objects.clear();
+            found.clear();
         } else if cx.databases().slot(&keys).is_none() {
             reports.push(unnamed_slot_report(&keys).with_remedy(forgetting("Afterwards, run", name)));
         } else if may_connect && is_dropped(cx, &keys).await {
+            remains.partly_dropped.retain(|(known, _)| *known != keys);
             continue;
         }
 
         let is_checked = may_connect && has_credentials(cx, &keys);
-        for ServerObject { kind, ownership, mut report, .. } in objects {
-            if kind == ServerObjectKind::Slot {
-                report.kind = DiagnosticKind::IDLE_OBJECT;
+        for mut report in found {
+            if report.kind == DiagnosticKind::IDLE_OBJECT {
                 report.message.extend((!is_checked).then_some(UNCHECKED));
                 reports.push(report.with_remedy(forgetting("If it is still listed afterwards, run", name)));
-            } else if ownership == Ownership::Own {
+            } else {
                 reports.push(report);
             }
         }
@@ -312,7 +343,7 @@ pub async fn forget(cx: &Context, name: &str) -> Result<()> {
             let remedy = Remedy::levada("To remove its offsets, run", "offsets reset", &[name], &["--stop"]);
             return Err(PipelineError::conflict(format!("Connector {name} exists. {remedy}")));
         }
-        deleted.note(name, Remains { slots: Vec::new(), ..remains }).await?;
+        deleted.note(name, Remains { slots: Vec::new(), partly_dropped: Vec::new(), ..remains }).await?;
         return Ok(());
     }
 

@@ -99,6 +99,9 @@ pub struct Remains {
     pub topics: BTreeSet<String>,
     /// For each slot on a database server, the keys of the source that name it.
     pub slots: Vec<Config>,
+    /// Those of the `slots` that a removal has dropped from only some hosts, each with the reports on what it has left.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub partly_dropped: Vec<(Config, Vec<Diagnostic>)>,
 }
 
 /// States that a source with `preset=table` has sent rows of an input to a topic. It ends with that topic.

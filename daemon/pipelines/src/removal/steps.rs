@@ -11,6 +11,7 @@ use crate::{
     context::Context,
     control::Command,
     error::{ErrorKind, PipelineError, Result, or_absent},
+    leftovers,
     members::Members,
     v1::ObjectKind,
 };
@@ -20,6 +21,7 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
+use levada_table_sync::setup::database::{ServerObject, ServerObjectKind};
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const LEAVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -63,7 +65,7 @@ fn require_source_plugin(cx: &Context, members: &Members) -> Result<()> {
 /// Returns the plan as it was carried out.
 pub(crate) async fn remove(cx: &Context, members: &Members, terms: Terms) -> Result<Plan> {
     let mut plan = stop(cx, members, terms).await?;
-    release(cx, members, &mut plan).await?;
+    let undropped = release(cx, members, &mut plan).await?;
 
     // Only the creation of a mirror checks for old rows. Any other source that copies tables must reload them.
     if members.mirror.is_none() && cx.herder.view().is_mirror(&members.source_name()) {
@@ -77,19 +79,36 @@ pub(crate) async fn remove(cx: &Context, members: &Members, terms: Terms) -> Res
         }
     }
 
-    let is_slot_dropped = plan.droppable.iter().any(|object| Item::from(object).kind == ObjectKind::Slot);
+    let is_slot_dropped = !plan.names(ObjectKind::Slot).is_empty();
     for connector in plan.names(ObjectKind::Connector).iter().rev() {
         if plan.names(ObjectKind::Offsets).contains(connector) {
             remove_offsets(cx, members, connector, &mut plan).await;
         }
 
-        // A report of lost records would pass to the next sink with this name.
-        cx.control.apply(connector, Command::AcknowledgeLostRecords).await?;
-        cx.control.delete(connector, is_slot_dropped).await.map_err(|cause| {
-            cause.reworded(format!("connector {connector} was not deleted: {}; repeat the removal", cause.message()))
+        delete(cx, connector, is_slot_dropped).await.map_err(|cause| {
+            // Without its offsets, a sink seems not to have read the topics that stay.
+            let has_topics = plan.keeps.iter().any(|item| item.kind == ObjectKind::Topic);
+            let flag = if has_topics && terms == Terms::KeepUnread {
+                " with --discard-unread or discard_unread=true"
+            } else {
+                ""
+            };
+            cause.reworded(format!("connector {connector} was not deleted: {cause}; repeat the removal{flag}"))
         })?;
     }
+
+    if let Some(source) = &members.source
+        && undropped.iter().any(|object| object.kind == ServerObjectKind::Slot)
+    {
+        leftovers::note_undropped(cx, source, &undropped).await;
+    }
     Ok(plan)
+}
+
+async fn delete(cx: &Context, connector: &str, is_slot_dropped: bool) -> Result<()> {
+    // A report of lost records would pass to the next sink with this name.
+    cx.control.apply(connector, Command::AcknowledgeLostRecords).await?;
+    cx.control.delete(connector, is_slot_dropped).await
 }
 
 /// Stops the connectors that will be removed, and returns the plan for what they have written until then. If that plan is rejected,
@@ -136,10 +155,10 @@ async fn stop(cx: &Context, members: &Members, terms: Terms) -> Result<Plan> {
     plan
 }
 
-/// Drops what the source keeps on its server.
-async fn release(cx: &Context, members: &Members, plan: &mut Plan) -> Result<()> {
-    let Some(source) = members.source.as_ref().filter(|_| !plan.droppable.is_empty()) else { return Ok(()) };
-    let Some(slot) = cx.databases().slot(&source.config) else { return Ok(()) };
+/// Drops what the source keeps on its server, and returns what remains of that on any host.
+async fn release(cx: &Context, members: &Members, plan: &mut Plan) -> Result<Vec<ServerObject>> {
+    let Some(source) = members.source.as_ref().filter(|_| !plan.droppable.is_empty()) else { return Ok(Vec::new()) };
+    let Some(slot) = cx.databases().slot(&source.config) else { return Ok(Vec::new()) };
 
     let objects = plan.droppable.clone();
     let released = cx.herder.inspect(&source.config, move |config| slot.release(config, &objects)).await;
@@ -161,7 +180,7 @@ async fn release(cx: &Context, members: &Members, plan: &mut Plan) -> Result<()>
     for object in &remaining {
         plan.keep_after_all(object.into());
     }
-    Ok(())
+    Ok(remaining)
 }
 
 /// A failure does not end the removal, because the target may be gone.

@@ -1,6 +1,6 @@
 //! What a connector registers so that `levada mirror` can use its database: URL schemes, default keys and a survey.
 //!
-//! Only the surveys, [`SourceSlot::observe`] and [`SourceSlot::release`] do I/O, and they block.
+//! Only the surveys, [`SourceSlot::observe`], [`SourceSlot::is_dropped`] and [`SourceSlot::release`] do I/O, and they block.
 
 use super::{
     survey::{DatabaseIdentity, SourceSurvey, SourceTable, TargetSurvey},
@@ -80,6 +80,8 @@ pub trait SourceSlot: Sync {
     fn is_kept_by(&self, stored: &Config) -> bool;
     /// Inspects a source's slot in one short session. `None` if it does not exist.
     fn observe(&self, config: &Config) -> Result<Option<SlotObservation>>;
+    /// Whether the slot is gone from all hosts of the configuration. A host that does not respond may still have it.
+    fn is_dropped(&self, config: &Config) -> Result<bool>;
     /// The observation for a source that has a position, and whose slot does not exist.
     fn missing(&self, config: &Config) -> SlotObservation;
     /// The gauge in the task's progress that has the bytes of that log.

@@ -65,6 +65,9 @@ declare_extensions! {
     /// Inspects the slot.
     pub(super) Observe = "slot.observe" { config: Config } -> Option<SlotObservation>;
 
+    /// Whether no host has the slot. Older libraries lack this call.
+    pub(super) IsDropped = "slot.is_dropped" { config: Config } -> bool;
+
     /// Drops the `objects`, and returns those that remain.
     pub(super) Release = "slot.release" { config: Config, objects: Vec<ServerObject> } -> Vec<ServerObject>;
 }

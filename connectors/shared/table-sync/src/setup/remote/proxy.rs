@@ -124,6 +124,14 @@ impl SourceSlot for RemoteDatabase {
         self.request(&calls::Observe { config: config.clone() })
     }
 
+    fn is_dropped(&self, config: &Config) -> Result<bool> {
+        let call = calls::IsDropped { config: config.clone() };
+        match call.call(|name, request| self.library.request(name, request))? {
+            Some(is_dropped) => Ok(is_dropped),
+            None => Ok(self.observe(config)?.is_none()),
+        }
+    }
+
     fn missing(&self, config: &Config) -> SlotObservation {
         self.query(&calls::Missing { config: config.clone() }).unwrap_or_else(|error| {
             let text = format!("its replication slot does not exist, and its library has failed: {error}");

@@ -1,8 +1,8 @@
 //! The library's side: finds the method of a database's extension call.
 
 use super::calls::{
-    Address, AfterDeletion, AfterEdit, DatabaseTraits, Describe, IgnoredSecurity, IsForeign, IsKeptBy, Missing, Name,
-    Objects, Observe, Release, SharingConflict, Survey,
+    Address, AfterDeletion, AfterEdit, DatabaseTraits, Describe, IgnoredSecurity, IsDropped, IsForeign, IsKeptBy,
+    Missing, Name, Objects, Observe, Release, SharingConflict, Survey,
 };
 use crate::setup::database::{SourceDatabase, SourceSlot};
 use levada_connector_api::extension::{Extension, Response, respond};
@@ -47,6 +47,7 @@ fn serve_slot(slot: &dyn SourceSlot, name: &str, request: &[u8]) -> Response {
             respond(request, |Objects { mirror, config, others }| Ok(slot.objects(mirror.as_deref(), &config, &others)))
         }
         Observe::NAME => respond(request, |Observe { config }| slot.observe(&config)),
+        IsDropped::NAME => respond(request, |IsDropped { config }| slot.is_dropped(&config)),
         Release::NAME => respond(request, |Release { config, objects }| slot.release(&config, &objects)),
         _ => Ok(None),
     }
