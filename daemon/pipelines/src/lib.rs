@@ -27,6 +27,8 @@ mod revision;
 mod selection;
 mod settings;
 mod status;
+#[cfg(test)]
+mod tests;
 pub mod v1;
 
 pub use context::{Context, PipelineState};
