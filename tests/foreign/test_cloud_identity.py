@@ -265,7 +265,7 @@ def test_googles_token_reaches_only_an_allowed_catalog(doctor, service, files):
         sink = {"connector.class": "IcebergSink", "topics": "orders", "iceberg.tables": "db.orders", **google_keys(url, files)}
         assert HOSTS_KEY in doctor(sink)
         assert service.issued == {}
-        assert "no table for Bearer [hidden]" in doctor(sink, ALLOWED)
+        assert "no table for [hidden]" in doctor(sink, ALLOWED)
 
 
 @pytest.mark.slow
