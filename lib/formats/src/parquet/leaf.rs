@@ -79,6 +79,8 @@ fn time_type(kind: &Type) -> Option<TimeType> {
         (Some(LogicalType::Timestamp(time)), _) => {
             TimeType::Timestamp(encoding(&time.unit), clock(time.is_adjusted_to_u_t_c))
         }
+        // Existing tables and folders have these as integers, and could not take a time in the same column.
+        (Some(LogicalType::Time(time)), _) if time.unit == TimeUnit::NANOS => return None,
         // No schema name stands for a finer time of day in UTC.
         (Some(LogicalType::Time(time)), _) => {
             TimeType::Time(encoding(&time.unit), clock(time.is_adjusted_to_u_t_c && time.unit == TimeUnit::MILLIS))
@@ -302,7 +304,7 @@ mod tests {
             ("TIMESTAMP(NANOS,true)", "levada.sink.NanoInstant"),
             ("TIMESTAMP(NANOS,false)", NANO_TIMESTAMP),
             ("TIMESTAMP_MICROS", "levada.sink.MicroInstant"),
-            ("TIME(NANOS,true)", "io.debezium.time.NanoTime"),
+            ("TIME(MICROS,true)", "io.debezium.time.MicroTime"),
         ] {
             let message = format!("message m {{ required int64 at ({annotation}); }}");
             let columns = parquet::schema::parser::parse_message_type(&message).unwrap();

@@ -6,7 +6,7 @@ use levada_connector_api::{
     Schema, SchemaType, Value,
     verify::{Cell, Kind, Row},
 };
-use levada_formats::NativeType;
+use levada_formats::{Clock, NativeType, TimeUnit};
 use serde_json::Value as Json;
 use std::borrow::Cow;
 
@@ -78,7 +78,7 @@ fn from_json(json: Json) -> Value {
 }
 
 fn text<'a>(kind: &Kind, schema: Option<&Schema>, value: &'a Value) -> Cow<'a, str> {
-    if let Some(logical) = schema.and_then(|schema| logical_text(schema, value)) {
+    if let Some(logical) = schema.and_then(|schema| logical_text(kind, schema, value)) {
         return logical.into();
     }
 
@@ -115,9 +115,13 @@ fn is_single(number: f64) -> bool {
 }
 
 /// The text of a time or a decimal.
-fn logical_text(schema: &Schema, value: &Value) -> Option<String> {
+fn logical_text(kind: &Kind, schema: &Schema, value: &Value) -> Option<String> {
     match TimeField::of(schema) {
         Some(time) => time.text(value).ok(),
+        // The Parquet reader has no logical type for these.
+        None if *kind == Kind::Time && schema.kind == SchemaType::Int64 => {
+            TimeField { native: NativeType::Time(TimeUnit::Nanos, Clock::Local) }.text(value).ok()
+        }
         None => decimal_text(schema, value),
     }
 }
