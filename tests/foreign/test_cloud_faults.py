@@ -53,7 +53,7 @@ def test_a_sink_continues_under_a_retention_policy_also_with_a_new_name(daemons,
         node.restart()
         wait_for_update()
 
-        rest.delete("/connectors/lake")
+        assert rest.delete("lake").status == 204
         create(node, successor=sink)
         wait_for_update()
         assert "unchecked_target" not in rest.get("/v1/connectors/successor/health").text
@@ -106,7 +106,7 @@ def test_a_large_blob_is_written_beside_the_blocks_of_another_program(daemons, e
     values = [os.urandom(900_000) for _ in range(7)]
     produce(node, "raw", values)
     keys = {"topics": "raw", "flush.size": "7", "azblob.block.size": "5242880", "format.class": "ByteArrayFormat"}
-    rest = create(node, raw=cloud_keys.sink(store) | BYTES | keys)
+    rest = create(node, raw=cloud_keys.sink(store) | BYTES | keys | {"rotate.schedule.interval.ms": "86400000", "timezone": "UTC"})
 
     eventually(store.keys, [key], rest)
     assert store.get(key) == b"\n".join(values) + b"\n"

@@ -240,13 +240,21 @@ impl FirstPage<'_> {
         if let Some(pointer) = &given.pointer {
             return self.follow(pointer);
         }
+
+        // From a later page, links lead only to the rest of the list.
+        let written = self.written_paging();
+        let is_later_page = self.url.query_pairs().any(|(name, value)| {
+            is_among(&plain_name(&name), PAGE_PARAMETERS) && value.parse::<u64>().is_ok_and(|number| number > 1)
+        });
+        if is_later_page {
+            return written;
+        }
         if signs::link(self.headers).is_some() {
             return Some(layout("link", &[]));
         }
 
         let signs = &self.signs;
         let next = signs.next_page();
-        let written = self.written_paging();
 
         // A number is the next page's own if the pages are known to have numbers, and otherwise a cursor.
         let has_numbers = written.is_some() || signs.page_count().is_some();

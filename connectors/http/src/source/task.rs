@@ -41,6 +41,8 @@ use tokio::{runtime::Runtime, time::timeout};
 
 /// The interval between two checks for a stop.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// After this long without a request, the server may have closed the connection.
+const IDLE_TIME: Duration = Duration::from_millis(500);
 /// The maximum exponential backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The number of positions that are remembered to detect paging cycles. A feed may be endless.
@@ -326,7 +328,17 @@ impl Running {
             return Ok(None);
         };
         let (client, limit, sent) = (Arc::clone(&self.client), self.settings.max_bytes, call.clone());
-        let response = Box::pin(async move { client.call(&sent, limit).await });
+        let was_idle = self.last_request.is_some_and(|last| now.duration_since(last) >= IDLE_TIME);
+        let response = Box::pin(async move {
+            // The runtime does not run between requests, so the pool has yet to see which connections are closed.
+            // It takes one turn to poll their sockets, and another to run their tasks.
+            if was_idle {
+                for _ in 0..2 {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+            }
+            client.call(&sent, limit).await
+        });
         self.last_request = Some(now);
         self.in_flight = Some(InFlightRequest { reader: index, call, now: wall, response });
         Ok(None)
@@ -392,6 +404,7 @@ impl Running {
             }
             Detection::Empty => response.body.clear(),
             Detection::Ambiguous(report) => {
+                reader.failures = 0;
                 reader.problem = Some(*report);
                 reader.due = Instant::now() + verdict.wait.unwrap_or_default().max(self.settings.interval);
                 return Ok(false);
