@@ -122,6 +122,21 @@ def test_a_pipeline_is_exact_through_expiries_cut_connections_and_an_outage(daem
     assert "task failed" not in node.log_path.read_text()
 
 
+@pytest.mark.slow
+def test_the_slot_of_a_stopped_source_is_watched_with_a_new_token(daemons, pg, service):
+    pg.sql(TABLE)
+    node = daemons([ALLOWED])
+    rest = connect.Connect(node.rest_url)
+    rest.create("shop", pg.source | {"driver.authenticationPluginClassName": "com.azure.AzurePostgresqlAuthenticationPlugin"})
+    levada.wait_for(lambda: pg.sql("SELECT active FROM pg_replication_slots") == "t", 60, node.log_tail)
+    rest.put("/connectors/shop/stop")
+    rest.wait_for_states("shop", "STOPPED")
+
+    service.issued.clear()
+    levada.wait_for(lambda: pg.accepts(pg.tokens[-1]), 120, node.log_tail)
+    assert "unknown configuration key" not in node.log_path.read_text()
+
+
 def test_a_token_goes_only_to_a_verified_and_allowed_host(doctor, pg, service):
     source = pg.source | {"database.authentication": "azure-entra"}
     store = {"connector.class": "GcsSource", "preset": "import", "topic": "t", "gcs.bucket.name": "exports",

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use levada_backoff::Backoff;
-use levada_connector_api::config::{HIDDEN, Secret};
+use levada_connector_api::config::Secret;
 use levada_http::{
     Auth, Call, CallError, ClientSettings, HttpClient, HttpResponse, Method, Url,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue},
@@ -197,11 +197,7 @@ impl CatalogClient {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
 
-            let mut response = self.exchange(request, &headers)?;
-            // A message is shortened before it is logged, and no mask matches a part of a token (invariant 12).
-            if !response.status.is_success() {
-                response.body = String::from_utf8_lossy(&response.body).replace(token.reveal(), HIDDEN).into();
-            }
+            let response = self.exchange(request, &headers)?;
             if !matches!(response.status.as_u16(), 401 | 419) || rejected.replace(token).is_some() {
                 return Ok(response);
             }

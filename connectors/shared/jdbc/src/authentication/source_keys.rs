@@ -40,6 +40,24 @@ struct Keys {
     /// `AzureMysqlAuthenticationPlugin` selects `azure-entra`. No class is loaded.
     #[config(key = "database.defaultAuthenticationPlugin", importance = "low", group = "Cloud identity")]
     mysql_plugin: Option<String>,
+    /// Another name of `database.iamRegion`.
+    #[config(key = "driver.iamRegion", importance = "low", group = "Cloud identity")]
+    driver_iam_region: Option<String>,
+    /// Another name of `database.wrapperPlugins`.
+    #[config(key = "driver.wrapperPlugins", importance = "low", group = "Cloud identity")]
+    driver_wrapper_plugins: Option<String>,
+    /// Another name of `database.credentialType`.
+    #[config(key = "driver.credentialType", importance = "low", group = "Cloud identity")]
+    driver_credential_type: Option<String>,
+    /// Another name of `database.enableIamAuth`.
+    #[config(key = "driver.enableIamAuth", importance = "low", group = "Cloud identity")]
+    driver_iam_auth: Option<String>,
+    /// Another name of `database.authenticationPluginClassName`.
+    #[config(key = "driver.authenticationPluginClassName", importance = "low", group = "Cloud identity")]
+    driver_postgres_plugin: Option<String>,
+    /// Another name of `database.defaultAuthenticationPlugin`.
+    #[config(key = "driver.defaultAuthenticationPlugin", importance = "low", group = "Cloud identity")]
+    driver_mysql_plugin: Option<String>,
 }
 
 /// A parameter's key and value. Debezium passes the keys with either prefix to its driver.
