@@ -87,6 +87,7 @@ class Run:
         self.sink = "lake"
         self.excluded = "a.hidden"
         self.published: dict[str, list[Any]] = {table: [] for table in TABLES}
+        self.queries: dict[str, str] = {}
         self.partitions: list[str] = []
         self.checked_ids: dict[str, set[int]] = {table: set() for table in TABLES}
         # What the steps since the last count allow, and what had been written by then.
@@ -194,6 +195,8 @@ class Run:
             self.checked_ids[table] = self.ids(table)
 
     def copy_files(self) -> None:
+        # A query expects the newest file of its time, so it must be older than the copy.
+        self.queries = {table: self.query(table) for table in TABLES}
         shutil.rmtree(self.visible, ignore_errors=True)
         shutil.copytree(self.moved, self.visible)
         self.target.copy_to(self.visible)
@@ -205,7 +208,7 @@ class Run:
         """During a repair, the query still returns each row that existed at the last check and exists now."""
         for table in set(TABLES) - self.may_truncate:
             with self.reader() as sql:
-                found = {row[0] for row in sql.sql(self.query(table)).select("id").fetchall()}
+                found = {row[0] for row in sql.sql(self.queries[table]).select("id").fetchall()}
             assert self.checked_ids[table] & self.ids(table) <= found, table
 
     def check_rows_written_again(self) -> None:
@@ -222,7 +225,7 @@ class Run:
 
     def query(self, table: str) -> str:
         query = QUERY.replace("lake/shop.public.orders", f"shop.public.{table}")
-        for files in self.rest.get(f"/v1/connectors/{self.sink}/files").body["tables"]:
+        for files in self.rest.get(f"/v1/connectors/{self.sink}/files").body.get("tables", []):
             if files["table"] == f"public.{table}" and files["queries_current_rows"]:
                 query = files["query"].replace(files["folder"], files["topic"])
         for finding in problems(self.rest, self.sink, "query_changed"):
@@ -231,7 +234,7 @@ class Run:
         return query
 
     def check_rows(self, sql: Any, table: str) -> None:
-        rows = sql.sql(self.query(table))
+        rows = sql.sql(self.queries[table])
         columns = self.columns(table)
         assert sorted(rows.columns) == sorted(columns)
 
