@@ -148,6 +148,7 @@ def test_nothing_is_reported_about_a_dropped_work_table(daemons: Any, database: 
     for file in pipe.directory("work").iterdir():
         file.unlink()
     database.sql("CREATE TABLE copy.brief (id int PRIMARY KEY); INSERT INTO copy.brief VALUES (1); DROP TABLE copy.brief")
+    wait_until_complete(pipe)
     assert set(verify(pipe.daemon, DIFFERENT)) == {"t", "work"}
     eventually(lambda: len(problems(pipe, "lake")), 1, pipe.worker)
 

@@ -66,6 +66,9 @@ pub trait Host {
     /// Whether the sink consumes a topic.
     fn subscribes(&self, topic: &str) -> bool;
 
+    /// The topics that a source has written by now. Those of a [`Source`] are from before the first barrier.
+    fn source_topics(&self, source: &str) -> Vec<String>;
+
     /// Whether a source connector that is not part of this run has written a topic of the sink.
     fn has_other_source(&self, topic: &str) -> bool;
 

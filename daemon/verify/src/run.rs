@@ -141,10 +141,11 @@ fn compare<'a>(
 /// Finds the target tables of all source tables. A topic whose records no source table explains is never left out silently.
 fn discover(run: &mut Comparison<'_>) -> Result<()> {
     let (host, mut explained) = (run.sink.host, BTreeSet::<Arc<str>>::new());
-    let mut recorded = BTreeSet::new();
+    let mut former = BTreeSet::new();
     for shared in run.sources {
-        let offsets = host.source_offsets(&shared.lock().name)?;
-        recorded.extend(TableRecord::all(&offsets).map(|record| record.topic));
+        if run.sink.target.is_change_log() {
+            former.extend(former_topics(host, &shared.lock().name)?);
+        }
 
         let (tables, topics) = {
             let mut source = shared.lock();
@@ -185,13 +186,7 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
     let is_own = |topic: &str| run.sources.iter().any(|source| source.lock().topics.iter().any(|own| own == topic));
     for position in host.positions()?.into_iter().filter(|position| position.start < position.end) {
         let topic = &position.partition.topic;
-        if explained.contains(topic) {
-            continue;
-        }
-
-        // A work table that was created and dropped between two scans of the catalog has left only its topic.
-        let is_of_table = !is_routed && is_own(topic) && !host.has_other_source(topic);
-        if run.sink.target.is_change_log() && is_of_table && !recorded.is_empty() && !recorded.contains(&**topic) {
+        if explained.contains(topic) || (!is_routed && former.contains(&**topic)) {
             continue;
         }
 
@@ -216,6 +211,20 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The topics of a source's dropped tables. A work table that existed only between two scans of the catalog has no record.
+fn former_topics(host: &dyn Host, source: &str) -> Result<Vec<String>> {
+    let offsets = host.source_offsets(source)?;
+    let captured: BTreeSet<_> =
+        TableRecord::all(&offsets).filter(|record| !record.is_gone).map(|record| record.topic).collect();
+    if captured.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let mut topics = host.source_topics(source);
+    topics.retain(|topic| !captured.contains(topic) && !host.has_other_source(topic));
+    Ok(topics)
 }
 
 fn table_of(effect: &Effect) -> Option<&str> {

@@ -337,6 +337,10 @@ impl Host for Worker<'_> {
             || topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
     }
 
+    fn source_topics(&self, source: &str) -> Vec<String> {
+        self.services.monitor.view().topics(source)
+    }
+
     fn has_other_source(&self, topic: &str) -> bool {
         self.shared_topics.iter().any(|shared| shared == topic)
     }
