@@ -67,8 +67,11 @@ def test_a_server_that_was_behind_is_not_trusted_once_it_has_passed_the_position
     pipe.resume()
     wait_for_report(pipe, "shop", "awaiting_resumption")
 
+    # The next task has never seen the shorter log.
+    pipe.stop()
     database.sql("INSERT INTO copy.t VALUES (3, 3)")
     grow_log(database)
+    pipe.resume()
     expect_wait_until_resynchronized(pipe, "has grown past it", [(1, 1), (3, 3)])
 
 

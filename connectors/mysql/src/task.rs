@@ -19,6 +19,7 @@ use levada_connector_debezium::{
     progress::ProgressTracker,
     redaction::is_redaction,
     signal::accept_signals,
+    stored_mismatch::{StoredMismatch, is_mismatch},
     topics::is_table_topic,
 };
 use levada_connector_support::problems::Problems;
@@ -54,6 +55,7 @@ struct Running {
     failure: Option<Error>,
     /// Set between a shell that has found a gap and the next one.
     wait: Option<GapWait>,
+    mismatch: StoredMismatch,
     /// The shells that have failed since the last progress.
     failures: i32,
     reported_at: Option<Instant>,
@@ -80,6 +82,8 @@ impl SourceTask for MySqlSourceTask {
         accept_signals(&*context, &config.snapshot, prefix, stored.as_ref().map(offset::signals).as_ref())?;
         let mut restart = Restart { offset: stored, ..Restart::default() };
         let mut states = context.stored_offsets()?;
+        let mismatch = StoredMismatch::load(prefix, &states);
+        states.retain(|(partition, _)| !is_mismatch(partition));
         states.retain(|(partition, _)| config.streams() || is_redaction(partition) || is_table_topic(partition));
         for (own, state) in
             states.into_iter().filter(|(own, _)| *own != partition && own.get("server") == partition.get("server"))
@@ -106,6 +110,7 @@ impl SourceTask for MySqlSourceTask {
             work: None,
             failure: None,
             wait: None,
+            mismatch,
             failures: 0,
             reported_at: None,
             is_done: false,
@@ -184,9 +189,7 @@ impl Running {
         progress.publish(&**context);
 
         self.wait = Some(GapWait::new(found.gap, Instant::now()));
-        if found.mismatch.is_some() {
-            self.restart.mismatch.clone_from(&found.mismatch);
-        }
+        self.mismatch.note(found.mismatch.as_ref(), &**context);
     }
 
     /// Whether the task still waits before a gap.
@@ -205,7 +208,10 @@ impl Running {
         }
         let work = self.work.get_or_insert_with(|| {
             let resumption = self.wait.take().and_then(GapWait::into_resumption);
-            first_work(Arc::clone(&self.settings), Restart { resumption, ..self.restart.clone() })
+            first_work(
+                Arc::clone(&self.settings),
+                Restart { resumption, mismatch: self.mismatch.get(), ..self.restart.clone() },
+            )
         });
         let (shell, outcome) = self.runtime.block_on(async {
             // The runtime learns of ready sockets first. Otherwise their timeouts would expire after a pause.

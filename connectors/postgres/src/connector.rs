@@ -117,6 +117,7 @@ impl SourceConnector for PostgresSource {
                 None if partition.contains_key(levada_table_sync::TABLE_KEY)
                     || levada_connector_debezium::redaction::is_redaction(partition)
                     || levada_connector_debezium::topics::is_table_topic(partition)
+                    || levada_connector_debezium::stored_mismatch::is_mismatch(partition)
                     || crate::cdc::is_bound(partition) =>
                 {
                     Ok(())

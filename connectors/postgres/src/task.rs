@@ -13,9 +13,7 @@ use levada_connector_api::{
     SourceTask, SourceTaskContext, packed::PackedBatch,
 };
 use levada_connector_debezium::{
-    gap_wait::{GapWait, Mismatch},
-    queue::Popped,
-    redaction::is_redaction,
+    gap_wait::GapWait, queue::Popped, redaction::is_redaction, stored_mismatch::StoredMismatch,
 };
 use std::{
     sync::{Arc, Mutex},
@@ -39,7 +37,7 @@ struct Running {
     /// Set between a reader that has found a gap and the next one.
     wait: Option<GapWait>,
     /// See [`Restart::mismatch`].
-    mismatch: Option<Mismatch>,
+    mismatch: StoredMismatch,
 }
 
 impl SourceTask for PostgresSourceTask {
@@ -69,6 +67,7 @@ impl SourceTask for PostgresSourceTask {
         filters.topics.load(&typed.capture.topic_prefix, &offsets);
         problems.set("redaction", filters.redaction.diagnostics());
 
+        let mismatch = StoredMismatch::load(&typed.capture.topic_prefix, &offsets);
         let bound = StoredBound::load(&typed.capture.topic_prefix, &offsets, &mut holdback);
         let holdback = Arc::new(Mutex::new(holdback));
 
@@ -84,7 +83,7 @@ impl SourceTask for PostgresSourceTask {
         }
         let settings =
             Settings { config: typed, raw: config, filters, context, run_id, inbox, problems, table_changes, holdback };
-        self.running = Some(Running { settings, handover, bound, reader: None, wait: None, mismatch: None });
+        self.running = Some(Running { settings, handover, bound, reader: None, wait: None, mismatch });
         Ok(())
     }
 
@@ -184,7 +183,7 @@ impl Running {
         let wait = self.wait.take();
         let gap = wait.as_ref().map(GapWait::gap);
         let resumption = wait.and_then(GapWait::into_resumption);
-        let restart = Restart { resumption, mismatch: self.mismatch.clone(), ..self.handover.restart().clone() };
+        let restart = Restart { resumption, mismatch: self.mismatch.get(), ..self.handover.restart().clone() };
 
         Reader::start(self.settings.clone(), restart, gap)
             .map_err(|error| ConnectorError::retriable("no thread can be started").caused_by(error))
@@ -198,7 +197,7 @@ impl Running {
             Ok(()) | Err(Error::Stopped) => Ok(PackedBatch::default()),
             Err(Error::AwaitsResumption(found)) => {
                 self.wait = Some(GapWait::new(found.gap, Instant::now()));
-                self.mismatch = found.mismatch.or(self.mismatch.take());
+                self.mismatch.note(found.mismatch.as_ref(), &*self.settings.context);
                 Ok(PackedBatch::default())
             }
             Err(error) => Err(self.handover.failed(error)),

@@ -6,6 +6,7 @@
 use crate::kinds::AWAITING_RESUMPTION;
 use levada_connector_api::{Diagnostic, Fix, Remedy, ResyncTables, TaskSignal};
 use levada_table_sync::{Resumption, StreamGap};
+use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
 /// The time between two inspections of the server.
@@ -21,12 +22,12 @@ pub struct FoundGap {
     /// What the server lacks.
     pub reason: String,
     /// Set if the server's log does not lead to the position. Once that log has grown past it, nothing may show this any
-    /// more, so the task passes this to its next readers.
+    /// more, so the task stores this for its next readers.
     pub mismatch: Option<Mismatch>,
 }
 
 /// A server's log, and a position that is not part of it. Each source spells both in its own way.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mismatch {
     /// The identity of the log.
     pub log: String,

@@ -25,6 +25,7 @@ pub mod repair;
 mod resync;
 pub mod row_event;
 pub mod signal;
+pub mod stored_mismatch;
 pub mod topics;
 pub mod transaction;
 pub mod unmatched;

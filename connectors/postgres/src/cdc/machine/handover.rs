@@ -27,7 +27,7 @@ pub(crate) struct Restart {
     pub again: bool,
     /// The consent to continue after a gap.
     pub resumption: Option<Resumption>,
-    /// The last one that a reader of this task has found.
+    /// The last one that a reader has found.
     pub mismatch: Option<Mismatch>,
 }
 
