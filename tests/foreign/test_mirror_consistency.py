@@ -377,6 +377,21 @@ def test_a_table_that_fails_in_every_cut_stays_out_and_is_named(pipe):
 
 
 @SLOW
+def test_a_transaction_that_many_tables_reject_is_reported(pipe):
+    names = [f"t{number}" for number in range(150)]
+    started(pipe, "; ".join(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in names))
+    pipe.target.database.sql("; ".join(f"ALTER TABLE {name} ADD CONSTRAINT small CHECK (id < 9)" for name in names))
+
+    pipe.source.sql("; ".join(f"INSERT INTO {name} VALUES (9)" for name in names))
+    wait_for_cause(pipe, SINK, "small")
+
+    pipe.target.database.sql("; ".join(f"ALTER TABLE {name} DROP CONSTRAINT small" for name in names))
+    pipe.wait_until_equal()
+    wait_for_reasons(pipe)
+    pipe.wait_until_settled()
+
+
+@SLOW
 def test_a_transaction_across_many_tables_waits_in_the_log(pipe):
     names = [f"t{number}" for number in range(40)]
     started(pipe, *(f"CREATE TABLE {name} (id int PRIMARY KEY, body text)" for name in names))

@@ -16,6 +16,7 @@ levada_connector_api::declare_kinds! {
     /// With `mirror.consistency=transaction`, the next transaction waits for the records of a topic, or for its end.
     /// Unless the source is still sending a large transaction, check that the topic is available and that the source
     /// has the same key. `mirror.consistency=table` writes each table on its own.
+    /// If tables reject its rows instead, remove the cause in the target.
     pub(crate) CUT_WAIT = "cut_wait", None, WithCondition;
 
     /// With `preset=table`, a table has rows that are [not from the topic that the sink now

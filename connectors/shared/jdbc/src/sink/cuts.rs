@@ -1,5 +1,6 @@
 //! With `mirror.consistency=transaction`, connects a task's schedule with its runtime: records, seeks, pauses and reports.
 
+use super::cut_rejections::{CutRejections, Rollback};
 use crate::kinds::{CONSISTENCY_EXCEPTION, CUT_WAIT};
 use levada_connector_api::{
     Activity, Config, ConnectorError, Diagnostic, Remedy, Result, SinkRecord, SinkTaskContext, Str, TaskState,
@@ -43,6 +44,7 @@ pub(super) struct Cuts {
     keeps_values: bool,
     /// How often each table has made a cut fail in short succession, and when it last did.
     failures: BTreeMap<Arc<str>, (u32, Instant)>,
+    rejections: CutRejections,
     put_at: Instant,
     unreported: Option<Applied>,
     report_at: Instant,
@@ -66,6 +68,7 @@ impl Cuts {
             is_assigned: false,
             keeps_values: !has_transforms(config),
             failures: BTreeMap::new(),
+            rejections: CutRejections::default(),
             put_at: now,
             unreported: None,
             report_at: now,
@@ -112,13 +115,18 @@ impl Cuts {
     }
 
     /// Notes that a transaction was rolled back.
-    pub(super) fn failed(&mut self, blame: &Blame) {
-        self.schedule.roll_back(blame);
+    pub(super) fn failed(&mut self, rollback: &Rollback) {
+        self.schedule.roll_back(&self.rejections.note(rollback));
         self.failures.retain(|_, (_, at)| at.elapsed() < EXCLUSION);
-        if let Blame::Topic(topic) = blame {
+        if let Blame::Topic(topic) = &rollback.blame {
             let before = self.failures.get(topic).map_or(0, |(count, _)| *count);
             self.failures.insert(Arc::clone(topic), (before + 1, Instant::now()));
         }
+    }
+
+    /// Notes that a table has had its attempt outside a cut. If that has failed, its stop reports it.
+    pub(super) fn tried_alone(&mut self, topic: &str) {
+        self.rejections.retain(|other| other != topic);
     }
 
     /// The topics whose tables keep failing in cuts, although they may succeed on their own.
@@ -133,6 +141,9 @@ impl Cuts {
         let has_changed = commit.replaces_tables || !commit.tables.is_empty();
         self.unreported = Some(commit.applied.clone());
         self.schedule.committed(commit);
+
+        let tables = self.schedule.tables();
+        self.rejections.retain(|topic| tables.get(topic).is_some_and(|table| table.reason.is_some()));
         if has_changed {
             self.report_at = Instant::now();
             self.problems.set("exceptions", self.exceptions());
@@ -146,6 +157,7 @@ impl Cuts {
         }
         set_flow(&*self.context, &self.partition, None, !self.schedule.wants_cuts())?;
         self.problems.set("cuts", Vec::from_iter(self.schedule.long_wait().map(|wait| self.diagnostic(&wait))));
+        self.problems.set("cut rejections", Vec::from_iter(self.rejections.report()));
         self.put_at = Instant::now();
         if let Some(applied) = self.unreported.take_if(|_| self.report_at <= self.put_at) {
             let topics = self.schedule.tables().iter().map(|(topic, table)| (topic.clone(), table.reason.is_none()));

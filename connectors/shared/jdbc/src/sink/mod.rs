@@ -30,6 +30,7 @@ mod claims;
 pub mod columns;
 mod config;
 mod connector;
+mod cut_rejections;
 mod cuts;
 pub mod database;
 pub mod declared;

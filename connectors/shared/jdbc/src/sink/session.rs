@@ -3,6 +3,7 @@
 use super::{
     Dialect,
     batch::Writer,
+    cut_rejections::Rollback,
     database::{Database, DriverResult, RetryEvent, SinkError},
     mirror::{Mirroring, Positions, TableError, TableErrorKind, Tables, Transaction},
     naming::TableName,
@@ -240,7 +241,7 @@ impl<D: Mirroring> Session<D> {
     }
 
     /// Makes one attempt at a slice of a cut. Unless that returns `Ok(None)`, the transaction is rolled back.
-    pub(super) fn write_slice(&mut self, slice: &Slice<SinkRecord>, positions: &Positions) -> Result<Option<Blame>> {
+    pub(super) fn write_slice(&mut self, slice: &Slice<SinkRecord>, positions: &Positions) -> Result<Option<Rollback>> {
         let was_connected = slice.is_first && self.connection.is_some();
         let Err(error) = self.attempt(Work::Slice(slice, positions)) else {
             if slice.commit.is_some() {
@@ -260,10 +261,15 @@ impl<D: Mirroring> Session<D> {
             tables.forget(topic);
         }
         if class == ErrorClass::Row && topic.as_ref().is_some_and(|topic| self.order_sensitive.rejected(topic)) {
-            return Ok(Some(Blame::Nobody));
+            return Ok(Some(Rollback { blame: Blame::Nobody, rejection: None }));
         }
         let halt = self.failed(error, was_connected, is_own)?;
-        Ok(Some(halt.map_or(Blame::Nobody, |_| topic.map_or(Blame::Written, Blame::Topic))))
+        let blame = if halt.is_some() { topic.map_or(Blame::Written, Blame::Topic) } else { Blame::Nobody };
+        let rejection = match halt {
+            Some(Halt::Failed(error)) if class == ErrorClass::Row => Some(error.message),
+            _ => None,
+        };
+        Ok(Some(Rollback { blame, rejection }))
     }
 
     /// Rolls back the transaction of a cut. The next connection reads the claims again, which also settles a commit in doubt.

@@ -2,6 +2,7 @@
 
 use super::{
     Dialect, Settings,
+    cut_rejections::Rollback,
     cuts::{Cuts, set_flow},
     event,
     ledger::{Claim, Ledger},
@@ -361,6 +362,9 @@ impl<D: Mirroring> Task<D> {
             let is_cancelled = self.context.cancelled();
             if result.is_ok() && !is_cancelled {
                 result = self.put_table(records);
+                if let Some((cuts, first)) = self.cuts.as_mut().zip(records.first()) {
+                    cuts.tried_alone(first.original_topic());
+                }
             }
             if let Some(first) = self.session.remaining(records).first().filter(|_| result.is_err() || is_cancelled) {
                 self.continue_at(&partition_of(first), first.offset, false)?;
@@ -422,10 +426,10 @@ impl<D: Mirroring> Task<D> {
         match (&written, slice.commit) {
             (Ok(None), None) => {}
             (Ok(None), Some(commit)) => cuts.committed(commit),
-            (Ok(Some(blame)), _) => cuts.failed(blame),
+            (Ok(Some(rollback)), _) => cuts.failed(rollback),
             (Err(_), _) => cuts.schedule.roll_back(&Blame::Nobody),
         }
-        if let Some(Blame::Topic(topic)) = written?
+        if let Some(Rollback { blame: Blame::Topic(topic), .. }) = written?
             && self.session.watchdog.has_interrupted()
         {
             self.slow.mark(TopicPartition { topic, partition: 0 }, self.session.watchdog.timeout);
