@@ -171,9 +171,10 @@ def test_each_remedy_corrects_files_beside_a_database_sink(daemons, pg, subcomma
     assert "would empty the copy in sink warehouse" in rejection
     confirmed = re.search("`levada resync .*`", rejection)[0]
     assert confirmed in cli(daemon, "why", connector).stdout
+    command = printed()[0]
     assert confirmed in str(verify(daemon, DIFFERENT)["t"]["causes"])
 
-    remedy = cli(daemon, *shlex.split(printed()[0]))
+    remedy = cli(daemon, *shlex.split(command))
     assert remedy.returncode == 0, remedy
     eventually(lambda: worker.get("/v1/connectors/shop/table-changes").body, [], worker)
     for sink in ("lake", "warehouse"):

@@ -8,6 +8,14 @@ levada_connector_api::declare_kinds! {
     /// `iceberg.tables.evolve-schema-enabled=true`, and write the rows again.
     pub(crate) FIELD_NOT_WRITTEN = "field_not_written", MissingData, AtVerification;
 
+    /// Compaction has found that a data file of a table is gone, so queries fail. Put the file back, or run
+    /// `levada resync` for a history. The sink checks again after its next commit.
+    pub(crate) DATA_FILE_MISSING = "data_file_missing", MissingData, WithCondition;
+
+    /// At a truncation, a history has stopped referring to data files that were gone. It is readable again and gives
+    /// the current rows, but lacks the changes in those files. Exempt the warehouse from lifecycle rules.
+    pub(crate) HISTORY_FILES_LOST = "history_files_lost", MissingData, AtDismissal;
+
     /// A mirrored table cannot get the name of its source, for example because another table still has it. Its rows are
     /// written under the name in the report, and the sink keeps trying to rename it. Free the name if it stays taken.
     pub(crate) NAME_TAKEN = "name_taken", None, WithCondition;

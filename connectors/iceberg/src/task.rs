@@ -763,7 +763,7 @@ impl Running {
         let unerased = self.maintainer.failed_erasures().into_iter().map(|error| {
             Diagnostic::note(format!("the erasure of deleted rows failed, and is tried again within a minute: {error}"))
         });
-        let findings = tables().flat_map(|(_, table)| table.findings());
+        let findings = tables().flat_map(|(_, table)| table.findings()).chain(self.maintainer.unreadable());
         self.problems.set("tables", findings.chain(failed).chain(unerased).collect());
         let item = |(name, lane): (&Arc<str>, &Lane)| {
             let table = &lane.table;

@@ -63,6 +63,10 @@ levada_connector_api::declare_kinds! {
     /// `retention.bytes`.
     pub(crate) RECORDS_EXPIRING = "records_expiring", MissingData, WithCondition;
 
+    /// Retention has deleted records while their sink was not running. Resume the sink, which then reports a `gap`.
+    /// With `preset=changes` or `preset=mirror`, the worker restores the current rows if automatic repairs are on.
+    pub(crate) UNREAD_RECORDS_DELETED = "unread_records_deleted", MissingData, WithCondition;
+
     /// A source writes records whose timestamps are already older than the topic's `retention.ms`, so the broker can
     /// delete them within minutes. Correct the timestamps, raise the retention, or set the topic's
     /// `message.timestamp.type=LogAppendTime`.
@@ -91,9 +95,13 @@ levada_connector_api::declare_kinds! {
     /// last error. To keep a sink's failed records, set `errors.deadletterqueue.topic.name`.
     pub(crate) SKIPPED_RECORDS = "skipped_records", None, WithCondition;
 
-    /// The last verification has found that a target differs from its source. For
-    /// [files](../guides/verify.md#verify-files), which users may remove, this is only a finding. `levada verify
-    /// --repair` corrects the rows, and an equal verification ends the report.
+    /// The last verification has found that an Iceberg table refers to a missing or damaged file, so queries fail.
+    /// [Make it readable](../guides/verify.md#an-unreadable-iceberg-table), and verify it again.
+    pub(crate) TARGET_UNREADABLE = "target_unreadable", MissingData, WithCondition;
+
+    /// The last verification has found that a target differs from its source. Where
+    /// [moved files](../guides/verify.md#verify-files) explain that, it is only a finding. `levada verify --repair`
+    /// corrects the rows. An equal verification ends the report, and so does a change log's resynchronization.
     pub(crate) TARGET_DIFFERS = "target_differs", WrongData, WithCondition;
 
     /// The source sends a tombstone after each delete, and the sink accepts none, so the first deleted row will fail

@@ -39,6 +39,9 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
         }
 
         let mut gaps = sink.gaps.refillable.clone();
+        for (id, table) in &sink.gaps.differences {
+            gaps.extend(tables.get(table).and_then(|table| Some((id.clone(), table.topic.clone()?))));
+        }
         gaps.retain(|_, topic| truncates && topics.contains(topic));
 
         let is_read = |record: &&TableRecord| consumers.logs(record).any(|log| log.name() == sink.name());

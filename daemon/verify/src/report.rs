@@ -107,6 +107,11 @@ pub struct TableReport {
     pub remarks: Vec<String>,
     /// Whether the run has seen everything that the sink has written to it.
     pub completeness: Completeness,
+    /// Whether it refers to a missing or damaged file, so that its readers fail too.
+    pub is_unreadable: bool,
+    /// Whether it has no key, so that no repair can address its rows.
+    #[serde(skip)]
+    pub is_keyless: bool,
     /// The repair that preceded this result.
     pub repair: Option<RepairReport>,
     /// Whether only the number of its rows could be compared, because it has no key and has changed meanwhile.

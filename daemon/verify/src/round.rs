@@ -198,6 +198,8 @@ impl Round {
                 && let Err(error) = self.scan_target(run, index)
             {
                 control.check()?;
+                run.tables.all[index].report.is_unreadable =
+                    error.kind == ErrorKind::Data && run.sink.target.sees_whole_target();
                 run.tables.all[index].fail(error.kind, &error.message);
             }
         }

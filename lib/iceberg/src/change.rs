@@ -18,6 +18,8 @@ pub struct Change {
     pub added: Vec<DataFile>,
     /// The snapshot of another branch that has the added files already, if they are not new.
     pub published_from: Option<i64>,
+    /// Earlier files that are removed together with their rows.
+    pub removed: Vec<DataFile>,
     /// Whether all earlier files are removed.
     pub remove_all: bool,
     /// Entries for the snapshot's summary.

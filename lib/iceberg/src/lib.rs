@@ -25,6 +25,7 @@ mod literal;
 mod maintenance;
 mod manifest;
 mod metadata;
+mod missing;
 pub mod parallel;
 mod partition;
 mod properties;

@@ -95,11 +95,21 @@ impl Table {
         let vectors = self.new_vectors(change)?;
         let superseding = |file: &DataFile| vectors.get(file.only_target()?).copied();
         let is_replaced = |file: &DataFile| !replaced.is_empty() && replaced.contains(&file.id());
-        let is_removed = |file: &DataFile| change.remove_all || is_replaced(file) || superseding(file).is_some();
+        let dropped: HashSet<&str> = change.removed.iter().map(|file| file.path.as_str()).collect();
+        let is_removed = |file: &DataFile| {
+            change.remove_all
+                || dropped.contains(file.path.as_str())
+                || is_replaced(file)
+                || superseding(file).is_some()
+        };
         let (mut groups, mut removed) = (BTreeMap::<(bool, i32), Group>::new(), Vec::new());
         for manifest in manifests {
             let before = removed.len();
-            if change.remove_all || !replaced.is_empty() || (manifest.has_deletes && !vectors.is_empty()) {
+            if change.remove_all
+                || !dropped.is_empty()
+                || !replaced.is_empty()
+                || (manifest.has_deletes && !vectors.is_empty())
+            {
                 let entries = self.manifests().entries(&manifest)?;
                 removed.extend(
                     entries.iter().filter(|it| it.is_live() && is_removed(&it.file)).map(|it| Arc::clone(&it.file)),

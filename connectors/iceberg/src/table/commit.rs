@@ -201,6 +201,13 @@ impl Target {
             remove_all,
             ..self.offsets_change(ready, remove_all, assignment)?
         };
+
+        // A missing file fails every query of a history. From a truncation on, no current row depends on it.
+        if let Some(history) = self.history.as_mut().filter(|history| history.buffers_truncation) {
+            change.removed = table.missing_files(&self.branch)?;
+            history.note_lost_files(&change.removed, &self.ident);
+        }
+
         if !departures.is_empty() {
             change.summary.insert(moves::SUMMARY_KEY.to_owned(), Note::format(&self.notes(&departures, draft)));
         }

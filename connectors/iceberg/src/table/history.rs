@@ -8,11 +8,12 @@ use crate::{
     config::Settings,
     error::Rejection,
     event::Event,
+    kinds::HISTORY_FILES_LOST,
     offsets::{self, Numbering, Offsets, Origin},
     row::replacement::replaced_column,
 };
 use levada_connector_api::{ConnectorError, Diagnostic, Remedy, block::ValueRef, cluster::ACCEPT_KEY};
-use levada_iceberg::{TableMetadata, catalog::TableIdent};
+use levada_iceberg::{DataFile, TableMetadata, catalog::TableIdent};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -38,6 +39,10 @@ pub(super) struct History {
     pub origin: Origin,
     /// What is added to the offsets of the buffered records.
     pub base: i64,
+    /// Whether a buffered change is a truncation, so that no committed file has a current row.
+    pub buffers_truncation: bool,
+    /// The finding about the missing files that a truncation has last removed.
+    pub lost_files: Option<Diagnostic>,
     /// Whether the last change was a truncation, so that no earlier row is current.
     is_truncated: bool,
     /// The index of the operation among the fields of the last change.
@@ -51,7 +56,16 @@ impl History {
 
         // The task that has replaced a column may have ended before it could report that.
         let unreported = replaced_since_last_write(metadata, branch).map(Loss::ReplacedColumn);
-        Self { topic, origin, base: 0, is_truncated: false, operation_field: 0, unreported }
+        Self {
+            topic,
+            origin,
+            base: 0,
+            buffers_truncation: false,
+            lost_files: None,
+            is_truncated: false,
+            operation_field: 0,
+            unreported,
+        }
     }
 
     /// Reads the offsets of the table's last writer, so that a sink continues there under any name.
@@ -98,6 +112,7 @@ impl History {
 
         let Numbering { base, end, .. } = stored.numbering.unwrap_or_default();
         self.base = base.max(end.saturating_sub(offset));
+        self.buffers_truncation = false;
 
         let is_first = stored.get(&owned.partition).is_none();
         if self.base > base || (is_first && end > 0) {
@@ -133,6 +148,14 @@ impl History {
         Numbering { base: self.base, end: self.base.saturating_add(next), trailing }
     }
 
+    pub(super) fn note_lost_files(&mut self, files: &[DataFile], table: &TableIdent) {
+        let Some(DataFile { path, .. }) = files.first() else { return };
+
+        let count: u64 = files.iter().map(|file| file.record_count).sum();
+        let text = format!("table {table} has lost {count} of its earlier changes with files such as {path}");
+        self.lost_files = Some(Diagnostic::note(text).with_kind(HISTORY_FILES_LOST).with_occurrence(path.clone()));
+    }
+
     pub(super) fn note_replaced(&mut self, column: String) {
         if !self.is_truncated {
             self.unreported = Some(Loss::ReplacedColumn(column));
@@ -148,6 +171,7 @@ impl History {
     ) -> Option<Diagnostic> {
         let operation = event.row.member_at(&settings.operation_column, &mut self.operation_field);
         self.is_truncated = operation.is_some_and(|operation| matches!(operation.value, ValueRef::String("t")));
+        self.buffers_truncation |= self.is_truncated;
 
         let loss = self.unreported.take()?;
         if self.is_truncated {

@@ -1,10 +1,14 @@
 //! Maintains a task's tables on a second thread, in the order in which they asked, so that every table gets its turn.
 
 use super::{Services, now_ms, target::Target};
+use crate::kinds::DATA_FILE_MISSING;
+use levada_connector_api::Diagnostic;
 use levada_iceberg::{
     Erasure, Error, Maintenance, Table,
     catalog::{CatalogError, TableIdent},
+    storage::StorageError,
 };
+use levada_table_sync::resync_remedy;
 use parking_lot::{Condvar, Mutex};
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -28,6 +32,8 @@ struct Job {
     ident: TableIdent,
     branch: String,
     uuid: String,
+    /// The topic of a history.
+    topic: Option<Arc<str>>,
     /// The table as of its last commit, unless the task keeps no metadata.
     table: Option<Table>,
     turn: Arc<Mutex<()>>,
@@ -41,6 +47,8 @@ struct State {
     queue: VecDeque<Job>,
     is_running: bool,
     failures: BTreeMap<TableIdent, String>,
+    /// The report of each table that lacks a data file.
+    unreadable: BTreeMap<TableIdent, Diagnostic>,
     searched_at: BTreeMap<TableIdent, Instant>,
     /// When the last erasure of each table was queued.
     erased_at: BTreeMap<TableIdent, Instant>,
@@ -113,6 +121,7 @@ impl Maintainer {
             ident: target.ident.clone(),
             branch: target.branch.clone(),
             uuid: target.uuid.clone(),
+            topic: target.history.as_ref().map(|history| Arc::clone(&history.topic)),
             table: target.table.clone(),
             turn: target.turns.lock(),
             erases,
@@ -147,6 +156,11 @@ impl Maintainer {
         self.shared.state.lock().failures.values().cloned().collect()
     }
 
+    /// The report of each table that lacks a data file.
+    pub(crate) fn unreadable(&self) -> Vec<Diagnostic> {
+        self.shared.state.lock().unreadable.values().cloned().collect()
+    }
+
     /// The error of each table whose last erasure failed.
     pub(crate) fn failed_erasures(&self) -> Vec<String> {
         self.shared.state.lock().failed_erasures.values().cloned().collect()
@@ -173,7 +187,7 @@ impl Shared {
             let ident = job.ident.clone();
             let erases = job.erases;
             // A failure loses no data, so it is only reported.
-            let failure = match catch_unwind(AssertUnwindSafe(|| self.maintain(job, was_waiting))) {
+            let failure = match catch_unwind(AssertUnwindSafe(|| self.maintain_and_check(job, was_waiting))) {
                 // A table that is gone was renamed, or else its next commit reports that.
                 Ok(Ok(()) | Err(Error::Cancelled | Error::Catalog(CatalogError::NotFound(_)))) => None,
                 Ok(Err(error)) => Some(format!("table {ident}: {error}")),
@@ -195,6 +209,43 @@ impl Shared {
             self.idle.notify_all();
         }
         job
+    }
+
+    fn maintain_and_check(&self, job: Job, was_waiting: bool) -> Result<(), Error> {
+        let ident = job.ident.clone();
+        let branch = job.branch.clone();
+        let topic = job.topic.clone();
+        let outcome = self.maintain(job, was_waiting);
+
+        let was_unreadable = self.state.lock().unreadable.contains_key(&ident);
+        if was_unreadable || matches!(outcome, Err(Error::Storage(StorageError::NotFound { .. }))) {
+            match self.report_missing_file(&ident, &branch, topic.as_deref())? {
+                Some(report) => self.state.lock().unreadable.insert(ident, report),
+                None => self.state.lock().unreadable.remove(&ident),
+            };
+        }
+        outcome
+    }
+
+    /// Loads the table again, because another engine may have compacted the version that a step has used.
+    fn report_missing_file(
+        &self,
+        ident: &TableIdent,
+        branch: &str,
+        topic: Option<&str>,
+    ) -> Result<Option<Diagnostic>, Error> {
+        let loaded = self.services.catalog.load_table(ident)?;
+        let table = Table::new(loaded.metadata, loaded.storage, self.services.settings.write_properties.clone())?;
+        let Some(file) = table.missing_files(branch)?.pop() else { return Ok(None) };
+
+        let text = format!("table {ident} cannot be read, because {} does not exist; put it back", file.path);
+        let report = Diagnostic::degraded(text).with_kind(DATA_FILE_MISSING);
+        Ok(Some(match topic {
+            Some(topic) => {
+                report.with_topic(topic).with_remedy(resync_remedy("To continue without it, run", None, topic, None))
+            }
+            None => report.with_table(ident.to_string()),
+        }))
     }
 
     fn maintain(&self, job: Job, was_waiting: bool) -> Result<(), Error> {

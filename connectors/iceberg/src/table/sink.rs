@@ -160,7 +160,8 @@ impl TableSink {
         // The worker finds the source table of a history's gap by its topic.
         let is_named = |it: &Diagnostic| it.table.is_some() || (self.history_of.is_some() && it.topic.is_some());
         let named = move |it: Diagnostic| if is_named(&it) { it } else { it.with_table(self.ident.to_string()) };
-        self.findings.values().chain(self.unwritten.values()).cloned().map(named)
+        let lost_files = self.target.as_ref().and_then(|target| target.history.as_ref()?.lost_files.as_ref());
+        self.findings.values().chain(self.unwritten.values()).chain(lost_files).cloned().map(named)
     }
 
     /// The table's next offset in an owned partition, as of the last load.

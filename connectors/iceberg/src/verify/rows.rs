@@ -266,6 +266,10 @@ impl TargetCheck for RowVerifier {
         Ok(effects)
     }
 
+    fn sees_whole_target(&self) -> bool {
+        true
+    }
+
     fn scan(&mut self, layout: &Layout, _page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()> {
         self.read(layout, each).map_err(|failure| failure.of_table(&layout.table))
     }

@@ -5,6 +5,7 @@ use levada_connector_api::{ConnectorError, Result, Value, verify::Column};
 use levada_iceberg::{
     Error, Field, MAIN_BRANCH, Schema, Table,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
+    storage::StorageError,
 };
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -84,12 +85,16 @@ impl<'a> Snapshot<'a> {
     }
 
     /// Passes these columns of each row. If another process expires the snapshot meanwhile, the error is retriable.
+    /// A missing or damaged file is a data error, by which the worker knows that the table is unreadable.
     pub(super) fn scan(&self, fields: &[Field], each: &mut dyn FnMut(&[Value]) -> Result<()>) -> Result<(), Failure> {
         let is_expired = |now: LoadedTable| now.metadata.snapshot(self.id).is_none();
         let failed = |error: Error| match error {
             Error::EqualityDeletes { .. } => Failure::from(ConnectorError::config(error.to_string())),
             _ if (self.load)().ok().flatten().is_some_and(is_expired) => {
                 ConnectorError::retriable("its snapshot expired while it was read").into()
+            }
+            Error::Storage(StorageError::NotFound { .. }) | Error::Corrupt { .. } => {
+                ConnectorError::data(error.to_string()).into()
             }
             error => error.into(),
         };

@@ -67,7 +67,7 @@ impl HealthInputs<'_> {
         }
 
         if let Some(positions) = &self.positions {
-            health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));
+            positions.report_deleted(self.name, &mut health);
             health.findings.extend(positions.standstills.values().filter_map(|standstill| standstill.warning.clone()));
             positions.report_transaction(&mut health);
         }

@@ -77,7 +77,8 @@ async fn poll_positions(monitor: &Monitor) {
 
                 let facts = monitor.facts(&name);
                 let stops_tables = is_mirror || facts.with_condition(TableCondition::Stopped).next().is_some();
-                if stops_tables {
+                let is_paused_log = facts.run == RunState::Paused && monitor.profiles.is_change_log(&name);
+                if stops_tables || (is_paused_log && from_start) {
                     for lost in gaps::never_consumed(&previous.partitions, &found.partitions) {
                         view.statuses.put_lost(&name, &lost);
                     }

@@ -3,10 +3,11 @@
 
 use crate::{
     health::{CauseKind, Health, HealthState},
+    kinds::UNREAD_RECORDS_DELETED,
     task::TaskHealth,
 };
 use levada_bus::GroupPosition;
-use levada_connector_api::{Diagnostic, TopicPartition};
+use levada_connector_api::{Diagnostic, Remedy, TopicPartition};
 use levada_env::{Instant, time::Duration};
 use levada_telemetry::plural::counted;
 use parking_lot::RwLock;
@@ -125,20 +126,32 @@ impl SinkPositions {
         Some(self.partitions.iter().filter(of_task).map(|position| self.lag_of(position)).sum())
     }
 
-    /// Warnings that do not affect the health, one line each.
-    pub fn findings(&self) -> Vec<String> {
-        let deleted = self.partitions.iter().filter_map(|position| {
-            let next = position.committed.filter(|next| *next < position.start)?;
-            let (partition, count) = (&position.partition, position.start - next);
-            Some(format!(
-                "{count} records of topic {}, partition {}, were deleted before the sink consumed them (offsets \
-                 {next} to {}); raise retention.ms or retention.bytes of the topic, or start the sink again sooner",
-                partition.topic,
-                partition.partition,
+    /// Adds the records that were deleted before the sink has committed them (invariant 11).
+    pub(super) fn report_deleted(&self, sink: &str, health: &mut Health) {
+        for position in &self.partitions {
+            let Some(next) = position.committed.filter(|next| *next < position.start) else { continue };
+            let TopicPartition { topic, partition } = &position.partition;
+            let text = format!(
+                "{} records of topic {topic}, partition {partition}, were deleted before the sink consumed them \
+                 (offsets {next} to {}); raise retention.ms or retention.bytes of the topic, or start the sink again \
+                 sooner",
+                position.start - next,
                 position.start - 1
-            ))
-        });
-        deleted.collect()
+            );
+
+            // A running task may have them in its buffer. If not, it reports the gap itself.
+            if !matches!(health.state, HealthState::Paused | HealthState::Stopped | HealthState::Failed) {
+                health.findings.push(Diagnostic::note(text));
+                continue;
+            }
+
+            let mut report = Diagnostic::degraded(text).with_kind(UNREAD_RECORDS_DELETED).with_topic(&**topic);
+            if health.state != HealthState::Failed {
+                let instruction = "No repair can begin until you run";
+                report.remedies.push(Remedy::levada(instruction, "connectors resume", &[sink], &[]));
+            }
+            health.degrade(CauseKind::LostRecords.of(report));
+        }
     }
 }
 
@@ -174,7 +187,10 @@ mod tests {
         let partitions = vec![position(0, Some(45)), position(1, None), position(2, Some(4)), position(3, Some(99))];
         let mut positions = SinkPositions { partitions, from_start: true, ..SinkPositions::default() };
         assert_eq!(positions.lag(), 5 + 40 + 46);
-        let [deleted] = &positions.findings()[..] else { panic!("{:?}", positions.findings()) };
+
+        let mut health = Health { state: HealthState::Paused, causes: Vec::new(), findings: Vec::new() };
+        positions.report_deleted("s", &mut health);
+        let [deleted] = &health.cause_messages()[..] else { panic!("{health:?}") };
         assert!(deleted.starts_with("6 records of topic t, partition 2,") && deleted.contains("4 to 9"), "{deleted}");
         positions.from_start = false;
         assert_eq!(positions.lag(), 5 + 46);

@@ -13,7 +13,7 @@ use levada_table_sync::{emptying_remedy, name_source, resync_remedy};
 /// Completes the remedies in a connector's health. It changes nothing else.
 pub(super) fn complete(monitor: &Monitor, connector: &str, health: &mut Health) {
     offer_resync(monitor, connector, health);
-    name_sources(monitor, health);
+    name_sources(monitor, connector, health);
     confirm_truncations(monitor, connector, health);
 }
 
@@ -36,12 +36,23 @@ fn offer_resync(monitor: &Monitor, sink: &str, health: &mut Health) {
 }
 
 /// Completes the commands in a sink's reports with the source that writes their topic.
-fn name_sources(monitor: &Monitor, health: &mut Health) {
+fn name_sources(monitor: &Monitor, sink: &str, health: &mut Health) {
     for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
         for remedy in &mut report.remedies {
-            name_source(remedy, || cdc_source_of(monitor, report.topic.as_deref()?));
+            name_source(remedy, || match &report.topic {
+                Some(topic) => cdc_source_of(monitor, topic),
+                None => only_cdc_source(monitor, sink),
+            });
         }
     }
+}
+
+fn only_cdc_source(monitor: &Monitor, sink: &str) -> Option<String> {
+    let users = monitor.profiles.topology().users_of(&monitor.view().topics(sink));
+    let mut sources = users.into_iter().filter(|name| monitor.profiles.cdc_prefix(name).is_some());
+
+    let first = sources.next()?;
+    sources.all(|other| other == first).then_some(first)
 }
 
 fn cdc_source_of(monitor: &Monitor, topic: &str) -> Option<String> {

@@ -82,7 +82,10 @@ async fn update_verdicts(host: &RepairHost, sink: &str, tables: &[TableReport]) 
     let mut last = before.clone();
     for table in tables {
         let is_altered = host.view().is_mirror(sink) && table.differences.contains_key(&Difference::Altered);
-        if is_altered || (table.verdict == Verdict::Equal && last.tables.contains_key(&table.table)) {
+        if is_altered
+            || table.is_unreadable
+            || (table.verdict == Verdict::Equal && last.tables.contains_key(&table.table))
+        {
             last.record(table);
         }
     }

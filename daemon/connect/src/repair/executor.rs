@@ -110,7 +110,7 @@ impl Executor {
                     self.with_unwritten_gaps.lock().insert(source.to_owned());
                 }
                 Command::ForgetVerdicts { sink, tables } => host.forget_verdicts(&sink, &tables).await,
-                Command::CloseGaps { sink, ids } => host.close_gaps(&sink, &ids),
+                Command::CloseGaps { sink, ids } => host.close_gaps(&sink, &ids).await,
                 Command::Signal { id, text } => self.deliver(source, Some((id, text))),
                 Command::DemandCommit => self.deliver(source, None),
                 Command::ReadReceipt { ticket, server } => self.read_receipt(source, ticket, server),

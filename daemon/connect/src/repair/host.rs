@@ -121,8 +121,10 @@ impl RepairHost {
         let dismissals = self.view().dismissals(sink);
         let (gaps, mut dismissed) = self.statuses().read(|all| (Gaps::of(all, sink), all.gaps(sink)));
         dismissed.retain(|gap| dismissals.contains(&gap.id()));
+        let verified = self.monitor.last_verification(sink).unwrap_or_default();
 
         SinkGaps {
+            differences: verified.refillable().map(|(id, _, source)| (id, source.clone())).collect(),
             end_offsets: gaps.end_offsets(&dismissals),
             refillable: gaps.refillable(&dismissals),
             rewritable: gaps.rewritable(),
@@ -131,8 +133,8 @@ impl RepairHost {
         }
     }
 
-    /// Ends the gaps with these ids. Skipped records leave a finding.
-    pub(super) fn close_gaps(&self, sink: &str, ids: &[String]) {
+    /// Ends the gaps and verified differences with these ids. Skipped records leave a finding.
+    pub(super) async fn close_gaps(&self, sink: &str, ids: &[String]) {
         let statuses = self.statuses();
         let (keys, findings) = statuses.read(|all| Gaps::of(all, sink)).refilled(sink, ids);
 
@@ -141,6 +143,13 @@ impl RepairHost {
         }
         for key in keys {
             statuses.remove(key);
+        }
+
+        let verified = self.monitor.last_verification(sink).unwrap_or_default();
+        let replaced: Vec<_> =
+            verified.refillable().filter(|(id, ..)| ids.contains(id)).map(|(_, table, _)| table.clone()).collect();
+        if !replaced.is_empty() {
+            self.forget_verdicts(sink, &replaced).await;
         }
     }
 

@@ -28,7 +28,7 @@ pub use config_history::ConfigVersion;
 pub(crate) use config_state::{ConfigChange, ConfigMark, ConfigState, ConnectorEntry};
 pub(crate) use config_store::ConfigStore;
 pub(crate) use membership::OwnerCheck;
-pub(crate) use notes::{Claim, LastVerification, TaskNote, TaskRequest, TaskRun};
+pub(crate) use notes::{Claim, Flaw, LastVerification, TaskNote, TaskRequest, TaskRun};
 pub(crate) use notes::{ClaimState, TopicClaim};
 pub use notes::{CutoverCheck, Remains};
 pub(crate) use offset_delta::{DeltaEncoder, EncodedOffsets, base_owner};

@@ -32,9 +32,47 @@ pub(crate) struct LastVerification {
     pub reason: Option<String>,
     /// The latest verdict of each table.
     pub tables: BTreeMap<String, Verdict>,
-    /// The source tables of each table that differs.
+    /// The source tables of each table that differs or is unreadable.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, Vec<String>>,
+    /// The tables that are wrong, whatever files were moved. Earlier releases do not store it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub flaws: BTreeMap<String, Flaw>,
+}
+
+/// What is wrong with a table, by what corrects it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Flaw {
+    /// Rows differ.
+    Rows,
+    /// Rows differ, and have no key.
+    KeylessRows,
+    /// One of its files is missing or damaged.
+    Unreadable,
+    /// It would differ again if its rows were resent.
+    #[serde(other)]
+    Recurring,
+}
+
+impl Flaw {
+    /// The flaw after a run. One that has not compared the rows leaves it as it was `before`.
+    fn after(before: Option<Self>, table: &TableReport) -> Option<Self> {
+        match table.verdict {
+            _ if table.is_unreadable => Some(Self::Unreadable),
+            Verdict::Equal => None,
+            Verdict::Different if table.is_explained_by_moved_files() => {
+                // Moving a file corrects nothing.
+                before.filter(|flaw| matches!(flaw, Self::Rows | Self::KeylessRows))
+            }
+            Verdict::Different if !table.differences.keys().all(|kind| kind.is_about_stored_rows()) => {
+                Some(Self::Recurring)
+            }
+            Verdict::Different if table.is_keyless => Some(Self::KeylessRows),
+            Verdict::Different => Some(Self::Rows),
+            _ => before,
+        }
+    }
 }
 
 impl LastVerification {
@@ -44,7 +82,11 @@ impl LastVerification {
         let has_differed =
             *verdict == Verdict::Different || table.repair.as_ref().is_some_and(|repair| !repair.found.is_empty());
         *verdict = if has_differed && table.verdict != Verdict::Equal { Verdict::Different } else { table.verdict };
-        if *verdict == Verdict::Different {
+
+        let flaw = Flaw::after(self.flaws.remove(&table.table), table);
+        self.flaws.extend(flaw.map(|flaw| (table.table.clone(), flaw)));
+
+        if *verdict == Verdict::Different || flaw.is_some() {
             self.sources.insert(table.table.clone(), table.source_tables.clone());
         } else {
             self.sources.remove(&table.table);
@@ -57,10 +99,22 @@ impl LastVerification {
         unequal.map(|(name, _)| (name.clone(), self.sources.get(name).cloned().unwrap_or_default())).collect()
     }
 
-    /// Removes tables that no longer exist.
+    /// The differences that end when their only source table is written again: an id, the table and that source table.
+    /// A later run changes the ids, so that an earlier resynchronization does not end what it finds.
+    pub(crate) fn refillable(&self) -> impl Iterator<Item = (String, &String, &String)> {
+        self.sources.iter().filter_map(|(table, sources)| match (self.flaws.get(table), &sources[..]) {
+            (None | Some(Flaw::Rows | Flaw::KeylessRows), [source]) => {
+                Some((format!("{table} at {}", self.finished_ms), table, source))
+            }
+            _ => None,
+        })
+    }
+
+    /// Removes tables that no longer exist, or were replaced.
     pub(crate) fn forget(&mut self, tables: &[String]) {
         self.tables.retain(|name, _| !tables.contains(name));
         self.sources.retain(|name, _| !tables.contains(name));
+        self.flaws.retain(|name, _| !tables.contains(name));
 
         if self.reason.is_none() {
             self.verdict = self.tables.values().copied().max().unwrap_or(Verdict::Inconclusive);

@@ -1,0 +1,100 @@
+"""A change log that is known to be wrong is not HEALTHY, and the remedy in its report corrects it."""
+import pytest
+
+from change_files import eventually
+from test_changes import MANUAL_FILES, pg  # noqa: F401
+from test_changes_edges import Pipeline, cli
+from test_changes_iceberg import History, shop  # noqa: F401
+from test_changes_recovery import wait_for_report
+from test_changes_repairs import RETENTION, expire
+from test_changes_verify import DIFFERENT, EQUAL, verify
+from test_data_health import expect_health, health, problems, run_remedy
+
+# ruff: noqa: F811
+
+
+def lose_first_file(history, server):
+    """Returns the files that remain."""
+    history.wait_until_complete()
+    first = list((history.daemon.directory / "history").rglob("*.parquet"))
+    server.sql("UPDATE t SET code = 'new' WHERE id = 1")
+    history.wait_until_complete()
+
+    for path in first:
+        path.unlink()
+    return list((history.daemon.directory / "history").rglob("*.parquet"))
+
+
+def test_a_resynchronization_makes_a_history_readable_and_keeps_its_other_files(daemons, shop):
+    history = History(daemons(), shop)
+    kept = lose_first_file(history, shop)
+
+    cli(history.daemon, "verify", "lake")
+    expect_health(history.worker, "lake", "DEGRADED")
+    report = wait_for_report(history, "lake", "target_unreadable")
+
+    run_remedy(history.daemon, report, 0)
+    run_remedy(history.daemon, report, 1)
+    expect_health(history.worker, "lake", "HEALTHY")
+    history.expect("id, code", [(1, "new"), (2, "20")])
+    assert history.query("SELECT code FROM {table} WHERE __op = 'u'") == [("new",)]
+    assert all(path.exists() for path in kept)
+    wait_for_report(history, "lake", "history_files_lost")
+
+
+@pytest.mark.slow
+def test_compaction_reports_a_missing_file_without_a_verification(daemons, shop):
+    def is_reported():
+        shop.sql("UPDATE t SET code = 'new' WHERE id = 1")
+        return bool(problems(history.worker, "lake", "data_file_missing"))
+
+    history = History(daemons(), shop)
+    lose_first_file(history, shop)
+    eventually(is_reported, True, history.worker)
+
+    run_remedy(history.daemon, wait_for_report(history, "lake", "data_file_missing"), 0)
+    expect_health(history.worker, "lake", "HEALTHY")
+    history.expect("id, code", [(1, "new"), (2, "20")])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["PRIMARY KEY", ""])
+def test_a_difference_that_no_moved_file_explains_is_a_cause(daemons, pg, key):
+    pg.sql(f"""CREATE SCHEMA copy; CREATE TYPE state AS ENUM ('old'); CREATE TABLE copy.t (id int {key}, v state);
+               ALTER TABLE copy.t REPLICA IDENTITY FULL; INSERT INTO copy.t VALUES (1, 'old')""")
+    pipe = Pipeline(daemons(), pg, sink=MANUAL_FILES)
+    pipe.expect("t", "id, v", [(1, "old")])
+
+    pg.sql("ALTER TYPE state RENAME VALUE 'old' TO 'new'")
+    eventually(pipe.changed_tables, {"t"}, pipe.worker)
+    verify(pipe.daemon, DIFFERENT)
+    assert "target_differs" in health(pipe.worker, "lake")["cause_kinds"]
+
+    run_remedy(pipe.daemon, wait_for_report(pipe, "lake", "target_differs"), 1)
+    expect_health(pipe.worker, "lake", "HEALTHY")
+    pipe.expect("t", "id, v", [(1, "new")])
+
+
+@pytest.mark.slow
+def test_records_that_expire_during_a_pause_are_reported_before_it_ends(daemons, pg):
+    def end_offset():
+        return pipe.worker.get("/v1/topics/shop.copy.t").body["partitions"][0]["end"]
+
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+    pipe = Pipeline(daemons([RETENTION]), pg)
+    pipe.expect("t", "id", [(1,)])
+    verify(pipe.daemon, EQUAL)
+    assert cli(pipe.daemon, "connectors", "pause", "lake").returncode == 0
+
+    before = end_offset()
+    pg.sql("INSERT INTO copy.t VALUES (2)")
+    eventually(lambda: end_offset() > before + 1, True, pipe.worker)
+    expire(pipe.daemon, "shop.copy.t")
+
+    report = wait_for_report(pipe, "lake", "unread_records_deleted")
+    assert "were deleted" in cli(pipe.daemon, "why").stdout
+    assert "were deleted" in cli(pipe.daemon, "pipelines", "show", "shop").stdout
+
+    run_remedy(pipe.daemon, report, 0)
+    pipe.expect("t", "id", [(1,), (2,)])
+    expect_health(pipe.worker, "lake", "HEALTHY")
