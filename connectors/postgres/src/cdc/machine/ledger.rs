@@ -38,8 +38,8 @@ pub(crate) struct Ledger {
     pub database: Option<u32>,
     /// See [`Position::standby_started_micros`].
     pub standby_started_micros: Option<i64>,
-    /// Whether the stream is on another timeline than its last offset says, or has skipped a gap since that offset.
-    pub has_unstored_jump: bool,
+    /// Whether an offset is due even if the server is idle, as on another timeline or after a skipped gap.
+    pub owes_offset: bool,
     /// Whether an earlier reader did not finish its full read. The next full read resets it.
     pub was_interrupted: bool,
     /// The latest resynchronization.
@@ -68,7 +68,7 @@ impl Ledger {
             stuck: BTreeSet::new(),
             database: None,
             standby_started_micros: None,
-            has_unstored_jump: false,
+            owes_offset: false,
             resync: stored.resync,
             snapshot: stored.snapshot,
             stored_count: stored.transaction,
@@ -110,7 +110,7 @@ impl Ledger {
     pub(super) fn advance_timeline(&mut self, timeline: i64) -> Option<&Origin> {
         let server = self.server.as_mut().filter(|server| server.timeline < timeline)?;
         server.timeline = timeline;
-        self.has_unstored_jump = true;
+        self.owes_offset = true;
         Some(server)
     }
 

@@ -518,7 +518,7 @@ impl Start {
             self.capture.ledger.jump_to(start, time);
 
             // An idle server sends nothing that would store this position, and a comparison waits for it.
-            self.capture.ledger.has_unstored_jump |= self.has_gap;
+            self.capture.ledger.owes_offset |= self.has_gap;
             return self.open_stream();
         }
         if self.begins_with_loads() {
@@ -562,7 +562,10 @@ impl Start {
 
     /// Switches to the open stream. `commits` has the running transactions, and `is_local` says that the server is on
     /// this machine.
-    pub(crate) fn into_stream(self, commits: PendingCommits, is_local: bool, now: Now) -> Stream {
+    pub(crate) fn into_stream(mut self, commits: PendingCommits, is_local: bool, now: Now) -> Stream {
+        // A change log's freshness begins with the first offset that this reader sees committed.
+        self.capture.ledger.owes_offset |= self.capture.config.reloads_new_tables();
+
         Stream::new(
             self.capture,
             &self.connector,

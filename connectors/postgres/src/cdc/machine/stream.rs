@@ -484,12 +484,11 @@ impl Stream {
         [self.round_due(), checkpoint, heartbeat].into_iter().flatten().min()
     }
 
-    /// Whether the position has advanced past a commit or to another timeline without records, and no offset has
-    /// recorded that yet.
+    /// Whether the position has advanced past a commit without records, or an offset is owed for another reason.
     fn has_idle_progress(&self) -> bool {
         let ledger = &self.capture.ledger;
-        let has_jumped = ledger.has_unstored_jump && self.transactions.is_between();
-        let moved = ledger.log.commit.unwrap_or(0) > self.delivered_commit || has_jumped;
+        let is_owed = ledger.owes_offset && self.transactions.is_between();
+        let moved = ledger.log.commit.unwrap_or(0) > self.delivered_commit || is_owed;
         moved && !self.is_in_transaction() && self.capture.output.batch.records.is_empty()
     }
 
@@ -776,7 +775,7 @@ impl Stream {
             incomplete: self.capture.incomplete.skipping_tables(),
             resending: ledger.tables.waiting(Method::InChunks).map(|request| request.table.clone()).collect(),
         });
-        self.capture.ledger.has_unstored_jump = false;
+        self.capture.ledger.owes_offset = false;
         self.capture
             .take_delivery(Some(position))
             .map(|delivery| Delivery { boundary: boundary.map(Box::new), ..delivery })

@@ -96,3 +96,17 @@ fn a_snapshot_that_has_begun_is_finished_as_one() {
     assert_eq!(world.runtime.events[9].mark, "last");
     world.assert_copied(A);
 }
+
+#[test]
+fn a_new_stream_stores_its_offset_although_the_wal_is_idle() {
+    let mut world = world(&[]);
+    settle(&mut world);
+
+    world.restart_with(&CHANGES);
+    assert!(settle(&mut world).is_empty());
+    assert!(!world.runtime.uncommitted.is_empty());
+
+    world.commit();
+    world.settle();
+    assert!(world.runtime.uncommitted.is_empty());
+}
