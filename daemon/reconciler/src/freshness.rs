@@ -10,6 +10,7 @@
 use crate::{
     assessment::{KeyedSink, TableFacts},
     change_log::ChangeLog,
+    wall_clock::WallClock,
 };
 use levada_connector_api::{Diagnostic, DiagnosticKind, Remedy, TopicPartition};
 use levada_table_sync::{Probes, Revision, TableRecord, UnreadTables, kinds};
@@ -319,8 +320,8 @@ impl Freshness {
         topics
     }
 
-    /// The state of each copy, when the wall clock shows `wall_ms`. A `limit_ms` of 0 means no limit.
-    pub fn report(&self, sink: &str, limit_ms: u64, now_ms: i64, wall_ms: i64) -> Vec<CopyFreshness> {
+    /// The state of each copy. A `limit_ms` of 0 means no limit.
+    pub fn report(&self, sink: &str, limit_ms: u64, now_ms: i64, clock: &WallClock) -> Vec<CopyFreshness> {
         let age = |at: i64| now_ms.saturating_sub(at).max(0).unsigned_abs();
         let source = if self.upstream_waits { Stage::Upstream } else { Stage::Source };
         let describe = |(table, copy): (&String, &TrackedCopy)| {
@@ -332,7 +333,7 @@ impl Freshness {
             CopyFreshness {
                 sink: sink.to_owned(),
                 table: table.clone(),
-                current_as_of_ms: copy.as_of.map(|at| wall_ms.saturating_sub_unsigned(age(at))),
+                current_as_of_ms: copy.as_of.map(|at| clock.time_at(at.min(now_ms))),
                 age_ms,
                 waits_for,
                 cause: copy.cause.clone().filter(|_| waits_for == Some(Stage::Comparison)),
@@ -363,7 +364,7 @@ mod tests {
             }
             freshness.observe(&sample, &[position], |_| CopyCondition::Sound, now);
         }
-        let copy = freshness.report("s", LIMIT_MS, 200, 200).remove(0);
+        let copy = freshness.report("s", LIMIT_MS, 200, &WallClock::new(0)).remove(0);
         (copy.current_as_of_ms, copy.waits_for)
     }
 
@@ -425,7 +426,7 @@ mod tests {
         });
         let mut freshness = Freshness::default();
         freshness.observe(&Sample { copies: vec![reloading], ..idle(900).0 }, &[], |_| CopyCondition::Sound, 0);
-        assert_eq!(freshness.report("s", LIMIT_MS, 900, 0)[0].waits_for, Some(Stage::Read));
+        assert_eq!(freshness.report("s", LIMIT_MS, 900, &WallClock::new(0))[0].waits_for, Some(Stage::Read));
     }
 
     #[test]
@@ -465,7 +466,8 @@ mod tests {
             freshness.observe(&sample, &[], |_| CopyCondition::Sound, if was_overdue { 900 } else { 0 });
             sample.copies.push(CopySample { table: "u".to_owned(), ..idle(900).0.copies.remove(0) });
             freshness.observe(&sample, &[], |_| CopyCondition::Sound, 900);
-            let stages: Vec<_> = freshness.report("s", LIMIT_MS, 900, 0).iter().map(|copy| copy.waits_for).collect();
+            let stages: Vec<_> =
+                freshness.report("s", LIMIT_MS, 900, &WallClock::new(0)).iter().map(|copy| copy.waits_for).collect();
             assert_eq!(stages, [expected, None], "another table inherits no report");
         }
     }

@@ -45,6 +45,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod turn;
+mod wall_clock;
 
 pub use assessment::{Assessment, KeyedSink, Obstacle, TableFacts};
 pub use change_log::{ChangeLog, ManualReason};
@@ -66,3 +67,4 @@ pub use sampling::Samples;
 pub use schedule::{Batch, Check, Schedule, Step};
 pub use signal::{Receipt, ResyncSignal};
 pub use status::{MirrorFacts, TableState, TableStatus};
+pub use wall_clock::WallClock;

@@ -2,33 +2,42 @@
 //! nothing updates the evidence.
 
 use levada_env::{Clock, Instant, RealClock};
-use levada_reconciler::{CopyFreshness, Freshness};
+use levada_reconciler::{CopyFreshness, Freshness, WallClock};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
 /// The evidence that this worker has.
 pub(crate) struct Ages {
     origin: Instant,
+    clock: Mutex<WallClock>,
     /// By source and sink.
     pub evidence: Mutex<BTreeMap<String, BTreeMap<String, Freshness>>>,
 }
 
 impl Default for Ages {
     fn default() -> Self {
-        Self { origin: Instant::now(), evidence: Mutex::default() }
+        let origin = Instant::now();
+        Self { origin, clock: Mutex::new(WallClock::new(RealClock.wall_ms())), evidence: Mutex::default() }
     }
 }
 
 impl Ages {
-    /// The monotonic time in which the evidence is expressed.
+    /// The monotonic time in which the evidence is expressed. Each call also notices a step of the wall clock.
     pub(crate) fn now_ms(&self) -> i64 {
-        self.origin.elapsed().as_millis() as i64
+        let mut clock = self.clock.lock();
+        let now_ms = self.origin.elapsed().as_millis() as i64;
+
+        clock.observe(now_ms, RealClock.wall_ms());
+        now_ms
     }
 
     /// The copies of a source's tables, sorted by sink and table. `limit_ms` returns a sink's limit.
     pub(super) fn of(&self, source: &str, limit_ms: impl Fn(&str) -> u64) -> Vec<CopyFreshness> {
-        let (all, now_ms, wall_ms) = (self.evidence.lock(), self.now_ms(), RealClock.wall_ms());
+        let all = self.evidence.lock();
+        let now_ms = self.now_ms();
+        let clock = self.clock.lock().clone();
+
         let sinks = all.get(source).into_iter().flatten();
-        sinks.flat_map(|(sink, freshness)| freshness.report(sink, limit_ms(sink), now_ms, wall_ms)).collect()
+        sinks.flat_map(|(sink, freshness)| freshness.report(sink, limit_ms(sink), now_ms, &clock)).collect()
     }
 }
