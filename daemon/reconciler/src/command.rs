@@ -9,6 +9,7 @@ use crate::{
 };
 use levada_connector_api::Diagnostic;
 use levada_table_sync::{Outcome, Review};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One effect for one source. The worker executes commands in their order, and may crash after any of them.
@@ -108,7 +109,7 @@ pub enum Response {
 }
 
 /// Connects a response to its command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ticket(pub(crate) u64);
 
 impl Ticket {
@@ -140,8 +141,8 @@ pub enum ReceiptRead {
     Failed(String),
 }
 
-/// A verification of some tables of one sink.
-#[derive(Clone, Debug)]
+/// A verification of some tables of one sink. Workers of different releases exchange it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CompareRequest {
     /// Identifies the response.
     pub ticket: Ticket,

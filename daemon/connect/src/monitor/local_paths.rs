@@ -58,6 +58,13 @@ pub(crate) async fn scan_local_paths(monitor: &Monitor, scans: &watch::Sender<Pa
     }
 }
 
+/// Whether a connector's path exists on this worker, and its files are not known to be elsewhere.
+pub(crate) async fn sees_local_files(monitor: &Monitor, name: &str) -> bool {
+    let Some((_, place, exists)) = locate(monitor, &[name.to_owned()]).await.pop() else { return false };
+
+    exists && monitor.view().statuses.notes.homes.get(name).is_none_or(|home| !home.excludes(&place))
+}
+
 /// The other worker that writes a change log without a home. A worker of an earlier release records none, so the
 /// task would leave its files when that worker stops for its upgrade.
 fn unrecorded_writer(monitor: &Monitor, name: &str) -> Option<String> {

@@ -30,7 +30,7 @@ mod verifications;
 mod verify_host;
 
 pub(crate) use ages::Ages;
-pub(crate) use local_paths::{PathScan, scan_local_paths};
+pub(crate) use local_paths::{PathScan, scan_local_paths, sees_local_files};
 pub use pipeline_checks::watch_pipelines;
 pub(crate) use positions::SinkPositions;
 pub use profiles::Profiles;

@@ -1,4 +1,4 @@
-//! Runs a verification of some tables. It runs on the source's owner, and does not replace the sink's last verification.
+//! Runs a verification of some tables. It does not replace the sink's last verification.
 
 use super::host::RepairHost;
 use crate::{monitor::reviews::outcome, preset::spellings::SNAPSHOT_RATE_KEY, store::LastVerification};

@@ -1,6 +1,6 @@
 //! Executes the reconciler's commands, and collects the responses of those that run in the background.
 
-use super::{comparison, host::RepairHost, model::Resync};
+use super::{comparison, delegation, host::RepairHost, model::Resync};
 use crate::{herder::HerderError, monitor::Runs, store::TaskRequest};
 use levada_bus::BoxFuture;
 use levada_connector_api::SourcePartition;
@@ -229,7 +229,7 @@ impl Executor {
         let schemas = self.schemas.clone();
         let comparisons = Arc::clone(&self.comparisons);
         self.in_background(source, async move {
-            let compared = comparison::run(&host, &name, &request.sink, control, schemas).await;
+            let compared = delegation::compare(&host, &name, &request, control, schemas).await;
             comparisons.lock().remove(&request.ticket);
             Some(Response::Compared(request.ticket, compared))
         });

@@ -1,10 +1,12 @@
-//! The I/O of the repairs of tables that changed without row events (ADR 17). All of it runs on the source's owner.
+//! The I/O of the repairs of tables that changed without row events (ADR 17). It runs on the source's owner, apart
+//! from the comparisons that [`delegation`] passes to a sink's owner.
 //!
 //! `levada_table_sync::reconciler` makes every decision. [`facts`] gathers its input, and [`executor`] executes its
 //! commands. [`watch`] does both in a loop, and [`requests`] for a user. [`freshness`] finds the time as of which each
 //! copy is current. They reach the monitor and the herder through the `RepairHost`.
 
 mod comparison;
+mod delegation;
 mod driver;
 mod executor;
 mod facts;

@@ -1,6 +1,7 @@
 //! Serves the requests of users that concern a source's changed tables.
 
 use super::{
+    delegation,
     driver::Driver,
     executor::{Executor, TopicReaders},
     facts, freshness,
@@ -42,6 +43,8 @@ impl Repairs {
         is_automatic: bool,
     ) -> Self {
         let host = RepairHost::new(monitor);
+        host.monitor.herder.spawn(delegation::serve(host.clone(), schemas.clone()));
+
         let driver = Arc::new(Driver {
             executor: Executor::new(host.clone(), schemas, readers),
             reconciler: Reconciler::new(SystemRng.next_u64(), is_automatic).into(),

@@ -3,6 +3,7 @@
 //! The topics are the source of truth, and the state in memory is a replay of them. They are created on first use, are
 //! compacted, and hold records in Kafka Connect's formats, apart from the offsets that `offset_delta` shortens.
 
+mod comparisons;
 mod config_history;
 mod config_state;
 mod config_store;
@@ -24,6 +25,7 @@ mod topic;
 mod topic_claims;
 mod write_lease;
 
+pub(crate) use comparisons::{ComparisonBody, ComparisonMessage};
 pub use config_history::ConfigVersion;
 pub(crate) use config_state::{ConfigChange, ConfigMark, ConfigState, ConnectorEntry};
 pub(crate) use config_store::ConfigStore;

@@ -3,6 +3,7 @@
 //! Earlier releases skip their keys.
 
 use super::{
+    comparisons::{COMPARISON, ComparisonMessage},
     config_state::ConfigMark,
     note_map::{AnyNotes, NoteMap, record},
 };
@@ -295,11 +296,17 @@ macro_rules! declare_notes {
             $($(#[$doc])* pub $field: NoteMap<$value>,)*
             /// The requests that have arrived. A slow receiver loses some.
             pub requests: broadcast::Sender<TaskRequest>,
+            /// The same for the messages about comparisons.
+            pub comparisons: broadcast::Sender<ComparisonMessage>,
         }
 
         impl Default for Notes {
             fn default() -> Self {
-                Self { $($field: NoteMap::new($prefix),)* requests: broadcast::Sender::new(64) }
+                Self {
+                    $($field: NoteMap::new($prefix),)*
+                    requests: broadcast::Sender::new(64),
+                    comparisons: broadcast::Sender::new(64),
+                }
             }
         }
 
@@ -369,6 +376,10 @@ impl Notes {
         {
             // It fails only while the herder starts or stops.
             let _ = self.requests.send(request);
+        } else if key.starts_with(COMPARISON.as_bytes())
+            && let Some(message) = value.and_then(|value| serde_json::from_slice(value).ok())
+        {
+            let _ = self.comparisons.send(message);
         }
     }
 
@@ -460,7 +471,7 @@ mod tests {
     #[test]
     fn no_prefix_begins_another() {
         let notes = Notes::default();
-        let prefixes: Vec<_> = notes.kinds().map(|(kind, _)| kind.prefix()).chain([REQUEST]).collect();
+        let prefixes: Vec<_> = notes.kinds().map(|(kind, _)| kind.prefix()).chain([REQUEST, COMPARISON]).collect();
 
         for prefix in &prefixes {
             assert_eq!(prefixes.iter().filter(|other| other.starts_with(prefix)).count(), 1, "{prefix}");
