@@ -26,6 +26,8 @@ pub(super) struct Importing {
     copy: Option<LocalCopy>,
     /// Set from then on.
     import: Option<Import>,
+    /// Identifies its content, if its format is detected.
+    checksum: Option<(u64, u32)>,
     /// Set while the types of a new topic are being found.
     sample: Option<Sample<Listed>>,
     /// The records that an earlier run has sent, and that are yet to be skipped.
@@ -61,6 +63,7 @@ impl Importing {
             method: method.clone(),
             copy,
             import: None,
+            checksum: None,
             sample: None,
         })
     }
@@ -111,7 +114,12 @@ impl Importing {
             }
         }
         if let Some(copy) = self.copy.take() {
-            let file = RawFile::new(copy.into_file(), &object.key).map_err(invalid)?;
+            let mut file = RawFile::new(copy.into_file(), &object.key).map_err(invalid)?;
+            if matches!(self.method, Method::Detected(_)) {
+                // The first pass reports an object that cannot be decompressed.
+                self.checksum = file.checksum(settings.limits).ok();
+            }
+
             let mut import = Import::open(file, &self.method, &selected.topic, settings.limits).map_err(invalid)?;
             if let Some(versions) = &versions {
                 versions.compare(&mut import)?;
@@ -168,6 +176,11 @@ impl Importing {
             }
         }
         Ok(if import.skip_sent(deadline).map_err(invalid)? { Readiness::Ready } else { Readiness::Pending })
+    }
+
+    /// Its import and the checksum of its content, if it has sent any record.
+    pub(super) fn sent_content(&self) -> Option<(&Import, (u64, u32))> {
+        self.import.as_ref().zip(self.checksum).filter(|_| self.current.records > 0)
     }
 
     /// The checkpoints of `versions` for the records so far, which are the first `after` of their batch.

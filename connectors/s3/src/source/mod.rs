@@ -15,6 +15,7 @@ mod importing;
 mod lane;
 mod local_copy;
 mod reading;
+mod repeats;
 mod task;
 
 pub(crate) use connector::BucketSource;

@@ -8,6 +8,7 @@ use super::{
     importing::{Importing, Readiness, content_id},
     lane::{Current, content_hash, version},
     reading::Reading,
+    repeats::Repeats,
 };
 use crate::{
     config::{SourceClass, SourceSettings},
@@ -50,6 +51,7 @@ struct Running {
     versions: Option<Versions>,
     /// The objects that were rejected during the review, which does not try them again.
     rejected: HashSet<String>,
+    repeats: Repeats,
     /// The object that the last run has left unfinished, and the report that applies if it is gone.
     unfinished: Option<(String, Diagnostic)>,
     /// When the bucket is listed again.
@@ -131,6 +133,7 @@ impl SourceTask for BucketSourceTask {
             columns: HashMap::new(),
             versions,
             rejected: HashSet::new(),
+            repeats: Repeats::default(),
             unfinished,
             next_listing,
         });
@@ -345,7 +348,7 @@ impl Running {
             Ok(Progress::Waits) => return self.held(candidate, batch),
             Ok(Progress::Ended) => {
                 self.check_order(candidate, current.records)?;
-                let content = self.check_content(candidate, current.records)?;
+                let content = self.check_content(&reading, &mut batch)?;
 
                 // The records have been read, so an error here only leaves the bytes unknown.
                 let digest =
@@ -456,22 +459,31 @@ impl Running {
 
     /// Reports an imported object that repeats another one, and returns the content to remember. S3 renames by copying,
     /// so a rename cannot be distinguished from a new delivery of the same rows.
-    fn check_content(&mut self, Candidate { object, selected }: &Candidate, records: u64) -> Result<Option<u64>> {
-        if !self.settings.detects() || records == 0 {
-            return Ok(None);
-        }
-        let Some(content) = content_hash(object, &selected.topic) else { return Ok(None) };
+    fn check_content(&mut self, reading: &OpenObject, batch: &mut PackedBatch) -> Result<Option<u64>> {
+        let OpenObject::Imported(importing) = reading else { return Ok(None) };
+        let Some(sent) = importing.sent_content() else { return Ok(None) };
+        let Candidate { object, selected } = &importing.candidate;
 
-        let key = &object.key;
-        if let Some(earlier) = self.discovery.key_of_content(&self.settings, content, &*self.context)?
-            && earlier != key
+        let after = batch.records.len();
+        let mut compared =
+            self.repeats.compare(&*self.context, self.versions.as_ref(), &importing.candidate, sent, after)?;
+        batch.checkpoints.append(&mut compared.checkpoints);
+
+        // Earlier releases have stored only the ETags of their objects.
+        let content = content_hash(object, &selected.topic);
+        if let Some(content) = content
+            && let Some(earlier) = self.discovery.key_of_content(&self.settings, content, &*self.context)?
+            && earlier != object.key
         {
-            let text = format!("{key} has the same content as {earlier}, so the target gets those rows twice");
-            self.bucket
-                .health
-                .report(key, Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(version(object)));
+            compared.repeated.get_or_insert_with(|| (object.key.clone(), earlier.to_owned()));
         }
-        Ok(Some(content))
+
+        if let Some((name, earlier)) = compared.repeated {
+            let text = format!("{name} has the same content as {earlier}, so the target gets those rows twice");
+            let report = Diagnostic::note(text).with_kind(FILE_REPEATED).with_occurrence(version(object));
+            self.bucket.health.report(&object.key, report);
+        }
+        Ok(content)
     }
 
     /// Like [`Self::finished`], for an object that waits for the user.

@@ -332,6 +332,21 @@ fn an_import_reports_renamed_and_copied_objects() {
 
 #[levada_server_test::needs_server]
 #[test]
+fn an_import_reports_a_compressed_copy() {
+    let bucket = Bucket::new();
+    let keys = [("mode", "GENERIC"), ("topic", "t"), ("format.class", "AutoFormat")];
+    let mut run = SourceRun::start(&mut *source(), config(&bucket, &keys), &Offsets::default()).unwrap();
+    let gzip = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xcb\xe3\x32\xe4\x02\x00\x56\x34\xa2\xd1\x04\x00\x00\x00";
+
+    for (key, body, expected) in [("/a.csv", &b"n\n1\n"[..], None), ("/a.csv.gz", &gzip[..], Some("file_repeated"))] {
+        assert_eq!(bucket.request("PUT", key, body).0, 200);
+        read(&mut run, 1);
+        assert_eq!(kinds(&run), expected.as_slice());
+    }
+}
+
+#[levada_server_test::needs_server]
+#[test]
 fn an_overwritten_object_is_reported_without_the_preset() {
     let bucket = Bucket::new();
     let keys = [("mode", "GENERIC"), ("topic", "t")];

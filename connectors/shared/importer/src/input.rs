@@ -63,6 +63,17 @@ impl RawFile {
         Ok((length < MAX_CHECKSUM_BYTES).then(|| (length, content.crc().sum())))
     }
 
+    /// Its [`Self::decompressed_checksum`], or else the length and the CRC-32 of its bytes.
+    pub fn checksum(&mut self, limits: ReadLimits) -> Result<(u64, u32)> {
+        if let Some(decompressed) = self.decompressed_checksum(limits)? {
+            return Ok(decompressed);
+        }
+
+        let mut bytes = flate2::CrcReader::new(open(self)?);
+        let length = io::copy(&mut bytes, &mut io::sink()).map_err(failed)?;
+        Ok((length, bytes.crc().sum()))
+    }
+
     /// Takes the compression from the content instead of the name. Returns whether the file is compressed.
     pub(crate) fn detect_compression(&mut self) -> Result<bool> {
         let codec = match first_bytes(open(self)?, 8)?.as_slice() {
