@@ -139,7 +139,7 @@ impl Versions {
     pub fn review(&mut self, name: &str, file: Finished) -> Result<bool> {
         let Some(mut state) = self.state(name)? else { return Ok(false) };
         if state.reading.parsing.is_none() {
-            file.adopt(&mut state, self.policy);
+            file.adopt(&mut state, self.name_hash(name), self.policy);
             let checkpoint = self.store(name.to_owned(), state.clone(), 0);
             self.adopted.push(checkpoint);
         }
@@ -163,11 +163,15 @@ impl Versions {
 
         let series = || format!("task {}", self.context.task());
         match self.review.end_scan(self.context.connector(), self.policy) {
-            Outcome::Outdated(report) => return Some(report.with_series(series())),
-            Outcome::Current => _ = self.context.withdraw_diagnostic(&ROWS_OUTDATED, &series()),
-            Outcome::Unchanged => {}
+            Outcome::Outdated(report) => Some(report.with_series(series())),
+            Outcome::Current => {
+                self.context.withdraw_diagnostic(&ROWS_OUTDATED, &series());
+                self.review
+                    .skipped_report(self.policy)
+                    .map(|report| report.with_series(format!("skipped by {}", series())))
+            }
+            Outcome::Unchanged => None,
         }
-        None
     }
 
     /// Ends the reports about the rows that an import replaces, apart from the `findings` of its [`Import::rewind`].

@@ -24,6 +24,11 @@ impl Rhythm {
         self.last_ms.is_none()
     }
 
+    /// Whether the name has had a version, and no further delivery.
+    pub(super) fn has_one_delivery(&self) -> bool {
+        self.last_ms.is_some() && self.intervals_ms.is_empty()
+    }
+
     /// Whether the last version had this time of modification.
     pub(super) fn ends_at(&self, modified_ms: i64) -> bool {
         self.last_ms == Some(modified_ms)
