@@ -29,9 +29,14 @@ pub fn server_keys(parser: Parser<'_>, scheme: &str, url: Url) -> Result<Config>
 
 /// The address in a sink's configuration, with the scheme of its JDBC driver.
 pub fn address(config: &Config) -> Option<String> {
-    config
-        .get("connection.url")
-        .map(|url| for_display(url.trim().trim_start_matches("jdbc:").trim_start_matches("aws-wrapper:")))
+    let url = config.get("connection.url")?.trim().trim_start_matches("jdbc:").trim_start_matches("aws-wrapper:");
+    let shown = for_display(url);
+
+    // A jar's driver may take a password where a URL has its host or its path (invariant 12).
+    let (driver, rest) = url.split_once(':').unwrap_or_default();
+    let has_login = driver == "oracle" && rest.rsplit_once('@').is_some_and(|(login, _)| login.contains('/'));
+    let has_properties = driver != "sqlite" && shown.contains('=');
+    Some(if has_login || has_properties { format!("{driver}:") } else { shown })
 }
 
 /// What a source and a sink declare about their connection.
@@ -51,4 +56,25 @@ pub(crate) fn declaration(config: &Config) -> Declaration {
 pub fn ignored_security(config: &Config, of_driver: impl FnOnce(&JdbcUrl) -> Option<String>) -> Option<String> {
     let url = JdbcUrl::of_config(config).ok()?;
     of_driver(&url).or_else(|| unknown_security(url.without_effect().into_iter()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_no_password_in_the_syntax_of_any_driver() {
+        for (url, shown) in [
+            ("jdbc:oracle:thin:u/p;w@//h:1521/d", "oracle:"),
+            ("jdbc:db2://h/d:password=pw;", "db2:"),
+            ("jdbc:teradata://h/USER=u,PASSWORD=pw", "teradata:"),
+            ("jdbc:mysql://(host=h,password=pw)/d", "mysql:"),
+            ("jdbc:oracle:thin:@//h:1521/d", "oracle:thin:@//h:1521/d"),
+            ("jdbc:postgresql://h/d?password=pw", "postgresql://h/d"),
+            ("jdbc:sqlite:year=2026/d.db", "sqlite:year=2026/d.db"),
+        ] {
+            let config = Config::from([("connection.url".to_owned(), url.to_owned())]);
+            assert_eq!(address(&config).as_deref(), Some(shown), "{url}");
+        }
+    }
 }
