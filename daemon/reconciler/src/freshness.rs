@@ -6,6 +6,9 @@
 //! 3. the changes without row events that the table had by then are settled, and nothing says that the copy differs.
 //!
 //! All times are milliseconds of one worker's monotonic clock.
+//!
+//! A mirror is HEALTHY only while no copy has lacked evidence of being current for longer than `freshness.max.age.ms`,
+//! apart from its first read.
 
 use crate::{
     assessment::{KeyedSink, TableFacts},

@@ -2,6 +2,8 @@
 //!
 //! A table with a key is compared, as a mirror's copy is, and stays readable. A truncation is the fallback. Whatever is
 //! sent reaches every consumer of the topic, so all have to allow it (invariant 15).
+//!
+//! A log is truncated only where no comparison corrects it, and never after a gap in the stream or for an archive.
 
 use crate::{
     assessment::{TableFacts, is_overdue},

@@ -1,4 +1,7 @@
 //! Finds the tables whose updates and deletes the server rejects while they are in a publication (invariant 14).
+//!
+//! After each change of the catalog, a table whose writes fail because of the publication is reported, and the presets
+//! repair or unpublish it.
 
 use super::{number, text};
 use crate::{

@@ -1,4 +1,7 @@
 //! Decides whether a source may continue its table, and words the choice if it may not. Pure.
+//!
+//! A source that has lost track of its rows, through a restore, a reset or another name, writes nothing until the user
+//! decides. Neither does a sink whose target has the rows of another topic.
 
 use super::Claimant;
 use crate::store::Claim;

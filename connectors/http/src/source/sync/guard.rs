@@ -1,4 +1,8 @@
 //! Decides whether the records that an API no longer lists are deleted, or held for the user (invariant 15). Pure.
+//!
+//! An HTTP source deletes the records that two complete, unfiltered passes lack. It holds the deletions for the user if
+//! they exceed ten records and 1 %, if the list is empty, if they have left it as old records leave a feed, or if the
+//! request or its credentials have changed.
 
 use super::{digests::Tally, feed::Feed};
 use crate::{

@@ -1,4 +1,7 @@
 //! What was sent under one file name, and what a new version of the file does to those rows. Pure.
+//!
+//! A file's new version deletes those of its previous version once all of it has proved valid. Unless `file.on.change`
+//! has chosen, it waits for the user if it shares too few rows with them. A removed file deletes nothing.
 
 use super::{
     OnChange,

@@ -1,4 +1,9 @@
 //! The one limit on the rows that leave a copy without a source event (invariant 15). Reloads and repairs both pass it.
+//!
+//! A reload or a repair counts the rows that would disappear, by key or else by all common columns, and changes nothing
+//! if they exceed its `DeleteLimit`. A user's `--max-deletes` always binds. Otherwise the limit is 1 %, unless the
+//! source's catalog or unbroken stream shows a reason. A mirror's statements spare inheritance children, and its
+//! `mirror.id` protects its offsets from a mirror of the same name.
 
 use crate::{
     format::{ColumnDescription, DeleteLimit, Description, TooManyDeletes},
