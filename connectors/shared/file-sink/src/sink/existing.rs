@@ -168,6 +168,9 @@ impl Existing {
         let is_other_sink = author.connector != origin.author.connector;
         let is_restored = author.recoveries != origin.author.recoveries;
 
+        // Release 0.3.0 drops the chain from a committed offset, so a replay can lack the link of the existing file.
+        let has_lost_link = range.read_end_offset.is_some() && range.link.is_none() && author == origin.author;
+
         // No file spans the offsets that a restore skips, so a range that includes another has its records.
         match self.range {
             Some(old) if old.last == range.last && old.count == range.count => Ok(Overlap::Same),
@@ -180,7 +183,9 @@ impl Existing {
             Some(old) if old.last >= range.last => Ok(Overlap::Keep),
             Some(old) if old.count < range.count => Ok(Overlap::Replace),
             // Another release may encode the same records in fewer bytes.
-            None if !is_restored && (size > self.size || self.author.is_none()) => Ok(Overlap::Replace),
+            None if !is_restored && (size > self.size || self.author.is_none() || has_lost_link) => {
+                Ok(Overlap::Replace)
+            }
             _ => Err(Conflict::LostRecords),
         }
     }
@@ -225,5 +230,19 @@ mod tests {
         assert_eq!(overlap(None, RESTORED, false, 5), Ok(Overlap::Keep));
         assert_eq!(overlap(None, RESTORED, false, 2), Err(Conflict::LostRecords));
         assert_eq!(overlap(None, RESTORED, true, 8), Err(Conflict::LostRecords));
+    }
+
+    #[test]
+    fn a_replay_that_has_lost_its_link_replaces_only_its_own_file() {
+        let existing = Existing { start_time: Some(7), author: Some(AUTHOR), size: 5, ..Existing::default() };
+        let replay = |author, link| {
+            let origin =
+                Origin { topic: "t".into(), start: 0, start_time: 7, author, is_rewound: false, is_inherited: false };
+            existing.overlap(&origin, Range { read_end_offset: Some(3), link, ..range(2) }, 4)
+        };
+
+        assert_eq!(replay(AUTHOR, None), Ok(Overlap::Replace));
+        assert_eq!(replay(RESTORED, None), Err(Conflict::LostRecords));
+        assert_eq!(replay(AUTHOR, Link::decode("0 2 - 0 0")), Err(Conflict::LostRecords));
     }
 }
