@@ -98,13 +98,13 @@ pub(super) fn transformed(connector: &str, config: &Config) -> Option<Finding> {
     })
 }
 
-/// The columns that a verification has left out.
+/// The columns that a verification has left out, or whose conversion it has not checked.
 pub(super) fn uncompared(report: &Report) -> Vec<Finding> {
     let columns =
         report.tables.iter().flat_map(|table| table.ignored_columns.iter().map(move |column| (table, column)));
     let findings = columns.map(|(table, column)| Finding {
         object: format!("{}.{}", table.table, column.column),
-        message: format!("its values were not compared: {}", column.reason),
+        message: format!("its values were {}", column.treatment()),
         ..Finding::default()
     });
     findings.collect()
@@ -159,7 +159,7 @@ pub(super) fn unchecked(
         "the last check does not cover",
         tables.map(|table| format!("table {table}")).chain(new.into_iter().map(name)),
     );
-    let columns = check.has_uncompared.then(|| "columns that were not compared".to_owned());
+    let columns = check.has_uncompared.then(|| "columns that were not fully checked".to_owned());
     let listed = listing("the check has listed", listed.into_iter().map(name).chain(columns)).filter(|_| !accepts);
     let new = new.map(|text| format!("{text}; run `{command}` again"));
     new.into_iter().chain(listed.map(|text| format!("{text}; correct the target, or pass --accept"))).collect()
@@ -170,6 +170,16 @@ mod tests {
     use super::*;
     use levada_connect::facts::{Configuration, RunState};
     use levada_connector_api::{Diagnostic, TableFault};
+    use levada_verify::{IgnoredColumn, TableReport};
+
+    #[test]
+    fn a_converted_column_counts_as_compared() {
+        let column = IgnoredColumn { is_compared_as_sent: true, ..IgnoredColumn::default() };
+        let table = TableReport { ignored_columns: vec![column], ..TableReport::default() };
+
+        let findings = uncompared(&Report { tables: vec![table], ..Report::default() });
+        assert!(findings[0].message.starts_with("its values were compared as"));
+    }
 
     #[test]
     fn damage_counts_even_if_no_report_shows_it() {
