@@ -12,7 +12,7 @@ use levada_env::{
     Instant,
     time::{self, Duration},
 };
-use levada_verify::{Counts, Report, Request, RowReport, State, TableReport, Verdict};
+use levada_verify::{Completeness, Counts, Report, Request, RowReport, State, TableReport, Verdict};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::io::{IsTerminal, stderr, stdin};
@@ -110,11 +110,18 @@ pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: F
 
     let mut differences = report.tables.iter().flat_map(|table| table.differences.keys());
     let is_repairable = differences.any(|kind| kind.is_about_stored_rows());
+    let mut differing = report.tables.iter().filter(|table| table.verdict == Verdict::Different);
+    let lacks_files = differing.any(|table| table.completeness == Completeness::LacksFiles);
+
     match (report.verdict.unwrap_or_default(), report.reason) {
         _ if report.state == State::Cancelled => Err(CliError::runtime("the verification was cancelled")),
         (Verdict::Equal, _) => Ok(()),
         (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
         (Verdict::Different, _) if !is_repairable => Err(CliError::drift("the target differs from its source")),
+        (Verdict::Different, _) if lacks_files => Err(CliError::drift(
+            "the target differs from its source, and lacks files; a view fails until they are back, or until you run \
+             the `levada resync` in the report",
+        )),
         (Verdict::Different, _) => Err(CliError::drift(format!(
             "the target differs from its source; `{}` corrects missing, extra and different rows",
             Fix::repair(&report.connector, None).action()

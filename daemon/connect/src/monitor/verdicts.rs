@@ -69,6 +69,7 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
     }
     if let Some(mut report) = difference(sink, last, &moved, is_change_log) {
         report.message.push_str(", where files may have been removed");
+        report.remedies.extend(resyncs("If a view fails because a file is gone, run instead", last, &moved));
         health.findings.push(report.with_severity(Severity::Note));
     }
 
