@@ -64,6 +64,18 @@ fn case(name: &str, conversion: Conversion) -> String {
     format!("WHEN name = {} AND {has_earlier_type} THEN [{}, {}]", literal(name), literal(&own), literal(&old))
 }
 
+/// The value of an Iceberg history's column. That keeps its earlier type until the table's next change.
+pub(super) fn history_value(column: &str, conversion: Conversion) -> String {
+    let (earlier, present) = match conversion {
+        Conversion::Instant => ("timestamp", "timestamptz"),
+        Conversion::LocalTime => ("timestamptz", "timestamp"),
+        Conversion::Decimal => return column.to_owned(),
+    };
+
+    let value = converted(&format!("{column}::{earlier}"), conversion);
+    format!("if(typeof({column}) = typeof(NULL::{earlier}), {value}, {column}::{present})")
+}
+
 fn converted(value: &str, conversion: Conversion) -> String {
     match conversion {
         Conversion::Instant | Conversion::LocalTime => format!("timezone('UTC', {value})"),

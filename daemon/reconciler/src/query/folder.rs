@@ -82,7 +82,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
     /// The query for the rows of `table`, given the relation of its changes. It fails if a file is known to be missing.
     fn whole_table(self, table: &LogQuery, changes: &str) -> Query {
-        let rows = table.current_rows(changes);
+        let rows = table.current_rows(changes, self.format);
         if self.format != FolderFormat::Files(FileFormat::Parquet) {
             return self.query(rows);
         }

@@ -2,7 +2,7 @@
 
 use super::{
     ADDED, FileFormat, FolderFormat, LogFolder,
-    conversion::Conversions,
+    conversion::{Conversions, history_value},
     sql::{distinct, list, nulls, quoted, unused_name, with_columns},
 };
 use levada_connector_api::{Diagnostic, Remedy, SourceOffset};
@@ -15,7 +15,7 @@ const AFTER_TRUNCATION: &str = "__offset > coalesce(max(__offset) FILTER (__op =
 const OLD_ROW: &str = "__before";
 
 /// What a query must know about a table.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct LogQuery {
     /// The columns that its events have now, in their order.
     pub(super) columns: Vec<String>,
@@ -145,12 +145,16 @@ impl LogQuery {
     }
 
     /// The query for its rows, given the relation of its changes.
-    pub(super) fn current_rows(&self, changes: &str) -> String {
+    pub(super) fn current_rows(&self, changes: &str, format: FolderFormat) -> String {
         let mut parts = Parts::default();
         for (name, stored) in self.columns.iter().zip(self.stored_names()) {
             let column = quoted(&stored);
             let is_escaped = stored == format!("{name}_");
-            parts.selected.push(if is_escaped { format!("{column} AS {}", quoted(name)) } else { column.clone() });
+            let alias = if is_escaped { quoted(name) } else { column.clone() };
+
+            let conversion = self.earlier.conversions.get(name).filter(|_| format == FolderFormat::Iceberg);
+            let value = conversion.map_or_else(|| column.clone(), |conversion| history_value(&column, *conversion));
+            parts.selected.push(if value == alias { value } else { format!("{value} AS {alias}") });
 
             let earlier = self.earlier.names.get(name).into_iter().flatten();
             let earlier: Vec<_> = earlier.map(|name| self.stored_name(name)).collect();
@@ -260,5 +264,20 @@ SELECT {selected} FROM (
     QUALIFY lead({is_by_key}) OVER (PARTITION BY {key} ORDER BY __offset) IS NOT TRUE
     UNION ALL BY NAME {old} AND NOT ({is_by_key}))"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_table_sync::Conversion;
+
+    #[test]
+    fn a_history_converts_a_time_that_has_its_earlier_type() {
+        let mut table = LogQuery { columns: vec!["at".to_owned()], ..LogQuery::default() };
+        table.earlier.conversions.insert("at".to_owned(), Conversion::Instant);
+
+        let converts = |format| table.current_rows("log", format).contains("timezone('UTC'");
+        assert_eq!([FolderFormat::Iceberg, FolderFormat::Files(FileFormat::Parquet)].map(converts), [true, false]);
     }
 }
