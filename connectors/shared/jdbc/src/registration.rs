@@ -46,7 +46,7 @@ pub(crate) fn declaration(config: &Config) -> Declaration {
 
     // A password in the URL would remain, and a file has none.
     let url = config.get("connection.url").filter(|url| !url.contains("sqlite:") && !url.contains('@'));
-    if url.is_some_and(|url| JdbcUrl::parse(url).is_ok_and(|url| url.get("password").is_none())) {
+    if url.is_some() && JdbcUrl::of_config(config).is_ok_and(|url| url.get("password").is_none()) {
         declared.password_key = Some("connection.password".to_owned());
     }
     declared

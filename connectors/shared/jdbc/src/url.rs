@@ -105,6 +105,12 @@ impl JdbcUrl {
                 config.get(&format!("connection.{name}")).map(|value| value.trim()).filter(|value| !value.is_empty());
             url.parameters.extend(value.map(|value| (name.to_owned(), value.to_owned())));
         }
+
+        // Like a password in the URL, this one takes precedence over a driver's spelling.
+        let has_password = config.get("connection.password").is_some_and(|password| !password.is_empty());
+        if has_password && url.get("authentication").is_none() {
+            url.parameters.push(("authentication".to_owned(), "password".to_owned()));
+        }
         url.checked()
     }
 
@@ -220,7 +226,9 @@ impl JdbcUrl {
             Backend::MySql | Backend::MariaDb => KNOWN_MYSQL.contains(&name),
             Backend::Sqlite => KNOWN_SQLITE.contains(&name),
         };
-        let others = self.parameters.iter().filter(|(name, value)| !authentication::is_parameter(name, value));
+        let selected = self.authentication();
+        let others =
+            self.parameters.iter().filter(|(name, value)| !authentication::is_parameter(name, value, &selected));
         others.map(|(name, _)| name.as_str()).filter(|name| !known(name)).collect()
     }
 }

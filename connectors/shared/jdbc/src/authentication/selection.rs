@@ -44,9 +44,10 @@ const WEAK_FLAGS: [(&str, &str); 6] = [
     ("disableSslHostnameVerification", "true"),
 ];
 
-/// Whether a URL's parameter takes part in the selection.
-pub(crate) fn is_parameter(name: &str, value: &str) -> bool {
-    OWN.contains(&name) || SPELLINGS.iter().any(|(known, item, _)| *known == name && has_item(value, item))
+/// Whether a URL's parameter has a part in the `selected` authentication.
+pub(crate) fn is_parameter(name: &str, value: &str, selected: &Authentication) -> bool {
+    let is_spelling = SPELLINGS.iter().any(|(known, item, _)| *known == name && has_item(value, item));
+    OWN.contains(&name) || (is_spelling && selected.has_token())
 }
 
 fn has_item(list: &str, wanted: &str) -> bool {
@@ -75,6 +76,8 @@ impl Authentication {
             Some(Method::AwsIam) => Some(Provider::Aws),
             Some(Method::GcpIam) => Some(Provider::Google),
             Some(Method::AzureEntra) => Some(Provider::Entra),
+            // Earlier releases ignored the drivers' spellings, and used the password.
+            None if get("password").is_some() => None,
             None => SPELLINGS
                 .iter()
                 .find(|(name, item, _)| get(name).is_some_and(|value| has_item(&value, item)))
@@ -116,12 +119,14 @@ impl Method {
 mod tests {
     use super::*;
     use crate::JdbcUrl;
+    use levada_connector_api::Config;
 
     #[test]
     fn the_drivers_spellings_select_a_provider_unless_the_key_does() {
         for (query, expected) in [
             ("wrapperPlugins=failover,iam", Some(Provider::Aws)),
             ("wrapperPlugins=failover", None),
+            ("wrapperPlugins=iam&password=p&sslmode=require", None),
             ("enableIamAuth=TRUE", Some(Provider::Google)),
             ("enableIamAuth=false", None),
             ("authenticationPluginClassName=com.azure.AzurePostgresqlAuthenticationPlugin", Some(Provider::Entra)),
@@ -130,6 +135,24 @@ mod tests {
         ] {
             let url = JdbcUrl::parse(&format!("jdbc:aws-wrapper:postgresql://h/d?{query}")).unwrap();
             assert_eq!(url.authentication().provider, expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn a_password_yields_to_the_key_but_not_to_a_drivers_spelling() {
+        for (password, method, has_token) in [("p", "", false), ("", "", true), ("p", "aws-iam", true)] {
+            let keys = [
+                ("connection.url", "jdbc:mysql://h/d?wrapperPlugins=iam"),
+                ("connection.password", password),
+                ("connection.authentication", method),
+                ("database.wrapperPlugins", "iam"),
+                ("database.password", password),
+                ("database.authentication", method),
+            ];
+            let config: Config = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+
+            assert_eq!(JdbcUrl::of_config(&config).unwrap().authentication().has_token(), has_token);
+            assert_eq!(Authentication::of_source(&config).has_token(), has_token);
         }
     }
 
