@@ -27,7 +27,7 @@ mod values;
 
 pub use cloud::Cloud;
 pub use location::{AzureAccount, Location};
-pub use open::{Opener, open};
+pub use open::{Opener, open, open_for_node};
 pub use options::{AzureCredentials, AzureOptions, GcsCredentials, GcsOptions, Network, Options, entra_token_endpoint};
 pub use token::{IssueToken, Token};
 pub use values::{check_account_key, check_endpoint, check_gcs_json};

@@ -11,6 +11,11 @@ pub fn open(options: Options) -> Result<Arc<dyn Store>> {
     Opener::default().open(options)
 }
 
+/// Like [`open`], for a store that the node's own settings name. Its endpoint may therefore get the node's token.
+pub fn open_for_node(options: Options) -> Result<Arc<dyn Store>> {
+    Opener::default().open_backend(options)
+}
+
 /// Opens stores that share one thread, and the timeout of the first of them.
 #[derive(Debug, Default)]
 pub struct Opener {
@@ -21,7 +26,10 @@ impl Opener {
     /// Opens a store. It sends nothing before its first request.
     pub fn open(&self, options: Options) -> Result<Arc<dyn Store>> {
         identity::check_store(&options)?;
+        self.open_backend(options)
+    }
 
+    fn open_backend(&self, options: Options) -> Result<Arc<dyn Store>> {
         let runtime = self.runtime(&options)?;
         match options {
             Options::S3(options) => Ok(Arc::new(S3Store::on(runtime, options)?)),

@@ -189,8 +189,8 @@ keys! {
     /// metadata service: the IAM role on AWS, the service account on Google Cloud, or the managed identity on Azure.
     CLOUD_INSTANCE_METADATA: bool = "cloud.instance.metadata", Kind::Boolean, default "false";
 
-    /// The databases and catalogs that may get the node's Google or Entra token, each as HOST or *.DOMAIN. Once it is set, it
-    /// also limits the custom endpoints of object stores.
+    /// The databases, catalogs and custom endpoints of object stores to which connectors may send the node's Google or Entra
+    /// token, each as HOST or *.DOMAIN.
     CLOUD_IDENTITY_ALLOWED_HOSTS: List = "cloud.identity.allowed.hosts", Kind::List;
 
     /// Another name of cloud.instance.metadata. Either key allows the metadata service.

@@ -18,7 +18,7 @@ pub(in crate::node) fn open(settings: &Settings, url: &str, prefix: String) -> R
     let cloud = options.cloud();
 
     levada_store::use_instance_metadata(allows_instance_metadata(settings));
-    let store =
-        levada_clouds::open(options).map_err(|error| NodeError::Config(format!("node.tiered.storage: {error}")))?;
+    let store = levada_clouds::open_for_node(options)
+        .map_err(|error| NodeError::Config(format!("node.tiered.storage: {error}")))?;
     Ok(StoreAdapter::new(store, cloud, prefix, hints))
 }

@@ -42,6 +42,11 @@ pub(crate) fn load_identity(resource: &str, tokens: &TokenClient, watch: &Watch<
     obtain(application(variable), resource, resource, tokens, watch)
 }
 
+/// Whether the environment has a key or a SAS for `account`, which is used instead of the node's identity.
+pub(crate) fn has_ambient_key(account: &str) -> bool {
+    matches!(ambient(account, variable), Ok(Ambient::Given(AzureCredentials::AccountKey(_) | AzureCredentials::Sas(_))))
+}
+
 /// `subject` names the resource in an error.
 fn obtain(
     found: Ambient,

@@ -7,5 +7,5 @@ mod listing;
 mod store;
 mod upload;
 
-pub(crate) use credentials::load_identity;
+pub(crate) use credentials::{has_ambient_key, load_identity};
 pub(crate) use store::AzureStore;

@@ -6,15 +6,24 @@ use levada_connector_api::NodeSettings;
 use levada_store::{Error, Result};
 
 /// The services that the clouds operate themselves. Database servers are not among them, because anyone can create one.
-const OWN_SERVICES: [&str; 4] =
-    ["biglake.googleapis.com", "storage.googleapis.com", "*.blob.core.windows.net", "*.dfs.core.windows.net"];
+const GOOGLE_CATALOG: &str = "biglake.googleapis.com";
+const GOOGLE_STORES: &[&str] = &["*.googleapis.com"];
+const AZURE_STORES: &[&str] = &[
+    "*.core.windows.net",
+    "*.core.usgovcloudapi.net",
+    "*.core.chinacloudapi.cn",
+    "*.storage.azure.net",
+    "*.fabric.microsoft.com",
+];
+/// Where emulators run. They need no entry until the list is set.
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
 fn configured() -> &'static [String] {
     NodeSettings::installed().map_or(&[], |node| &node.identity_hosts)
 }
 
 pub(super) fn check(host: &str) -> Result<()> {
-    let mut allowed = configured().iter().map(String::as_str).chain(OWN_SERVICES);
+    let mut allowed = configured().iter().map(String::as_str).chain([GOOGLE_CATALOG]);
     if allowed.any(|pattern| covers(pattern, host)) {
         return Ok(());
     }
@@ -25,19 +34,26 @@ pub(super) fn check(host: &str) -> Result<()> {
     )))
 }
 
-/// Checks a store's endpoint. Earlier releases accepted any, so the list binds stores only once it is set.
+/// Checks a store's endpoint, if it would get the node's token.
 pub(crate) fn check_store(options: &Options) -> Result<()> {
-    let endpoint = match options {
-        _ if configured().is_empty() => None,
+    let (endpoint, network, own_stores) = match options {
         Options::Gcs(gcs) if matches!(gcs.credentials, GcsCredentials::Default | GcsCredentials::File(_)) => {
-            gcs.endpoint.as_deref()
+            (&gcs.endpoint, &gcs.network, GOOGLE_STORES)
         }
-        Options::Azure(azure) if matches!(azure.credentials, AzureCredentials::Default) => azure.endpoint.as_deref(),
-        _ => None,
+        #[cfg(feature = "azure")]
+        Options::Azure(azure) if crate::azure::has_ambient_key(&azure.account) => return Ok(()),
+        Options::Azure(azure) if matches!(azure.credentials, AzureCredentials::Default) => {
+            (&azure.endpoint, &azure.network, AZURE_STORES)
+        }
+        _ => return Ok(()),
     };
+    let Some(endpoint) = endpoint else { return Ok(()) };
 
-    let url = endpoint.map(parse_endpoint).transpose()?;
-    url.map_or(Ok(()), |url| check(url.host_str().unwrap_or_default()))
+    let url = parse_endpoint(endpoint)?;
+    let host = url.host_str().unwrap_or_default();
+    let is_own_store = url.scheme() == "https" && own_stores.iter().any(|pattern| covers(pattern, host));
+    let is_emulator = LOOPBACK.contains(&host) && network.proxy.is_none() && configured().is_empty();
+    if is_own_store || is_emulator { Ok(()) } else { check(host) }
 }
 
 /// `pattern` is a host, or `*.DOMAIN`.
@@ -54,6 +70,27 @@ fn covers(pattern: &str, host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{GcsOptions, Network};
+    use levada_store::Retries;
+    use std::time::Duration;
+
+    #[test]
+    fn without_a_list_only_the_cloud_and_an_emulator_get_the_nodes_token() {
+        for (endpoint, credentials, is_allowed) in [
+            ("https://storage-shop.p.googleapis.com", GcsCredentials::Default, true),
+            ("http://127.0.0.1:4443", GcsCredentials::Default, true),
+            ("http://storage.googleapis.com", GcsCredentials::Default, false),
+            ("https://store.invalid", GcsCredentials::Default, false),
+            ("https://store.invalid", GcsCredentials::Anonymous, true),
+        ] {
+            let retries = Retries { times: 0, first_wait: Duration::ZERO, longest_wait: Duration::ZERO };
+            let network = Network::new(retries, Duration::ZERO);
+            let mut options = GcsOptions::new("shop".to_owned(), credentials, network);
+            options.endpoint = Some(endpoint.to_owned());
+
+            assert_eq!(check_store(&Options::Gcs(options)).is_ok(), is_allowed, "{endpoint}");
+        }
+    }
 
     #[test]
     fn a_pattern_covers_only_whole_labels() {
