@@ -4,7 +4,7 @@ use super::{
     error::BodyError,
     marks::Marks,
     position::Position,
-    signs::{Signs, link},
+    signs::{LIMITS, Signs, is_among, link, plain_name},
 };
 use crate::pointer::Pointer;
 use reqwest::{Url, header::HeaderMap};
@@ -139,6 +139,16 @@ impl Page<'_> {
     pub(super) fn sign_of_more(&self) -> Option<&str> {
         let named = self.signs.next_page().map(|sign| sign.place.as_str());
         named.or_else(|| link(self.headers).map(|_| "its Link header"))
+    }
+
+    /// The name of the URL's limit, if the page has exactly that many records and no means to name a next page.
+    pub(super) fn filled_limit(&self) -> Option<String> {
+        if self.count == 0 || self.signs.has_next_member() {
+            return None;
+        }
+
+        let mut limits = self.url.query_pairs().filter(|(name, _)| is_among(&plain_name(name), LIMITS));
+        limits.find(|(_, value)| value.parse::<u64>() == Ok(self.count)).map(|(name, _)| name.into_owned())
     }
 
     /// Whether the response says that the list ends with this page, which is the `count`th.

@@ -123,6 +123,15 @@ pub(super) fn unread_pages(sign: &str) -> Diagnostic {
     Diagnostic::degraded(message).with_kind(UNREAD_PAGES)
 }
 
+/// The only page has as many records as the URL's `parameter` allows.
+pub(super) fn filled_limit(parameter: &str) -> Diagnostic {
+    let message = format!(
+        "the response has as many records as the parameter {parameter} allows, so the list may have more; raise that \
+         limit in url, or set pagination.mode and its keys. For a feed of the latest records, set sync.deletes=false"
+    );
+    Diagnostic::degraded(message).with_kind(UNREAD_PAGES).with_key("url")
+}
+
 /// The detected pagination has led back to the first page.
 pub(super) fn wrong_guess() -> Diagnostic {
     let message = "the list has further pages, but the server ignores the parameter that the source has detected for \

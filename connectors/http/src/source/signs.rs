@@ -30,6 +30,8 @@ const TOTALS: &str = "totalcount totalresults totalitems totalelements totalreco
 /// The total in some APIs, and the size of a page in others.
 const COUNTS: &str = "count items";
 const PAGE_SIZES: &str = "limit perpage pagesize";
+/// The parameters of a URL that limit the number of records.
+pub(super) const LIMITS: &str = "limit perpage pagesize pagelimit paginationlimit paginationpagesize maxresults top";
 const PAGE_COUNTS: &str = "totalpages lastpage pagecount numpages nbpages pages";
 const PAGE_NUMBERS: &str = "page number pagenumber currentpage";
 const OFFSETS: &str = "offset skip startat";
@@ -123,7 +125,7 @@ impl<'a> Signs<'a> {
         let is_requested = url.query_pairs().any(|(_, value)| value.parse() == Ok(count));
         let has_other_size = self.number(PAGE_SIZES).is_some_and(|size| size != count) || is_usual_size(records);
         let may_be_size = is_requested || (is_usual_size(count) && !has_other_size);
-        if !may_be_size && self.find(NEXT, |_| true).is_none() {
+        if !may_be_size && !self.has_next_member() {
             let total = Sign { name: "total".to_owned(), place: sign.place.clone(), pointer: None, value: sign.value };
             self.0.push(total);
         }
@@ -164,6 +166,11 @@ impl<'a> Signs<'a> {
     /// Whether the link to the next page is null, as on the last page of Django REST framework.
     pub(super) fn has_null_link(&self) -> bool {
         self.find("next", |sign| sign.place == "/next" && sign.value == "null").is_some()
+    }
+
+    /// Whether the response has a place for its next page, even an empty one.
+    pub(super) fn has_next_member(&self) -> bool {
+        self.find(NEXT, |_| true).is_some()
     }
 
     /// The cursor after the page of a GraphQL connection.

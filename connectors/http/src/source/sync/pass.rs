@@ -451,8 +451,14 @@ impl Passes {
     /// Whether the detected pagination still seems right. It ends numbered pages at the stated count, because the user
     /// has not said how the server responds to a page after the last.
     fn check_guess(&mut self, settings: &Settings, fetched: &Fetched<'_>, page: &mut Page<'_>) -> bool {
-        // A total below the size of a page counts something else.
-        let is_counted = page.signs.total() >= Some(self.observed.page_size) || page.signs.page_count().is_some();
+        let size = self.observed.page_size;
+        let total = page.signs.total();
+
+        // A total below the size of a page counts something else, and one that falls quickly counts the remaining records.
+        let is_total =
+            total.is_some_and(|total| total >= size && self.pass.total <= Some(total.saturating_add(size / 2)));
+        let is_reached = page.count < size && [total, self.pass.total].contains(&Some(self.pass.records + page.count));
+        let is_counted = is_total || is_reached || page.signs.page_count().is_some();
         page.is_last |= is_counted && !self.observed.is_announced;
 
         let content = || Content::new(settings, fetched.body, &fetched.found.rows);
@@ -533,10 +539,21 @@ impl Passes {
 
         if let Some(sign) = sign.or(dead_end) {
             self.report_incomplete(Finding::UnreadPages, reports::unread_pages(sign));
+        } else if let Some(parameter) = self.filled_limit(paging, &page) {
+            self.report_incomplete(Finding::UnreadPages, reports::filled_limit(&parameter));
         } else if settings.last_page.is_none() || !page.is_last {
             self.check_totals(&page);
         }
         Ok(None)
+    }
+
+    /// The URL's parameter that may have cut off a list without pages. A feed, which is read without deletions, is
+    /// expected to fill its limit.
+    fn filled_limit(&self, paging: &Paging, page: &Page<'_>) -> Option<String> {
+        if self.deletions.is_none() || !matches!(paging, Paging::Single) || self.observed.extent.is_exhaustive {
+            return None;
+        }
+        page.filled_limit()
     }
 
     /// Keeps a pass that ends with `page`, short of its totals, from deleting records (invariant 15).

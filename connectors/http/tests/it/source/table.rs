@@ -138,6 +138,32 @@ fn a_url_is_enough_for_common_apis() {
 }
 
 #[test]
+fn a_total_of_the_remaining_records_does_not_end_the_pages() {
+    let server = paged("page", |list, start, _| ok(&json!({"items": list, "total": 5 - start})));
+    let mut task = table(&server.url, &[], &Offsets::default());
+
+    assert_eq!(poll_requests(&mut task, &server, 15).len(), 5);
+    assert_eq!(problems(&task), []);
+}
+
+#[test]
+fn a_list_that_fills_the_limit_of_its_url_deletes_nothing() {
+    let mut world = World::new(0..4);
+    let url = format!("{}/?_limit=5", world.server.url);
+    let mut task = table(&url, &[("sync.deletes.oldest", "true")], &world.offsets);
+    assert_eq!(world.settle(&mut task), 4);
+    assert_eq!(problems(&task), []);
+
+    world.list(1..6);
+    assert_eq!(world.settle(&mut task), 6);
+    assert!(problems(&task)[0].message.contains("_limit"));
+
+    let mut feed = table(&url, &[("sync.deletes", "false")], &Offsets::default());
+    assert_eq!(poll_requests(&mut feed, &world.server, 10).len(), 5);
+    assert_eq!(problems(&feed), []);
+}
+
+#[test]
 fn the_page_number_replaces_the_one_in_the_url() {
     let named = [("pagination.mode", "page"), ("pagination.param", "_page")];
     for (number, keys) in [(1, &named[..]), (2, &named), (1, &[]), (3, &[])] {
