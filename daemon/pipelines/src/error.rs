@@ -32,6 +32,8 @@ pub enum ErrorKind {
     TooLarge,
     /// A worker, a plugin or the log has failed.
     Failed,
+    /// A worker or its proxy has responded with another code, which the caller receives unchanged.
+    Relayed(u16),
 }
 
 /// An error with a message for the user, which includes that of its source.

@@ -89,6 +89,7 @@ impl From<PipelineError> for RestError {
             ErrorKind::Changed => StatusCode::PRECONDITION_FAILED,
             ErrorKind::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             ErrorKind::Failed => StatusCode::INTERNAL_SERVER_ERROR,
+            ErrorKind::Relayed(code) => StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
         };
         Self::new(status, error.message())
     }
@@ -104,7 +105,8 @@ pub(crate) fn kind_of(status: StatusCode) -> ErrorKind {
         StatusCode::CONFLICT => ErrorKind::Conflict,
         StatusCode::PRECONDITION_FAILED => ErrorKind::Changed,
         StatusCode::PAYLOAD_TOO_LARGE => ErrorKind::TooLarge,
-        _ => ErrorKind::Failed,
+        StatusCode::INTERNAL_SERVER_ERROR => ErrorKind::Failed,
+        other => ErrorKind::Relayed(other.as_u16()),
     }
 }
 
@@ -164,6 +166,19 @@ impl From<LevelError> for RestError {
         match error {
             LevelError::Unknown(_) => Self::not_found(error.to_string()),
             LevelError::TooMany => Self::bad_request(error.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_step_keeps_the_status_of_its_worker() {
+        for code in 400..600 {
+            let status = StatusCode::from_u16(code).unwrap();
+            assert_eq!(RestError::from(PipelineError::new(kind_of(status), "failed")).status, status);
         }
     }
 }
