@@ -4,10 +4,7 @@ use super::{
     rules::{Usage, Usages, holder, next_state},
     writer::Writer,
 };
-use crate::{
-    preset,
-    store::{ClaimState, TopicClaim, TopicClaims},
-};
+use crate::store::{ClaimState, TopicClaim, TopicClaims};
 use levada_bus::{BoxFuture, Result};
 use levada_table_sync::TableRecord;
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,12 +134,11 @@ impl Arbiter<'_> {
 
     /// Whether another source could be requesting the same topic now.
     fn may_race(&self, own: &Writer) -> bool {
-        let mut others =
-            self.claims.connectors(|config| preset::setting(config, preset::spellings::TOPIC_PREFIX).is_some());
+        let mut others = self.claims.connectors(Writer::is_source);
         others.retain(|name| name != self.source);
         others
             .iter()
             .filter_map(|name| self.writer(name))
-            .any(|other| own.excludes_unrouted(&other) && own.may_meet(&other))
+            .any(|other| other.has_prefix && own.excludes_unrouted(&other) && own.may_meet(&other))
     }
 }

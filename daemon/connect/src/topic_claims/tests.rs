@@ -66,6 +66,7 @@ fn a_declared_prefix_needs_none_of_debeziums_keys() {
         ProfileSummary { cdc_prefix: Some("p".to_owned()), ..ProfileSummary::guessed(ConnectorKind::Source, &config) };
     let declared = Writer::of(&config, &profile).unwrap();
 
+    assert!(declared.has_prefix);
     assert!(declared.excludes(&writer("")));
     assert!(!declared.may_write("q.s.t"));
 }

@@ -16,6 +16,8 @@ fn value<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
 pub(crate) struct Writer {
     /// Its `topic.prefix`, unless a config provider supplies that.
     pub(super) prefix: Option<String>,
+    /// Whether it declares or configures a prefix, even through a config provider.
+    pub(super) has_prefix: bool,
     pub(crate) routers: Routers,
     pub(super) may_truncate: bool,
     /// Whether it may truncate the topics that keep their names, as those of the tables beside an outbox do.
@@ -25,9 +27,14 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
+    /// Whether a stored configuration is a source's. This needs no plugin, because each sink names its topics.
+    pub(crate) fn is_source(config: &Config) -> bool {
+        value(config, "topics").or_else(|| value(config, "topics.regex")).is_none()
+    }
+
     /// Reads the worker's keys of a stored configuration, and its profile. `None` for a sink.
     pub(crate) fn of(config: &Config, profile: &ProfileSummary) -> Option<Self> {
-        if value(config, "topics").or_else(|| value(config, "topics.regex")).is_some() {
+        if !Self::is_source(config) {
             return None;
         }
 
@@ -46,6 +53,7 @@ impl Writer {
 
         Some(Self {
             prefix: prefix.filter(|prefix| !is_provided(prefix)).map(str::to_owned),
+            has_prefix: prefix.is_some(),
             routers: Routers::of(config, classes, &links),
             may_truncate: truncates(false),
             may_truncate_unrouted: truncates(true),
