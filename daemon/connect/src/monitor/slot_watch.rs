@@ -8,6 +8,7 @@ use crate::{
     facts::{ConnectorFacts, RunState},
     herder::{View, rejections},
     kinds::SLOT_UNWATCHED,
+    plugin::Registry,
 };
 use futures_util::{StreamExt as _, stream};
 use levada_connector_api::{Config, Diagnostic, Rejection, Remedy};
@@ -16,7 +17,10 @@ use levada_env::{
     time::{self, Duration},
 };
 use levada_table_sync::setup::database::{SlotObservation, SourceSlot};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 /// The time between two polls of the connectors' states. A poll contacts no server.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -98,6 +102,30 @@ fn watches_slot(view: &View, source: &str) -> bool {
     workload.share(source).has_instance() || (is_unassigned && workload.is_first())
 }
 
+/// The results of [`kept_slot`], which hold until the plugins are reloaded or a configuration changes.
+struct KeptSlots {
+    built_in: Vec<&'static dyn SourceSlot>,
+    registry: Weak<Registry>,
+    /// Each connector's revision and kind.
+    known: BTreeMap<String, (Option<String>, Option<&'static dyn SourceSlot>)>,
+}
+
+impl KeptSlots {
+    fn forget_outdated(&mut self, view: &View) {
+        let registry = Arc::downgrade(&view.registry());
+        let is_same_registry = self.registry.ptr_eq(&registry);
+        self.registry = registry;
+
+        self.known
+            .retain(|name, (revision, _)| is_same_registry && revision.is_some() && *revision == view.revision(name));
+    }
+
+    fn of(&mut self, view: &View, name: &str) -> Option<&'static dyn SourceSlot> {
+        let find = || (view.revision(name), kept_slot(view, name, &self.built_in));
+        self.known.entry(name.to_owned()).or_insert_with(find).1
+    }
+}
+
 /// The kind of the slot that a connector keeps: its library's, or else one of the `built_in` kinds.
 fn kept_slot(view: &View, name: &str, built_in: &[&'static dyn SourceSlot]) -> Option<&'static dyn SourceSlot> {
     let registry = view.registry();
@@ -123,21 +151,23 @@ pub fn watch_slots(monitor: &Arc<Monitor>, kinds: Vec<&'static dyn SourceSlot>) 
         let monitor = &shared;
         monitor.view().wait_ready().await;
 
+        let mut kept = KeptSlots { built_in: kinds, registry: Weak::new(), known: BTreeMap::new() };
         let mut watches = BTreeMap::new();
         loop {
-            poll_slots(monitor, &kinds, &mut watches).await;
+            poll_slots(monitor, &mut kept, &mut watches).await;
             time::sleep(PERIOD).await;
         }
     });
 }
 
-async fn poll_slots(monitor: &Monitor, kinds: &[&'static dyn SourceSlot], watches: &mut BTreeMap<String, Watch>) {
+async fn poll_slots(monitor: &Monitor, kept: &mut KeptSlots, watches: &mut BTreeMap<String, Watch>) {
     let view = monitor.view();
     let mut earlier = std::mem::take(watches);
     let mut checks = Vec::new();
 
+    kept.forget_outdated(view);
     for name in view.names().into_iter().filter(|name| watches_slot(view, name)) {
-        let kind = kept_slot(view, &name, kinds);
+        let kind = kept.of(view, &name);
         let facts = kind.map(|_| monitor.facts(&name)).filter(|facts| !facts.is_working());
         let (Some(kind), Some(facts)) = (kind, facts) else {
             write_findings(monitor.view(), &name, Vec::from_iter(view.statuses.notes.slots.change(&name, None))).await;
