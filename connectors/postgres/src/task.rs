@@ -81,8 +81,18 @@ impl SourceTask for PostgresSourceTask {
         if typed.preset.is_mirror() {
             handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &offsets));
         }
-        let settings =
-            Settings { config: typed, raw: config, filters, context, run_id, inbox, problems, table_changes, holdback };
+        let settings = Settings {
+            config: typed,
+            raw: config,
+            filters,
+            context,
+            run_id,
+            inbox,
+            problems,
+            table_changes,
+            holdback,
+            failed_stream: Arc::default(),
+        };
         self.running = Some(Running { settings, handover, bound, reader: None, wait: None, mismatch });
         Ok(())
     }

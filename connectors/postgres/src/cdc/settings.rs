@@ -1,7 +1,7 @@
 //! What a task gives each of its readers.
 
 use super::{holdback::Holdback, table_changes::TableChanges};
-use crate::{config::SourceConfig, error::Error, filter::Filters, problems::Problems};
+use crate::{config::SourceConfig, error::Error, filter::Filters, lsn::Lsn, problems::Problems};
 use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -29,6 +29,8 @@ pub(crate) struct Settings {
     pub table_changes: Arc<TableChanges>,
     /// The stored positions that wait for a checkpoint of the cluster.
     pub holdback: Arc<Mutex<Holdback>>,
+    /// Where the last stream that has ended at a gap was opened.
+    pub failed_stream: Arc<Mutex<Option<Lsn>>>,
 }
 
 impl Settings {
@@ -39,6 +41,17 @@ impl Settings {
     /// Makes a gap retriable for a source with a preset, whose next reader decides how to continue.
     pub(super) fn softened(&self, error: Error) -> Error {
         if self.config.preset.name.is_some() && matches!(error, Error::Gap(_)) { Error::NewGap } else { error }
+    }
+
+    /// As [`Self::softened`], for the error of a stream that was opened at `from`. A gap that ends two streams from the same
+    /// position stays fatal, because no start finds it. That happens if the offset does not identify the old publication.
+    pub(super) fn softened_once(&self, error: Error, from: Lsn) -> Error {
+        if !matches!(error, Error::Gap(_)) {
+            return error;
+        }
+
+        let previous = self.failed_stream.lock().unwrap_or_else(PoisonError::into_inner).replace(from);
+        if previous == Some(from) { error } else { self.softened(error) }
     }
 }
 

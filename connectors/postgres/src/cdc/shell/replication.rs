@@ -18,6 +18,8 @@ pub(super) struct ReplicationLink<'a> {
     replication: Replication,
     feedback: Feedback,
     around: Context<'a>,
+    /// Where the stream was opened.
+    pub from: Lsn,
     /// Whether changes that the server skips for lack of the publication have yet to be reported.
     pub reports_skipped_changes: bool,
 }
@@ -26,7 +28,7 @@ impl<'a> ReplicationLink<'a> {
     /// A session that has begun to stream at `from`. The server ends it when it is silent for `server_timeout`.
     pub(super) fn new(around: Context<'a>, replication: Replication, server_timeout: Duration, from: Lsn) -> Self {
         let feedback = Feedback::new(&around.settings.config.streaming, server_timeout, from.0, around.elapsed());
-        Self { replication, feedback, around, reports_skipped_changes: false }
+        Self { replication, feedback, around, from, reports_skipped_changes: false }
     }
 
     /// Whether the server is on this machine.

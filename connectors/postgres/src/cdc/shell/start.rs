@@ -16,6 +16,7 @@ use crate::{
     },
     doctor,
     error::{Error, Result},
+    lsn::Lsn,
     net::Role,
     stall_probe,
 };
@@ -29,10 +30,17 @@ const SLOT_POLL: Duration = Duration::from_millis(500);
 
 /// Reads until a stop or a failure.
 pub(crate) async fn run(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
-    Box::pin(read(settings, shared, restart)).await.map_err(|error| settings.softened(error))
+    let mut opened_at = None;
+    let outcome = Box::pin(read(settings, shared, restart, &mut opened_at)).await;
+
+    outcome.map_err(|error| match opened_at {
+        Some(from) => settings.softened_once(error, from),
+        None => settings.softened(error),
+    })
 }
 
-async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
+/// Sets `opened_at` once the stream is open.
+async fn read(settings: &Settings, shared: &Shared, restart: Restart, opened_at: &mut Option<Lsn>) -> Result<()> {
     let (around, connector) = (Context::new(settings, shared), settings.context.connector());
     let mut database = Database::open(&settings.config).await?;
     shared.server.get_or_init(|| database.server.clone());
@@ -55,6 +63,7 @@ async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<
     let is_taken_over = restart.position.as_ref().is_some_and(|at| at.publication.is_none() && !at.in_snapshot());
     let mut start = Box::new(Start::new(capture, restart, connector));
     let mut link = Box::pin(open_stream(around, &mut database, &mut start)).await?;
+    *opened_at = Some(link.from);
     link.reports_skipped_changes = is_taken_over && !settings.config.preset.is_mirror();
 
     let machine = start.into_stream(database.pending_commits().await?, link.is_loopback(), around.now());
