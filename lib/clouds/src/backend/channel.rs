@@ -1,6 +1,9 @@
 //! OpenDAL's HTTP transport. It keeps what OpenDAL would drop: progress, headers and the typed cause of a failure.
 
-use super::{Credential, Dialect, wire::receive};
+use super::{
+    Credential, Dialect,
+    wire::{receive, without_secret},
+};
 use futures_util::stream;
 use http::{HeaderMap, Request, Response, StatusCode, header::CONTENT_LENGTH, request::Parts};
 use levada_store::{Error, ErrorKind, Outage, Permission, Progress, Result, counted_body, root_cause};
@@ -123,6 +126,9 @@ impl Connection {
         if !status.is_success() && !is_progress {
             let response = receive(response, MAX_PROPERTIES_BYTES, &attempt.progress).await.map_err(unreachable)?;
             let mut rejection = self.dialect.explain(&method, *permission, &attempt.credential, &response);
+            if let Credential::Bearer(token) = &attempt.credential {
+                rejection.message = without_secret(&rejection.message, token.value.reveal());
+            }
             if rejection.kind == ErrorKind::UploadLost && attempt.call.restarts_upload {
                 rejection.kind = ErrorKind::Transient(Outage::Store);
             }

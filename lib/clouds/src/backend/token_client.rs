@@ -1,6 +1,6 @@
 //! Obtains access tokens from OAuth endpoints and metadata services.
 
-use super::wire::{query, receive};
+use super::wire::{query, receive, without_secret};
 use crate::Token;
 use bytes::Bytes;
 use http::{Request, Response, header::CONTENT_TYPE};
@@ -26,6 +26,8 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const LONGEST_LIFE: Duration = Duration::from_secs(24 * 3600);
 /// One of these headers is in each request to a service for Azure's managed identities.
 const AZURE_IDENTITY_HEADERS: [&str; 2] = ["metadata", "x-identity-header"];
+/// The fields of a grant that prove the client's identity.
+const SECRET_FIELDS: [&str; 4] = ["assertion", "client_assertion", "client_secret", "refresh_token"];
 /// The IPv6 addresses of the metadata services of AWS and Google Cloud.
 const METADATA_V6: [Ipv6Addr; 2] =
     [Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254), Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)];
@@ -42,6 +44,7 @@ impl TokenClient {
     pub(crate) fn redeem(&self, watch: &Watch<'_>, endpoint: &str, grant: &[(&str, &str)]) -> Result<Token> {
         let request = Request::post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         self.request_token(watch, &self.http, request.body(query(grant).into()))
+            .map_err(|error| without_grant(error, grant))
     }
 
     /// Asks a metadata service, which requires `header` as proof that the request is deliberate.
@@ -126,6 +129,15 @@ impl TokenHttp {
         };
         http_client(builder.timeout(TIMEOUT), self.tls.clone())
     }
+}
+
+/// The log's masks lack the secrets from the environment and from key files, and a service's error may repeat them.
+fn without_grant(error: Error, grant: &[(&str, &str)]) -> Error {
+    let message = error.to_string();
+    let secrets = grant.iter().filter(|(name, _)| SECRET_FIELDS.contains(name));
+    let masked = secrets.fold(message.clone(), |text, (_, secret)| without_secret(&text, secret));
+
+    if masked == message { error } else { Error::new(error.kind(), masked) }
 }
 
 fn invalid_url() -> Error {

@@ -1,7 +1,9 @@
-//! Encodes queries, and reads responses of a bounded size.
+//! Encodes queries, reads responses of a bounded size, and hides the secrets that they repeat.
 
 use http::Response;
+use levada_connector_api::config::HIDDEN;
 use levada_store::Progress;
+use levada_telemetry::secrets::MIN_SECRET_LEN;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::sync::atomic::Ordering;
 
@@ -11,6 +13,16 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 pub(crate) fn query(fields: &[(&str, &str)]) -> String {
     let given = fields.iter().filter(|(_, value)| !value.is_empty());
     given.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ESCAPED))).collect::<Vec<_>>().join("&")
+}
+
+/// A server's message without a secret of the request, whether plain or as [`query`] encodes it (invariant 12).
+pub(super) fn without_secret(message: &str, secret: &str) -> String {
+    if secret.len() < MIN_SECRET_LEN {
+        return message.to_owned();
+    }
+
+    let encoded = utf8_percent_encode(secret, ESCAPED).to_string();
+    message.replace(&encoded, HIDDEN).replace(secret, HIDDEN)
 }
 
 /// Reads a response to its end, or until it has more than `limit` bytes.

@@ -192,6 +192,21 @@ fn a_failing_token_service_is_quoted_without_the_request() {
 }
 
 #[test]
+fn a_grant_or_a_token_that_an_error_repeats_is_hidden() {
+    let echo = mock::serve(|request| {
+        let message = format!("{} {}", request.header("authorization"), String::from_utf8_lossy(&request.body));
+        Some(Message::response(403, &[], json!({"error": {"message": message}}).to_string()))
+    });
+    let token = GcsCredentials::Token(Arc::new(Token { value: "hunter2".to_owned().into(), expiry: None }));
+
+    for credentials in [user(&echo), token] {
+        let error = list_twice(Options::Gcs(gcs(&echo, credentials))).unwrap_err();
+        assert!(error.to_string().contains("[hidden]"), "{error}");
+        assert!(!format!("{error:?}").contains("hunter2"), "{error:?}");
+    }
+}
+
+#[test]
 fn a_rejected_sas_is_issued_again_and_never_shown() {
     #[derive(Debug, Default)]
     struct Catalog(Mutex<u32>);
