@@ -81,11 +81,16 @@ pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u
     let fitting: Vec<(usize, u8, u64)> = SEPARATORS.iter().filter_map(fits).collect();
     // Prefer a separator that matches from the first row over one that skips rows.
     let least = fitting.iter().map(|(above, ..)| *above).min();
-    let fitting: Vec<(u8, u64)> = fitting
+    let mut fitting: Vec<(u8, u64)> = fitting
         .iter()
         .filter(|(above, ..)| Some(*above) == least)
         .map(|(_, separator, line)| (*separator, *line))
         .collect();
+
+    if let (Some(0), &[(b',', line)]) = (least, fitting.as_slice()) {
+        fitting.extend(rival_of_comma(sample, whole, dialect).map(|rival| (rival, line)));
+    }
+
     match fitting.as_slice() {
         [] => separator_of_uneven_rows(sample, whole, dialect),
         [(separator, _)] => Ok(*separator),
@@ -95,6 +100,25 @@ pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u
             name(*other)
         ))),
     }
+}
+
+/// A separator that splits every row into more fields than the comma does. The commas may then belong to dates or
+/// numbers, in rows of different lengths.
+fn rival_of_comma(sample: &str, whole: bool, dialect: Dialect) -> Option<u8> {
+    let by_comma = rows(sample, whole, Dialect { separator: b',', ..dialect });
+    let (_, first) = by_comma.first()?;
+    let is_prose = first.iter().skip(1).all(|field| field.text.starts_with(' '));
+
+    SEPARATORS.into_iter().filter(|separator| *separator != b',').find(|&separator| {
+        // A list in one column, as in `1,a;b;c`, is no reason for doubt.
+        let columns = first.iter().filter(|field| field.text.contains(char::from(separator))).count();
+        if !is_prose && columns < 2 {
+            return false;
+        }
+
+        let by_rival = rows(sample, whole, Dialect { separator, ..dialect });
+        by_rival.len() == by_comma.len() && by_rival.iter().all(|(_, row)| row.len() > first.len())
+    })
 }
 
 /// Chooses the separator of a file that has one column, or rows of different lengths. Defaulting to a comma could
@@ -141,5 +165,16 @@ mod tests {
         assert_eq!(found("one\ntwo\n").unwrap(), ',', "a single column");
         let error = found("1;2,5\n2;3,5\n").unwrap_err().to_string();
         assert!(error.contains("line 1") && error.contains("`csv.separator.char` to 44 or 59"), "{error}");
+    }
+
+    #[test]
+    fn a_comma_in_each_uneven_row_proves_no_separator() {
+        for text in ["May 2, 2026;7;tea;paid\nMay 3, 2026;8;rice\n", "7;2,5;tea;paid\n8;3,5;rice\n"] {
+            let error = found(text).unwrap_err().to_string();
+            assert!(error.contains("`csv.separator.char` to 44 or 59"), "{error}");
+        }
+
+        assert_eq!(found("1,a;b;c\n2,a;b;c;d\n").unwrap(), ',');
+        assert_eq!(found("id, tags\n1, a;b;c\n").unwrap(), ',');
     }
 }
