@@ -118,3 +118,39 @@ def test_a_database_that_is_restored_from_a_dump_replaces_no_row(daemons, pg):  
     pipe.resume()
 
     expect_wait_until_resynchronized(pipe, "another database", [(1, 1)])
+
+
+@pytest.mark.slow
+def test_the_original_server_continues_once_the_stored_mismatch_is_deleted(daemons, database):  # noqa: F811
+    def mismatches():
+        offsets = pipe.worker.get("/connectors/shop/offsets").body["offsets"]
+        return [one | {"offset": None} for one in offsets if "levada_mismatch" in one["partition"]]
+
+    def switch(name, to=None):
+        pipe.stop()
+        database.stop()
+        copy = copy_data(database, name)
+        if to:
+            restore(*to)
+        database.start()
+        return copy
+
+    database.sql(f"{TABLE}; {FILLER}")
+    pipe = Pipeline(daemons(), database, **ONLY_COPY)
+    pipe.expect("t", "id, v", [(1, 1)])
+
+    backup = switch("backup")
+    pipe.resume()
+    grow_log(database)
+    database.sql("UPDATE copy.t SET v = 2")
+    pipe.expect("t", "id, v", [(1, 2)])
+
+    original = switch("original", to=backup)
+    pipe.resume()
+    eventually(lambda: len(mismatches()), 1, pipe.worker)
+
+    switch("abandoned", to=original)
+    assert pipe.worker.call("PATCH", "/connectors/shop/offsets", {"offsets": mismatches()}).status == 200
+    pipe.resume()
+    database.sql("UPDATE copy.t SET v = 3")
+    pipe.expect("t", "id, v", [(1, 3)])

@@ -379,11 +379,12 @@ def test_a_table_that_fails_in_every_cut_stays_out_and_is_named(pipe):
 @SLOW
 def test_a_transaction_that_many_tables_reject_is_reported(pipe):
     names = [f"t{number}" for number in range(150)]
-    started(pipe, "; ".join(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in names))
+    started(pipe, KEYED.format(t="other"), "; ".join(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in names))
     pipe.target.database.sql("; ".join(f"ALTER TABLE {name} ADD CONSTRAINT small CHECK (id < 9)" for name in names))
 
     pipe.source.sql("; ".join(f"INSERT INTO {name} VALUES (9)" for name in names))
     wait_for_cause(pipe, SINK, "small")
+    wait_for_reasons(pipe, **dict.fromkeys(names, "stopped"))
 
     pipe.target.database.sql("; ".join(f"ALTER TABLE {name} DROP CONSTRAINT small" for name in names))
     pipe.wait_until_equal()
