@@ -89,6 +89,7 @@ pub(super) fn classify(error: &Error) -> ErrorClass {
         // Usually an idle connection that was closed.
         Error::Broken(cause) if cause.kind() != ErrorKind::TimedOut => ErrorClass::Conflict,
         Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) | Error::NoPrimary(_) => ErrorClass::Transient,
+        Error::Token(cause) if cause.is_transient => ErrorClass::Transient,
         Error::Data(_) => ErrorClass::Row,
         Error::Server { code, .. } => classify_code(code),
         _ => ErrorClass::Permanent,
@@ -155,6 +156,15 @@ pub(super) fn fatal(error: Error, user: &str) -> ConnectorError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_connector_jdbc::authentication::TokenError;
+
+    #[test]
+    fn an_outage_of_the_token_service_is_retried() {
+        for (is_transient, expected) in [(true, ErrorClass::Transient), (false, ErrorClass::Permanent)] {
+            let error = Error::Token(TokenError { cause: "no token".into(), is_transient });
+            assert_eq!(classify(&error), expected);
+        }
+    }
 
     #[test]
     fn classifies_sqlstates() {
