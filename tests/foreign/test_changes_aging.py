@@ -44,6 +44,14 @@ def test_a_view_fails_while_a_file_is_missing(daemons: Any, pg: postgres.Server,
         moved.rename(file)
     assert count(pipe) == ROWS
 
+    # An error in the script itself would take the other tables' views with it.
+    away = pipe.directory("t").rename(tmp_path / "away")
+    with duckdb.connect() as sql:
+        sql.execute(pipe.worker.get("/v1/connectors/lake/sql").body["sql"])
+        with pytest.raises(duckdb.Error, match="its folder has no files"):
+            sql.execute("SELECT count(*) FROM t").fetchall()
+    away.rename(pipe.directory("t"))
+
     merged = pipe.directory("t") / "merged.parquet"
     duckdb.read_parquet([str(file) for file in files[:-1]]).write_parquet(str(merged))
     for file in files[:-1]:

@@ -63,9 +63,20 @@ pub(crate) struct TopicFolder {
 impl TopicFolder {
     /// `label` must differ between the queries of one script.
     pub(crate) fn query(&self, format: FolderFormat, label: &str) -> Option<Query> {
+        self.query_with(format, label, false)
+    }
+
+    /// DuckDB ends a script at its first error, so a change log whose files have all expired must still get its view.
+    fn view_query(&self, format: FolderFormat, name: &str) -> Option<Query> {
+        let is_log = matches!(self.contents, Contents::Changes(_));
+        self.query_with(format, name, is_log && format == FolderFormat::Files(FileFormat::Parquet))
+    }
+
+    fn query_with(&self, format: FolderFormat, label: &str, defers_failure: bool) -> Option<Query> {
         // A placeholder may hide a part of its number.
         let last_file = self.last_file.as_deref().filter(|name| !name.contains("${"));
-        let folder = LogFolder { path: self.path.as_ref()?, format, has_data: self.has_data, last_file, label };
+        let folder =
+            LogFolder { path: self.path.as_ref()?, format, has_data: self.has_data, defers_failure, last_file, label };
         Some(match &self.contents {
             Contents::Changes(table) => folder.current_rows(table),
             Contents::KeyedRows => folder.keyed_rows(),
@@ -148,7 +159,7 @@ impl ViewScript {
             let TopicFolder { topic, table, .. } = folder.clone();
             let subject = in_comment(table.as_ref().unwrap_or(&topic));
 
-            let Some(query) = folder.query(format, &name) else {
+            let Some(query) = folder.view_query(format, &name) else {
                 let reason = without_folder(format).to_owned();
                 sql.extend(["\n-- ", &subject, " has no view. ", &reason, "\n"]);
                 omitted.push(OmittedTable { topic, table, reason });

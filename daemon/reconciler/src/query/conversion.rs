@@ -6,7 +6,7 @@
 use super::sql::{literal, quoted};
 use levada_table_sync::Conversion;
 
-/// The columns of `parquet_schema` that [`Conversions::plan`] reads.
+/// The columns of `parquet_schema` that [`Conversions::plan`] reads. Without files, DuckDB 1.4 takes them for integers.
 pub(super) const SCHEMA_COLUMNS: [&str; 5] = ["file_name", "name", "logical_type", "precision", "scale"];
 
 /// The columns of a table that some files may have with an earlier type.
@@ -28,12 +28,12 @@ impl Conversions {
 
         format!(
             "WITH fields AS (
-    SELECT DISTINCT file_name, name, CASE
+    SELECT DISTINCT file_name::varchar AS file_name, name, CASE
       {cases}
       END AS converted FROM {schemas}),
   files AS (
     SELECT file_name, concat('SELECT *', ' REPLACE (' || string_agg(converted[1], ', ' ORDER BY name) || if(
-      {has_old_rows} AND bool_or(name = '__before'),
+      {has_old_rows} AND bool_or(name::varchar = '__before'),
       ', if(__before IS NULL, NULL, struct_update(__before, ' || string_agg(converted[2], ', ' ORDER BY name) || ')) AS __before)',
       ')')) AS projection
     FROM fields GROUP BY file_name),
@@ -53,15 +53,15 @@ impl Conversions {
 /// The clause that gives a field with an earlier type its conversions, as a column and as a part of the old row.
 fn case(name: &str, conversion: Conversion) -> String {
     let has_earlier_type = match conversion {
-        Conversion::Instant => "logical_type LIKE 'TimestampType(isAdjustedToUTC=0%'",
-        Conversion::LocalTime => "logical_type LIKE 'TimestampType(isAdjustedToUTC=1%'",
+        Conversion::Instant => "logical_type::varchar LIKE 'TimestampType(isAdjustedToUTC=0%'",
+        Conversion::LocalTime => "logical_type::varchar LIKE 'TimestampType(isAdjustedToUTC=1%'",
         Conversion::Decimal => "(scale > 18 OR \"precision\" - scale > 20)",
     };
 
     let column = quoted(name);
     let own = format!("{} AS {column}", converted(&column, conversion));
     let old = format!("{column} := {}", converted(&format!("__before.{column}"), conversion));
-    format!("WHEN name = {} AND {has_earlier_type} THEN [{}, {}]", literal(name), literal(&own), literal(&old))
+    format!("WHEN name::varchar = {} AND {has_earlier_type} THEN [{}, {}]", literal(name), literal(&own), literal(&old))
 }
 
 /// The value of an Iceberg history's column. That keeps its earlier type until the table's next change.

@@ -3,7 +3,7 @@
 use super::{
     ADDED, FileFormat, FolderFormat, LogQuery, Query,
     conversion::SCHEMA_COLUMNS,
-    links::{missing_files, unless_missing},
+    links::{all_files_missing, missing_files, unless_missing},
     sql::{distinct, list, literal, quoted, unused_name, with_columns},
 };
 use levada_table_sync::format::keyed_rows::FILE_COLUMNS;
@@ -20,6 +20,9 @@ pub struct LogFolder<'a> {
     pub format: FolderFormat,
     /// Whether it is known to have files. DuckDB fails on a folder without any, so otherwise the query checks first.
     pub has_data: bool,
+    /// Whether [`Self::current_rows`] of Parquet files checks that anyway. If all are gone, its view can then be created,
+    /// and fails only when it is read.
+    pub defers_failure: bool,
     /// The name of the newest file that its sink is known to have completed.
     pub last_file: Option<&'a str>,
     /// Distinguishes the query's variables from those of other queries, regardless of case.
@@ -90,16 +93,22 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         let stored = table.stored_names();
         let file = unused_name("__file", &[stored.as_slice(), &table.former].concat());
         let missing = missing_files(&self.pattern(), self.last_file, self.label, &file);
-        self.query(unless_missing(&rows, stored.len(), &self.unless_empty(missing, &["message".to_owned()])))
+        let if_empty =
+            if self.has_data { all_files_missing(self.label) } else { self.no_records(&["message".to_owned()]) };
+        self.query(unless_missing(&rows, stored.len(), &self.with_fallback(missing, &if_empty)))
     }
 
     fn query(self, select: String) -> Query {
         let mut variables = Vec::new();
-        if !self.has_data {
+        if self.checks_for_files() {
             let is_empty = format!("SELECT count(*) = 0 FROM glob({})", self.pattern());
             variables.push(set_variable(&self.empty_variable(), &is_empty));
         }
         Query { variables, select, has_fixed_files: false }
+    }
+
+    fn checks_for_files(self) -> bool {
+        !self.has_data || self.defers_failure
     }
 
     fn empty_variable(self) -> String {
@@ -128,13 +137,18 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
     }
 
     fn unless_empty(self, records: String, empty: &[String]) -> String {
-        if self.has_data {
+        self.with_fallback(records, &self.no_records(empty))
+    }
+
+    /// The relation `records`, or the result of the query `if_empty` if the script has found no file.
+    fn with_fallback(self, records: String, if_empty: &str) -> String {
+        if !self.checks_for_files() {
             return records;
         }
 
         let variable = literal(&self.empty_variable());
-        let no_records = literal(&self.no_records(empty));
-        format!("query(if(getvariable({variable}), {no_records}, {}))", literal(&format!("FROM {records}")))
+        let if_empty = literal(if_empty);
+        format!("query(if(getvariable({variable}), {if_empty}, {}))", literal(&format!("FROM {records}")))
     }
 
     /// A query without rows, which fails once the folder has a file. DuckDB would skip a mere condition if the user's query
@@ -206,7 +220,7 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
 
         format!(
             "WITH files AS (
-    SELECT {file} AS file, max(__offset) AS last_offset,
+    SELECT {file}::varchar AS file, max(__offset) AS last_offset,
       max(__offset) >= coalesce(max(max(__offset) FILTER (__op = 't')) OVER (), 0) AS is_latest
     FROM {records} GROUP BY {file})
   SELECT {{

@@ -6,11 +6,13 @@
 use super::sql::literal;
 use levada_connector_api::inventory::LINK_KEY;
 
+const REMEDY: &str = "Put the files back, or write the table again with `levada resync`.";
+
 /// A relation with a `message` if the files of `pattern` lack one since their last truncation. No link names the
 /// `last_file`, so that is expected too. `file` is a name that no column has.
 pub(super) fn missing_files(pattern: &str, last_file: Option<&str>, label: &str, file: &str) -> String {
     let subject = literal(&format!("{label} lacks rows: its file that begins at offset "));
-    let remedy = literal(" was moved or deleted. Put the files back, or write the table again with `levada resync`.");
+    let remedy = literal(&format!(" was moved or deleted. {REMEDY}"));
 
     let named = start_in_name("file");
     let last = last_file.filter(|name| name.ends_with(".parquet")).map(|name| start_in_name(&literal(name)));
@@ -32,6 +34,12 @@ pub(super) fn missing_files(pattern: &str, last_file: Option<&str>, label: &str,
     ON low < stop AND start <= high
   WHERE start >= 0 AND stop > (SELECT coalesce(max(truncation), -1) FROM files))"
     )
+}
+
+/// The query that replaces [`missing_files`] in a folder without any file.
+pub(super) fn all_files_missing(label: &str) -> String {
+    let message = format!("{label} lacks rows: its folder has no files. {REMEDY} Then run the script again.");
+    format!("SELECT {} AS message", literal(&message))
 }
 
 /// The query `rows`, which has this many `columns`, but failing with the message of [`missing_files`]. DuckDB would skip a

@@ -112,6 +112,7 @@ impl LogQuery {
             path: topic,
             format: FolderFormat::Files(format),
             has_data: true,
+            defers_failure: false,
             last_file: None,
             label: topic,
         };
