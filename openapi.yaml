@@ -3473,7 +3473,7 @@ components:
               causes: {type: array, items: {type: string}}
               remarks: {type: array, items: {type: string}, description: differences of the definition that change no verdict}
               ignored_columns: {type: array, items: {type: object, properties: {column: {type: string}, reason: {type: string}, is_compared_as_sent: {type: boolean}}}}
-              is_unreadable: {type: boolean, description: Whether an Iceberg table refers to a missing or damaged file.}
+              is_unreadable: {type: boolean, description: Whether a file is damaged or an Iceberg table refers to a missing one.}
               completeness: {type: string, enum: [whole, lacks_files, unproven], description: Whether plain files have been moved away since the last truncation.}
               repair:
                 type: [object, "null"]

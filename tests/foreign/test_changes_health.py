@@ -9,6 +9,7 @@ from test_changes_recovery import wait_for_report
 from test_changes_repairs import RETENTION, expire
 from test_changes_verify import DIFFERENT, EQUAL, verify
 from test_data_health import expect_health, health, problems, run_remedy
+from view_oracle import Lake
 
 # ruff: noqa: F811
 
@@ -40,6 +41,24 @@ def test_a_resynchronization_makes_a_history_readable_and_keeps_its_other_files(
     assert history.query("SELECT code FROM {table} WHERE __op = 'u'") == [("new",)]
     assert all(path.exists() for path in kept)
     wait_for_report(history, "lake", "history_files_lost")
+
+
+@pytest.mark.slow
+def test_a_damaged_file_is_a_cause_until_it_is_put_back(daemons, pg):
+    pg.sql("CREATE SCHEMA copy; CREATE TABLE copy.t (id int PRIMARY KEY); INSERT INTO copy.t VALUES (1)")
+    lake = Lake(daemons(), pg)
+    lake.wait()
+    path = next(lake.node.directory.glob("lake/shop.copy.t/*.parquet"))
+    content = path.read_bytes()
+
+    path.write_bytes(content[:-9])
+    assert path.name in cli(lake.node, "verify", "lake").stdout
+    expect_health(lake.rest, "lake", "DEGRADED")
+    assert problems(lake.rest, "lake", "target_unreadable")
+
+    path.write_bytes(content)
+    verify(lake.node, EQUAL)
+    expect_health(lake.rest, "lake", "HEALTHY")
 
 
 @pytest.mark.slow

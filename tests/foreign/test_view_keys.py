@@ -67,6 +67,19 @@ def test_an_archive_keeps_a_renamed_column_and_a_resync_warns(daemons: Any, data
     assert "ends its archive" in lake.run("resync", "shop", "t", "--dry-run")
 
 
+@pytest.mark.slow
+def test_an_archive_with_a_renamed_key_is_equal(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811
+    pg.sql("CREATE SCHEMA copy")
+    create_partitioned(pg)
+    lake = Lake(daemons(), pg, **ARCHIVE)
+    lake.wait()
+
+    remove(pg, "DROP", "p0")
+    pg.sql("ALTER TABLE copy.t RENAME COLUMN id TO code")
+    levada.wait_for(lambda: "renamed to code" in lake.why(), 120, lake.why)
+    assert "10 rows that the source lacks" in lake.run("verify", "lake")
+
+
 @pytest.mark.long
 @pytest.mark.timeout(3600)
 def test_the_files_of_0_3_0_get_right_views_without_a_truncation(daemons: Any, pg: postgres.Server) -> None:  # noqa: F811

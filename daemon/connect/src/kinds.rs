@@ -95,8 +95,8 @@ levada_connector_api::declare_kinds! {
     /// last error. To keep a sink's failed records, set `errors.deadletterqueue.topic.name`.
     pub(crate) SKIPPED_RECORDS = "skipped_records", None, WithCondition;
 
-    /// The last verification has found that an Iceberg table refers to a missing or damaged file, so queries fail.
-    /// [Make it readable](../guides/verify.md#an-unreadable-iceberg-table), and verify it again.
+    /// The last verification has found a damaged file, or a missing one of an Iceberg table, so queries fail.
+    /// [Make it readable](../guides/verify.md#an-unreadable-table), and verify it again.
     pub(crate) TARGET_UNREADABLE = "target_unreadable", MissingData, WithCondition;
 
     /// The last verification has found that a target differs from its source. Where

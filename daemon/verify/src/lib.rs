@@ -22,6 +22,7 @@ mod log;
 mod meaning;
 mod pipeline;
 mod probe;
+mod renames;
 mod repair;
 mod report;
 mod round;

@@ -23,6 +23,7 @@ use crate::{
     meaning::{Comparer, is_epoch, is_zero_date},
     pipeline::{Wire, unconverted},
     probe::is_transformed,
+    renames::Renames,
     report::{Completeness, Difference, RowReport, Values, Verdict},
     spill::Spill,
     tables::{Binding, Table, Tables, shown},
@@ -119,8 +120,14 @@ impl Comparison<'_> {
                 let is_own = |feed: &Feed| Arc::ptr_eq(&feed.source, source) && feed.table.name == record.table;
                 let Some(feed) = self.feeds.iter().position(is_own) else { continue };
 
+                // An automatic repair still has to write the rows under their present names.
+                let migrated = if self.control.request.is_automatic { None } else { record.migrated.as_ref() };
+
                 for table in self.tables.all.iter_mut().filter(|table| table.feeds.contains(&feed)) {
                     table.archived_rows.get_or_insert(0);
+                    if let Some(history) = migrated {
+                        table.earlier_names.clone_from(&history.earlier.names);
+                    }
                 }
             }
         }
@@ -198,8 +205,8 @@ impl Round {
                 && let Err(error) = self.scan_target(run, index)
             {
                 control.check()?;
-                run.tables.all[index].report.is_unreadable =
-                    error.kind == ErrorKind::Data && run.sink.target.sees_whole_target();
+                let reads_files = run.sink.target.sees_whole_target() || run.sink.target.is_change_log();
+                run.tables.all[index].report.is_unreadable = error.kind == ErrorKind::Data && reads_files;
                 run.tables.all[index].fail(error.kind, &error.message);
             }
         }
@@ -406,12 +413,16 @@ impl Round {
         let mut coverage = Coverage::begin(sink.host, &topics)?;
 
         let binding = tables.bind(layout);
+        let renames = Renames::new(layout, &tables.all[index].earlier_names);
         let mut pacer = control.pacer();
         let mut changes = ChangeLog::new(sink.host.spill_file()?, layout.key_columns > 0);
 
-        let scanned = sink.target.scan_changes(layout, control.page_rows(), &mut |position, change| {
+        let scanned = sink.target.scan_changes(&renames.stored, control.page_rows(), &mut |position, change| {
             coverage.add(position);
             if let LoggedChange::Write(row) | LoggedChange::Delete(row) = change {
+                let merged = renames.apply(row);
+                let row = merged.as_ref().unwrap_or(row);
+
                 let entry = tables.entry(&binding, row, false, Origin::Target);
                 let detail = self.detail(entry.hash, || binding.detail(row, self.has_values));
                 let is_removal = matches!(change, LoggedChange::Delete(_));

@@ -3,6 +3,7 @@
 use crate::{
     entry::{Detail, Entry, IGNORED, NULL, Origin, UNCHANGED},
     meaning::normal,
+    renames::EarlierNames,
     report::{Difference, IgnoredColumn, RowReport, TableReport, Verdict},
 };
 use levada_connector_api::{
@@ -44,6 +45,8 @@ pub(crate) struct Table {
     pub is_shared: bool,
     /// The extra rows that it keeps on purpose, if it is an archive of dropped partitions.
     pub archived_rows: Option<u64>,
+    /// The names under which an archive may have the values of renamed columns.
+    pub earlier_names: EarlierNames,
     /// Whether a transient error has ended a scan, so that the comparison can start again.
     pub is_interrupted: bool,
     /// If it has no key: the records that it has received during this round.
@@ -87,6 +90,7 @@ impl Table {
     pub(crate) fn reopen(&mut self) {
         (self.is_open, self.is_interrupted, self.report.reason) = (true, false, None);
         self.archived_rows = None;
+        self.earlier_names.clear();
         self.forget(|_| true);
     }
 
@@ -222,6 +226,7 @@ impl Tables {
                 is_open: false,
                 is_shared: false,
                 archived_rows: None,
+                earlier_names: EarlierNames::new(),
                 is_interrupted: false,
                 keyless_changes: 0,
                 symptoms: Vec::new(),

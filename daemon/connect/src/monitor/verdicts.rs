@@ -55,7 +55,8 @@ pub(super) fn report(sink: &str, last: &LastVerification, is_change_log: bool, h
     if let Some(mut report) = about("the last verification found a missing or damaged file in", &unreadable) {
         report.message.push_str(", so queries fail; put the file back");
         if is_change_log {
-            report.remedies = resyncs("To continue without data files that are gone, run", last, &unreadable);
+            report.remedies =
+                resyncs("To continue without a data file, move it away if it exists, and run", last, &unreadable);
         }
         report.remedies.push(verify("To name the file, and afterwards to end this report, run"));
         health.degrade(CauseKind::TargetDiffers.of(report.with_kind(TARGET_UNREADABLE)));

@@ -120,7 +120,16 @@ impl Verifier {
         layout: &Layout,
         changes: &mut StoredChanges<'_>,
     ) -> Result<(Option<Link>, Option<RangeInclusive<i64>>)> {
-        let unreadable = |error: FormatError| ConnectorError::fatal(format!("file {name} can't be read: {error}"));
+        let unreadable = |error: FormatError| {
+            let message = format!("file {name} can't be read: {error}");
+            // By a data error, the worker knows that the table is unreadable.
+            if matches!(error, FormatError::File(_)) {
+                ConnectorError::data(message)
+            } else {
+                ConnectorError::fatal(message)
+            }
+        };
+
         let added = &self.changes.added;
         let head_columns = [Column::new(&added.operation, Kind::Text), Column::new(&added.offset, Kind::Number)];
         let (mut reader, mut link) = self.format.reader(file).map_err(unreadable)?;
