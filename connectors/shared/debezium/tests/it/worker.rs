@@ -197,6 +197,7 @@ impl Worker {
         let facts = (0..TABLES.len()).filter_map(|table| pipeline.facts(table));
         let copies = facts.map(|facts| CopySample::new(&facts, &facts.sinks[0], vec![facts.record.topic.clone()]));
         self.sample = Sample { source_as_of_ms, upstream_waits: false, copies: copies.collect() };
-        self.freshness.report(SINK, 0, now_ms, now_ms).into_iter().map(|copy| copy.current_as_of_ms).collect()
+        let copies = self.freshness.report(SINK, 0, now_ms, &WallClock::new(0));
+        copies.into_iter().map(|copy| copy.current_as_of_ms).collect()
     }
 }
