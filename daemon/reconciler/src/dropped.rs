@@ -40,9 +40,7 @@ mod tests {
 
     #[test]
     fn only_a_table_that_its_own_source_no_longer_has_is_dropped() {
-        let mut record = TableRecord::default();
-        record.table = "kept".to_owned();
-        record.topic = "shop.kept".to_owned();
+        let record = TableRecord { table: "kept".to_owned(), topic: "shop.kept".to_owned(), ..TableRecord::default() };
 
         let mut pipeline = Pipeline { records: vec![record], ..Pipeline::default() };
         pipeline.source.connector.is_working = true;
