@@ -26,7 +26,7 @@ use serde_json::{Map, Value, json};
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
 /// The characters that are percent-encoded in a path segment.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+pub(crate) const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// Maximum distinct `expand` values that are considered. Two are defined.
 const EXPANSIONS: usize = 8;

@@ -5,6 +5,7 @@
 use crate::{
     RestState,
     auth::audit::CUTOVER_RESTART,
+    connectors::SEGMENT,
     entity_tag,
     error::{RestError, kind_of},
     v1::{ChangedTable, CopyFreshness, PipelineSql},
@@ -20,7 +21,7 @@ use levada_connector_api::{Progress, TaskState};
 use levada_env::time::{self, Duration};
 use levada_pipelines::{Command, ConnectorControl, Context, ErrorKind, Health, Pending, PipelineError, TaskReport};
 use levada_verify::Report;
-use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use percent_encoding::{PercentEncode, utf8_percent_encode};
 use serde::{Deserialize as _, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::{error::Error, sync::Arc};
@@ -78,7 +79,7 @@ impl Call {
 }
 
 fn encoded(name: &str) -> PercentEncode<'_> {
-    utf8_percent_encode(name, NON_ALPHANUMERIC)
+    utf8_percent_encode(name, SEGMENT)
 }
 
 fn failed(cause: impl Error + Send + Sync + 'static) -> PipelineError {
