@@ -135,6 +135,12 @@ impl Reader {
         })
     }
 
+    /// Forgets what was sent under a former name, so that a file which returns to it is recognized as renamed.
+    pub(super) fn forget(&mut self, path: PathBuf) {
+        // Without an entry, the committed offset would count, which may be older.
+        self.sent.insert(path, Sent::default());
+    }
+
     /// Skips the records of a valid file that was renamed, and reports a copy of rows that are still in the target.
     pub(super) fn recognize(
         &self,

@@ -339,6 +339,7 @@ impl Running {
         let path = self.settings.directory.input.join(name);
         self.reports.retry(&path);
         self.read.remove(&path);
+        self.reader.forget(path);
         self.checkpoints.push(restart(Arc::new(partition_of(name))));
     }
 
