@@ -164,8 +164,8 @@ async fn records_that_are_deleted_before_a_sink_reads_them_are_reported() {
     let admin = Admin::new(Arc::new(transport), Duration::from_secs(10));
     admin.delete_records("lines", 0, 47).await.unwrap();
     let deleted = || async {
-        let findings = world.get("/v1/connectors/late/health").await["findings"].to_string();
-        findings.contains("7 records of topic lines, partition 0, were deleted") && findings.contains("40 to 46")
+        let causes = world.get("/v1/connectors/late/health").await["causes"].to_string();
+        causes.contains("7 records of topic lines, partition 0, were deleted") && causes.contains("40 to 46")
     };
     eventually("it is told before the sink runs again", deleted).await;
     request(&world.rest, "PUT", "/connectors/late/resume", None).await;

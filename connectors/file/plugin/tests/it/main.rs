@@ -46,6 +46,7 @@ fn no_module_of_the_suite_is_left_out() {
             "directory_types",
             "import",
             "import_types",
+            "locales",
             "versions",
             "known_target",
         ];
