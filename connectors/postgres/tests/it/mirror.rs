@@ -489,6 +489,10 @@ fn one_table_never_stops_the_others_or_the_application() {
         "ALTER TABLE t DROP CONSTRAINT t_pkey; CREATE TABLE two (v int); INSERT INTO two VALUES (2), (2);
          ALTER TABLE parted ATTACH PARTITION two FOR VALUES IN (2)",
     );
+
+    // A barrier does not wait for the repair of the replica identities.
+    let repaired = "SELECT count(*) FROM pg_class WHERE relname IN ('t', 'two') AND relreplident = 'f'";
+    mirror.poll_until("both tables have an identity", |mirror| mirror.server.sql(repaired).trim() == "2");
     mirror.settle();
     mirror.sql("UPDATE t SET id = 3; DELETE FROM two WHERE ctid = '(0,1)'");
     mirror.settle();
