@@ -170,6 +170,10 @@ pub struct RowHandling {
     pub upserts_records: bool,
     /// Whether a change event does, unless a transform has flattened it.
     pub upserts_events: bool,
+    /// Whether a sink with `preset=changes` keeps only the last change of each row, so that its tables need no view. The
+    /// worker repairs it like any change log, so it must not also declare [`Self::upserts_records`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_current_rows: bool,
     /// Whether a truncation event empties a sink's table.
     pub applies_truncations: bool,
     /// Whether a mirroring sink gives a new column's constant default to the rows that it has.
