@@ -21,6 +21,9 @@ pub struct ProfileSummary {
     pub cdc_prefix: Option<String>,
     /// Whether a CDC source leaves out truncations.
     pub skips_truncations: bool,
+    /// Whether a sink with `preset=changes` keeps only the current rows.
+    #[serde(skip)]
+    pub keeps_current_rows: bool,
     /// The key of its password, if it declares one.
     pub password_key: Option<String>,
     /// Whether it can take part in a verification.
@@ -48,6 +51,7 @@ impl ProfileSummary {
             database: unresolved.database.clone(),
             cdc_prefix: unresolved.cdc_prefix.clone(),
             skips_truncations: unresolved.rows.skips_truncations,
+            keeps_current_rows: resolved.rows.keeps_current_rows,
             password_key: resolved.password_key.clone(),
             can_verify: resolved.can_verify == Some(true),
             offset_keys: resolved.offset_keys.clone(),

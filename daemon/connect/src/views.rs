@@ -25,6 +25,10 @@ const GUESSED_TYPES: &str = "\
 const GUESSED_KEYS: &str = "\
 -- Different keys could become equal that way, so these views have records, and not current rows. For those, write Parquet.
 ";
+const SLOWS_DOWN: &str = "\
+-- These views read every change that was ever written, so they slow down as the files grow. Current tables stay fast:
+-- add an IcebergSink with preset=changes and iceberg.tables.upsert-mode-enabled=true.
+";
 const NO_TABLES: &str = "-- No table or topic is known yet.\n";
 
 const CHECKS_FOR_FILES: &str =
@@ -43,6 +47,8 @@ pub(crate) enum Contents {
     KeyedRows,
     /// A table's current rows, with its definition if they are known to have its columns.
     Rows(Option<LogQuery>),
+    /// The last change of each current row of this table.
+    LastChanges(LogQuery),
 }
 
 /// The place of one topic in a sink's target.
@@ -81,6 +87,7 @@ impl TopicFolder {
             Contents::Changes(table) => folder.current_rows(table),
             Contents::KeyedRows => folder.keyed_rows(),
             Contents::Rows(Some(table)) => folder.mirrored_rows(table),
+            Contents::LastChanges(table) => folder.last_changes(table),
             Contents::Rows(None) | Contents::Records => folder.all_records(),
         })
     }
@@ -194,8 +201,10 @@ fn header(location: &str, format: FolderFormat, folders: &[TopicFolder]) -> Stri
     let has_placeholders = folders.iter().filter_map(|folder| folder.path.as_ref()).any(|path| path.contains("${"));
 
     let has_keyed_rows = folders.iter().any(|folder| matches!(folder.contents, Contents::KeyedRows));
+    let has_changes = folders.iter().any(|folder| matches!(folder.contents, Contents::Changes(_)));
 
     let mut header = INTRODUCTION.to_owned();
+    header.extend(has_changes.then_some(SLOWS_DOWN));
     header.extend(has_placeholders.then_some(PLACEHOLDERS));
     header.extend(access);
     header.extend((uses_s3_client && format == FolderFormat::Iceberg).then_some(WHOLE_VERSION_HINTS));

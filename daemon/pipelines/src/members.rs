@@ -23,6 +23,13 @@ pub struct Member {
     pub(crate) revision: String,
 }
 
+impl Member {
+    /// Whether it is a sink of current tables.
+    pub fn keeps_current_rows(&self) -> bool {
+        self.profile.keeps_current_rows
+    }
+}
+
 /// The connectors of one pipeline.
 #[derive(Clone)]
 pub struct Members {

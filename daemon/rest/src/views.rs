@@ -55,6 +55,12 @@ pub(crate) async fn of_pipeline(
     }
 
     scripts.sort_by_key(|script| script.views.is_empty());
+
+    // Current tables stay fast, so they come first, unless they lack some of the tables.
+    let view_count = scripts.first().map_or(0, |script| script.views.len());
+    let is_current = |name: &str| sinks.iter().any(|sink| sink.name == name && sink.keeps_current_rows());
+    scripts.sort_by_key(|script| !is_current(&script.sink) || script.views.len() < view_count);
+
     let readable = scripts.iter().map(|script| script.sink.clone()).collect();
     let Some(script) = scripts.into_iter().find(|script| wanted.is_none_or(|wanted| wanted == script.sink)) else {
         let subject =

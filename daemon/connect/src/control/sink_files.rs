@@ -265,6 +265,10 @@ fn contents(source: &Profile, sink: &Profile, definition: Option<LogQuery>) -> C
         return Contents::Rows(definition);
     }
 
+    if sink.declaration.rows.keeps_current_rows {
+        return definition.map_or(Contents::Rows(None), Contents::LastChanges);
+    }
+
     let has_lost_key =
         |table: &LogQuery| table.has_omitted_key || (table.has_masked_key && has_key(source, &LOSSY_MASKS));
     let definition = definition.filter(|table| sink.is_change_log(Some(source)) && !has_lost_key(table));

@@ -55,6 +55,11 @@ QUALIFY __key IS NULL OR (row_number() OVER (PARTITION BY __key ORDER BY __offse
         self.query(format!("SELECT {}\nFROM {}", list(&columns), with_columns(&self.relation(&columns), &columns)))
     }
 
+    /// The query for a current table of `preset=changes`. It has the same columns as [`Self::current_rows`].
+    pub fn last_changes(self, table: &LogQuery) -> Query {
+        self.query(table.last_changes(&self.relation(&table.stored_names()), self.format))
+    }
+
     /// The query that rebuilds the current rows of `table` from its changes.
     pub fn current_rows(self, table: &LogQuery) -> Query {
         let stored = table.stored_names();

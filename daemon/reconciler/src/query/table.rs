@@ -147,6 +147,17 @@ impl LogQuery {
 
     /// The query for its rows, given the relation of its changes.
     pub(super) fn current_rows(&self, changes: &str, format: FolderFormat) -> String {
+        let parts = self.parts(format);
+        if self.key.is_empty() { parts.rows_without_key(changes) } else { parts.rows_by_key(changes) }
+    }
+
+    /// The query for its rows, given a relation that has one change for each of them.
+    pub(super) fn last_changes(&self, rows: &str, format: FolderFormat) -> String {
+        let parts = self.parts(format);
+        format!("SELECT {}\nFROM {}", parts.selected.join(", "), parts.renamed(with_columns(rows, &parts.optional)))
+    }
+
+    fn parts(&self, format: FolderFormat) -> Parts {
         let mut parts = Parts::default();
         for (name, stored) in self.columns.iter().zip(self.stored_names()) {
             let column = quoted(&stored);
@@ -174,8 +185,7 @@ impl LogQuery {
             }
             parts.columns.push(stored);
         }
-
-        if self.key.is_empty() { parts.rows_without_key(changes) } else { parts.rows_by_key(changes) }
+        parts
     }
 }
 

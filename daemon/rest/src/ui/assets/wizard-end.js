@@ -103,7 +103,8 @@ export class End {
   #choose(system) {
     this.system = system;
     if (!this.#forms.has(system)) {
-      this.#forms.set(system, shortForm(system, this.linkKeys("new"), this.questions, this.life.signal));
+      const fixedKeys = { ...this.linkKeys("new"), ...system.keys };
+      this.#forms.set(system, shortForm(system, fixedKeys, this.questions, this.life.signal));
     }
 
     fill(this.#fields, h("p.empty", {}, "Loading…"));

@@ -8,6 +8,19 @@ const BUCKETS = [
   { title: "Azure Blob Storage", about: "Parquet blobs, also in Data Lake Storage", class: "AzureBlobSink" },
 ];
 
+const forLoader = target => ({ ...target, about: `For a loader: ${target.about}` });
+
+/** Both have one class, and `keys` selects what it writes. */
+const ICEBERG = [
+  {
+    title: "Iceberg current tables",
+    about: "For queries: each table's current rows, on disk or in a bucket",
+    class: "IcebergSink",
+    keys: { "iceberg.tables.upsert-mode-enabled": "true" },
+  },
+  { title: "Iceberg history", about: "For audits: every change of each table", class: "IcebergSink" },
+];
+
 /** The databases share a class, and the URL selects one. */
 const sqlTable = (title, url) => ({
   title,
@@ -40,7 +53,7 @@ export const JOBS = {
       { title: "MySQL", about: "The binary log", class: "MySqlConnector" },
       { title: "MariaDB", about: "The binary log", class: "MariaDbConnector" },
     ],
-    targets: [DIRECTORY, ...BUCKETS, { title: "Iceberg", about: "A history of each table", class: "IcebergSink" }],
+    targets: [forLoader(DIRECTORY), ...BUCKETS.map(forLoader), ...ICEBERG],
     sourceKeys: name => ({ preset: "changes", "topic.prefix": name, "commit.interval.ms": "1000" }),
     sinkKeys: name => ({ preset: "changes", "topics.regex": `${name}[.].*` }),
   },
