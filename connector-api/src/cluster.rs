@@ -2,7 +2,7 @@
 //!
 //! It travels in a task's configuration and in offset metadata, so libraries and plugin processes get it too.
 
-use crate::{Config, Remedy};
+use crate::{Config, Diagnostic, Remedy};
 
 /// The key with which a user accepts a target that lacks the connector's earlier files.
 pub const ACCEPT_KEY: &str = "target.accept";
@@ -16,6 +16,20 @@ pub const BASE_STEP: i64 = 1_000_000_000_000;
 
 const ID_KEY: &str = "levada.cluster.id";
 const RECOVERIES_KEY: &str = "levada.cluster.recoveries";
+const EMPTY_START: &str = "empty at ";
+
+/// Marks a change log's gap as that of a target which was empty when the sink began at `offset`. If the table has a key,
+/// the worker then has its rows sent without a truncation. The mark extends the occurrence, so set that first.
+pub fn with_empty_start(gap: Diagnostic, offset: i64) -> Diagnostic {
+    let occurrence = format!("{EMPTY_START}{offset}:{}", gap.occurrence.as_deref().unwrap_or_default());
+    gap.with_occurrence(occurrence)
+}
+
+/// The offset that [`with_empty_start`] has given a gap.
+pub fn empty_start(gap: &Diagnostic) -> Option<i64> {
+    let (offset, _) = gap.occurrence.as_ref()?.strip_prefix(EMPTY_START)?.split_once(':')?;
+    offset.parse().ok()
+}
 
 /// The cluster that stores a task's offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

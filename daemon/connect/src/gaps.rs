@@ -12,7 +12,9 @@ use crate::{
     store::{StatusKey, StatusState, StoredReport},
 };
 use levada_bus::{GroupPosition, LostRecords};
-use levada_connector_api::{Diagnostic, DiagnosticKind, Ends, Fix, Remedy, ResyncTables, Severity, TopicPartition};
+use levada_connector_api::{
+    Diagnostic, DiagnosticKind, Ends, Fix, Remedy, ResyncTables, Severity, TopicPartition, cluster::empty_start,
+};
 use levada_table_sync::TableRecord;
 use levada_verify::{TableReport, Verdict};
 use std::collections::BTreeMap;
@@ -96,6 +98,11 @@ impl Gaps {
         let all = self.skipped().map(|(_, gap)| gap).chain(self.reported.iter().cloned());
         let gaps = all.filter_map(|gap| Some((gap.id(), refillable_topic(&gap)?.clone())));
         gaps.filter(|(id, _)| !dismissals.contains(id)).collect()
+    }
+
+    /// The id of each gap whose target was empty when the sink began, and the offset at which it began.
+    pub(crate) fn empty_starts(&self) -> BTreeMap<String, i64> {
+        self.reported.iter().filter_map(|gap| Some((gap.id(), empty_start(gap)?))).collect()
     }
 
     /// The id of each finding that a resynchronization of all tables ends, and the source of those tables.

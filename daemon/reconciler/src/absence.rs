@@ -8,7 +8,7 @@ use crate::{
     pipeline::{PartitionPosition, Sink},
     turn::Turn,
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind};
+use levada_connector_api::{Diagnostic, DiagnosticKind, cluster::with_empty_start};
 use levada_table_sync::TableRecord;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -111,7 +111,16 @@ fn report(turn: &mut Turn<'_>, sink: &Sink, record: &TableRecord, absence: Absen
         .with_table(table)
         .with_topic(topic)
         .observed(occurrence);
-    if sink.dismissals.contains(&gap.id()) {
+
+    // If the target has earlier rows after all, the task reports a gap of its own with the first record.
+    let unmarked_id = gap.id();
+    let gap = match absence {
+        Absence::Expired(offset) if !sink.has_accepted_target => with_empty_start(gap, offset),
+        _ => gap,
+    };
+
+    // The dismissals of earlier releases are those of unmarked gaps.
+    if sink.dismissals.contains(&gap.id()) || sink.dismissals.contains(&unmarked_id) {
         return;
     }
 

@@ -27,6 +27,8 @@ pub struct ChangeLog {
     pub compares: bool,
     /// Whether it lacks records of the table, and no rows have been requested since.
     pub has_gap: bool,
+    /// Whether its target was empty before each such gap, so that it has no row that the table has lost.
+    pub was_empty: bool,
     /// Whether rows are on their way to it.
     pub is_refilling: bool,
     /// What verifications of its files have found.
@@ -146,6 +148,13 @@ impl TableFacts {
 
         // Another read would be no more exact.
         self.unsent().filter(move |change| change.revision > corrected && change.subject != INEXACT_READ)
+    }
+
+    /// The revision up to which the rows alone correct all logs.
+    pub(crate) fn overwritten_revision(&self) -> Revision {
+        let missing = self.logs.iter().flat_map(|log| self.missing_from(log));
+        let remaining = missing.filter(|change| change.log_repair != Some(LogRepair::Overwrite));
+        remaining.map(|change| change.revision - 1).fold(self.record.revision, Revision::min)
     }
 
     /// What the source's stream has missed up to `revision`, since it last sent all rows. No repair restores that history.

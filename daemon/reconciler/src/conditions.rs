@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 const MAX_BYTES: usize = 128 << 10;
 
 /// Adds the conditions of these tables to the data of a signal.
-pub(crate) fn attach(pipeline: &Pipeline, records: &[TableRecord], data: &mut Value) {
+pub(crate) fn attach<'a>(pipeline: &Pipeline, records: impl Iterator<Item = &'a TableRecord>, data: &mut Value) {
     let mut conditions = Vec::new();
     let mut bytes = 0;
 

@@ -183,6 +183,7 @@ impl<'a> Consumers<'a> {
             is_writing: sink.connector.is_working && !obstacles.contains_key(record.topic.as_str()),
             compares: sink.compares,
             has_gap: !gaps.is_empty(),
+            was_empty: gaps.iter().all(|id| sink.gaps.empty_starts.contains_key(*id)),
             is_refilling: refills().any(|refill| refill.tables.contains_key(&record.table)),
             review: sink.connector.review(&self.pipeline.review_name(record)),
             manual_reason: self.manual_reason(record).or(has_earlier_gap.then_some(ManualReason::Unconfirmed)),

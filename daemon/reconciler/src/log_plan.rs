@@ -50,6 +50,9 @@ impl LogPlan {
                 return Err(ManualReason::Incomparable(reason));
             }
             repair = LogRepair::Reload;
+        } else if outdated.iter().any(|outdated| outdated.log.is_writing && outdated.is_new()) {
+            // A comparison would find nearly every row missing. If one is due, it follows.
+            repair = LogRepair::Overwrite;
         }
 
         let mut failures = Vec::from_iter(failed_read.map(|failure| failure.reason.clone()));
@@ -115,9 +118,28 @@ impl<'a> OutdatedLog<'a> {
             && !changes.iter().any(|change| change.certainty == Certainty::Likely && change.revision <= closed)
     }
 
+    /// Whether it has a gap that the rows alone close. They are read in chunks, which may have failed.
+    fn is_new(&self) -> bool {
+        let facts = self.facts;
+        if !self.log.has_gap || !self.log.was_empty || !facts.record.has_key {
+            return false;
+        }
+
+        let has_failed = FailedAttempt::since(facts.own.failed.as_ref(), facts.overwritten_revision()).is_some();
+        !has_failed && self.missing().all(|change| change.subject != GAP)
+    }
+
+    /// Whether it has a gap that only a truncation closes.
+    fn has_skipped(&self) -> bool {
+        self.log.has_gap && !self.is_new()
+    }
+
     /// The mildest repair that would correct it.
     fn repair(&self) -> LogRepair {
-        if self.log.has_gap || self.may_lack_changes() {
+        if self.is_new() && self.missing().next().is_none() {
+            return LogRepair::Overwrite;
+        }
+        if self.has_skipped() || self.may_lack_changes() {
             return LogRepair::Reload;
         }
 
@@ -130,7 +152,7 @@ impl<'a> OutdatedLog<'a> {
     fn why_truncated(&self, repair: LogRepair) -> Option<String> {
         let ChangeLog { name, review, .. } = self.log;
 
-        if self.log.has_gap {
+        if self.has_skipped() {
             return Some(format!("sink {name} has skipped records"));
         }
         if self.repair() == LogRepair::Reload {

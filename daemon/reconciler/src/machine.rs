@@ -16,7 +16,7 @@ use crate::{
     survey::{News, Survey},
     turn::Turn,
 };
-use levada_table_sync::Resumption;
+use levada_table_sync::{Resumption, change::LogRepair};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The longest pause between two steps of a source.
@@ -268,8 +268,13 @@ impl Reconciler {
     fn send_rows(&mut self, turn: &mut Turn<'_>, batch: &Batch) -> Run {
         let tables = batch.tables();
         let consumers = turn.consumers;
-        let records: Vec<_> =
+        let mut records: Vec<_> =
             turn.pipeline.current().filter(|record| tables.contains(&record.table)).cloned().collect();
+
+        // The rows for a new target must not close a change that needs a comparison.
+        for record in records.iter_mut().filter(|_| batch.log_repair() == Some(LogRepair::Overwrite)) {
+            record.revision = consumers.facts(record).overwritten_revision();
+        }
 
         // The run ends the report of the missed changes, which no user may have seen.
         for record in records.iter().filter(|_| batch.log_repair().is_some()) {

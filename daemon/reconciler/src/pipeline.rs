@@ -169,6 +169,8 @@ pub struct SinkGaps {
     pub end_offsets: BTreeMap<String, i64>,
     /// The id and the topic of each gap that a refill would close, unless a user has dismissed it.
     pub refillable: BTreeMap<String, String>,
+    /// The ids of those whose target was empty when the sink began, each with the offset at which it began.
+    pub empty_starts: BTreeMap<String, i64>,
     /// The id and the source table of each verified difference that a resynchronization ends. None starts a repair.
     pub differences: BTreeMap<String, String>,
     /// The id of each finding that ends once all tables of a source are written again, and that source.

@@ -3,6 +3,7 @@
 
 use crate::{
     command::ReceiptRead,
+    new_target,
     refill::{MAX_REFILLED_TABLES, Refill, RefillStage, RefilledTable},
     turn::{ReceiptPoll, Turn},
 };
@@ -12,7 +13,8 @@ use std::{collections::BTreeMap, time::Duration};
 /// The pause between two reads of the receipt of an interrupted run.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Called before the run with this id requests the rows of `records`. Only rows after a truncation close gaps.
+/// Called before the run with this id requests the rows of `records`. Without a truncation, they close only the
+/// gaps of empty targets.
 pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], truncates: bool) {
     let pipeline = turn.pipeline;
     let consumers = turn.consumers;
@@ -42,7 +44,7 @@ pub(crate) fn begin(turn: &mut Turn<'_>, run: &str, records: &[TableRecord], tru
         for (id, table) in &sink.gaps.differences {
             gaps.extend(tables.get(table).and_then(|table| Some((id.clone(), table.topic.clone()?))));
         }
-        gaps.retain(|_, topic| truncates && topics.contains(topic));
+        gaps.retain(|id, topic| (truncates || sink.gaps.empty_starts.contains_key(id)) && topics.contains(topic));
 
         let is_read = |record: &&TableRecord| consumers.logs(record).any(|log| log.name() == sink.name());
         let is_whole = truncates && pipeline.captured().filter(is_read).all(|one| tables.contains_key(&one.table));
@@ -110,11 +112,20 @@ impl Refilling {
 
         for refill in refills.iter_mut().filter(|refill| !refill.is_reading()) {
             let sent_at = *self.sent_at.entry(refill.run.clone()).or_insert(turn.now);
+            let Some(sink) = turn.pipeline.sink(&refill.sink) else { continue };
 
-            if let Some(positions) = turn.pipeline.sink(&refill.sink).and_then(|sink| sink.positions_after(sent_at)) {
-                let closed = refill.advance(&positions.committed());
-                turn.close_gaps(&refill.sink, closed);
+            // This step has already planned another read for the adopted gaps.
+            let known = refill.gaps.len();
+            new_target::adopt_gaps(refill, sink);
+            turn.is_outdated |= refill.gaps.len() > known;
+
+            let Some(positions) = sink.positions_after(sent_at) else { continue };
+            if refill.stage == RefillStage::Sent {
+                turn.commands.extend(new_target::truncate_empty_tables(refill, sink, positions));
             }
+
+            let closed = refill.advance(&positions.committed());
+            turn.close_gaps(&refill.sink, closed);
         }
 
         refills.retain(|refill| !refill.tables.is_empty());

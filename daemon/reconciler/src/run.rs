@@ -182,7 +182,7 @@ impl Run {
         }
 
         let receipt = ReceiptPoll::starting_at(turn.now + POLL_INTERVAL.0);
-        Stage::Reading(Read { signal: self.signal(turn.pipeline), signalled_at: None, receipt })
+        Stage::Reading(Read { signal: self.signal(turn), signalled_at: None, receipt })
     }
 
     /// Waits until the source has recorded its gap, because the rows close only the changes from before their request.
@@ -207,7 +207,8 @@ impl Run {
         Stage::Resuming(signalled_at)
     }
 
-    fn signal(&self, pipeline: &Pipeline) -> String {
+    fn signal(&self, turn: &Turn<'_>) -> String {
+        let pipeline = turn.pipeline;
         let mut signal = ResyncSignal::new(self.records.iter().map(|record| &record.table));
 
         if let Some(confirmation) = &self.confirmation {
@@ -217,7 +218,12 @@ impl Run {
             repair.attach(&mut signal.data);
         }
         if self.report.is_automatic && self.log_repair.is_none_or(|repair| repair == LogRepair::Overwrite) {
-            conditions::attach(pipeline, &self.records, &mut signal.data);
+            // Only all rows close a gap.
+            let refills = turn.repairs.refills.iter().filter(|refill| refill.run == self.report.id);
+            let with_gap: BTreeSet<_> = refills.flat_map(|refill| refill.gaps.values()).collect();
+
+            let others = self.records.iter().filter(|record| !with_gap.contains(&record.topic));
+            conditions::attach(pipeline, others, &mut signal.data);
         }
         if self.repairs.iter().any(|repair| self.needs_reload(pipeline, &repair.scope.sink)) {
             signal = signal.blocking();

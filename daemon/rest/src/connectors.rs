@@ -19,6 +19,7 @@ use levada_connect::{
     herder::{ConnectorDescription, RestartRequest},
     validate::RawConfig,
 };
+use levada_connector_api::Diagnostic;
 use levada_pipelines::{Context, leftovers};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
@@ -72,22 +73,27 @@ pub(crate) async fn create(
 ) -> Result<Response> {
     let request = dto::parse_create(body)?;
     let config = auth::reveal(&rest, &request.name, with_name(request.config, &request.name)?)?;
+    let forecast = rest.repairs.forecast(&config).await;
     let info = rest.connectors.replacing(query.all("replaces")).create(&request.name, &config, request.target).await?;
-    Ok(created(&rest, &headers, info))
+    Ok(created(&rest, &headers, info, forecast))
 }
 
 /// The response to a request that has stored a configuration.
 pub(crate) fn saved(rest: &RestState, info: ConnectorDescription) -> Response {
-    let findings = crate::findings::headers(rest, &info.name);
+    saved_with(rest, info, Vec::new())
+}
+
+fn saved_with(rest: &RestState, info: ConnectorDescription, forecast: Vec<Diagnostic>) -> Response {
+    let findings = crate::findings::headers(rest, &info.name, forecast);
     (findings, entity_tag::headers(&info.revision), Json(dto::connector(&rest.shown(info)))).into_response()
 }
 
-fn created(rest: &RestState, headers: &HeaderMap, info: ConnectorDescription) -> Response {
+fn created(rest: &RestState, headers: &HeaderMap, info: ConnectorDescription, forecast: Vec<Diagnostic>) -> Response {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let scheme = rest.advertised_url.split(':').next().unwrap_or("http");
     let base = host.map_or_else(|| rest.advertised_url.clone(), |host| format!("{scheme}://{host}"));
     let location = format!("{base}/connectors/{}", utf8_percent_encode(&info.name, SEGMENT));
-    (StatusCode::CREATED, [(header::LOCATION, location)], saved(rest, info)).into_response()
+    (StatusCode::CREATED, [(header::LOCATION, location)], saved_with(rest, info, forecast)).into_response()
 }
 
 /// The configuration with the connector's name in it.
@@ -148,8 +154,9 @@ pub(crate) async fn put_config(
 ) -> Result<Response> {
     let name = params.get(0);
     let config = auth::reveal(&rest, name, with_name(dto::parse_config(body)?, name)?)?;
+    let forecast = rest.repairs.forecast(&config).await;
     let (new, info) = rest.connectors.replacing(query.all("replaces")).put_config(name, &config, expected).await?;
-    Ok(if new { created(&rest, &headers, info) } else { saved(&rest, info) })
+    Ok(if new { created(&rest, &headers, info, forecast) } else { saved(&rest, info) })
 }
 
 /// `PATCH /connectors/{connector}/config`.

@@ -6,15 +6,17 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode},
 };
 use levada_connect::control::Cutover;
+use levada_connector_api::Diagnostic;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Reverse proxies commonly reject a response with more than 4 KiB of headers.
 const MAX_BYTES: usize = 3000;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// The headers for a connector whose configuration was just stored.
-pub(crate) fn headers(rest: &RestState, name: &str) -> HeaderMap {
+/// The headers for a connector whose configuration was just stored, with the `forecast` of the repairs that it causes.
+pub(crate) fn headers(rest: &RestState, name: &str, forecast: Vec<Diagnostic>) -> HeaderMap {
     let mut found = rest.monitor.configuration_findings(name);
+    found.extend(forecast.into_iter().map(|one| (name.to_owned(), one)));
     found.sort_by_key(|(_, one)| (std::cmp::Reverse(one.severity), !one.has_impact()));
     encode(found.iter().map(|(connector, one)| format!("{} in {connector}: {one}", one.id())))
 }

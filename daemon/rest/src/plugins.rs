@@ -133,6 +133,9 @@ pub(crate) async fn findings(
 ) -> Result<Json<FindingList>> {
     let config = config_of(&rest, params.get(0), body)?;
     let mut findings = rest.connectors.findings(&config).await?;
+    if findings.error_count == 0 {
+        findings.warn(rest.repairs.forecast(&config).await);
+    }
     if query.flag("strict", false) {
         findings.reject_ineffective_rules(&config);
     }

@@ -12,7 +12,11 @@ use crate::{
     offsets::{self, Numbering, Offsets, Origin},
     row::replacement::replaced_column,
 };
-use levada_connector_api::{ConnectorError, Diagnostic, Remedy, block::ValueRef, cluster::ACCEPT_KEY};
+use levada_connector_api::{
+    ConnectorError, Diagnostic, DiagnosticKind, Remedy,
+    block::ValueRef,
+    cluster::{ACCEPT_KEY, with_empty_start},
+};
 use levada_iceberg::{DataFile, TableMetadata, catalog::TableIdent};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Clone, Debug, thiserror::Error)]
 enum Loss {
     #[error("it began after some of the source table's changes")]
-    LateStart,
+    LateStart { was_empty: bool },
     #[error("some changes had expired when this sink took it over")]
     Expired,
     #[error("its topic was recreated, or its offsets were changed")]
@@ -48,6 +52,8 @@ pub(super) struct History {
     /// The index of the operation among the fields of the last change.
     operation_field: usize,
     unreported: Option<Loss>,
+    /// Whether the table had no snapshot when it was loaded.
+    was_empty: bool,
 }
 
 impl History {
@@ -65,6 +71,7 @@ impl History {
             is_truncated: false,
             operation_field: 0,
             unreported,
+            was_empty: offsets::history(metadata, branch).next().is_none(),
         }
     }
 
@@ -120,7 +127,7 @@ impl History {
         } else if stored.origin.as_ref().is_some_and(|origin| *origin != self.origin) {
             self.unreported = Some(Loss::Restore);
         } else if is_first && offset > 0 && (owned.is_trimmed || owned.start > Some(0)) {
-            self.unreported = Some(Loss::LateStart);
+            self.unreported = Some(Loss::LateStart { was_empty: self.was_empty });
         } else if self.read_end_offset(stored, owned).is_some_and(|end| owned.late_start() > Some(end)) {
             self.unreported = Some(Loss::Expired);
         }
@@ -179,7 +186,13 @@ impl History {
         }
 
         let text = format!("table {table} does not give all current rows, because {loss}");
-        Some(Diagnostic::degraded(text).with_topic(&*self.topic))
+        let report = Diagnostic::degraded(text)
+            .with_kind(DiagnosticKind::GAP)
+            .with_topic(&*self.topic)
+            .with_occurrence(super::now_ms().to_string());
+
+        let was_empty = matches!(loss, Loss::LateStart { was_empty: true });
+        Some(if was_empty { with_empty_start(report, event.record.offset()) } else { report })
     }
 }
 

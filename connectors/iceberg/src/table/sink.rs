@@ -16,7 +16,9 @@ use crate::{
     route::table_of_topic,
     row::{Effect, Key, Mapper, UnknownFields, hazards, replacement::replaced_column, schema},
 };
-use levada_connector_api::{self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, block::RecordRef};
+use levada_connector_api::{
+    self as connect, ConnectorError, Diagnostic, DiagnosticKind, Remedy, block::RecordRef, cluster::with_empty_start,
+};
 use levada_iceberg::{
     Commit, Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
@@ -102,7 +104,7 @@ impl TableSink {
             let text = format!("table {} does not exist, although the sink has written its topic before", self.ident);
             // A restart finds the same gap, and must not undo its dismissal.
             let report = gap(Diagnostic::degraded(text)).with_occurrence(format!("missing at {start}"));
-            self.findings.insert("history", report.with_topic(&*topic));
+            self.findings.insert("history", with_empty_start(report.with_topic(&*topic), start));
         }
         Ok(())
     }
@@ -469,7 +471,7 @@ impl TableSink {
             target.mapper.shift(&settings.offset_column, history.base, &settings.keys);
         }
         if let Some(report) = history.note_change(event, &self.ident, settings) {
-            self.findings.insert("history", gap(report));
+            self.findings.insert("history", report);
         }
         Ok(())
     }

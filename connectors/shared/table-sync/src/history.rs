@@ -142,6 +142,10 @@ pub struct History {
 }
 
 impl History {
+    pub(crate) fn has_key(&self) -> bool {
+        self.identity.as_ref().is_some_and(|table| !table.row_key().is_empty())
+    }
+
     pub(crate) fn revision(&self) -> Revision {
         self.changes.iter().map(|change| change.revision).fold(self.last_added, Revision::max)
     }
@@ -363,7 +367,7 @@ impl Histories {
         let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone || is_unsendable) else {
             return matches!(event, StreamEvent::Written(_));
         };
-        let has_key = history.identity.as_ref().is_some_and(|table| !table.row_key().is_empty());
+        let has_key = history.has_key();
         let log_repair = self.is_change_log.then_some(if has_key { LogRepair::Compare } else { LogRepair::Reload });
         let is_announcement = match event {
             StreamEvent::Written(facts) => {

@@ -21,6 +21,11 @@ levada_connector_api::declare_kinds! {
     /// in the report lets the node delete the records that all consumers have committed.
     pub(crate) LARGER_THAN_DISK = "larger_than_disk", MissingData, WithCondition;
 
+    /// Validation has found that a new sink with `preset=changes` would begin after its topics have lost their first
+    /// records. The finding says which tables [are read again](table-changes.md#a-sink-that-is-added-later), and what
+    /// the other consumers get. Create the sink when the database and those consumers can take that.
+    pub LATE_SINK = "late_sink", None, WithCondition;
+
     /// A change log needs a repair, and the worker does not start it by itself, for [the reason in the
     /// report](table-changes.md#when-a-change-log-needs-a-user). Remove that reason, or run `levada resync`.
     pub NEEDS_RESYNC = "needs_resync", None, WithCondition;

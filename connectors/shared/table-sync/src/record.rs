@@ -25,6 +25,8 @@ pub struct TableRecord {
     pub revision: Revision,
     /// Its history, if a migration has changed the query that rebuilds it from a change log.
     pub migrated: Option<Arc<History>>,
+    /// Whether a key is known to identify its rows.
+    pub has_key: bool,
     /// Whether its change logs keep the rows of dropped partitions as an archive.
     pub has_archive: bool,
     /// The log position of a mirror's last read, if the topic and `changes` account for all rows since.
@@ -56,6 +58,7 @@ impl TableRecord {
     pub fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
         let ((server, table), history) = (Self::key(partition)?, History::deserialize(offset).ok()?);
         let migrated = (history.is_redefined || !history.former.is_empty()).then(|| Arc::new(history.clone()));
+        let has_key = history.has_key();
         let (revision, History { topic, is_gone, has_archive, changes, .. }) = (history.revision(), history);
         let copy = TableCopy::from_offset(offset.clone());
         let was_complete = copy.was_complete();
@@ -69,6 +72,7 @@ impl TableRecord {
             is_gone,
             revision,
             migrated,
+            has_key,
             has_archive,
             followed_since,
             was_complete,

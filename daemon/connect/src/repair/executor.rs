@@ -49,7 +49,7 @@ impl Inbox {
 pub(super) struct Executor {
     host: RepairHost,
     schemas: BuiltinRegistry,
-    readers: Arc<dyn TopicReaders>,
+    pub readers: Arc<dyn TopicReaders>,
     pub inbox: Arc<Inbox>,
     comparisons: Arc<Mutex<BTreeMap<Ticket, Arc<Control>>>>,
     /// The sources whose commands have added gaps that may not be in the status topic yet.

@@ -98,6 +98,22 @@ pub(super) async fn gather_stored(host: &RepairHost, name: &str) -> Result<Pipel
     Ok(Pipeline { records: TableRecord::all(&stored).collect(), ..pipeline })
 }
 
+/// The facts of a sink of `source` that does not exist yet.
+pub(super) async fn joining(host: &RepairHost, source: &str, profile: &Profile) -> Sink {
+    let Profile { name, stored, .. } = profile;
+    let source = host.profile(source).await;
+
+    Sink {
+        subscription: subscription(host, name, stored.clone()).await,
+        connector: Connector { name: name.clone(), ..Connector::default() },
+        role: role(Some(profile), source.as_deref()),
+        group: SinkTaskOptions::group(name, stored),
+        allows_resync: profile.allows_resync,
+        compares: !preset::is(stored, COMPARE_KEY, "false"),
+        ..Sink::default()
+    }
+}
+
 fn source(host: &RepairHost, name: &str, profile: Option<&Profile>) -> Source {
     let config = host.view().effective_config(name).unwrap_or_default();
     let prefix = host.monitor.profiles.cdc_prefix(name).filter(|prefix| !host.has_placeholder(prefix));

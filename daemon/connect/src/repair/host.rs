@@ -127,6 +127,7 @@ impl RepairHost {
             differences: verified.refillable().map(|(id, _, source)| (id, source.clone())).collect(),
             end_offsets: gaps.end_offsets(&dismissals),
             refillable: gaps.refillable(&dismissals),
+            empty_starts: gaps.empty_starts(),
             rewritable: gaps.rewritable(),
             skipped_ids: gaps.skipped_ids(),
             dismissed,

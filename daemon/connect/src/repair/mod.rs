@@ -10,6 +10,7 @@ mod delegation;
 mod driver;
 mod executor;
 mod facts;
+mod forecast;
 mod freshness;
 mod host;
 mod model;

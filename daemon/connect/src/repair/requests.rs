@@ -4,17 +4,28 @@ use super::{
     delegation,
     driver::Driver,
     executor::{Executor, TopicReaders},
-    facts, freshness,
+    facts, forecast, freshness,
     host::RepairHost,
     model::Resync,
     watch,
 };
-use crate::{herder::HerderError, monitor::Monitor};
+use crate::{
+    herder::HerderError,
+    monitor::Monitor,
+    validate::{self, RawConfig},
+};
 use levada_bus::BoxFuture;
+use levada_connector_api::Diagnostic;
 use levada_converters::BuiltinRegistry;
-use levada_env::{Rng, SystemRng};
+use levada_env::{
+    Rng, SystemRng,
+    time::{self, Duration},
+};
 use levada_reconciler::{Dismissal, Interruption, Reconciler, Rejection, ResyncRequest};
 use std::sync::Arc;
+
+/// How long a validation waits for the forecast of its repairs.
+const FORECAST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a request has failed.
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +91,15 @@ impl Repairs {
             executor.inbox.wakeup.notify_one();
 
             Ok(Resync::new(source, report))
+        })
+    }
+
+    /// Says which tables are read again if a connector with this configuration is created, and who else gets their rows.
+    pub fn forecast<'a>(&'a self, config: &'a RawConfig) -> BoxFuture<'a, Vec<Diagnostic>> {
+        Box::pin(async move {
+            let stored = validate::without_nulls(config);
+            let findings = forecast::findings(&self.0.host, &*self.0.executor.readers, &stored);
+            time::timeout(FORECAST_TIMEOUT, findings).await.ok().flatten().unwrap_or_default()
         })
     }
 

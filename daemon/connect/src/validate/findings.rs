@@ -20,6 +20,12 @@ pub struct FindingList {
 }
 
 impl FindingList {
+    /// Appends warnings.
+    pub fn warn(&mut self, warnings: Vec<Diagnostic>) {
+        self.warning_count += warnings.len();
+        self.findings.extend(warnings.into_iter().map(|warning| Finding::new("warning", warning)));
+    }
+
     /// Turns a warning about a rule of `config` that hides nothing into an error. Written values cannot be taken back, so
     /// a user who has just entered the rule should correct it first.
     pub fn reject_ineffective_rules(&mut self, config: &RawConfig) {
@@ -61,4 +67,18 @@ pub struct Finding {
     /// The same as data, for callers within the node.
     #[serde(skip)]
     pub diagnostic: Option<Diagnostic>,
+}
+
+impl Finding {
+    pub(super) fn new(severity: &str, found: Diagnostic) -> Self {
+        Self {
+            message: found.to_string(),
+            diagnostic: Some(found.clone()),
+            summary: (!found.remedies.is_empty()).then_some(found.message),
+            remedies: found.remedies,
+            key: found.key,
+            severity: severity.to_owned(),
+            kind: found.kind,
+        }
+    }
 }

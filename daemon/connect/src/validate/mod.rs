@@ -148,19 +148,10 @@ impl Validation {
     /// All errors and warnings by severity, including the plugin's advice, which Kafka Connect's ConfigInfos cannot
     /// express.
     pub fn findings(&self, advice: &[Diagnostic]) -> FindingList {
-        let finding = |severity: &str, found: Diagnostic| Finding {
-            message: found.to_string(),
-            diagnostic: Some(found.clone()),
-            summary: (!found.remedies.is_empty()).then_some(found.message),
-            remedies: found.remedies,
-            key: found.key,
-            severity: severity.to_owned(),
-            kind: found.kind,
-        };
-        let errors = self.items.diagnostics().map(|error| finding("error", error));
-        let slips = self.warnings.iter().map(|warning| finding("warning", Diagnostic::note(warning)));
+        let errors = self.items.diagnostics().map(|error| Finding::new("error", error));
+        let slips = self.warnings.iter().map(|warning| Finding::new("warning", Diagnostic::note(warning)));
         let advice = advice.iter().filter(|found| !self.warnings.contains(&found.message));
-        let advice = advice.map(|found| finding("warning", found.clone()));
+        let advice = advice.map(|found| Finding::new("warning", found.clone()));
         let findings: Vec<_> = errors.chain(slips).chain(advice).collect();
         let errors = self.error_count();
         FindingList { name: self.class.clone(), error_count: errors, warning_count: findings.len() - errors, findings }

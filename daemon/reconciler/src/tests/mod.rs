@@ -3,6 +3,7 @@
 mod change_log;
 mod decisions;
 mod mirror;
+mod new_target;
 mod plain;
 mod simulation;
 mod status;

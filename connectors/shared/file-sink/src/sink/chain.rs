@@ -77,8 +77,11 @@ impl Tail {
 
         // The first record of a topic may follow an aborted transaction.
         let has_files = stamp.record.as_ref().is_some_and(|record| record.has_files);
-        let has_read_all = !has_files && !stamp.is_inherited && !stamp.is_trimmed;
-        let end = if has_read_all { 0 } else { offset };
+        let has_read_all = !stamp.is_inherited && !stamp.is_trimmed;
+
+        // No truncation follows a late start in an empty folder, and the earlier offsets must not look like moved files.
+        let was_empty = stamp.record.as_ref().is_some_and(|record| record.empty_start.is_some());
+        let end = if !has_files && (has_read_all || was_empty) { 0 } else { offset };
 
         let base = stamp.base();
         Self { file, end: base.saturating_add(end), linked_from: base.saturating_add(planned_end.unwrap_or(end)) }

@@ -4,7 +4,7 @@ use super::chain::Tail;
 use levada_connector_api::inventory::CompletedFile;
 use serde::{Deserialize, Serialize};
 
-/// Why a table's files lack rows until its next truncation.
+/// Why a table's files lack rows until it is read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Incomplete {
@@ -41,6 +41,9 @@ pub(super) struct TargetRecord {
     /// Whether the user has removed the owner's offset, so that the topic is written again.
     pub is_reset: bool,
     pub incomplete: Option<Incomplete>,
+    /// The offset of the first record, if the folder was empty at a late start, and has had no other loss since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub empty_start: Option<i64>,
 }
 
 /// What a task stores with an offset, after the boundaries. Earlier releases ignore it.

@@ -6,11 +6,14 @@ use super::{
     reports,
     survey::{End, Survey},
 };
-use crate::sink::{
-    Author, Catalog, CatalogError, Settings, StoredRecord,
-    chain::Tail,
-    published::Published,
-    stamp::{Incomplete, Stamp, TargetRecord},
+use crate::{
+    kinds::UNCHECKED_TARGET,
+    sink::{
+        Author, Catalog, CatalogError, Settings, StoredRecord,
+        chain::Tail,
+        published::Published,
+        stamp::{Incomplete, Stamp, TargetRecord},
+    },
 };
 use levada_connector_api::{Diagnostic, Result, TopicPartition, cluster::Cluster};
 use std::sync::Arc;
@@ -113,9 +116,16 @@ impl Admission {
                 next.record.incomplete = None;
             }
 
+            // A folder that the sink may not list can have files.
+            let is_empty = facts.is_empty() && found.iter().all(|report| report.kind != UNCHECKED_TARGET);
+            if is_empty && next.record.incomplete == Some(Incomplete::LateStart) {
+                next.record.empty_start = self.first.as_ref().map(|first| first.offset);
+            }
+
             // The source may send rows without a key again, or may never finish a read that the files began.
             if end.as_ref().is_some_and(|end| self.is_ahead_of_restore(end, next.record.base)) {
                 next.record.incomplete.get_or_insert(Incomplete::Restored);
+                next.record.empty_start = None;
             }
 
             if !matches!(&stored, StoredRecord::Found(stored) if *stored == next.record) {

@@ -23,6 +23,10 @@ impl Columns {
         self.operation(record) == Some("t")
     }
 
+    pub(super) fn is_read(&self, record: RecordRef<'_>) -> bool {
+        self.operation(record) == Some("r")
+    }
+
     /// Whether a restored source sends this record again, and a second copy leaves the current rows right. It does not
     /// repeat a read or the truncation before one, and a row without a key would count twice.
     pub(super) fn is_repeatable(&self, record: RecordRef<'_>) -> bool {

@@ -53,6 +53,14 @@ impl Facts<'_> {
         }
     }
 
+    /// Whether a new sink finds no sign that the folder has ever had a file.
+    pub(super) fn is_empty(&self) -> bool {
+        let is_unused = |found: &TargetRecord| {
+            !found.has_files && found.base == 0 && (found.incomplete.is_none() || found.empty_start.is_some())
+        };
+        matches!(self.start, Start::New { last: None, .. }) && self.found().is_none_or(is_unused)
+    }
+
     /// The highest number of `target.accept` that has been used up for this folder.
     pub(super) fn used_acceptance(&self) -> u32 {
         let ours = self.known().into_iter().chain(self.found()).filter(|one| one.cluster_id == self.own.cluster_id);
@@ -163,7 +171,7 @@ impl Facts<'_> {
         Continuation { record, is_behind }
     }
 
-    /// The folder needs a truncation and all rows.
+    /// The folder needs all rows.
     fn lacking(&self, base: i64, reason: Incomplete) -> Continuation {
         let former_id = self.known().map(|known| known.id.clone());
         self.continued(&TargetRecord { former_id, base, incomplete: Some(reason), ..self.own.clone() }, false)

@@ -5,7 +5,10 @@ use crate::{
     kinds::{REPEATED_RECORDS, TARGET_MISMATCH, TARGET_REPLACED, UNCHECKED_TARGET},
     sink::stamp::{Incomplete, TargetRecord},
 };
-use levada_connector_api::{Diagnostic, DiagnosticKind, cluster::Cluster};
+use levada_connector_api::{
+    Diagnostic, DiagnosticKind,
+    cluster::{Cluster, with_empty_start},
+};
 
 pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnostic> {
     let (reason, cause) = match record.incomplete? {
@@ -17,7 +20,12 @@ pub(super) fn incomplete(topic: &str, record: &TargetRecord) -> Option<Diagnosti
     };
     let report = Diagnostic::degraded(format!("the files of topic {topic} may lack rows, because {cause}"));
     let occurrence = format!("{reason}:{}:{}", record.id, record.recoveries);
-    Some(report.with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic(topic).observed(occurrence))
+    let gap = report.with_kind(DiagnosticKind::INCOMPLETE_FILES).with_topic(topic).observed(occurrence);
+
+    Some(match record.empty_start {
+        Some(offset) => with_empty_start(gap, offset),
+        None => gap,
+    })
 }
 
 /// It names no table, because it usually concerns all of them, and one command resolves it for all.

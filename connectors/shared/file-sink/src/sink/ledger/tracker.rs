@@ -46,8 +46,8 @@ enum Stage {
 struct Entry {
     admission: Admission,
     stage: Stage,
-    /// The offset of the first truncation since the table's files became incomplete.
-    truncation: Option<i64>,
+    /// The offset at which the repair of incomplete files begins. The worker keeps their report until it has ended.
+    repair_start: Option<i64>,
     /// Whether the sink has completed a file in the partition's folder.
     has_files: bool,
 }
@@ -130,7 +130,7 @@ impl Ledger {
             first: None,
         };
         let has_files = admission.stamp.as_ref().and_then(|stamp| stamp.record.as_ref()).is_some_and(|it| it.has_files);
-        let mut entry = Entry { admission, stage, truncation: None, has_files };
+        let mut entry = Entry { admission, stage, repair_start: None, has_files };
 
         // An idle table's folder is checked too.
         if has_folders && has_written {
@@ -237,12 +237,16 @@ impl Ledger {
         let folder = partition.stamp.as_ref()?.record.as_ref()?;
         if folder.incomplete.is_some()
             && let Some(entry) = self.entries.get_mut(partition.place())
-            && entry.truncation.is_none()
+            && entry.repair_start.is_none()
         {
+            let begins_repair = |record: RecordRef<'_>| {
+                self.columns.is_truncation(record) || (folder.empty_start.is_some() && self.columns.is_read(record))
+            };
+
             // A truncation that the files already have precedes what they lack.
             let published = partition.published.as_ref().map_or(0, Published::end_offset);
-            let mut truncations = records.iter().filter(|record| self.columns.is_truncation(**record));
-            entry.truncation = truncations.find(|record| record.offset() >= published).map(|record| record.offset());
+            let mut starts = records.iter().filter(|record| begins_repair(**record));
+            entry.repair_start = starts.find(|record| record.offset() >= published).map(|record| record.offset());
         }
 
         (folder.base != 0).then(|| records.iter().map(|record| self.columns.shifted(*record, folder.base)).collect())
@@ -276,7 +280,7 @@ impl Ledger {
         stamp.is_behind = partition.published.is_some();
 
         let Some((record, folders)) = stamp.record.as_mut().zip(self.sink.folders.as_ref()) else { return Ok(()) };
-        let is_repaired = entry.truncation.take_if(|offset| *offset < complete_below).is_some();
+        let is_repaired = entry.repair_start.take_if(|offset| *offset < complete_below).is_some();
         let is_first_file = partition.has_completed_files && (!record.has_files || record.is_reset);
         if !is_repaired && !is_first_file {
             return Ok(());

@@ -1,0 +1,97 @@
+//! Says what a new change log causes if its topics have lost their first records. It asks the [`LogPlan`] that decides
+//! later, so that the two agree.
+
+use crate::{
+    consumers::{Consumers, ReaderListing, Readers},
+    log_plan::LogPlan,
+    pipeline::{Pipeline, Sink},
+};
+use levada_connector_api::Diagnostic;
+use levada_table_sync::{change::LogRepair, kinds::LATE_SINK};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The tables or consumers that one finding names.
+const NAMED: usize = 5;
+
+/// How the new sink gets a table's rows.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Course {
+    /// A user has to decide, for this reason.
+    Manual(String),
+    Truncation,
+    Rows,
+}
+
+/// The tables with one course, and their other sinks.
+#[derive(Default)]
+struct Affected<'a> {
+    tables: BTreeSet<&'a str>,
+    sinks: BTreeSet<&'a str>,
+}
+
+impl Pipeline {
+    /// The findings of a `sink` that is about to be created, and that begins late in the `trimmed` topics. `readers` is
+    /// `None` if the consumer groups could not be listed.
+    pub fn forecast(mut self, mut sink: Sink, trimmed: &BTreeSet<String>, readers: Option<Readers>) -> Vec<Diagnostic> {
+        if self.is_mirror() || !sink.is_change_log() {
+            return Vec::new();
+        }
+
+        let name = sink.name().to_owned();
+        sink.connector.is_working = true;
+        sink.gaps.refillable = trimmed.iter().map(|topic| (topic.clone(), topic.clone())).collect();
+        sink.gaps.empty_starts = trimmed.iter().map(|topic| (topic.clone(), 0)).collect();
+        self.sinks.push(sink);
+
+        let listing = readers.map_or(ReaderListing::Failed, |readers| ReaderListing::Found(Arc::new(readers)));
+        let consumers = Consumers::of(&self).with_readers(listing);
+
+        let mut courses = BTreeMap::<_, Affected<'_>>::new();
+        for record in self.captured().filter(|record| self.topics(record).iter().any(|topic| trimmed.contains(topic))) {
+            let course = match LogPlan::of(&consumers.facts(record)) {
+                Ok(plan) if plan.repair == LogRepair::Reload => Course::Truncation,
+                Ok(_) => Course::Rows,
+                Err(reason) => Course::Manual(reason.to_string()),
+            };
+
+            let affected = courses.entry(course).or_default();
+            affected.tables.insert(&record.table);
+            affected.sinks.extend(consumers.sinks(record).map(Sink::name).filter(|other| *other != name));
+        }
+        courses.iter().map(|(course, affected)| finding(self.name(), course, affected)).collect()
+    }
+}
+
+fn finding(source: &str, course: &Course, affected: &Affected<'_>) -> Diagnostic {
+    let consumers = if affected.sinks.is_empty() {
+        "Any other consumer".to_owned()
+    } else {
+        format!("Every other consumer, including {},", listed(&affected.sinks))
+    };
+    let read = format!("source {source} will read all rows again, unless the target has those changes");
+
+    let consequence = match course {
+        Course::Rows => format!(
+            "{read}. {consumers} gets the rows too. No truncation is sent, except for a table that is empty or has \
+             earlier rows in the target"
+        ),
+        Course::Truncation => format!(
+            "{read}. {consumers} gets a truncation and the rows, and has only a part of them meanwhile. The rows \
+             alone suffice only for a table with a key that needs no other repair"
+        ),
+        Course::Manual(reason) => format!(
+            "a new target will lack rows until you resynchronize source {source}. That is not automatic, because {reason}"
+        ),
+    };
+
+    let text = format!("the first changes of {} have expired, so {consequence}", listed(&affected.tables));
+    Diagnostic::note(text).with_kind(LATE_SINK)
+}
+
+fn listed(names: &BTreeSet<&str>) -> String {
+    let shown = names.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
+    if names.len() > NAMED { format!("{shown} and {} more", names.len() - NAMED) } else { shown }
+}

@@ -1,0 +1,82 @@
+//! A change log that is added after its topics have lost their first records.
+
+use super::world::{Preset, World};
+use crate::{consumers::Consumers, log_plan::LogPlan, new_target::adopt_gaps, *};
+use levada_table_sync::{
+    Review,
+    change::{Certainty, Change, LogRepair},
+};
+
+fn add_gap(sink: &mut Sink, topic: &str, id: &str, empty_start: Option<i64>) {
+    sink.gaps.refillable.insert(id.to_owned(), topic.to_owned());
+    sink.gaps.empty_starts.extend(empty_start.map(|offset| (id.to_owned(), offset)));
+}
+
+/// A table with a key, whose first sink has begun at offset 7 with an empty target.
+fn late() -> Pipeline {
+    let mut pipeline = World::new(0, Preset::Changes).pipeline();
+    pipeline.records[0].has_key = true;
+    add_gap(&mut pipeline.sinks[0], &pipeline.records[0].topic, "late", Some(7));
+    pipeline
+}
+
+fn facts(pipeline: &Pipeline) -> TableFacts {
+    Consumers::of(pipeline).facts(&pipeline.records[0])
+}
+
+fn repair(change: impl FnOnce(&mut Pipeline)) -> Option<LogRepair> {
+    let mut pipeline = late();
+    change(&mut pipeline);
+    LogPlan::of(&facts(&pipeline)).ok().map(|plan| plan.repair)
+}
+
+#[test]
+fn only_an_empty_target_of_a_table_with_a_key_needs_no_truncation() {
+    assert_eq!(repair(|_| {}), Some(LogRepair::Overwrite));
+    assert_eq!(repair(|it| it.records[0].has_archive = true), Some(LogRepair::Overwrite));
+
+    assert_eq!(repair(|it| it.records[0].has_key = false), Some(LogRepair::Reload));
+    assert_eq!(repair(|it| add_gap(&mut it.sinks[0], &it.records[0].topic, "skipped", None)), Some(LogRepair::Reload));
+    assert_eq!(repair(|it| it.sinks[1].allows_resync = false), None);
+}
+
+#[test]
+fn a_table_that_cannot_be_read_in_chunks_is_truncated() {
+    let mut facts = facts(&late());
+    facts.own = Review::unread(facts.record.revision, "unread");
+
+    assert_eq!(LogPlan::of(&facts).unwrap().repair, LogRepair::Reload);
+}
+
+#[test]
+fn the_rows_precede_a_comparison_and_do_not_replace_it() {
+    let mut facts = facts(&late());
+    let change = Change::new(Certainty::Likely, "rewritten", "");
+    facts.record.changes = vec![Change { revision: 5, log_repair: Some(LogRepair::Compare), ..change }];
+    facts.record.revision = 5;
+
+    assert_eq!(LogPlan::of(&facts).unwrap().repair, LogRepair::Overwrite);
+    assert_eq!(facts.overwritten_revision(), 4);
+}
+
+#[test]
+fn a_refill_covers_a_later_report_only_of_the_same_start() {
+    let mut sink = Sink::default();
+    add_gap(&mut sink, "t", "of worker", Some(7));
+    let mut refill = Refill {
+        run: String::new(),
+        sink: String::new(),
+        tables: [].into(),
+        gaps: sink.gaps.refillable.clone(),
+        findings: Vec::new(),
+        stage: RefillStage::Reading,
+    };
+
+    add_gap(&mut sink, "t", "of task", Some(7));
+    add_gap(&mut sink, "t", "expired again", Some(9));
+    add_gap(&mut sink, "t", "earlier rows", None);
+    add_gap(&mut sink, "u", "other table", Some(7));
+    adopt_gaps(&mut refill, &sink);
+
+    assert_eq!(Vec::from_iter(refill.gaps.into_keys()), ["of task", "of worker"]);
+}
