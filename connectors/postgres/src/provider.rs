@@ -158,7 +158,7 @@ impl Provider {
 
                 // Statements that are sent together form a transaction, in which `ALTER SYSTEM` is not allowed.
                 if applied == Applied::AtReload {
-                    problem.remedies.push(Remedy::sql("then run", "SELECT pg_reload_conf();"));
+                    problem.remedies.push(Remedy::sql("then run", "SELECT pg_reload_conf();").into_next_step());
                 }
                 return;
             }

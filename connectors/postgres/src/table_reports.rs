@@ -75,8 +75,12 @@ fn merged(group: &[TableProblem], tables: &[&str], plural: &str) -> Diagnostic {
     }
 
     for script in scripts {
-        let instruction = if report.remedies.is_empty() { "To fix them, run as their owner" } else { "Then run" };
-        report.remedies.push(Remedy::sql(instruction, script));
+        let remedy = if report.remedies.is_empty() {
+            Remedy::sql("To fix them, run as their owner", script)
+        } else {
+            Remedy::sql("Then run", script).into_next_step()
+        };
+        report.remedies.push(remedy);
     }
     report
 }

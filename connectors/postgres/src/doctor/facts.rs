@@ -211,13 +211,18 @@ pub(crate) async fn unlogged(sql: &Sql, config: &SourceConfig, filters: &Filters
     let verb = if config.preset.is_mirror() { "mirrored" } else { "captured" };
     let describe = |(root, part): (TableId, TableId)| {
         let diagnostic = if root == part {
-            Diagnostic::note(format!("table {root} is not {verb}, because it is unlogged. Exclude it"))
+            Diagnostic::note(format!("table {root} is not {verb}, because it is unlogged"))
         } else {
             Diagnostic::degraded(format!(
-                "the copy of table {root} lacks the changes of partition {part}, which is unlogged or foreign. Detach it"
+                "the copy of table {root} lacks the changes of partition {part}, which is unlogged or foreign"
             ))
         };
-        let fix = Remedy::sql("or run", transaction(&format!("ALTER TABLE {} SET LOGGED;", part.quoted())));
+        let instruction = if part == root {
+            "Exclude the table, or run as its owner"
+        } else {
+            "Detach the partition, or run as its owner"
+        };
+        let fix = Remedy::sql(instruction, transaction(&format!("ALTER TABLE {} SET LOGGED;", part.quoted())));
         TableProblem {
             diagnostic: diagnostic
                 .with_kind(DiagnosticKind::TABLE_NOT_CAPTURED)

@@ -46,7 +46,7 @@ impl FoundGap {
         let (outlook, instruction) = match self.gap {
             StreamGap::Missed => (
                 "The source resumes by itself if every consumer allows automatic repairs",
-                "Otherwise, to resume and send all rows again, run",
+                "If the source keeps waiting, resume it and send all rows again with",
             ),
             StreamGap::Diverged => (
                 "The targets may have the only copy of later changes, so the source waits. It continues by itself if the \

@@ -56,6 +56,8 @@ pub(crate) const MISMATCHED: &str = "mismatched";
 /// The subject of changes that the stream could not read.
 pub const SKIPPED: &str = "skipped";
 
+/// The subject of a changed mask has this prefix, and then the column's name.
+pub const REMASKED: &str = "mask ";
 /// The subject of a dropped column's notice has this prefix, and then the column's name.
 pub const DROPPED: &str = "dropped ";
 /// The subject of the notice that no captured table has this name any more.

@@ -4,7 +4,7 @@ use crate::{
     change::{
         CONVERTED,
         Certainty::{self, Certain, Likely, Notice, Possible},
-        Change, DROPPED, INTERIM, REDEFINED, REFILTERED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
+        Change, DROPPED, INTERIM, REDEFINED, REFILTERED, REMASKED, RESTRICTED, REWRITTEN_PARTITION, RowScope,
     },
     identity::{Column, ColumnId, Table},
     type_rules::TypeRules,
@@ -179,7 +179,7 @@ fn retyped(certainty: Certainty, column: &str) -> Change {
 }
 
 fn remasked(column: &str) -> Change {
-    Change::new(Likely, format!("mask {column}"), format!("the mask of column {column} changed"))
+    Change::new(Likely, format!("{REMASKED}{column}"), format!("the mask of column {column} changed"))
 }
 
 fn altered(old: &Column, new: &Column, is_rewritten: bool, is_key: bool, types: TypeRules, changes: &mut Vec<Change>) {

@@ -37,7 +37,7 @@ pub use history::{Continuity, Histories, Scan, TABLE_KEY};
 pub use identity::{Column, ColumnId, ColumnRules, LogDetails, Table};
 pub use partitions::{NewFiles, ProbedFiles};
 pub use record::TableRecord;
-pub use remedy::{emptying_remedy, name_source, resync_remedy};
+pub use remedy::resync_remedy;
 pub use review::{FailedAttempt, Outcome, Review, Verdict};
 pub use stream_gap::{Resumption, StreamGap};
 pub use topics::UsedTopics;

@@ -6,15 +6,20 @@ use crate::{
     gaps::refillable_topic,
     health::{Cause, CauseKind, Health},
 };
-use levada_connector_api::{ConnectorKind, Fix, Remedy, ResyncTables};
-use levada_reconciler::{ChangeLog, ChangedTable};
-use levada_table_sync::{emptying_remedy, name_source, resync_remedy};
+use levada_connector_api::{Fix, Remedy, ResyncTables};
+use levada_reconciler::ChangeLog;
+use levada_table_sync::resync_remedy;
 
 /// Completes the remedies in a connector's health. It changes nothing else.
 pub(super) fn complete(monitor: &Monitor, connector: &str, health: &mut Health) {
     offer_resync(monitor, connector, health);
-    name_sources(monitor, connector, health);
-    confirm_truncations(monitor, connector, health);
+
+    for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
+        for remedy in &mut report.remedies {
+            name_source(monitor, connector, report.topic.as_deref(), remedy);
+            confirm_truncation(monitor, remedy);
+        }
+    }
 }
 
 /// Gives the gaps of a change log the command that repairs them, or none if the worker does that.
@@ -35,29 +40,21 @@ fn offer_resync(monitor: &Monitor, sink: &str, health: &mut Health) {
     }
 }
 
-/// Completes the commands in a sink's reports with the source that writes their topic.
-fn name_sources(monitor: &Monitor, sink: &str, health: &mut Health) {
-    for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
-        for remedy in &mut report.remedies {
-            name_source(remedy, || match &report.topic {
-                Some(topic) => cdc_source_of(monitor, topic),
-                None => only_cdc_source(monitor, sink),
-            });
-        }
+/// Completes a sink's resynchronization with the source that writes the topic.
+fn name_source(monitor: &Monitor, sink: &str, topic: Option<&str>, remedy: &mut Remedy) {
+    let Some(Fix::Resync { source: None, tables, max_deletes }) = remedy.fix.clone() else { return };
+
+    let topics = topic.map_or_else(|| monitor.view().topics(sink), |topic| vec![topic.to_owned()]);
+    let sources = cdc_sources(monitor, &topics);
+    if topic.is_some() || sources.len() == 1 {
+        remedy.set_fix(Fix::Resync { source: sources.into_iter().next(), tables, max_deletes });
     }
 }
 
-fn only_cdc_source(monitor: &Monitor, sink: &str) -> Option<String> {
-    let users = monitor.profiles.topology().users_of(&monitor.view().topics(sink));
-    let mut sources = users.into_iter().filter(|name| monitor.profiles.cdc_prefix(name).is_some());
-
-    let first = sources.next()?;
-    sources.all(|other| other == first).then_some(first)
-}
-
-fn cdc_source_of(monitor: &Monitor, topic: &str) -> Option<String> {
-    let users = monitor.profiles.topology().users_of(&[topic.to_owned()]);
-    users.into_iter().find(|name| monitor.profiles.cdc_prefix(name).is_some())
+/// The CDC sources that have written one of these topics.
+pub(super) fn cdc_sources(monitor: &Monitor, topics: &[String]) -> Vec<String> {
+    let users = monitor.profiles.topology().users_of(topics);
+    users.into_iter().filter(|name| monitor.profiles.cdc_prefix(name).is_some()).collect()
 }
 
 /// Whether a resynchronization begins with a truncation that the sink applies.
@@ -66,34 +63,13 @@ fn resync_truncates(monitor: &Monitor, source: &str, sink: &str) -> bool {
         && monitor.profiles.row_handling(sink).applies_truncations
 }
 
-/// Replaces each `levada resync` that would be rejected with the command that confirms the truncation.
-fn confirm_truncations(monitor: &Monitor, connector: &str, health: &mut Health) {
-    let is_sink = monitor.profiles.get(connector).is_some_and(|own| own.kind == ConnectorKind::Sink);
+/// Lifts the limit on deletes of a resynchronization that would empty a copy, and would be rejected with that limit.
+pub(super) fn confirm_truncation(monitor: &Monitor, remedy: &mut Remedy) {
+    let Some(Fix::Resync { source: Some(source), tables, .. }) = remedy.fix.clone() else { return };
+    let Some(sink) = emptied_sink(monitor, &source, &tables) else { return };
 
-    for report in health.causes.iter_mut().map(|cause| &mut cause.diagnostic).chain(&mut health.findings) {
-        let mut empties_copy = false;
-        for remedy in &mut report.remedies {
-            if let Some(confirming) = confirming_truncation(monitor, remedy) {
-                *remedy = confirming;
-                empties_copy = true;
-            }
-        }
-
-        if empties_copy
-            && is_sink
-            && report.kind == ChangedTable::TABLE_CHANGED
-            && let Some(table) = &report.table
-        {
-            let instruction = "To correct only this sink and empty no copy, if the table has a key, run";
-            report.remedies.push(Remedy::fix(instruction, Fix::repair(connector, Some(table))));
-        }
-    }
-}
-
-/// The replacement for a remedy, if it is a `levada resync` that would empty a copy.
-pub(super) fn confirming_truncation(monitor: &Monitor, remedy: &Remedy) -> Option<Remedy> {
-    let Some(Fix::Resync { source: Some(source), tables, .. }) = &remedy.fix else { return None };
-    Some(emptying_remedy(&remedy.instruction, source, tables, &emptied_sink(monitor, source, tables)?))
+    remedy.set_fix(Fix::Resync { source: Some(source), tables, max_deletes: Some(u64::MAX) });
+    remedy.caution = Some(format!("This empties the copy in sink {sink} until the rows arrive"));
 }
 
 /// A sink whose copy a resynchronization of these tables would empty.

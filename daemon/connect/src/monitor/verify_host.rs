@@ -1,6 +1,6 @@
 //! Gives a verification the connectors, their stages and the log. Everything here blocks.
 
-use super::{remedies::confirming_truncation, reviews::Coverage, state::Monitor};
+use super::{remedies::confirm_truncation, reviews::Coverage, state::Monitor};
 use crate::{
     facts::RunState,
     gaps::{Gaps, Verified},
@@ -327,8 +327,9 @@ impl Host for Worker<'_> {
     }
 
     fn resync_remedy(&self, instruction: &str, source: &str, table: &str) -> Remedy {
-        let remedy = resync_remedy(instruction, Some(source), table, None);
-        confirming_truncation(&self.services.monitor, &remedy).unwrap_or(remedy)
+        let mut remedy = resync_remedy(instruction, Some(source), table, None);
+        confirm_truncation(&self.services.monitor, &mut remedy);
+        remedy
     }
 
     fn subscribes(&self, topic: &str) -> bool {

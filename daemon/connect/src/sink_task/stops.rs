@@ -148,8 +148,10 @@ impl Stop {
     fn diagnostic(&self, sink: &str, topic: &str) -> Diagnostic {
         let Self { offset, error, .. } = self;
         let restart = match self.retry {
-            Retry::Never => "It resumes when you change the sink's configuration. After any other fix, run",
-            Retry::DueAt(_) | Retry::BegunAt(_) => "It is attempted again. To resume it at once after the fix, run",
+            Retry::Never => "Fix this error. Unless that changes the sink's configuration, then run",
+            Retry::DueAt(_) | Retry::BegunAt(_) => {
+                "Fix this error, and the table resumes by itself. To retry at once, run"
+            }
         };
 
         // `errors.tolerance=all` is no remedy: every row may have this error, and would then be dropped.

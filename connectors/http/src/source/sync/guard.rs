@@ -128,7 +128,11 @@ impl Guard {
         let confirmation = Confirmation { hold: hold.since, deletes: gone }.to_string();
         let confirm = (CONFIRMED, confirmation.as_str());
         if hold.reason != Reason::PushedOut {
-            return Some(report.with_remedy(Remedy::set("To delete them, run", connector, &[confirm])));
+            return Some(report.with_remedy(Remedy::set(
+                "If these records are really gone, delete their rows with",
+                connector,
+                &[confirm],
+            )));
         }
 
         // A feed loses records all the time, so both remedies decide about the later ones too.

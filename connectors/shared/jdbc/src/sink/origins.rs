@@ -228,7 +228,8 @@ impl Origins {
         // Some of the rows may be the sink's own, as in a table that was renamed.
         if found.offsets.values().any(|next| *next > 0) {
             let instruction = "After that, to write the records again that the sink has already read, run";
-            report = report.with_remedy(Remedy::levada(instruction, "offsets reset", &[&self.connector], &["--stop"]));
+            let reset = Remedy::levada(instruction, "offsets reset", &[&self.connector], &["--stop"]);
+            report = report.with_remedy(reset.into_next_step());
         }
         report.with_remedy(accept)
     }

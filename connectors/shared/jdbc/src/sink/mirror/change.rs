@@ -392,7 +392,7 @@ impl<D: Mirroring> Change<'_, D> {
                 let forget = self.store.forget_own_sql::<D>(self.connection, self.topic);
                 let error = TableError::table(format!("table {current} is gone"))
                     .with_remedy(Remedy::sql("Restore it, or run in the target", forget))
-                    .with_remedy(self.resync("and then run"));
+                    .with_remedy(self.resync("and then run").into_next_step());
                 return Err(D::Error::stop(error));
             }
             None if side == Side::Target && !settings.create => {
