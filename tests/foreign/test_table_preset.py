@@ -245,6 +245,7 @@ def test_the_printed_command_repairs_imported_rows(daemons: Any, store: Any, buc
     pipe.run(*command.split())
     pipe.expect([(1, 800), (2, 1234), (3, 700)])
     pipe.expect_kinds("in", "HEALTHY")
+    assert "Nothing is wrong" in cli(pipe.daemon, "why").stdout
 
 
 def test_records_of_other_producers_are_appended_and_filters_leave_no_stale_row(daemons: Any) -> None:

@@ -83,7 +83,7 @@ levada_connector_api::declare_kinds! {
     /// Some cells lack the type of their column. They were sent in a second field, `NAME__text`, and are null in the
     /// column itself. If they mean null, list them in `null.values`. If the column has strings, declare it as text in
     /// `column.types`.
-    pub(crate) ODD_CELLS = "odd_cells", None, AtDismissal;
+    pub(crate) ODD_CELLS = "odd_cells", MissingData, AtDismissal;
 
     /// A file is in UTF-8, although `csv.file.charset` names another encoding. It was read as UTF-8.
     pub(crate) CHARSET_NOT_APPLIED = "charset_not_applied", None, AsEvent;

@@ -17,5 +17,5 @@ levada_connector_api::declare_kinds! {
     /// first column are kept in a second one, so a query of the first alone misses them. Read both columns.
     /// `widen.integers=true` keeps the fractions of further fields in their first columns. In a database, the report
     /// also ends with the first record after you drop the second columns.
-    pub(crate) SECOND_COLUMN = "second_column", MissingData, AtDismissal;
+    pub SECOND_COLUMN = "second_column", MissingData, AtDismissal;
 }

@@ -212,11 +212,10 @@ impl WriterContext {
 
     /// The stored columns of a topic, to which `grow` adds nothing.
     pub(super) fn shared_columns(&self, topic: &Arc<str>, grow: &dyn Fn(&mut Columns)) -> Result<Columns> {
-        let columns = self.column_log.resolve(self.target.column_store(), topic, grow)?;
-        self.report_columns(topic, &self.column_log.latest(topic));
-        Ok(columns)
+        self.column_log.resolve(self.target.column_store(), topic, grow)
     }
 
+    /// Rows that are written as they are need no report: their source reports its odd cells until they are repaired.
     fn report_columns(&self, topic: &str, columns: &Columns) {
         let subject = format!("topic {topic}");
         let max_columns = self.settings.inference_rules().map_or(0, |rules| rules.max_columns);
@@ -564,6 +563,7 @@ impl Worker {
             Some((topic, FileColumns::Shared(census, _))) => {
                 let retry_policy = RetryPolicy { shared, thread: self.number };
                 let columns = retry_policy.persist(|| shared.shared_columns(topic, &|columns| columns.grow(census)))?;
+                shared.report_columns(topic, &shared.column_log.latest(topic));
                 Ok(Some(Arc::new(RowBuilder::new(columns, census.rules()))))
             }
         }

@@ -20,6 +20,7 @@ use crate::{
 };
 use levada_connector_api::{Diagnostic, Schema, Value};
 use levada_connector_support::{
+    kinds::SECOND_COLUMN,
     plain_json::{COLUMN_KINDS, column_findings},
     problems::Problems,
 };
@@ -76,6 +77,20 @@ pub(super) fn members(document: &Value) -> impl Iterator<Item = (&str, &Value)> 
 fn field_names(document: &Value) -> impl Iterator<Item = &str> {
     let declared = if let Value::Struct(row) = document { &row.schema.fields[..] } else { &[] };
     declared.iter().map(|field| field.name.as_str()).chain(members(document).map(|(name, _)| name))
+}
+
+/// Whether the second columns get no other values from these documents than the odd cells of imported rows.
+fn gets_only_odd_cells(columns: &Columns, documents: &[&Value]) -> bool {
+    let is_typed = |document: &Value, name: &str| {
+        let Value::Struct(row) = document else { return false };
+        let mut cells = row.schema.fields.iter().zip(&row.values);
+        !cells.any(|(field, value)| matches!(value, Value::String(_)) && field.name.eq_ignore_ascii_case(name))
+    };
+
+    columns.all().iter().all(|column| {
+        let Some(field) = &column.second_of else { return true };
+        column.name == Kind::Text.second_column(field) && documents.iter().all(|document| is_typed(document, field))
+    })
 }
 
 fn flat_rules(backend: Backend) -> Rules {
@@ -319,7 +334,7 @@ impl Layout {
     }
 
     /// Raises the findings about a table's columns, and ends those whose columns a user has dropped or changed.
-    pub(super) fn report(&self, settings: &Settings, table: &str, problems: &Problems) {
+    pub(super) fn report(&self, settings: &Settings, table: &str, documents: &[&Value], problems: &Problems) {
         let Routing::ByType(builder) = &self.routing else { return self.report_text_columns(table, problems) };
 
         let subject = format!("table {table}");
@@ -330,6 +345,8 @@ impl Layout {
 
         for kind in COLUMN_KINDS.into_iter().chain([ESCAPED_COLUMN]) {
             match findings.iter().find(|finding| finding.kind == kind) {
+                // Their source reports odd cells, and only it knows when they are repaired.
+                Some(_) if kind == SECOND_COLUMN && gets_only_odd_cells(builder.columns(), documents) => {}
                 Some(finding) => problems.raise(finding.clone()),
                 None => problems.withdraw(&kind, &subject),
             }

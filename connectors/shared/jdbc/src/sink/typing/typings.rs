@@ -107,7 +107,8 @@ impl Typings {
             let Some(example) = own.min_by_key(|record| record.key.is_null()) else { continue };
 
             let layout = self.settle(database, connection, plans, &group, example).await?;
-            layout.report(database.settings(), &group.table.to_string(), &plans.problems);
+            let documents: Vec<_> = group.documents.iter().map(|(_, document)| &**document).collect();
+            layout.report(database.settings(), &group.table.to_string(), &documents, &plans.problems);
             typed.fill(&group, layout);
         }
 
