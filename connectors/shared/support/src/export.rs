@@ -191,14 +191,23 @@ impl<C: Catalog, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
 #[macro_export]
 macro_rules! export_catalog {
     ($connectors:ident::sources => [$($source:literal),+], $sinks:path => [$($sink:literal),+] $(,)?) => {
+        // On macOS, every copy of mimalloc in a process uses the same thread-local slot, and the host has one.
+        #[cfg(target_os = "linux")]
+        #[global_allocator]
+        static ALLOCATOR: levada_allocator::Allocator = levada_allocator::Allocator;
+
         struct Exported;
 
         impl $crate::export::Catalog for Exported {
             fn source(index: usize) -> Box<dyn levada_connector_api::SourceConnector> {
+                #[cfg(target_os = "linux")]
+                levada_allocator::install_in_library();
                 $connectors::sources().swap_remove(index)()
             }
 
             fn sink(index: usize) -> Box<dyn levada_connector_api::SinkConnector> {
+                #[cfg(target_os = "linux")]
+                levada_allocator::install_in_library();
                 $sinks().swap_remove(index)()
             }
 
