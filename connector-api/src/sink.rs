@@ -268,8 +268,8 @@ pub trait SinkTask: Send {
         self.put(&block.unpack())
     }
 
-    /// Whether [`SinkTask::put_block`] is faster with packed records. Otherwise the runtime builds none. Called once, after
-    /// `start`. The runtime asks only the tasks of connectors that are linked into it.
+    /// Whether [`SinkTask::put_block`] is faster with packed records. Otherwise the runtime builds none. The result must
+    /// not change after `start`.
     fn reads_blocks(&self) -> bool {
         false
     }
@@ -277,6 +277,9 @@ pub trait SinkTask: Send {
     /// [`SinkTask::put`] in the [batch layout](crate::abi::batch), for a host that only forwards it.
     #[doc(hidden)]
     fn put_encoded(&mut self, batch: bytes::Bytes) -> Result<()> {
+        if self.reads_blocks() {
+            return self.put_block(&crate::batch_codec::read_sink_block(batch)?);
+        }
         self.put(&crate::batch_codec::read_sink(batch)?)
     }
 

@@ -313,7 +313,7 @@ pub trait SourceTask: Send {
     /// there are none yet. `max_wait` is a hint that keeps pause, stop and offset commits prompt.
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch>;
 
-    /// [`SourceTask::poll`] with [packed records](crate::packed), which the worker calls instead for a built-in connector.
+    /// [`SourceTask::poll`] with [packed records](crate::packed), which the worker calls instead.
     /// A task that overrides this implements `poll` as `self.poll_packed(max_wait).map(PackedBatch::unpack)`.
     fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
         self.poll(max_wait).map(PackedBatch::from)
@@ -322,12 +322,12 @@ pub trait SourceTask: Send {
     /// [`SourceTask::poll`] in the [batch layout](crate::abi::batch), for a host that only forwards it. An empty result
     /// is an empty batch.
     #[doc(hidden)]
-    fn poll_encoded(&mut self, max_wait: Duration) -> Result<bytes::Bytes> {
-        let batch = self.poll(max_wait)?;
-        if batch.records.is_empty() && batch.checkpoints.is_empty() {
-            return Ok(bytes::Bytes::new());
-        }
-        Ok(crate::batch_codec::write_source(&batch)?.into())
+    fn poll_encoded(
+        &mut self,
+        max_wait: Duration,
+        writer: &mut crate::batch_codec::SourceWriter,
+    ) -> Result<bytes::Bytes> {
+        Ok(writer.write(self.poll_packed(max_wait)?)?.into())
     }
 
     /// Reports the offsets up to which all records are in the log, soon after the records are written and before the

@@ -1,12 +1,7 @@
 //! Targets for binary protocols and layouts.
 
-use crate::{Target, formats, seeds_of};
+use crate::{Target, seeds_of};
 use bytes::Bytes;
-use levada_connector_api::{
-    SinkRecord, SourceBatch, SourceRecord,
-    abi::batch::{read_sink, read_source, write_sink, write_source},
-    testkit,
-};
 use levada_kafka_wire::{
     frame::{RequestFrame, decode_response, encode_request},
     records::{Batch, Compression, RecordBatchBuilder, RecordScan, RecordStream, walk_batch},
@@ -16,7 +11,6 @@ use levada_tls::KeyStore;
 
 pub(crate) const KAFKA_FRAME: Target = Target { name: "kafka-frame", seeds: frames, run: frame };
 pub(crate) const RECORD_BATCH: Target = Target { name: "record-batch", seeds: record_batches, run: record_batch };
-pub(crate) const PLUGIN_BATCH: Target = Target { name: "plugin-batch", seeds: plugin_batches, run: plugin_batch };
 pub(crate) const JKS: Target = Target { name: "jks", seeds: key_stores, run: key_store };
 pub(crate) const PGOUTPUT: Target =
     Target { name: "pgoutput", seeds: pgoutput_messages, run: levada_connector_postgres::fuzz_pgoutput };
@@ -67,23 +61,6 @@ fn record_batch(input: &[u8]) {
     let records = batch.records(LIMIT).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     if walk_batch(&batch, LIMIT).is_ok() {
         records.expect("an accepted batch can be read");
-    }
-}
-
-fn plugin_batches() -> Vec<Vec<u8>> {
-    let (value_schema, value) = formats::typed_value();
-    let source = SourceRecord { value_schema: value_schema.clone(), ..SourceRecord::new("t", value.clone()) };
-    let sink = SinkRecord { value_schema, ..testkit::record("t", 0, 0, value) };
-    let batch = SourceBatch { records: vec![source], checkpoints: Vec::new() };
-    vec![write_source(&batch).unwrap(), write_sink(&[sink]).unwrap()]
-}
-
-fn plugin_batch(input: &[u8]) {
-    if let Ok(batch) = read_source(Bytes::copy_from_slice(input)) {
-        write_source(&batch).expect("a decoded batch can be encoded");
-    }
-    if let Ok(records) = read_sink(Bytes::copy_from_slice(input)) {
-        write_sink(&records).expect("a decoded batch can be encoded");
     }
 }
 

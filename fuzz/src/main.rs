@@ -6,6 +6,7 @@
 mod binary;
 mod formats;
 mod java;
+mod plugins;
 
 use std::{env, fs, path::Path, process, sync::LazyLock};
 
@@ -28,7 +29,8 @@ const TARGETS: &[Target] = &[
     formats::CSV,
     binary::PGOUTPUT,
     binary::BINLOG,
-    binary::PLUGIN_BATCH,
+    plugins::BATCH,
+    plugins::POLLS,
     binary::JKS,
     java::REGEX,
     java::DATE,

@@ -44,8 +44,40 @@
 //! A schema refers only to earlier schemas. A reader skips unknown bytes at the end of a part that has a `length`;
 //! later minor versions add fields there.
 //!
+//! # Layout 2
+//! After the call [`BatchLayout`](crate::extension::calls::BatchLayout), a poll may have [packed records](crate::packed).
+//!
+//! ```text
+//! batch      "LVB1"  kind u8 (1)  version u8 (2)  zero u16
+//!            released list of id u32 (an unknown id is ignored)
+//!            templates list of { id u32, template }
+//!            topics, schemas, records, partitions and checkpoints as above
+//! template   length u32 (of what follows)
+//!            schemas list of schema (for the indexes in this template)
+//!            topic text
+//!            key schema u32 (index or none),  key part
+//!            value schema u32 (index or none),  value part
+//!            headers as in a record
+//! part       tag u8, then by tag
+//!              0 constant  value
+//!              1 cell      u32 (index; a cell that the row lacks is null)
+//!              2 struct    schema u32 (index), a part for each of its fields
+//! record     length u32 (of what follows)
+//!            template u32 (id or none)
+//!            with a template:  cells list of value
+//!            without:  the rest of a record of layout 1
+//! ```
+//!
+//! A template stays valid for the task's later polls until it is released. A task's templates have at most 2 MiB
+//! together. The rows of a batch expand to at most 256 MiB: each counts as its template without the schemas, plus its
+//! length times the most parts that name one cell. [`SourceWriter`] unpacks the records that exceed these limits.
+//!
+//! # Validation
 //! Invariant 9: readers accept untrusted input. Every length is checked against the remaining bytes, nothing is
 //! allocated by a declared count, and depth is bounded ([`MAX_DEPTH`], [`MAX_SCHEMA_NODES`]).
 
-pub use crate::batch_codec::{MAX_DEPTH, MAX_SCHEMA_NODES, read_sink, read_source, write_sink, write_source};
+pub use crate::batch_codec::{
+    MAX_DEPTH, MAX_SCHEMA_NODES, SourceReader, SourceWriter, read_sink, read_sink_block, read_source, write_sink,
+    write_sink_records, write_source,
+};
 pub(super) use crate::batch_codec::{is_sink_batch, write_source_records};

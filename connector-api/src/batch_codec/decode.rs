@@ -2,14 +2,14 @@
 
 use super::{MAGIC, NO_TIMESTAMP, SINK, SOURCE, VERSION, read::Reader, read_schema::SchemaTable};
 use crate::{
-    Checkpoint, ConnectorError, Header, Headers, Reach, Result, Schema, SinkRecord, SourceBatch, SourceOffset,
-    SourceRecord, TimestampType, Value,
+    Checkpoint, ConnectorError, Reach, Result, Schema, SinkRecord, SourceBatch, SourceOffset, SourceRecord,
+    TimestampType, Value,
 };
 use bytes::Bytes;
 use std::sync::Arc;
 
 /// The minimum size of a record.
-const MIN_RECORD_BYTES: usize = 34;
+pub(super) const MIN_RECORD_BYTES: usize = 34;
 
 /// Reads a source batch. Empty input is an empty batch.
 pub fn read_source(bytes: Bytes) -> Result<SourceBatch> {
@@ -17,7 +17,8 @@ pub fn read_source(bytes: Bytes) -> Result<SourceBatch> {
         return Ok(SourceBatch::default());
     }
     let mut reader = Reader::new(bytes);
-    let tables = Tables::read(&mut reader, SOURCE)?;
+    header(&mut reader, SOURCE, VERSION)?;
+    let tables = Tables::read(&mut reader)?;
     let count = reader.count(MIN_RECORD_BYTES)?;
     let mut records = Vec::with_capacity(count);
     for _ in 0..count {
@@ -36,7 +37,8 @@ pub fn read_sink(bytes: Bytes) -> Result<Vec<SinkRecord>> {
         return Ok(Vec::new());
     }
     let mut reader = Reader::new(bytes);
-    let tables = Tables::read(&mut reader, SINK)?;
+    header(&mut reader, SINK, VERSION)?;
+    let tables = Tables::read(&mut reader)?;
     let count = reader.count(MIN_RECORD_BYTES)?;
     let mut records = Vec::with_capacity(count);
     for _ in 0..count {
@@ -48,32 +50,46 @@ pub fn read_sink(bytes: Bytes) -> Result<Vec<SinkRecord>> {
     Ok(records)
 }
 
-fn finished(reader: &Reader) -> Result<()> {
+/// Reads the header of a batch, and returns the version of its layout.
+pub(super) fn header(reader: &mut Reader, kind: u8, max_version: u8) -> Result<u8> {
+    if reader.u32()? != u32::from_le_bytes(MAGIC) {
+        return Err(reader.broken("it does not start with LVB1"));
+    }
+    if reader.u8()? != kind {
+        return Err(reader.broken("it is for the other kind of connector"));
+    }
+
+    let version = reader.u8()?;
+    if !(VERSION..=max_version).contains(&version) {
+        return Err(ConnectorError::fatal(format!("record batches of layout version {version} are not supported")));
+    }
+
+    if [reader.u8()?, reader.u8()?] != [0, 0] {
+        return Err(reader.broken("bytes that must be zero are not"));
+    }
+    Ok(version)
+}
+
+pub(super) fn timestamp_type(reader: &mut Reader) -> Result<TimestampType> {
+    match reader.u8()? {
+        0 => Ok(TimestampType::CreateTime),
+        1 => Ok(TimestampType::LogAppendTime),
+        _ => Err(reader.broken("a timestamp has an unknown type")),
+    }
+}
+
+pub(super) fn finished(reader: &Reader) -> Result<()> {
     if reader.left() == 0 { Ok(()) } else { Err(reader.broken("there are bytes after its end")) }
 }
 
 /// The tables that all records of a batch share.
-struct Tables {
+pub(super) struct Tables {
     topics: Vec<Arc<str>>,
-    schemas: SchemaTable,
+    pub(super) schemas: SchemaTable,
 }
 
 impl Tables {
-    fn read(reader: &mut Reader, kind: u8) -> Result<Self> {
-        if reader.u32()? != u32::from_le_bytes(MAGIC) {
-            return Err(reader.broken("it does not start with LVB1"));
-        }
-        let (found, version) = (reader.u8()?, reader.u8()?);
-        if found != kind {
-            return Err(reader.broken("it is for the other kind of connector"));
-        }
-        if version != VERSION {
-            let text = format!("record batches of layout version {version} are not supported");
-            return Err(ConnectorError::fatal(text));
-        }
-        if [reader.u8()?, reader.u8()?] != [0, 0] {
-            return Err(reader.broken("bytes that must be zero are not"));
-        }
+    pub(super) fn read(reader: &mut Reader) -> Result<Self> {
         let mut topics = Vec::new();
         for _ in 0..reader.count(4)? {
             topics.push(Arc::from(reader.text()?.as_str()));
@@ -81,13 +97,13 @@ impl Tables {
         Ok(Self { topics, schemas: SchemaTable::read(reader)? })
     }
 
-    fn topic(&self, reader: &mut Reader) -> Result<Arc<str>> {
+    pub(super) fn topic(&self, reader: &mut Reader) -> Result<&Arc<str>> {
         let index = reader.u32()?;
-        self.topics.get(index as usize).cloned().ok_or_else(|| reader.broken("there is no topic with that index"))
+        self.topics.get(index as usize).ok_or_else(|| reader.broken("there is no topic with that index"))
     }
 
-    fn source_record(&self, reader: &mut Reader) -> Result<SourceRecord> {
-        let topic = self.topic(reader)?;
+    pub(super) fn source_record(&self, reader: &mut Reader) -> Result<SourceRecord> {
+        let topic = Arc::clone(self.topic(reader)?);
         let partition = match reader.i32()? {
             -1 => None,
             partition if partition >= 0 => Some(partition),
@@ -96,23 +112,19 @@ impl Tables {
         let timestamp = Some(reader.i64()?).filter(|timestamp| *timestamp != NO_TIMESTAMP);
         let (key_schema, key) = self.valued(reader)?;
         let (value_schema, value) = self.valued(reader)?;
-        let headers = self.headers(reader)?;
+        let headers = reader.headers(&self.schemas)?;
         Ok(SourceRecord { topic, partition, key_schema, key, value_schema, value, timestamp, headers })
     }
 
-    fn sink_record(&self, reader: &mut Reader, end: usize) -> Result<SinkRecord> {
-        let (topic, partition, timestamp) = (self.topic(reader)?, reader.i32()?, reader.i64()?);
+    pub(super) fn sink_record(&self, reader: &mut Reader, end: usize) -> Result<SinkRecord> {
+        let (topic, partition, timestamp) = (Arc::clone(self.topic(reader)?), reader.i32()?, reader.i64()?);
         let offset = reader.i64()?;
-        let timestamp_type = match reader.u8()? {
-            0 => TimestampType::CreateTime,
-            1 => TimestampType::LogAppendTime,
-            _ => return Err(reader.broken("a timestamp has an unknown type")),
-        };
+        let timestamp_type = timestamp_type(reader)?;
         let (key_schema, key) = self.valued(reader)?;
         let (value_schema, value) = self.valued(reader)?;
-        let headers = self.headers(reader)?;
+        let headers = reader.headers(&self.schemas)?;
         // Omitted if no transform has changed the topic, and by older writers.
-        let original_topic = if reader.left_before(end) >= 4 { Some(self.topic(reader)?) } else { None };
+        let original_topic = if reader.left_before(end) >= 4 { Some(Arc::clone(self.topic(reader)?)) } else { None };
         Ok(SinkRecord {
             topic,
             partition,
@@ -131,19 +143,9 @@ impl Tables {
     fn valued(&self, reader: &mut Reader) -> Result<(Option<Arc<Schema>>, Value)> {
         Ok((reader.schema(&self.schemas)?, reader.value(&self.schemas, 0)?))
     }
-
-    fn headers(&self, reader: &mut Reader) -> Result<Headers> {
-        let mut headers = Headers::new();
-        for _ in 0..reader.count(9)? {
-            let key = reader.text()?;
-            let (schema, value) = self.valued(reader)?;
-            headers.push(Header { key, schema, value });
-        }
-        Ok(headers)
-    }
 }
 
-fn checkpoints(reader: &mut Reader, records: usize) -> Result<Vec<Checkpoint>> {
+pub(super) fn checkpoints(reader: &mut Reader, records: usize) -> Result<Vec<Checkpoint>> {
     let mut partitions = Vec::new();
     for _ in 0..reader.count(4)? {
         partitions.push(Arc::new(object(reader)?));

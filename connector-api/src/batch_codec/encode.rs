@@ -6,8 +6,7 @@ use super::{
     write,
 };
 use crate::{
-    Checkpoint, Header, Reach, Result, Schema, SinkRecord, SourceBatch, SourcePartition, SourceRecord, TimestampType,
-    Value,
+    Checkpoint, Reach, Result, SinkRecord, SourceBatch, SourcePartition, SourceRecord, TimestampType, block::RecordRef,
 };
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -15,16 +14,22 @@ use std::sync::Arc;
 /// The maximum size to reserve based on the first record.
 const MAX_RESERVED_BYTES: usize = 4 << 20;
 
-/// The tables a batch starts with, and its rows.
-#[derive(Default)]
-struct Writer {
-    kind: u8,
+/// Writes a batch up to the end of its records.
+pub(super) struct Writer {
+    /// What precedes the tables.
+    pub(super) prefix: Vec<u8>,
     records: usize,
-    topics: Texts<*const u8>,
-    schemas: Schemas,
+    tables: Tables,
     /// The records, after `head_bytes` of header and tables.
     rows: Vec<u8>,
     head_bytes: usize,
+}
+
+/// The tables that all records of a batch share.
+#[derive(Default)]
+pub(super) struct Tables {
+    topics: Texts<*const u8>,
+    pub(super) schemas: Schemas,
 }
 
 /// A source batch as bytes.
@@ -34,20 +39,11 @@ pub fn write_source(batch: &SourceBatch) -> Result<Vec<u8>> {
 
 /// As [`write_source`], for borrowed parts.
 pub(crate) fn write_source_records(records: &[SourceRecord], positions: &[Checkpoint]) -> Result<Vec<u8>> {
-    let mut writer = Writer { kind: SOURCE, records: records.len(), ..Writer::default() };
+    let mut writer = Writer::new(SOURCE, VERSION, records.len());
     for record in records {
-        let topic = writer.topic(&record.topic)?;
-        let partition = record.partition.unwrap_or(-1);
-        let timestamp = record.timestamp.unwrap_or(NO_TIMESTAMP);
-        let Writer { schemas, rows, .. } = &mut writer;
-        write::with_length(rows, |out| {
-            place(out, topic, partition, timestamp);
-            valued(out, schemas, record.key_schema.as_ref(), &record.key)?;
-            valued(out, schemas, record.value_schema.as_ref(), &record.value)?;
-            headers(out, schemas, &record.headers)
-        })?;
-        writer.record_written()?;
+        writer.record(|out, tables| tables.source_record(out, record))?;
     }
+
     let mut out = writer.finish()?;
     checkpoints(&mut out, positions)?;
     Ok(out)
@@ -55,39 +51,63 @@ pub(crate) fn write_source_records(records: &[SourceRecord], positions: &[Checkp
 
 /// A sink batch as bytes.
 pub fn write_sink(records: &[SinkRecord]) -> Result<Vec<u8>> {
-    let mut writer = Writer { kind: SINK, records: records.len(), ..Writer::default() };
+    write_sink_records(&records.iter().map(RecordRef::from).collect::<Vec<_>>())
+}
+
+/// As [`write_sink`], for records in either form.
+pub fn write_sink_records(records: &[RecordRef<'_>]) -> Result<Vec<u8>> {
+    let mut writer = Writer::new(SINK, VERSION, records.len());
     for record in records {
-        let topic = writer.topic(&record.topic)?;
-        let original = record.original_topic.as_ref().map(|topic| writer.topic(topic)).transpose()?;
-        let Writer { schemas, rows, .. } = &mut writer;
-        write::with_length(rows, |out| {
-            place(out, topic, record.partition, record.timestamp);
-            out.extend_from_slice(&record.offset.to_le_bytes());
-            out.push(match record.timestamp_type {
-                TimestampType::CreateTime => 0,
-                TimestampType::LogAppendTime => 1,
-            });
-            valued(out, schemas, record.key_schema.as_ref(), &record.key)?;
-            valued(out, schemas, record.value_schema.as_ref(), &record.value)?;
-            headers(out, schemas, &record.headers)?;
-            if let Some(original) = original {
-                out.extend_from_slice(&original.to_le_bytes());
-            }
-            Ok(())
-        })?;
-        writer.record_written()?;
+        writer.record(|out, tables| tables.sink_record(out, *record))?;
     }
     writer.finish()
 }
 
-impl Writer {
+impl Tables {
     fn topic(&mut self, topic: &Arc<str>) -> Result<u32> {
         self.topics.intern(Arc::as_ptr(topic).cast::<u8>(), || topic.as_bytes().to_vec())
     }
 
-    /// Called after each record. The first record usually introduces all topics and schemas, and predicts the size of
-    /// the other records. Reserving space at that point avoids moving or reallocating the batch later.
-    fn record_written(&mut self) -> Result<()> {
+    pub(super) fn source_record(&mut self, out: &mut Vec<u8>, record: &SourceRecord) -> Result<()> {
+        let topic = self.topic(&record.topic)?;
+        place(out, topic, record.partition.unwrap_or(-1), record.timestamp.unwrap_or(NO_TIMESTAMP));
+
+        write::valued(out, &mut self.schemas, record.key_schema.as_ref(), (&record.key).into())?;
+        write::valued(out, &mut self.schemas, record.value_schema.as_ref(), (&record.value).into())?;
+        write::headers(out, &mut self.schemas, &record.headers)
+    }
+
+    fn sink_record(&mut self, out: &mut Vec<u8>, record: RecordRef<'_>) -> Result<()> {
+        place(out, self.topic(record.topic())?, record.partition(), record.timestamp());
+        out.extend_from_slice(&record.offset().to_le_bytes());
+        out.push(match record.timestamp_type() {
+            TimestampType::CreateTime => 0,
+            TimestampType::LogAppendTime => 1,
+        });
+
+        write::valued(out, &mut self.schemas, record.key_schema(), record.key())?;
+        write::valued(out, &mut self.schemas, record.value_schema(), record.value())?;
+        write::headers(out, &mut self.schemas, record.headers())?;
+
+        if record.is_routed() {
+            out.extend_from_slice(&self.topic(record.original_topic())?.to_le_bytes());
+        }
+        Ok(())
+    }
+}
+
+impl Writer {
+    pub(super) fn new(kind: u8, version: u8, records: usize) -> Self {
+        let prefix = [MAGIC, [kind, version, 0, 0]].concat();
+        Self { prefix, records, tables: Tables::default(), rows: Vec::new(), head_bytes: 0 }
+    }
+
+    /// Adds the record that `body` writes.
+    pub(super) fn record(&mut self, body: impl FnOnce(&mut Vec<u8>, &mut Tables) -> Result<()>) -> Result<()> {
+        write::with_length(&mut self.rows, |out| body(out, &mut self.tables))?;
+
+        // The first record usually introduces all topics and schemas, and predicts the size of the other records.
+        // Reserving space now avoids moving or reallocating the batch later.
         if self.head_bytes == 0 {
             let expected = self.rows.len().saturating_mul(self.records - 1).min(MAX_RESERVED_BYTES);
             self.write_head()?;
@@ -98,16 +118,16 @@ impl Writer {
 
     /// Writes the header and tables in front of the records, replacing an earlier version.
     fn write_head(&mut self) -> Result<()> {
-        let mut head = [MAGIC, [self.kind, VERSION, 0, 0]].concat();
-        self.topics.write_list(&mut head)?;
-        self.schemas.write_list(&mut head)?;
+        let mut head = self.prefix.clone();
+        self.tables.topics.write_list(&mut head)?;
+        self.tables.schemas.write_list(&mut head)?;
         write::count(&mut head, self.records)?;
         let earlier = std::mem::replace(&mut self.head_bytes, head.len());
         self.rows.splice(..earlier, head);
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Vec<u8>> {
+    pub(super) fn finish(mut self) -> Result<Vec<u8>> {
         self.write_head()?;
         Ok(self.rows)
     }
@@ -119,22 +139,7 @@ fn place(out: &mut Vec<u8>, topic: u32, partition: i32, timestamp: i64) {
     out.extend_from_slice(&timestamp.to_le_bytes());
 }
 
-fn valued(out: &mut Vec<u8>, schemas: &mut Schemas, schema: Option<&Arc<Schema>>, value: &Value) -> Result<()> {
-    let index = schemas.index(schema)?;
-    out.extend_from_slice(&index.to_le_bytes());
-    write::value(out, schemas, value, 0)
-}
-
-fn headers(out: &mut Vec<u8>, schemas: &mut Schemas, headers: &[Header]) -> Result<()> {
-    write::count(out, headers.len())?;
-    for header in headers {
-        write::bytes(out, header.key.as_bytes())?;
-        valued(out, schemas, header.schema.as_ref(), &header.value)?;
-    }
-    Ok(())
-}
-
-fn checkpoints(out: &mut Vec<u8>, checkpoints: &[Checkpoint]) -> Result<()> {
+pub(super) fn checkpoints(out: &mut Vec<u8>, checkpoints: &[Checkpoint]) -> Result<()> {
     let text = |map: &SourcePartition| Json::Object(map.clone()).to_string().into_bytes();
     let mut partitions = Texts::<*const SourcePartition>::default();
     let mut rows = Vec::new();

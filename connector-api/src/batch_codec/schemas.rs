@@ -91,7 +91,7 @@ impl Schemas {
             out.extend_from_slice(&index.to_le_bytes());
         }
         match &schema.default {
-            Some(value) => write::value(out, self, value, depth),
+            Some(value) => write::value(out, self, value.into(), depth),
             None => Ok(()),
         }
     }

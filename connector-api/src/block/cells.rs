@@ -104,6 +104,16 @@ impl Cells {
         self.shared.take();
     }
 
+    /// Makes room for `count` times the present values, but for no more than `encoded_bytes` of input can describe.
+    pub(crate) fn reserve_repeats(&mut self, count: usize, encoded_bytes: usize) {
+        let expected = |present: usize| present.saturating_mul(count).min(encoded_bytes);
+
+        self.fields.reserve(expected(self.fields.len()));
+        // Strings vary in length, and room that stays unused is never touched.
+        self.text.reserve(expected(2 * self.text.len()));
+        self.bytes.reserve(expected(2 * self.bytes.len()));
+    }
+
     /// Adds a copy of a string.
     #[inline]
     pub fn add_text(&mut self, text: &str) -> Cell {

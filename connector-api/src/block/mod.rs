@@ -1,7 +1,7 @@
 //! Blocks: many records whose values are plain cells in a few shared buffers, instead of a tree of values each (ADR 20).
 //!
 //! A [`Cell`] needs no allocation and no reference count, so a batch is built and freed at the cost of a few copies. The worker
-//! passes a [`SinkBlock`] to a built-in task that [reads blocks](crate::SinkTask::reads_blocks).
+//! passes a [`SinkBlock`] to a task that [reads blocks](crate::SinkTask::reads_blocks).
 //!
 //! No rule depends on the form of a value. Code that reads values takes a [`ValueRef`], and code that builds them takes a
 //! [`Builder`]. Both exist for cells and for trees. [`Builder::pack`] and [`Cells::unpack`] convert between the two forms.

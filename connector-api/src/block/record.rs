@@ -1,7 +1,7 @@
 //! A sink record in either form.
 
 use super::{Cell, Cells, ValueRef};
-use crate::{Headers, Schema, SinkRecord};
+use crate::{Headers, Schema, SinkRecord, TimestampType};
 use std::{borrow::Cow, sync::Arc};
 
 /// The parts in which the packed records of one run differ.
@@ -50,6 +50,11 @@ impl<'a> RecordRef<'a> {
         self.head.original_topic()
     }
 
+    /// Whether a transform has changed the topic.
+    pub(crate) fn is_routed(self) -> bool {
+        self.head.original_topic.is_some()
+    }
+
     /// Partition.
     #[inline]
     pub fn partition(self) -> i32 {
@@ -73,6 +78,11 @@ impl<'a> RecordRef<'a> {
     #[inline]
     pub fn timestamp(self) -> i64 {
         self.packed.map_or(self.head.timestamp, |(row, _)| row.timestamp)
+    }
+
+    /// What the timestamp means.
+    pub(crate) fn timestamp_type(self) -> TimestampType {
+        self.head.timestamp_type
     }
 
     /// Schema of the key.

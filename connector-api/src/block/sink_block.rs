@@ -130,6 +130,13 @@ impl SinkBlock {
         with_runs.chain(plain(self.plain_after_runs()..self.plain.len()))
     }
 
+    /// The records as a list. This is faster than collecting [`Self::records`], whose length is not known.
+    pub fn to_refs(&self) -> Vec<RecordRef<'_>> {
+        let mut records = Vec::with_capacity(self.len());
+        self.records().for_each(|record| records.push(record));
+        records
+    }
+
     /// The records with trees of values. This is free unless some are packed.
     pub fn unpack(&self) -> Cow<'_, [SinkRecord]> {
         if self.rows.is_empty() {

@@ -2,6 +2,7 @@
 
 use crate::{
     Committed, Config, Diagnostic, DiagnosticKind, Ends, Projection, TaskState, TopicPartition,
+    batch_codec::SourceReader,
     inventory::{Inventory, RecordOrigin},
     verify::Written,
 };
@@ -33,6 +34,9 @@ crate::declare_extensions! {
 crate::declare_extensions! {
     /// [`SourceTask::reject_record`](crate::SourceTask::reject_record).
     pub RejectRecord = "reject_record" { index: usize, reason: String } -> bool;
+
+    /// Allows a source task to return its polls in a later [layout](crate::abi::batch) than 1.
+    pub BatchLayout = "batch_layout" { max_version: u32 } -> ();
 
     /// [`SinkTask::projection`](crate::SinkTask::projection).
     pub ReadProjection = "projection" {} -> Projection;
@@ -73,6 +77,14 @@ impl KindRules {
         let own = table.specs.iter();
         let own = own.map(|spec| Self { kind: spec.kind.clone(), ends: spec.ends, is_notable: spec.is_notable });
         own.chain(table.includes.iter().flat_map(|included| Self::of(included))).collect()
+    }
+}
+
+impl BatchLayout {
+    /// Offers a task the layouts that this release reads.
+    pub fn offer(send: impl FnOnce(&str, &[u8]) -> super::Response) {
+        // Each batch states its layout, so a task that lacks or fails this call simply keeps layout 1.
+        let _ = super::Extension::call(&Self { max_version: SourceReader::MAX_VERSION }, send);
     }
 }
 

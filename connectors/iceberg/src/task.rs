@@ -145,9 +145,7 @@ impl SinkTask for IcebergTask {
     }
 
     fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
-        let mut records = Vec::with_capacity(block.len());
-        records.extend(block.records());
-        self.put_all(&records)
+        self.put_all(&block.to_refs())
     }
 
     /// No tree is built for the changes of a history. The other modes keep keys and whole records, and so take trees.

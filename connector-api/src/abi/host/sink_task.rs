@@ -11,6 +11,7 @@ use crate::{
         json::{self, v7::TaskOptions},
         layout::{self, Buffer, Slice},
     },
+    block::SinkBlock,
     extension::Response,
 };
 use bytes::Bytes;
@@ -61,6 +62,15 @@ impl SinkTask for HostSinkTask {
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         self.put_batch(batch::write_sink(records)?)
+    }
+
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        self.put_batch(batch::write_sink_records(&block.to_refs())?)
+    }
+
+    /// Both forms have the same encoding, so this does not depend on the library.
+    fn reads_blocks(&self) -> bool {
+        true
     }
 
     fn put_encoded(&mut self, batch: Bytes) -> Result<()> {

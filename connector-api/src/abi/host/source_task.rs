@@ -8,11 +8,13 @@ use crate::{
     Config, ConnectorError, RecordMetadata, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
     SourceTaskContext, TransactionEnd,
     abi::{
-        batch, extension_call,
+        batch::{SourceReader, SourceWriter},
+        extension_call,
         json::{self, v7},
         layout::{self, Slice},
     },
-    extension::Response,
+    extension::{Response, calls::BatchLayout},
+    packed::PackedBatch,
 };
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
@@ -22,6 +24,8 @@ pub(super) struct HostSourceTask {
     table: &'static layout::SourceTaskV10,
     instance: Instance,
     is_movable: bool,
+    /// Created by the first poll that is decoded here. A host that only forwards polls leaves the layout to their reader.
+    reader: Option<SourceReader>,
     /// The failure of a call whose trait method cannot return one. It fails the next poll.
     failure: Option<ConnectorError>,
 }
@@ -29,7 +33,16 @@ pub(super) struct HostSourceTask {
 impl HostSourceTask {
     /// Wraps a task that the library created.
     pub(super) fn new(table: &'static layout::SourceTaskV10, instance: Instance) -> Self {
-        Self { table, instance, is_movable: false, failure: None }
+        Self { table, instance, is_movable: false, reader: None, failure: None }
+    }
+
+    fn poll_library(&mut self, max_wait: Duration) -> Result<Bytes> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        let poll = self.table.poll.ok_or_else(|| missing("poll"))?;
+        let max_wait = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
+        // SAFETY: the instance belongs to this table.
+        let response = unsafe { call(|out| poll(self.instance.0, max_wait, out)) }?;
+        Ok(response.into_bytes())
     }
 
     fn defer<T>(&mut self, call: &str, result: Result<T>) -> Option<T> {
@@ -51,16 +64,20 @@ impl SourceTask for HostSourceTask {
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
-        batch::read_source(self.poll_encoded(max_wait)?)
+        self.poll_packed(max_wait).map(PackedBatch::unpack)
     }
 
-    fn poll_encoded(&mut self, max_wait: Duration) -> Result<Bytes> {
-        self.failure.take().map_or(Ok(()), Err)?;
-        let poll = self.table.poll.ok_or_else(|| missing("poll"))?;
-        let max_wait = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
-        // SAFETY: the instance belongs to this table.
-        let response = unsafe { call(|out| poll(self.instance.0, max_wait, out)) }?;
-        Ok(response.into_bytes())
+    fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
+        if self.reader.is_none() {
+            BatchLayout::offer(|name, request| self.extension(name, request));
+        }
+
+        let polled = self.poll_library(max_wait);
+        self.reader.get_or_insert_default().read(polled?)
+    }
+
+    fn poll_encoded(&mut self, max_wait: Duration, _: &mut SourceWriter) -> Result<Bytes> {
+        self.poll_library(max_wait)
     }
 
     fn take_transaction_ends(&mut self) -> Vec<TransactionEnd> {

@@ -4,7 +4,6 @@ use super::task::{self, task};
 use crate::{
     ConnectorError, SinkTask,
     abi::{
-        batch,
         extension_call::receive,
         guard::guard,
         json::{self, v7::TaskOptions},
@@ -52,7 +51,7 @@ unsafe extern "C" fn put(handle: Handle, batch: *mut Buffer, out: *mut Buffer) -
             let batch = batch.as_mut().ok_or_else(|| ConnectorError::fatal("the batch is null"))?;
             (task::<Task>(handle)?, batch.take().into_bytes())
         };
-        task.put(&batch::read_sink(bytes)?)?;
+        task.put_encoded(bytes)?;
         Ok(Vec::new())
     };
     // SAFETY: `out` is the caller's output buffer.

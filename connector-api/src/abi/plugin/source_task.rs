@@ -1,6 +1,6 @@
 //! Table of source tasks. Each shim is called with what the table documents: that is its safety contract.
 
-use super::task::{self, task};
+use super::task::{self, Held, held, task};
 use crate::{
     Result, SourceOffset, SourcePartition, SourceTask,
     abi::{
@@ -45,7 +45,8 @@ const BASE: layout::SourceTask = layout::SourceTask {
 unsafe extern "C" fn poll(handle: Handle, max_wait_ms: u64, out: *mut Buffer) -> Status {
     let body = || {
         // SAFETY: this side created the handle.
-        Ok(unsafe { task::<Task>(handle)? }.poll_encoded(Duration::from_millis(max_wait_ms))?.into())
+        let Held { task, state } = unsafe { held::<Task>(handle)? };
+        Ok(task.poll_encoded(Duration::from_millis(max_wait_ms), state)?.into())
     };
     // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
@@ -123,6 +124,9 @@ unsafe extern "C" fn extension(
 ) -> Status {
     // SAFETY: this side created the handle, and the other arguments are passed on.
     unsafe {
-        receive(name, request, supported, out, |name, request| serve::source_task(task::<Task>(handle)?, name, request))
+        receive(name, request, supported, out, |name, request| {
+            let Held { task, state } = held::<Task>(handle)?;
+            serve::encoded_source_task(&mut **task, state, name, request)
+        })
     }
 }

@@ -5,6 +5,7 @@ use super::context::{SinkContext, SourceContext};
 use crate::{
     Config, ConnectorError, Result, SinkTask, SourceTask,
     abi::{
+        batch::SourceWriter,
         guard::guard,
         json,
         layout::{self, Buffer, Handle, Slice, Status},
@@ -18,6 +19,8 @@ pub(super) trait Task {
     type Raw;
     /// The context as the task sees it.
     type Context;
+    /// What the shims keep between its calls.
+    type State: Default;
 
     /// Takes ownership of a context, so that it is released on every path.
     ///
@@ -33,10 +36,11 @@ pub(super) trait Task {
 }
 
 macro_rules! task {
-    ($task:ident, $context:ident) => {
+    ($task:ident, $context:ident, $state:ty) => {
         impl Task for dyn $task {
             type Raw = layout::$context;
             type Context = $context;
+            type State = $state;
 
             unsafe fn take(raw: *const Self::Raw) -> Result<$context> {
                 // SAFETY: by contract.
@@ -58,23 +62,37 @@ macro_rules! task {
     };
 }
 
-task!(SourceTask, SourceContext);
-task!(SinkTask, SinkContext);
+task!(SourceTask, SourceContext, SourceWriter);
+task!(SinkTask, SinkContext, ());
+
+/// What a handle points to.
+pub(super) struct Held<T: Task + ?Sized> {
+    pub(super) task: Box<T>,
+    pub(super) state: T::State,
+}
 
 /// Converts a task to an opaque handle.
-pub(super) fn into_handle<T: ?Sized>(task: Box<T>) -> Handle {
-    Box::into_raw(Box::new(task)).cast()
+pub(super) fn into_handle<T: Task + ?Sized>(task: Box<T>) -> Handle {
+    Box::into_raw(Box::new(Held { task, state: T::State::default() })).cast()
+}
+
+/// The task that a handle refers to, with its state.
+///
+/// # Safety
+/// `handle` is null, or comes from [`into_handle`] with the same `T` and was not released. No other call on it is in
+/// progress.
+pub(super) unsafe fn held<'a, T: Task + ?Sized + 'a>(handle: Handle) -> Result<&'a mut Held<T>> {
+    // SAFETY: by contract.
+    unsafe { handle.cast::<Held<T>>().as_mut() }.ok_or_else(|| ConnectorError::fatal("the task's handle is null"))
 }
 
 /// The task that a handle refers to.
 ///
 /// # Safety
-/// `handle` is null, or comes from [`into_handle`] with the same `T` and was not released. No other call on it is in
-/// progress.
-pub(super) unsafe fn task<'a, T: ?Sized + 'a>(handle: Handle) -> Result<&'a mut T> {
+/// As for [`held`].
+pub(super) unsafe fn task<'a, T: Task + ?Sized + 'a>(handle: Handle) -> Result<&'a mut T> {
     // SAFETY: by contract.
-    let task = unsafe { handle.cast::<Box<T>>().as_mut() };
-    task.map(|task| &mut **task).ok_or_else(|| ConnectorError::fatal("the task's handle is null"))
+    Ok(&mut *unsafe { held::<T>(handle)? }.task)
 }
 
 pub(super) unsafe extern "C" fn start<T: Task + ?Sized>(
@@ -108,11 +126,11 @@ pub(super) unsafe extern "C" fn version<T: Task + ?Sized>(handle: Handle, out: *
     unsafe { guard(out, || Ok(task::<T>(handle)?.version().into_bytes())) }
 }
 
-pub(super) unsafe extern "C" fn release<T: ?Sized>(handle: Handle) {
+pub(super) unsafe extern "C" fn release<T: Task + ?Sized>(handle: Handle) {
     let body = || {
         if !handle.is_null() {
             // SAFETY: allocated by `into_handle` and released once, with no call in progress.
-            drop(unsafe { Box::from_raw(handle.cast::<Box<T>>()) });
+            drop(unsafe { Box::from_raw(handle.cast::<Held<T>>()) });
         }
         Ok(Vec::new())
     };

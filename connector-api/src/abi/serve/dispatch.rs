@@ -3,11 +3,12 @@
 use super::session::Session;
 use crate::{
     SinkConnector, SinkTask, SinkTaskContext, SourceConnector, SourceTask, SourceTaskContext,
+    batch_codec::SourceWriter,
     extension::{
         Extension, Response,
         calls::{
-            ExampleFile, Folders, HasOlderWorkers, InputFiles, ReadInventory, ReadProjection, RejectRecord,
-            SetDiagnostics, SetState, WithdrawDiagnostic, WrittenOffsets,
+            BatchLayout, ExampleFile, Folders, HasOlderWorkers, InputFiles, ReadInventory, ReadProjection,
+            RejectRecord, SetDiagnostics, SetState, WithdrawDiagnostic, WrittenOffsets,
         },
         respond,
         verify::Open,
@@ -58,6 +59,22 @@ pub fn source_task(task: &mut dyn SourceTask, name: &str, request: &[u8]) -> Res
     match name {
         RejectRecord::NAME => respond(request, |RejectRecord { index, reason }| Ok(task.reject_record(index, &reason))),
         _ => Ok(None),
+    }
+}
+
+/// Like [`source_task`], for a task whose polls `writer` encodes.
+pub fn encoded_source_task(
+    task: &mut dyn SourceTask,
+    writer: &mut SourceWriter,
+    name: &str,
+    request: &[u8],
+) -> Response {
+    match source_task(task, name, request)? {
+        None if name == BatchLayout::NAME => respond(request, |BatchLayout { max_version }| {
+            writer.set_max_version(max_version);
+            Ok(())
+        }),
+        response => Ok(response),
     }
 }
 

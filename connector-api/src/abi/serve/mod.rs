@@ -7,5 +7,5 @@ mod dispatch;
 mod scan;
 mod session;
 
-pub use dispatch::{sink, sink_context, sink_task, source, source_context, source_task};
+pub use dispatch::{encoded_source_task, sink, sink_context, sink_task, source, source_context, source_task};
 pub use session::Session;

@@ -4,6 +4,7 @@ mod arbitrary;
 mod batch;
 mod c_connector;
 mod header;
+mod packed;
 mod rejected;
 mod rust_connector;
 mod shims;

@@ -53,7 +53,8 @@ pub(super) fn ordinary(options: &SinkTaskOptions, records: &SinkBlock) -> (Optio
         return (records.records().next().map(|first| first.timestamp()), records.len() as u64);
     }
 
-    let records = records.unpack();
-    let ordinary = records.iter().filter(|record| !control::is_control(record));
-    (ordinary.clone().next().map(|first| first.timestamp), ordinary.count() as u64)
+    // A control record has no schema, and a packed record always has one. So none is unpacked here.
+    let ordinary =
+        records.records().filter(|record| record.value_schema().is_some() || !control::is_control(&record.unpack()));
+    (ordinary.clone().next().map(|first| first.timestamp()), ordinary.count() as u64)
 }

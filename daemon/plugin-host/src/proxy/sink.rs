@@ -10,6 +10,7 @@ use levada_connector_api::{
     Committed, Config, ConnectorError, Diagnostic, ErrorKind, OutputTopic, Progress, Result, SinkRecord, SinkTask,
     SinkTaskContext, TopicPartition,
     abi::{batch, json, serve},
+    block::{RecordRef, SinkBlock},
     extension::Response,
 };
 use serde_json::{Value as Json, json};
@@ -27,6 +28,23 @@ pub(super) struct SinkProxy {
 impl SinkProxy {
     pub(super) fn new(task: TaskObject) -> Self {
         Self { task, started: Json::Null, has_partial_batch: false }
+    }
+
+    fn put_records(&mut self, records: &[RecordRef<'_>]) -> Result<()> {
+        let (object, mut accepted_parts) = (self.task.get()?, 0);
+        let outcome = in_parts(records, MAX_DATA_BYTES, &mut |part| {
+            object.call("put", Json::Null, part)?;
+            accepted_parts += 1;
+            Ok(())
+        });
+        self.has_partial_batch |= outcome.is_err() && accepted_parts > 0;
+        match outcome {
+            // A retry would repeat the accepted parts; a restart continues from the committed offsets.
+            Err(error) if accepted_parts > 0 && error.kind == ErrorKind::Retriable => {
+                Err(ConnectorError::retries_used_up("put failed within a batch that was split for its size", error))
+            }
+            outcome => outcome,
+        }
     }
 
     fn interval(&self, name: &str) -> Option<Duration> {
@@ -54,20 +72,16 @@ impl SinkTask for SinkProxy {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        let (object, mut accepted_parts) = (self.task.get()?, 0);
-        let outcome = in_parts(records, MAX_DATA_BYTES, &mut |part| {
-            object.call("put", Json::Null, part)?;
-            accepted_parts += 1;
-            Ok(())
-        });
-        self.has_partial_batch |= outcome.is_err() && accepted_parts > 0;
-        match outcome {
-            // A retry would repeat the accepted parts; a restart continues from the committed offsets.
-            Err(error) if accepted_parts > 0 && error.kind == ErrorKind::Retriable => {
-                Err(ConnectorError::retries_used_up("put failed within a batch that was split for its size", error))
-            }
-            outcome => outcome,
-        }
+        self.put_records(&records.iter().map(RecordRef::from).collect::<Vec<_>>())
+    }
+
+    fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
+        self.put_records(&block.to_refs())
+    }
+
+    /// Both forms have the same encoding, so this does not depend on the plugin.
+    fn reads_blocks(&self) -> bool {
+        true
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
@@ -122,8 +136,8 @@ impl SinkTask for SinkProxy {
 }
 
 /// Encodes `records` and passes them to `put` in order, halving them until each part has at most `limit` bytes.
-fn in_parts(records: &[SinkRecord], limit: usize, put: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
-    let encoded = if records.is_empty() { Vec::new() } else { batch::write_sink(records)? };
+fn in_parts(records: &[RecordRef<'_>], limit: usize, put: &mut dyn FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    let encoded = if records.is_empty() { Vec::new() } else { batch::write_sink_records(records)? };
     if encoded.len() <= limit {
         return put(&encoded);
     }
@@ -131,9 +145,9 @@ fn in_parts(records: &[SinkRecord], limit: usize, put: &mut dyn FnMut(&[u8]) -> 
         return Err(ConnectorError::data(format!(
             "the record at offset {} of {}-{} has {} bytes, and a plugin process accepts at most {limit}; use another \
              plugin.placement, or move the connector's offset past the record",
-            record.offset,
+            record.offset(),
             record.original_topic(),
-            record.partition,
+            record.partition(),
             encoded.len()
         )));
     }
@@ -217,6 +231,7 @@ mod tests {
         let sized = |offset, bytes| record("t", 2, offset, Value::string("x".repeat(bytes)));
         let mut records: Vec<_> = (0..37).map(|offset| sized(offset, offset as usize * 20)).collect();
         records.push(sized(37, 1000));
+        let records: Vec<_> = records.iter().map(RecordRef::from).collect();
         let mut offsets = Vec::new();
         let outcome = in_parts(&records, 1000, &mut |part| {
             assert!(part.len() <= 1000);

@@ -8,8 +8,9 @@ use crate::{
 use levada_connector_api::{
     BackupStatus, Config, ConnectorError, Diagnostic, Progress, RecordMetadata, Result, SourceBatch, SourceOffset,
     SourcePartition, SourceTask, SourceTaskContext, TaskSignal, TransactionEnd,
-    abi::{batch, json, serve},
-    extension::Response,
+    abi::{batch::SourceReader, json, serve},
+    extension::{Response, calls::BatchLayout},
+    packed::PackedBatch,
 };
 use serde_json::{Value as Json, json};
 use std::{
@@ -23,6 +24,7 @@ const SIGNAL_CHECK_TIME: Duration = Duration::from_secs(1);
 pub(super) struct SourceProxy {
     task: TaskObject,
     version: String,
+    reader: SourceReader,
     /// Whether the task may be offered a record of its last poll back.
     rejects_records: bool,
     /// The transaction boundaries of the last poll.
@@ -31,7 +33,13 @@ pub(super) struct SourceProxy {
 
 impl SourceProxy {
     pub(super) fn new(task: TaskObject) -> Self {
-        Self { task, version: String::new(), rejects_records: false, transaction_ends: Vec::new() }
+        Self {
+            task,
+            version: String::new(),
+            reader: SourceReader::default(),
+            rejects_records: false,
+            transaction_ends: Vec::new(),
+        }
     }
 }
 
@@ -45,15 +53,21 @@ impl SourceTask for SourceProxy {
         let result = object.start(Arc::new(listener), Some(cancellation), params)?;
         result["version"].as_str().unwrap_or_default().clone_into(&mut self.version);
         self.rejects_records = result["rejects_records"] == true;
+
+        BatchLayout::offer(|name, request| self.extension(name, request));
         Ok(())
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
+        self.poll_packed(max_wait).map(PackedBatch::unpack)
+    }
+
+    fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
         let object = self.task.get()?;
         let is_last = object.cancellation.as_ref().is_some_and(|cancellation| cancellation.is_cancelled());
         let params = json!({ "max_wait_ms": millis(max_wait), "last": is_last });
         let Reply { result, data } = object.call("poll", params, &[])?;
-        let batch = batch::read_source(data)?;
+        let batch = self.reader.read(data)?;
         self.transaction_ends = payload::to_transaction_ends(result, batch.records.len())?;
         Ok(batch)
     }

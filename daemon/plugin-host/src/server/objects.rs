@@ -12,7 +12,8 @@ use levada_connector_api::{
     ConnectorContext, ConnectorError, ExactlyOnceSupport, PreviewLimits, Result, SinkConnector, SinkTask, SourceBatch,
     SourceConnector, SourceTask,
     abi::{
-        batch, json,
+        batch::{self, SourceWriter},
+        json,
         serve::{self, Session},
         stage::{RawStage, StageRequest},
     },
@@ -23,7 +24,7 @@ use std::sync::{Arc, atomic::Ordering};
 pub(super) enum Object {
     Source(Box<dyn SourceConnector>, Session),
     Sink(Box<dyn SinkConnector>, Session),
-    SourceTask(Box<dyn SourceTask>),
+    SourceTask(Box<dyn SourceTask>, SourceWriter),
     SinkTask(Box<dyn SinkTask>),
     Stage(Box<dyn RawStage>),
 }
@@ -46,7 +47,7 @@ impl Object {
     /// Serves `task`.
     pub(super) fn create_task(&self, request: &Message) -> Result<Self> {
         match self {
-            Self::Source(connector, _) => Ok(Self::SourceTask(connector.task())),
+            Self::Source(connector, _) => Ok(Self::SourceTask(connector.task(), SourceWriter::default())),
             Self::Sink(connector, _) => Ok(Self::SinkTask(connector.task())),
             _ => Err(unknown_method(request)),
         }
@@ -58,7 +59,7 @@ impl Object {
             return extension::receive(request, |name, message| match self {
                 Self::Source(connector, session) => serve::source(&**connector, session, name, message),
                 Self::Sink(connector, session) => serve::sink(&**connector, session, name, message),
-                Self::SourceTask(task) => serve::source_task(&mut **task, name, message),
+                Self::SourceTask(task, writer) => serve::encoded_source_task(&mut **task, writer, name, message),
                 Self::SinkTask(task) => serve::sink_task(&mut **task, name, message),
                 Self::Stage(_) => Ok(None),
             });
@@ -67,7 +68,7 @@ impl Object {
         match self {
             Self::Source(connector, _) => source(&mut **connector, link, request),
             Self::Sink(connector, _) => sink(&mut **connector, link, request),
-            Self::SourceTask(task) => source_task(&mut **task, link, request),
+            Self::SourceTask(task, writer) => source_task(&mut **task, writer, link, request),
             Self::SinkTask(task) => sink_task(&mut **task, link, request),
             Self::Stage(stage) if request.method == "apply" => {
                 Ok(Reply { result: Json::Null, data: stage.apply(&request.data)? })
@@ -131,7 +132,12 @@ fn sink(connector: &mut dyn SinkConnector, link: &Arc<Link>, request: &mut Messa
     }
 }
 
-fn source_task(task: &mut dyn SourceTask, link: &Arc<Link>, request: &mut Message) -> Result<Reply> {
+fn source_task(
+    task: &mut dyn SourceTask,
+    writer: &mut SourceWriter,
+    link: &Arc<Link>,
+    request: &mut Message,
+) -> Result<Reply> {
     match request.method.as_str() {
         "start" => {
             task.start(task_context(link, request)?, request.take("config")?)?;
@@ -139,7 +145,7 @@ fn source_task(task: &mut dyn SourceTask, link: &Arc<Link>, request: &mut Messag
             return Ok(json!({ "version": task.version(), "rejects_records": rejects_records }).into());
         }
         "poll" => {
-            let data = task.poll_encoded(request.take_millis("max_wait_ms")?)?;
+            let data = task.poll_encoded(request.take_millis("max_wait_ms")?, writer)?;
             let defines_transactions = link.defines_transactions.load(Ordering::Acquire);
             let ends = if defines_transactions { task.take_transaction_ends() } else { Vec::new() };
             return Ok(Reply { result: payload::of_transaction_ends(&ends), data });

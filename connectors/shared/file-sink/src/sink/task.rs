@@ -143,9 +143,7 @@ impl SinkTask for FilesTask {
     }
 
     fn put_block(&mut self, block: &SinkBlock) -> Result<()> {
-        let mut records = Vec::with_capacity(block.len());
-        block.records().for_each(|record| records.push(record));
-        self.running()?.put(&records)
+        self.running()?.put(&block.to_refs())
     }
 
     fn reads_blocks(&self) -> bool {
