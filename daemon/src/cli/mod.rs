@@ -29,6 +29,7 @@ mod pipelines;
 mod plugin_host;
 mod plugin_scan;
 mod plugins;
+mod pool;
 mod records;
 mod reload;
 mod remote;

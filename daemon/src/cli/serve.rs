@@ -57,6 +57,7 @@ pub(super) fn run_node(
         tracing::warn!("{warning}");
     }
     let threads = levada_env::thread::available_parallelism().map_or(2, usize::from);
+    super::pool::install(&env, &settings, threads);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("levada")

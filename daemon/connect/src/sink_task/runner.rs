@@ -290,6 +290,7 @@ impl Runner {
             self.spare = SinkBlock::default();
             self.task.release_thread();
             memory::release_memory();
+            levada_pool::broadcast_if_idle(memory::release_memory);
         }
     }
 

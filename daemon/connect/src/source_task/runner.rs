@@ -323,6 +323,7 @@ impl Runner {
             self.producer.release_idle_memory();
             self.sender.release_idle_memory();
             memory::release_memory();
+            levada_pool::broadcast_if_idle(memory::release_memory);
         }
     }
 

@@ -62,6 +62,9 @@ keys! {
     CHECKPOINT_INTERVAL_MS: Duration = "checkpoint.interval.ms", Kind::Integer(100, i64::MAX), default "300000";
     /// How long a checkpoint is kept, and with it the records that were deleted since. The last one is always kept.
     CHECKPOINT_RETENTION_MS: Duration = "checkpoint.retention.ms", Kind::Integer(0, i64::MAX), default "86400000";
+    /// Number of threads that compress, decode and encode large batches for all connectors. With 0, each task does that on
+    /// its own threads. By default, the number of cores that the process may use, or 0 with fewer than four.
+    POOL_THREADS: Option<i64> = "pool.threads", Kind::Integer(0, 1024);
     /// Timeout of a graceful shutdown, after which the process exits.
     SHUTDOWN_TIMEOUT_MS: Duration = "shutdown.timeout.ms", MILLIS, default "30000";
     /// Number of consecutive crashes after which the node starts with the connectors suspected of causing them kept in
