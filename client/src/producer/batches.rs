@@ -5,7 +5,7 @@
 //! background, so an owner that stops polling stops writing.
 //!
 //! - The batches of a partition reach the log in the order in which they were sent, without loss or duplicates, even
-//!   across retries. Sequence numbers are assigned at the send and kept ([`PartitionQueue`]).
+//!   across retries. Sequence numbers are assigned in that order, after the compression, and kept ([`PartitionQueue`]).
 //! - Every submission runs inside the owner's [`Gate`], which can be closed permanently. A batch may also have an owner
 //!   of its own, whose gate applies too ([`BatchProducer::send_owned`]).
 //! - `acks=all` always.
@@ -13,6 +13,7 @@
 
 use super::{
     Gate, ProducerOptions,
+    compression::{self, Codec, Compressed},
     partition::{self, Outcome, PartitionQueue},
     producer_id::ProducerId,
     stamp, submit,
@@ -24,8 +25,9 @@ use crate::{
 use bytes::Bytes;
 use levada_env::Instant;
 use levada_kafka_wire::{ErrorCode, records::RecordBatchBuilder};
+use levada_pool::Job;
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
@@ -80,6 +82,17 @@ pub(super) struct Partition {
     retry_at: Option<Instant>,
 }
 
+/// A sent batch that is not in its partition's queue yet. It has no sequence, so retries and new producer ids ignore it.
+struct Compressing {
+    job: Job<Compressed>,
+    slot: Slot,
+    tag: u64,
+    owner: Option<Arc<dyn Gate>>,
+    records: usize,
+    uncompressed_bytes: usize,
+    is_transparent: bool,
+}
+
 struct InFlight {
     /// The slot and the number of each batch in the request.
     batches: Vec<(usize, u64)>,
@@ -96,6 +109,8 @@ pub struct BatchProducer {
     /// `None` without `transactional.id`.
     pub(super) transaction: Option<Transaction>,
     partitions: Vec<Partition>,
+    /// In the order in which they were sent.
+    compressing: VecDeque<Compressing>,
     in_flight: Vec<InFlight>,
     in_flight_bytes: usize,
     /// Gates of batches that have owners of their own, by the batch's number.
@@ -106,7 +121,8 @@ pub struct BatchProducer {
     refreshes: Vec<(Arc<str>, BoxFuture<'static, Vec<Topic>>)>,
     completed: Vec<Completion>,
     next_batch: u64,
-    scratch: Vec<u8>,
+    /// Buffers that the next sends return. Each batch adds at most one.
+    spare: Vec<Vec<u8>>,
     pub(super) transparent_compression: Option<TransparentCompression>,
     /// The level of `options.compression`; `None` for its default.
     pub(super) compression_level: Option<i32>,
@@ -140,6 +156,7 @@ impl BatchProducer {
             id,
             transaction,
             partitions: Vec::new(),
+            compressing: VecDeque::new(),
             in_flight: Vec::new(),
             in_flight_bytes: 0,
             owners: HashMap::new(),
@@ -147,7 +164,7 @@ impl BatchProducer {
             refreshes: Vec::new(),
             completed: Vec::new(),
             next_batch: 0,
-            scratch: Vec::new(),
+            spare: Vec::new(),
             transparent_compression: None,
             compression_level: None,
             revoked: false,
@@ -179,40 +196,111 @@ impl BatchProducer {
 
     /// Like [`BatchProducer::send`], but each submission of this batch, including retries, must also pass `owner`. Once
     /// that gate is closed the batch fails with [`ClientError::Revoked`], and the producer continues.
+    #[expect(clippy::unnecessary_wraps, reason = "programs written against earlier releases expect it")]
     pub fn send_owned(
+        &mut self,
+        slot: Slot,
+        builder: RecordBatchBuilder,
+        tag: u64,
+        owner: Option<Arc<dyn Gate>>,
+    ) -> Result<Option<Vec<u8>>, ClientError> {
+        self.compress(slot, builder, tag, owner, true);
+        self.await_compression();
+        Ok(self.spare.pop())
+    }
+
+    /// Like [`Self::send`], for a batch that others will follow. If the process has a pool, the batch is compressed there,
+    /// and a later call submits it.
+    pub(super) fn send_ahead(&mut self, slot: Slot, builder: RecordBatchBuilder, tag: u64) -> Option<Vec<u8>> {
+        self.compress(slot, builder, tag, None, false);
+        self.submit_compressed(0);
+        self.spare.pop()
+    }
+
+    /// Blocks until all sent batches are compressed, and submits them as soon as possible.
+    pub(super) fn await_compression(&mut self) {
+        self.submit_compressed(self.compressing.len());
+    }
+
+    fn compress(
         &mut self,
         slot: Slot,
         mut builder: RecordBatchBuilder,
         tag: u64,
         owner: Option<Arc<dyn Gate>>,
-    ) -> Result<Option<Vec<u8>>, ClientError> {
-        let Some(partition) = self.partitions.get_mut(slot.0) else { return Ok(None) };
-        let records = builder.count().max(0) as usize;
-        let sequence = partition.queue.reserve(records);
-        builder.set_producer(self.id.id, self.id.epoch, stamp::wire_sequence(sequence));
-        builder.set_transactional(self.transaction.is_some());
+        is_awaited: bool,
+    ) {
+        let Some(partition) = self.partitions.get(slot.0) else { return };
         let is_transparent = self.transparent_compression.as_ref().is_some_and(|applies| applies(&partition.topic));
+        let codec = if is_transparent {
+            Codec::Transparent
+        } else {
+            Codec::Configured(self.options.compression, self.compression_level)
+        };
+
+        builder.set_transactional(self.transaction.is_some());
+        let records = builder.count().max(0) as usize;
         let uncompressed_bytes = builder.size();
-        let bytes = if is_transparent {
-            builder.finish_transparent(&mut self.scratch)
-        } else {
-            builder.finish_with(self.options.compression, self.compression_level, &mut self.scratch)
-        };
-        let bytes = bytes.map_err(|error| ClientError::CorruptRecords {
-            topic: partition.topic.to_string(),
-            partition: partition.index,
-            offset: -1,
-            cause: error.to_string(),
-        });
-        if let (Err(error), Some(transaction)) = (&bytes, &mut self.transaction) {
-            transaction.fail(error.clone());
+        let job = compression::start(builder, codec, is_awaited);
+
+        self.in_flight_bytes += uncompressed_bytes;
+        self.compressing.push_back(Compressing { job, slot, tag, owner, records, uncompressed_bytes, is_transparent });
+    }
+
+    /// Queues the leading batches that are compressed, and blocks for at least `min_batches`.
+    fn submit_compressed(&mut self, min_batches: usize) {
+        let mut count = 0;
+        while let Some(batch) = self.compressing.pop_front_if(|batch| count < min_batches || !batch.job.is_pending()) {
+            self.enqueue(batch);
+            count += 1;
         }
-        let bytes = bytes?;
-        let (bytes, spare) = if bytes.capacity() > bytes.len() + bytes.len() / 4 + MAX_UNUSED_BYTES {
-            (Bytes::copy_from_slice(&bytes), Some(bytes))
-        } else {
-            (Bytes::from(bytes), None)
+
+        if count > 0 && !self.is_holding {
+            self.submit_all();
+        }
+    }
+
+    /// Gives a batch its sequence, and adds it to its partition's queue.
+    fn enqueue(&mut self, compressing: Compressing) {
+        let Compressing { job, slot, tag, owner, records, uncompressed_bytes, is_transparent } = compressing;
+        let Compressed { batch, mut spare } = job.join();
+        self.in_flight_bytes -= uncompressed_bytes;
+
+        let Some(partition) = self.partitions.get_mut(slot.0) else { return };
+        let mut batch = match batch {
+            Ok(batch) => batch,
+            Err(error) => {
+                let error = ClientError::CorruptRecords {
+                    topic: partition.topic.to_string(),
+                    partition: partition.index,
+                    offset: -1,
+                    cause: error.to_string(),
+                };
+                if let Some(transaction) = &mut self.transaction {
+                    transaction.fail(error.clone());
+                }
+
+                let bytes = uncompressed_bytes;
+                self.completed.push(Completion { tag, slot, records, bytes, result: Err(error), buffer: None });
+                return;
+            }
         };
+
+        let sequence = partition.queue.reserve(records);
+        batch.set_producer(self.id.id, self.id.epoch, stamp::wire_sequence(sequence));
+        let buffer = batch.finish();
+
+        let bytes = if buffer.capacity() > buffer.len() + buffer.len() / 4 + MAX_UNUSED_BYTES {
+            let copy = Bytes::copy_from_slice(&buffer);
+            spare = std::cmp::max_by_key(spare, buffer, Vec::capacity);
+            copy
+        } else {
+            Bytes::from(buffer)
+        };
+        if spare.capacity() > 0 {
+            self.spare.push(spare);
+        }
+
         // The owner keeps state for each record in flight, so transparent compression must not raise their number.
         let counted_bytes = if is_transparent { uncompressed_bytes } else { bytes.len() };
         self.in_flight_bytes += counted_bytes;
@@ -230,10 +318,6 @@ impl BatchProducer {
             stale: false,
             first_sent: None,
         });
-        if !self.is_holding {
-            self.submit_all();
-        }
-        Ok(spare)
     }
 
     /// Holds back the next batches of a transaction, so that they can share a request. The coordinator adds all
@@ -308,11 +392,12 @@ impl BatchProducer {
     /// Whether the partition has nothing submitted or waiting.
     pub fn is_slot_idle(&self, slot: Slot) -> bool {
         self.partitions.get(slot.0).is_none_or(|partition| partition.queue.is_empty())
+            && self.compressing.iter().all(|batch| batch.slot != slot)
     }
 
     /// Frees batch buffers once the producer is idle.
     pub fn release_idle_memory(&mut self) {
-        self.scratch = Vec::new();
+        self.spare = Vec::new();
     }
 
     /// The former name of [`Self::release_idle_memory`].
@@ -336,6 +421,8 @@ impl BatchProducer {
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let runtime = self.runtime.clone();
         let _entered = runtime.enter();
+
+        self.submit_compressed(0);
         loop {
             let mut moved = self.poll_responses(context);
             moved |= self.poll_timers(context);
@@ -354,6 +441,9 @@ impl BatchProducer {
         if self.is_idle() && self.completed.is_empty() {
             return;
         }
+
+        // A job wakes nobody, so the wait below needs a batch in a queue.
+        self.submit_compressed(1);
         std::future::poll_fn(|context| self.poll(context)).await;
     }
 

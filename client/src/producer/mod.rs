@@ -3,6 +3,7 @@
 //! Both are driven by their owner. Nothing is sent in the background, so an owner that stops polling stops writing.
 
 mod batches;
+mod compression;
 mod gate;
 mod open_batches;
 mod options;

@@ -55,6 +55,15 @@ pub struct Delivery {
     pub result: Result<i64, ClientError>,
 }
 
+/// Why a batch takes no more records.
+#[derive(Clone, Copy)]
+enum Closing {
+    /// The next record does not fit.
+    Full,
+    /// Its records should not wait for others.
+    Early,
+}
+
 /// A producer of records, which collects them into batches. Its owner drives it: nothing is sent or retried between
 /// calls.
 pub struct Producer {
@@ -259,7 +268,7 @@ impl Producer {
         let value_len = record.value.map_or(0, <[u8]>::len);
         let open = state.places.get(partition).and_then(|place| place.open.as_ref());
         if open.is_some_and(|open| open.builder.size_with(key_len, value_len) > state.batch_bytes) {
-            self.submit(topic, partition)?;
+            self.submit(topic, partition, Closing::Full)?;
         }
         let timestamp = record.timestamp.unwrap_or_else(|| self.clock.wall_ms());
         let (first, linger) = (self.next, self.options.linger);
@@ -292,12 +301,15 @@ impl Producer {
         Ok(open.first)
     }
 
-    fn submit(&mut self, topic: usize, partition: usize) -> Result<(), ClientError> {
+    fn submit(&mut self, topic: usize, partition: usize, closing: Closing) -> Result<(), ClientError> {
         let closed = self.topics.get_mut(topic).and_then(|state| state.close(partition));
         let Some((slot, open)) = closed else { return Ok(()) };
         self.open_batches = self.open_batches.saturating_sub(1);
         self.open_bytes = self.open_bytes.saturating_sub(open.builder.size());
-        let buffer = self.batches.send(slot, open.builder, open.first)?;
+        let buffer = match closing {
+            Closing::Full => self.batches.send_ahead(slot, open.builder, open.first),
+            Closing::Early => self.batches.send(slot, open.builder, open.first)?,
+        };
         self.keep(buffer);
         if self.batches.is_revoked() { Err(ClientError::Revoked) } else { Ok(()) }
     }
@@ -324,7 +336,7 @@ impl Producer {
                 let is_wanted =
                     |place: &PartitionState| place.open.as_ref().is_some_and(|open| wanted(&self.batches, place, open));
                 if place.is_some_and(is_wanted) {
-                    self.submit(topic, partition)?;
+                    self.submit(topic, partition, Closing::Early)?;
                 }
             }
         }
@@ -340,12 +352,16 @@ impl Producer {
 
     /// Submits all open batches whose linger time has passed.
     pub fn submit_lingered(&mut self) -> Result<(), ClientError> {
-        self.submit_where(|_, _, open| open.is_due())
+        self.submit_where(|_, _, open| open.is_due())?;
+        self.batches.await_compression();
+        Ok(())
     }
 
     /// Submits all open batches.
     pub fn flush(&mut self) -> Result<(), ClientError> {
-        self.submit_where(|_, _, _| true)
+        self.submit_where(|_, _, _| true)?;
+        self.batches.await_compression();
+        Ok(())
     }
 
     /// Submits all open batches, and waits until every in-sync replica has acknowledged them. Returns the first

@@ -219,42 +219,54 @@ impl RecordBatchBuilder {
     }
 
     /// The finished batch, uncompressed, in the builder's buffer.
-    pub fn finish(mut self) -> Vec<u8> {
-        self.seal(Compression::None);
-        self.buffer
+    pub fn finish(self) -> Vec<u8> {
+        ClosedBatch { builder: self, codec: Compression::None }.finish()
     }
 
     /// Returns the finished batch, compressed into `scratch`. Afterwards `scratch` holds the builder's buffer, for
     /// reuse by the next batch. `level` is on the codec's own scale; `None` selects its default.
     pub fn finish_with(
-        mut self,
+        self,
         codec: Compression,
         level: Option<i32>,
         scratch: &mut Vec<u8>,
     ) -> Result<Vec<u8>, RecordError> {
+        self.close_with(codec, level, scratch).map(ClosedBatch::finish)
+    }
+
+    /// Like [`Self::finish_with`], but the header is not written yet.
+    pub fn close_with(
+        mut self,
+        codec: Compression,
+        level: Option<i32>,
+        scratch: &mut Vec<u8>,
+    ) -> Result<ClosedBatch, RecordError> {
         if codec != Compression::None {
             self.compress_into(scratch, codec, level)?;
             std::mem::swap(&mut self.buffer, scratch);
         }
-        self.seal(codec);
-        Ok(self.buffer)
+        Ok(ClosedBatch { builder: self, codec })
     }
 
     /// Like [`Self::finish_with`], with transparent compression. The batch stays uncompressed unless that saves an eighth
     /// of its size.
-    pub fn finish_transparent(mut self, scratch: &mut Vec<u8>) -> Result<Vec<u8>, RecordError> {
+    pub fn finish_transparent(self, scratch: &mut Vec<u8>) -> Result<Vec<u8>, RecordError> {
+        self.close_transparent(scratch).map(ClosedBatch::finish)
+    }
+
+    /// Like [`Self::finish_transparent`], but the header is not written yet.
+    pub fn close_transparent(mut self, scratch: &mut Vec<u8>) -> Result<ClosedBatch, RecordError> {
         let size = self.size();
         if !TRANSPARENT_SIZES.contains(&size) {
-            return Ok(self.finish());
+            return Ok(ClosedBatch { builder: self, codec: Compression::None });
         }
         self.compress_into(scratch, Compression::Zstd, Some(TRANSPARENT_LEVEL))?;
         if scratch.len() > size - size / 8 {
-            return Ok(self.finish());
+            return Ok(ClosedBatch { builder: self, codec: Compression::None });
         }
         std::mem::swap(&mut self.buffer, scratch);
         self.transparent = true;
-        self.seal(Compression::Zstd);
-        Ok(self.buffer)
+        Ok(ClosedBatch { builder: self, codec: Compression::Zstd })
     }
 
     /// Replaces the content of `out` with space for the header and the compressed records.
@@ -291,6 +303,26 @@ impl RecordBatchBuilder {
         put(&mut self.buffer, 0, header.to_bytes());
         let crc = crc32c::crc32c(self.buffer.get(ATTRIBUTES_OFFSET..).unwrap_or_default());
         put(&mut self.buffer, CRC_OFFSET, crc.to_be_bytes());
+    }
+}
+
+/// A batch whose records have their final form. Its producer and sequence can still be set.
+#[derive(Debug)]
+pub struct ClosedBatch {
+    builder: RecordBatchBuilder,
+    codec: Compression,
+}
+
+impl ClosedBatch {
+    /// As [`RecordBatchBuilder::set_producer`].
+    pub fn set_producer(&mut self, producer_id: i64, producer_epoch: i16, base_sequence: i32) {
+        self.builder.set_producer(producer_id, producer_epoch, base_sequence);
+    }
+
+    /// Writes the header, and returns the batch.
+    pub fn finish(mut self) -> Vec<u8> {
+        self.builder.seal(self.codec);
+        self.builder.buffer
     }
 }
 

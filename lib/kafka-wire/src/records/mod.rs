@@ -35,7 +35,7 @@ mod varint;
 mod walk;
 
 pub use batch::{Batch, BatchIter};
-pub use builder::RecordBatchBuilder;
+pub use builder::{ClosedBatch, RecordBatchBuilder};
 pub use compression::{Compression, compress, decompress};
 pub use error::RecordError;
 pub use header::{
