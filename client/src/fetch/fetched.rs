@@ -3,8 +3,9 @@
 use crate::{ClientError, TopicName};
 use levada_kafka_wire::{
     messages::fetch::{AbortedTransaction, PartitionData},
-    records::{Batch, BatchIter, RecordError, RecordRef, RecordStream, StreamedRecord, TimestampType},
+    records::{Batch, BatchHeader, BatchIter, RecordError, RecordRef, RecordStream, StreamedRecord, TimestampType},
 };
+use levada_pool::Job;
 use std::{
     collections::{HashSet, VecDeque},
     ops::Range,
@@ -17,6 +18,9 @@ const RECORD_LIMIT: usize = 256 * 1024 * 1024;
 
 /// The memory that a record needs besides its bytes.
 const RECORD_OVERHEAD: usize = 64;
+
+/// The batches whose decompression starts before their turn. Each has at most 2 MiB.
+const BATCHES_AHEAD: usize = 4;
 
 /// The remaining budget of a delivery.
 #[derive(Clone, Copy, Debug)]
@@ -40,11 +44,20 @@ impl Left {
     }
 }
 
+/// A batch that waits for its turn.
+struct Upcoming {
+    header: BatchHeader,
+    /// Checks and decompresses the batch. `None` if it is hidden from consumers.
+    records: Option<Job<Result<RecordStream, RecordError>>>,
+}
+
 /// Fetched and not yet delivered records of one partition.
 pub(crate) struct Fetched {
     pub(crate) topic: TopicName,
     pub(crate) partition: i32,
     batches: BatchIter,
+    /// Those between `current` and `batches`. An error waits for its turn too.
+    upcoming: VecDeque<Result<Upcoming, RecordError>>,
     current: Option<(RecordStream, TimestampType, i64)>,
     aborted: VecDeque<AbortedTransaction>,
     aborting: HashSet<i64>,
@@ -66,6 +79,7 @@ impl Fetched {
             topic,
             partition: data.partition_index,
             batches,
+            upcoming: VecDeque::new(),
             current: None,
             aborted: aborted.into(),
             aborting: HashSet::new(),
@@ -111,22 +125,45 @@ impl Fetched {
 
     /// Opens the next batch that has records for a consumer.
     fn next_batch(&mut self) -> Result<bool, ClientError> {
-        while let Some(batch) = self.batches.next() {
-            let batch = batch.map_err(|error| self.corrupt(&error))?;
-            let next = batch.header.next_offset();
-            if self.is_hidden(&batch) {
+        while let Some(upcoming) = self.next_upcoming() {
+            let Upcoming { header, records } = upcoming.map_err(|error| self.corrupt(&error))?;
+            let next = header.next_offset();
+            let Some(records) = records else {
                 self.position = self.position.max(next);
                 continue;
+            };
+
+            let records = records.join().map_err(|error| self.corrupt(&error))?;
+            if header.is_loss_marker() && next > self.position {
+                self.unrecoverable.push(header.base_offset.max(self.position)..next);
             }
-            batch.verify_crc().map_err(|error| self.corrupt(&error))?;
-            if batch.header.is_loss_marker() && next > self.position {
-                self.unrecoverable.push(batch.header.base_offset.max(self.position)..next);
-            }
-            let records = RecordStream::new(&batch, RECORD_LIMIT).map_err(|error| self.corrupt(&error))?;
-            self.current = Some((records, batch.header.timestamp_type(), next));
+            self.current = Some((records, header.timestamp_type(), next));
             return Ok(true);
         }
         Ok(false)
+    }
+
+    fn next_upcoming(&mut self) -> Option<Result<Upcoming, RecordError>> {
+        while self.upcoming.len() <= BATCHES_AHEAD
+            && let Some(batch) = self.batches.next()
+        {
+            let upcoming = batch.map(|batch| self.start(batch));
+            self.upcoming.push_back(upcoming);
+        }
+        self.upcoming.pop_front()
+    }
+
+    fn start(&mut self, batch: Batch) -> Upcoming {
+        let header = batch.header;
+        if self.is_hidden(&batch) {
+            return Upcoming { header, records: None };
+        }
+
+        let records = levada_pool::spawn(RecordStream::eager_bytes(&batch), move || {
+            batch.verify_crc()?;
+            RecordStream::new(&batch, RECORD_LIMIT)
+        });
+        Upcoming { header, records: Some(records) }
     }
 
     /// Whether consumers must skip the batch: true for control batches and batches of aborted transactions.
@@ -267,6 +304,20 @@ mod tests {
         let mut each = |_, record: StreamedRecord<'_>| sizes.push(record.parts.value.unwrap().len());
         fetched.deliver(&mut Left { records: usize::MAX, bytes: 1 }, &mut each).unwrap();
         assert_eq!((sizes, fetched.position), (vec![100_000_000], 1));
+    }
+
+    #[test]
+    fn later_batches_have_no_effect_before_their_turn() {
+        let mut bytes =
+            [batch(0, &["a"], None, false), batch(1, &["m"], Some(7), true), batch(2, &["b"], None, false)].concat();
+        *bytes.last_mut().unwrap() ^= 1;
+        let mut fetched = fetched(bytes, 0, Vec::new());
+
+        assert_eq!(take(&mut fetched, 1), [(0, "a".to_owned())]);
+        assert_eq!(fetched.position, 1);
+
+        let failed = fetched.deliver(&mut Left { records: 1, bytes: 1 }, &mut |_, _| ());
+        assert!(matches!(failed, Err(ClientError::CorruptRecords { offset: 2, .. })));
     }
 
     #[test]

@@ -16,12 +16,16 @@ const PIECE: usize = 128 << 10;
 /// The size up to which a zstd batch that declares its size is one piece.
 const WHOLE: usize = 2 << 20;
 
+/// The declared size of a zstd batch that is one piece.
+fn whole_size(input: &[u8]) -> Option<usize> {
+    let size = zstd::zstd_safe::get_frame_content_size(input).ok()??;
+    usize::try_from(size).ok().filter(|size| *size <= WHOLE)
+}
+
 /// Decompresses a small zstd batch in one call. A streaming decoder would write each byte into its window first, and then copy
 /// it. Any other batch, including a damaged one, is left to that decoder.
 fn whole_zstd(input: &[u8]) -> Option<Bytes> {
-    let size = zstd::zstd_safe::get_frame_content_size(input).ok()??;
-    let size = usize::try_from(size).ok().filter(|size| *size <= WHOLE)?;
-    let mut piece = Vec::with_capacity(size);
+    let mut piece = Vec::with_capacity(whole_size(input)?);
     zstd::zstd_safe::decompress(&mut piece, input).ok()?;
     Some(piece.into())
 }
@@ -87,6 +91,14 @@ impl RecordStream {
             codec => (Bytes::new(), Some(decoder(codec, batch.records.clone(), record_limit)?), record_limit),
         };
         Ok(Self { header: batch.header, piece, position: 0, rest, next: 0, record_limit })
+    }
+
+    /// The bytes that [`Self::new`] decompresses at once. It is 0 for a batch that is decompressed as it is read.
+    pub fn eager_bytes(batch: &Batch) -> usize {
+        match batch.header.compression() {
+            Ok(Compression::Zstd) => whole_size(&batch.records).unwrap_or(0),
+            _ => 0,
+        }
     }
 
     #[cfg(test)]
