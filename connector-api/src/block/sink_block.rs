@@ -2,7 +2,10 @@
 
 use super::{Cells, PackedRow, RecordRef, ValueRef};
 use crate::{Headers, Schema, SinkRecord, TimestampType, TopicPartition, Value};
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::{borrow::Cow, mem, ops::Range, sync::Arc};
+
+/// The most cleared [`Cells`] whose memory a block keeps.
+const MAX_SPARE_CELLS: usize = 16;
 
 /// Sink records in order.
 #[derive(Debug, Default)]
@@ -10,7 +13,10 @@ pub struct SinkBlock {
     plain: Vec<SinkRecord>,
     runs: Vec<Run>,
     rows: Vec<PackedRow>,
+    /// The cells that were [replaced](Self::continue_with), in order.
+    earlier_cells: Vec<Cells>,
     cells: Cells,
+    spare_cells: Vec<Cells>,
 }
 
 /// Consecutive packed records that share a template.
@@ -21,6 +27,8 @@ struct Run {
     /// What the records share. Its other parts are those of a [`PackedRow`].
     template: SinkRecord,
     rows: Range<usize>,
+    /// The index of its cells in `earlier_cells`. The current cells follow those.
+    cells: usize,
 }
 
 impl From<Vec<SinkRecord>> for SinkBlock {
@@ -53,6 +61,10 @@ impl SinkBlock {
         self.runs.clear();
         self.rows.clear();
         self.cells.clear();
+
+        self.spare_cells.append(&mut self.earlier_cells);
+        self.spare_cells.truncate(MAX_SPARE_CELLS);
+        self.spare_cells.iter_mut().for_each(Cells::clear);
     }
 
     /// Adds a plain record.
@@ -65,6 +77,16 @@ impl SinkBlock {
     #[inline]
     pub fn cells_mut(&mut self) -> &mut Cells {
         &mut self.cells
+    }
+
+    /// Empty cells for [`Self::continue_with`], with the memory of earlier ones if there are any.
+    pub fn spare_cells(&mut self) -> Cells {
+        self.spare_cells.pop().unwrap_or_default()
+    }
+
+    /// Makes the next packed records refer to `cells`, which may have been filled on another thread.
+    pub fn continue_with(&mut self, cells: Cells) {
+        self.earlier_cells.push(mem::replace(&mut self.cells, cells));
     }
 
     /// Adds a packed record. A key or value that is a struct has that struct's schema, and any other has none.
@@ -83,8 +105,9 @@ impl SinkBlock {
         let key_schema = schema_of(row.key);
         let value_schema = schema_of(row.value);
 
-        let is_continued = |Run { preceded_by, template, .. }: &&mut Run| {
+        let is_continued = |Run { preceded_by, template, cells, .. }: &&mut Run| {
             preceded_by.end == self.plain.len()
+                && *cells == self.earlier_cells.len()
                 && Arc::ptr_eq(&template.topic, &place.topic)
                 && (template.partition, template.timestamp_type) == (place.partition, timestamp_type)
                 && is_same(template.key_schema.as_ref(), key_schema)
@@ -109,7 +132,8 @@ impl SinkBlock {
                 original_topic: None,
             };
             let preceded_by = self.plain_after_runs()..self.plain.len();
-            self.runs.push(Run { preceded_by, template, rows: self.rows.len()..self.rows.len() + 1 });
+            let rows = self.rows.len()..self.rows.len() + 1;
+            self.runs.push(Run { preceded_by, template, rows, cells: self.earlier_cells.len() });
         }
         self.rows.push(row);
     }
@@ -125,7 +149,8 @@ impl SinkBlock {
 
         let with_runs = self.runs.iter().flat_map(move |run| {
             let rows = self.rows[run.rows.clone()].iter();
-            plain(run.preceded_by.clone()).chain(rows.map(|row| RecordRef::packed(&run.template, row, &self.cells)))
+            let cells = self.earlier_cells.get(run.cells).unwrap_or(&self.cells);
+            plain(run.preceded_by.clone()).chain(rows.map(move |row| RecordRef::packed(&run.template, row, cells)))
         });
         with_runs.chain(plain(self.plain_after_runs()..self.plain.len()))
     }

@@ -95,6 +95,10 @@ fn a_block_keeps_the_order_and_all_parts_of_mixed_records() {
 
     let mut block = SinkBlock::default();
     for record in records.clone() {
+        if record.offset % 7 == 0 {
+            let cells = block.spare_cells();
+            block.continue_with(cells);
+        }
         if record.offset % 11 == 0 {
             block.push(record);
             continue;

@@ -1,5 +1,6 @@
 //! Converts and transforms fetched records into sink records, and applies `errors.*` to failures.
 
+mod decode;
 mod headers;
 mod packed;
 mod staged;
@@ -10,12 +11,13 @@ use super::{
 };
 use crate::task::{CallGuard, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
 use bytes::Bytes;
+use decode::{Chunk, Decoder, Decoding};
 use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
 use levada_connector_api::{
     ConnectorError, Preset, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition, block::SinkBlock,
 };
-use levada_converters::{BatchReader, ConvertError, Converter, Picker, SchemaAndValue};
+use levada_converters::{BatchReader, ConvertError, Converter, SchemaAndValue};
 use levada_table_sync::format::is_announcement;
 use packed::Packer;
 use parking_lot::Mutex;
@@ -29,7 +31,7 @@ const RECORDS_PER_CALL: usize = 64;
 
 /// What the transforms and the started task need of a fetched record.
 pub(super) struct Needs {
-    projection: Projection,
+    projection: Arc<Projection>,
     /// Whether they all take packed records.
     is_packed: bool,
 }
@@ -40,7 +42,7 @@ impl Needs {
         let last = if spec.options.dead_letters.is_some() { Projection::ALL } else { task.projection() };
         let projection = spec.transforms.iter().rfold(last, |later, transform| transform.projection(&later));
 
-        Self { projection, is_packed: packed::is_supported(spec, task) }
+        Self { projection: Arc::new(projection), is_packed: packed::is_supported(spec, task) }
     }
 }
 
@@ -55,8 +57,8 @@ pub(super) enum Unconverted {
 /// The state for converting the fetched records of one partition.
 struct Readers<'a> {
     shared: &'a SharedTaskState,
-    keys: Option<Box<dyn BatchReader + 'a>>,
-    values: Option<Box<dyn BatchReader + 'a>>,
+    partition: &'a TopicPartition,
+    decoder: Decoder<'a>,
     headers: HeaderReader,
     /// Monitors the transforms of consecutive records. It is dropped before any step that may wait.
     call: Option<CallGuard<'a>>,
@@ -79,18 +81,48 @@ pub(super) fn convert(
     if staged::is_staged(spec) {
         return staged::convert(shared, spec, dead_letters, &fetched, out);
     }
-    let queued = spec.options.dead_letters.is_some();
-    let (keys, values) = (Arc::clone(&spec.key_converter), Arc::clone(&spec.value_converter));
+
+    let PartitionRecords { partition, records, .. } = fetched;
+    let decoding = Decoding::new(spec, &partition.topic, projection);
     let mut readers = Readers {
         shared,
-        keys: keys.batch_reader(&fetched.partition.topic, Picker::keys(projection)),
-        values: values.batch_reader(&fetched.partition.topic, Picker::values(projection)),
+        partition: &partition,
+        decoder: decoding.decoder(),
         headers: HeaderReader::default(),
         call: None,
     };
-    let mut packer = is_packed.then(|| Packer::new(&fetched.partition, projection));
+    if !is_packed || !decoding.reads_first(&records) {
+        let packer = is_packed.then(|| Packer::new(&partition, Vec::new()));
+        return convert_each(spec, dead_letters, records, &mut readers, packer, out);
+    }
 
-    for (index, record) in fetched.records.into_iter().enumerate() {
+    for job in decoding.start(records, out) {
+        readers.call = None;
+        let Chunk { records, decoded, cells } = job.join();
+        out.continue_with(cells);
+        readers.decoder = decoding.decoder();
+
+        let packer = Packer::new(&partition, decoded);
+        if !convert_each(spec, dead_letters, records, &mut readers, Some(packer), out)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// As [`convert`], one record after the other.
+fn convert_each(
+    spec: &mut SinkTaskSpec,
+    dead_letters: &SharedDeadLetters,
+    records: Vec<ConsumedRecord>,
+    readers: &mut Readers<'_>,
+    mut packer: Option<Packer<'_>>,
+    out: &mut SinkBlock,
+) -> Result<bool, Unconverted> {
+    let Readers { shared, partition, .. } = *readers;
+    let queued = spec.options.dead_letters.is_some();
+
+    for (index, record) in records.into_iter().enumerate() {
         if index.is_multiple_of(RECORDS_PER_CALL) {
             readers.call = None;
         }
@@ -103,22 +135,22 @@ pub(super) fn convert(
                 dead_letters.lock()
             });
             if let Some(queue) = &mut *locked {
-                queue.keep(&fetched.partition, original);
+                queue.keep(partition, original);
             }
         }
 
-        if packer.as_mut().is_some_and(|packer| packer.push(spec, &record, &mut readers, out)) {
+        if packer.as_mut().is_some_and(|packer| packer.push(spec, &record, readers, out)) {
             continue;
         }
 
         let position = Place {
-            partition: &fetched.partition,
+            partition,
             offset: record.offset,
             timestamp: record.timestamp,
             original: original.as_ref(),
             dead_letters,
         };
-        let converted = match sink_record(spec, &fetched.partition, record, &mut readers) {
+        let converted = match sink_record(spec, partition, record, readers) {
             None => return Ok(false),
             Some(Ok(converted)) => converted,
             Some(Err((stage, class, error))) => {
@@ -130,7 +162,7 @@ pub(super) fn convert(
         if spec.transforms.is_empty() {
             out.push(converted);
         } else {
-            match transform(spec, converted, &position, &mut readers)? {
+            match transform(spec, converted, &position, readers)? {
                 ControlFlow::Continue(converted) => out.extend(converted),
                 ControlFlow::Break(()) => return Ok(false),
             }
@@ -186,8 +218,8 @@ fn sink_record(
             }
             value_of(shared, spec, (stage, converter), (topic, headers, bytes))
         };
-    let key = read(readers.keys.as_deref_mut(), Stage::KeyConverter, &*spec.key_converter, bytes.0)?;
-    let value = read(readers.values.as_deref_mut(), Stage::ValueConverter, &*spec.value_converter, bytes.1)?;
+    let key = read(readers.decoder.keys.as_deref_mut(), Stage::KeyConverter, &*spec.key_converter, bytes.0)?;
+    let value = read(readers.decoder.values.as_deref_mut(), Stage::ValueConverter, &*spec.value_converter, bytes.1)?;
     Some(key.and_then(|key| with_headers(spec, partition, record, &mut readers.headers, key, value?)))
 }
 

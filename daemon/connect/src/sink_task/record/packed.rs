@@ -2,15 +2,16 @@
 //!
 //! Any record that cannot be packed takes the general path instead. So errors, retries and waits exist only there.
 
-use super::Readers;
+use super::{Readers, decode::Decoded};
 use crate::sink_task::SinkTaskSpec;
 use levada_bus::ConsumedRecord;
 use levada_connector_api::{
-    Projection, SinkTask, TopicPartition,
-    block::{Cell, Cells, PackedRow, SinkBlock},
+    SinkTask, TopicPartition,
+    block::{PackedRow, SinkBlock},
 };
+use std::vec;
 
-/// How many more records of a fetch may fail to be packed than have succeeded. Each may have been decoded in vain.
+/// How many more records of a chunk may fail to be packed than have succeeded. Each may have been decoded in vain.
 const TOLERATED_MISSES: isize = 8;
 
 /// Whether the started task and all its transforms take packed records.
@@ -18,20 +19,21 @@ pub(super) fn is_supported(spec: &mut SinkTaskSpec, task: &dyn SinkTask) -> bool
     task.reads_blocks() && spec.transforms.iter_mut().all(|transform| transform.as_packed().is_some())
 }
 
-/// Packs the fetched records of one partition.
+/// Packs the records of one chunk.
 pub(super) struct Packer<'a> {
     place: &'a TopicPartition,
-    reads_keys: bool,
+    /// What the chunk's job has decoded of the remaining records.
+    decoded: vec::IntoIter<Decoded>,
     /// Once this is used up, the other records are not tried.
     credit: isize,
 }
 
 impl<'a> Packer<'a> {
-    pub(super) fn new(place: &'a TopicPartition, projection: &Projection) -> Self {
-        Self { place, reads_keys: projection.has_key(), credit: TOLERATED_MISSES }
+    pub(super) fn new(place: &'a TopicPartition, decoded: Vec<Decoded>) -> Self {
+        Self { place, decoded: decoded.into_iter(), credit: TOLERATED_MISSES }
     }
 
-    /// Adds a record to the block. Returns false if it has to take the general path.
+    /// Adds the chunk's next record to the block. Returns false if it has to take the general path.
     pub(super) fn push(
         &mut self,
         spec: &mut SinkTaskSpec,
@@ -49,15 +51,14 @@ impl<'a> Packer<'a> {
     }
 
     fn pack(
-        &self,
+        &mut self,
         spec: &mut SinkTaskSpec,
         record: &ConsumedRecord,
         readers: &mut Readers<'_>,
         block: &mut SinkBlock,
     ) -> Option<()> {
         let cells = block.cells_mut();
-        let value = readers.values.as_mut()?.read_cells(&record.headers, record.value.as_ref()?, cells)?;
-        let key = self.key(spec, record, readers, cells)?;
+        let Decoded { key, value } = self.decoded.next().or_else(|| readers.decoder.decode(record, cells))?;
         let headers = readers.headers.read(&*spec.header_converter, &self.place.topic, &record.headers).ok()?;
 
         let mut row = PackedRow { offset: record.offset, timestamp: record.timestamp, key, value };
@@ -67,32 +68,5 @@ impl<'a> Packer<'a> {
 
         block.push_row(self.place, record.timestamp_type, headers, row);
         Some(())
-    }
-
-    /// `None` unless the key is a struct of cells, or null, or valid and not read.
-    fn key(
-        &self,
-        spec: &SinkTaskSpec,
-        record: &ConsumedRecord,
-        readers: &mut Readers<'_>,
-        cells: &mut Cells,
-    ) -> Option<Cell> {
-        let mut tree = None;
-        if let Some((reader, bytes)) = readers.keys.as_mut().zip(record.key.as_ref()) {
-            if let Some(cell) = reader.read_cells(&record.headers, bytes, cells) {
-                return Some(cell);
-            }
-            tree = reader.read(&record.headers, bytes);
-        }
-
-        let converter = &spec.key_converter;
-        let key = match tree {
-            Some(key) => key,
-            None if record.key.is_some() && converter.may_wait() => return None,
-            None => converter.to_connect_with(&self.place.topic, &record.headers, record.key.clone()).ok()?,
-        };
-
-        let is_absent = key.value.is_null() && key.schema.is_none();
-        (is_absent || !self.reads_keys).then(Cell::default)
     }
 }
