@@ -7,6 +7,7 @@ use super::{
     capture::Capture,
     changes::Change,
     division::Division,
+    lines,
     now::WallTime,
     output::Notice,
     oversized,
@@ -216,13 +217,14 @@ impl MirrorReads {
         &mut self,
         capture: &mut Capture,
         parts: &mut Parts,
-        block: &Block<Part, Bytes>,
+        block: Block<Part, Bytes>,
         time: WallTime,
     ) -> Result<()> {
         let plan = &block.part.plan;
         let (oid, table) = (plan.source.info.oid, &plan.source.table);
-        for line in &block.rows {
-            match table.decode_line(line, &mut capture.output.batch.rows) {
+        let count = block.rows.len();
+        for (line, row) in lines::decode(plan, None, block.rows) {
+            match row {
                 Ok(row) => {
                     let start = capture.output.batch.records.len();
                     capture.output.push_read(table, row, &plan.moment, line.len());
@@ -236,7 +238,7 @@ impl MirrorReads {
             }
         }
         let Some(read) = self.by_oid.get_mut(&oid) else { return Ok(()) };
-        read.progress.rows.fetch_add(block.rows.len() as u64, Ordering::Relaxed);
+        read.progress.rows.fetch_add(count as u64, Ordering::Relaxed);
         let (Some(bytes), Capture { planner, output, .. }) = (block.end, &mut *capture) else { return Ok(()) };
         if !read.division.finish(&block.part, bytes) {
             planner.copies.advance_read(&read.before, &plan.point, read.division.progress());

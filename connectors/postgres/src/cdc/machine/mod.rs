@@ -43,6 +43,7 @@ mod incomplete;
 mod joins;
 mod later_values;
 mod ledger;
+mod lines;
 mod loads;
 mod members;
 mod mirror;

@@ -494,7 +494,7 @@ impl Reads {
 
         capture.output.emitter.set_time(now.wall.0);
         let emitted = match purpose {
-            Purpose::Copy(_) => self.mirrored.emit(capture, &mut self.scheduler.parts, &block, now.wall),
+            Purpose::Copy(_) => self.mirrored.emit(capture, &mut self.scheduler.parts, block, now.wall),
             Purpose::Load(_) => self.loads.emit(capture, &mut self.scheduler.parts, block),
             _ => {
                 self.chunks.emit(capture, block.part, block.rows, now.wall.micros())?;

@@ -3,6 +3,7 @@
 use super::{
     capture::Capture,
     division::Division,
+    lines,
     output::Output,
     part::{Part, PartPlan, Parts, Selection},
     ranges::{Heap, TablePlan},
@@ -16,7 +17,10 @@ use crate::{
 use levada_connector_api::{Bytes, Schema};
 use levada_connector_debezium::progress::TableProgress;
 use levada_table_sync::source::reader::{PartId, StreamedKeys};
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+};
 
 /// The stream waits while a part of a load is sent, so such a part is this many times smaller than a mirror's.
 const PART_DIVISOR: usize = 2;
@@ -45,7 +49,7 @@ pub(super) struct TableLoad {
     pub template: Option<(Arc<PartPlan>, Vec<Heap>)>,
     pub progress: TableProgress,
     /// The row schema of a part, and the plan that replaces it since a column has needed text.
-    textual: Option<(Arc<Schema>, Table)>,
+    textual: Option<(Arc<Schema>, Arc<Table>)>,
 }
 
 impl TableLoad {
@@ -116,7 +120,7 @@ impl TableLoad {
     pub(super) fn emit(
         &mut self,
         output: &mut Output,
-        plan: &PartPlan,
+        plan: &Arc<PartPlan>,
         mut lines: Vec<Bytes>,
         streamed_keys: &StreamedKeys,
     ) -> Result<()> {
@@ -137,27 +141,37 @@ impl TableLoad {
         }
 
         let start = output.batch.records.len();
-        let emitted = lines.iter().try_for_each(|line| self.emit_line(output, plan, line));
+        let emitted = self.emit_lines(output, plan, lines);
         if emitted.is_err() {
             output.batch.records.truncate(start);
         }
         emitted
     }
 
-    fn emit_line(&mut self, output: &mut Output, plan: &PartPlan, line: &Bytes) -> Result<()> {
-        loop {
-            let table = self.textual.as_ref().map_or(&plan.source.table, |(_, textual)| textual);
-            let error = match table.decode_line(line, &mut output.batch.rows) {
-                Ok(row) => {
-                    output.push_read(table, row, &plan.moment, line.len());
-                    return Ok(());
-                }
-                Err(error) => error,
-            };
+    fn emit_lines(&mut self, output: &mut Output, plan: &Arc<PartPlan>, mut lines: Vec<Bytes>) -> Result<()> {
+        output.batch.records.reserve(lines.len());
 
-            let Some(textual) = with_text_for(table, &error) else { return output.bad_row(&error) };
-            self.textual = Some((Arc::clone(&plan.source.table.value_schema), textual));
+        while !lines.is_empty() {
+            let textual = self.textual.as_ref().map(|(_, textual)| Arc::clone(textual));
+            let table = textual.as_deref().unwrap_or(&plan.source.table);
+            let mut decoded = lines::decode(plan, textual.as_ref(), mem::take(&mut lines));
+
+            for (line, row) in decoded.by_ref() {
+                match row {
+                    Ok(row) => output.push_read(table, row, &plan.moment, line.len()),
+                    Err(error) if let Some(changed) = with_text_for(table, &error) => {
+                        self.textual = Some((Arc::clone(&plan.source.table.value_schema), Arc::new(changed)));
+                        lines.push(line);
+                        break;
+                    }
+                    Err(error) => output.bad_row(&error)?,
+                }
+            }
+
+            // If a column has become text, the later rows have the wrong schema, and are decoded again.
+            lines.extend(decoded.map(|(line, _)| line));
         }
+        Ok(())
     }
 
     /// Takes a part of these `bytes` whose rows were all sent.

@@ -12,6 +12,8 @@ use levada_connector_api::Bytes;
 
 /// Bytes of rows after which a part that follows the key ends, however few the rows are.
 const CHUNK_BYTES: usize = 16 << 20;
+/// A batch of lines is decoded on the pool, so it grows with the pool's threads, up to this factor.
+const MAX_BATCH_FACTOR: usize = 8;
 /// A row that a policy hides would be deleted from the targets, so such a read has to fail.
 pub(super) const NO_ROW_SECURITY: &str = "SET LOCAL row_security = off";
 
@@ -50,10 +52,12 @@ pub(crate) async fn read_part(
             (vec![repair_statement(info, table, &key, keys).map_err(|error| Error::Data(error.to_string()))?], true)
         }
     };
+
+    let batch_bytes = BATCH_BYTES * levada_pool::threads().clamp(1, MAX_BATCH_FACTOR);
     let (mut lines, mut bytes) = (Vec::new(), 0);
     for statement in statements {
         let take = async |line: Bytes| {
-            if !is_one_batch && (lines.len() >= batch_rows || bytes + lines.len() * ROW_OVERHEAD >= BATCH_BYTES) {
+            if !is_one_batch && (lines.len() >= batch_rows || bytes + lines.len() * ROW_OVERHEAD >= batch_bytes) {
                 let next = Vec::with_capacity(lines.len());
                 send(std::mem::replace(&mut lines, next)).await?;
                 bytes = 0;
