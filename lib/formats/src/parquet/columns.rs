@@ -9,7 +9,13 @@ use super::{
 };
 use crate::{FormatError, Result};
 use levada_connector_api::{Field, Schema, block::ValueRef};
-use parquet::{column::writer::ColumnWriter, errors::ParquetError, file::writer::SerializedFileWriter};
+use levada_pool::Job;
+use parquet::{
+    column::writer::ColumnWriter,
+    errors::ParquetError,
+    file::{properties::WriterPropertiesPtr, writer::SerializedFileWriter},
+    schema::types::ColumnDescPtr,
+};
 use std::{iter::Zip, mem, slice, sync::Arc};
 
 /// The memory of a column with one value: the column itself, and its smallest allocations.
@@ -287,7 +293,10 @@ impl Columns {
 
             let bytes_per_row =
                 column.open.values.as_bytes().map_or(0, ByteValues::bytes) / column.open.definitions.len().max(1);
-            let mut early = column.early.take().unwrap_or_else(|| column.chunk(file, index));
+            let mut early = column
+                .early
+                .take()
+                .unwrap_or_else(|| column.chunk(file.schema_descr().column(index), file.properties()));
             column.drain_into(&mut early.writer)?;
             column.early = Some(early);
 
@@ -300,13 +309,20 @@ impl Columns {
 
     /// Writes the records as a row group, and starts the next one.
     pub(super) fn write(&mut self, file: &mut SerializedFileWriter<Vec<u8>>) -> Result<(), ParquetError> {
-        let mut chunks = Vec::with_capacity(self.all.len());
+        let mut jobs = Vec::with_capacity(self.all.len());
         for (index, column) in self.all.iter_mut().enumerate() {
-            let mut chunk = column.early.take().unwrap_or_else(|| column.chunk(file, index));
-            column.drain_into(&mut chunk.writer)?;
-            column.records = 0;
-            chunks.push(chunk.finish()?);
+            let mut column = mem::replace(column, Column::new(column.leaf, Segment::new(column.leaf)));
+            let descriptor = file.schema_descr().column(index);
+            let properties = Arc::clone(file.properties());
+
+            jobs.push(levada_pool::spawn(column.segments().map(Segment::memory).sum(), move || {
+                let mut chunk = column.early.take().unwrap_or_else(|| column.chunk(descriptor, &properties));
+                column.drain_into(&mut chunk.writer)?;
+                chunk.finish()
+            }));
         }
+        let chunks = jobs.into_iter().map(Job::join).collect::<Result<Vec<_>, ParquetError>>()?;
+
         let mut group = file.next_row_group()?;
         for (pages, closed) in chunks {
             group.append_column(&pages, closed)?;
@@ -330,12 +346,12 @@ impl Column {
     }
 
     /// Starts the column's chunk of a row group, with a dictionary unless the buffered values rarely repeat.
-    fn chunk(&self, file: &SerializedFileWriter<Vec<u8>>, index: usize) -> Box<EarlyChunk> {
-        let mut properties = Arc::clone(file.properties());
+    fn chunk(&self, descriptor: ColumnDescPtr, properties: &WriterPropertiesPtr) -> Box<EarlyChunk> {
+        let mut properties = Arc::clone(properties);
         if self.is_distinct() {
             properties = Arc::new((*properties).clone().into_builder().set_dictionary_enabled(false).build());
         }
-        Box::new(EarlyChunk::new(file.schema_descr().column(index), properties))
+        Box::new(EarlyChunk::new(descriptor, properties))
     }
 
     fn is_distinct(&self) -> bool {
