@@ -119,14 +119,14 @@ fn avro_blocks(input: &[u8]) {
         let Some(bytes) = rest.split_off(..usize::from(*length)).map(Bytes::copy_from_slice) else { return };
         let expected = schema.read(bytes.clone()).ok();
 
-        let tree = decoder.decode(bytes.clone(), &mut tree_picker, &mut Trees);
-        let unpacked = decoder.decode(bytes.clone(), &mut cell_picker, &mut cells).map(|cell| cells.unpack(cell));
+        let tree = decoder.decode(&bytes, 0, &mut tree_picker, &mut Trees);
+        let unpacked = decoder.decode(&bytes, 0, &mut cell_picker, &mut cells).map(|cell| cells.unpack(cell));
         for found in [tree, unpacked].iter().filter(|found| found.is_some()) {
             // NaN does not equal itself.
             assert!(*found == expected || format!("{found:?}") == format!("{expected:?}"));
         }
         for skipper in &mut skippers {
-            assert!(decoder.decode(bytes.clone(), skipper, &mut Trees).is_none() || expected.is_some());
+            assert!(decoder.decode(&bytes, 0, skipper, &mut Trees).is_none() || expected.is_some());
         }
     }
 }

@@ -132,15 +132,21 @@ impl ReadValue for AvroReader {
         let value = if self.schema.is_bytes() {
             Value::Bytes(bytes)
         } else {
-            self.decoder.decode(bytes, picker, &mut Trees)?
+            self.decoder.decode(&bytes, 0, picker, &mut Trees)?
         };
         Some(SchemaAndValue { schema: picker.reads_any().then(|| self.schema.connect()).flatten(), value })
     }
 
-    fn pick_cells(&self, bytes: Bytes, picker: &mut Picker<'_, Cell>, cells: &mut Cells) -> Option<Cell> {
+    fn pick_cells(
+        &self,
+        bytes: &Bytes,
+        start: usize,
+        picker: &mut Picker<'_, Cell>,
+        cells: &mut Cells,
+    ) -> Option<Cell> {
         if !self.decoder.is_record() {
             return None;
         }
-        self.decoder.decode(bytes, picker, cells)
+        self.decoder.decode(bytes, start, picker, cells)
     }
 }

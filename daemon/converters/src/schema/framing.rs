@@ -4,6 +4,7 @@ use super::registry::Known;
 use crate::{ConvertError, detect::looks_like};
 use bytes::{Buf, Bytes};
 use levada_connector_api::RawHeader;
+use std::borrow::Cow;
 
 /// First byte of an id.
 const NUMBER: u8 = 0;
@@ -58,34 +59,36 @@ pub fn has_schema_id(is_key: bool, headers: &[RawHeader], bytes: &[u8]) -> bool 
 }
 
 /// Splits a record into its schema id and the value's bytes.
-pub(super) fn split(is_key: bool, headers: &[RawHeader], mut bytes: Bytes) -> Result<(Id, Bytes), ConvertError> {
-    let name = if is_key { KEY_HEADER } else { VALUE_HEADER };
-    let header = headers.iter().rev().find(|header| header.key.as_str() == name).and_then(|it| it.value.clone());
-    if let Some((id, rest)) = header.and_then(read) {
-        // The indexes of a Protobuf message follow the GUID.
-        let body = if rest.is_empty() { bytes } else { [&rest[..], &bytes[..]].concat().into() };
-        return Ok((id, body));
-    }
-    if let Some(&[NUMBER, id @ ..]) = bytes.first_chunk::<5>() {
-        bytes.advance(5);
-        return Ok((Id::Number(i32::from_be_bytes(id)), bytes));
-    }
-    read(bytes.clone()).ok_or_else(|| {
+pub(super) fn split(is_key: bool, headers: &[RawHeader], bytes: Bytes) -> Result<(Id, Bytes), ConvertError> {
+    let (id, buffer, start) = locate(is_key, headers, &bytes).ok_or_else(|| {
         let looks = looks_like(&bytes);
         ConvertError::new(format!("unknown magic byte: the record names no schema; its bytes look like {looks}"))
-    })
+    })?;
+
+    let mut body = if let Cow::Owned(joined) = buffer { joined } else { bytes };
+    body.advance(start);
+    Ok((id, body))
 }
 
-fn read(bytes: Bytes) -> Option<(Id, Bytes)> {
-    match *bytes.first()? {
-        NUMBER => {
-            let id: [u8; 4] = bytes.get(1..5)?.try_into().ok()?;
-            Some((Id::Number(i32::from_be_bytes(id)), bytes.slice(5..)))
-        }
-        GUID => {
-            let guid: [u8; 16] = bytes.get(1..17)?.try_into().ok()?;
-            Some((Id::Guid(guid), bytes.slice(17..)))
-        }
+/// A record's schema id, the buffer that has its value, and the start of the value in it.
+#[inline]
+pub(super) fn locate<'a>(is_key: bool, headers: &[RawHeader], bytes: &'a Bytes) -> Option<(Id, Cow<'a, Bytes>, usize)> {
+    let name = if is_key { KEY_HEADER } else { VALUE_HEADER };
+    let header = headers.iter().rev().find(|header| header.key.as_str() == name).and_then(|it| it.value.as_deref());
+
+    match header.and_then(read) {
+        Some((id, [])) => Some((id, Cow::Borrowed(bytes), 0)),
+        // The indexes of a Protobuf message follow the GUID.
+        Some((id, indexes)) => Some((id, Cow::Owned([indexes, &bytes[..]].concat().into()), 0)),
+        None => read(bytes).map(|(id, body)| (id, Cow::Borrowed(bytes), bytes.len() - body.len())),
+    }
+}
+
+#[inline]
+fn read(bytes: &[u8]) -> Option<(Id, &[u8])> {
+    match bytes {
+        [NUMBER, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (Id::Number(i32::from_be_bytes(*id)), rest)),
+        [GUID, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (Id::Guid(*guid), rest)),
         _ => None,
     }
 }

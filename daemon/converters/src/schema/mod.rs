@@ -103,8 +103,8 @@ pub(crate) trait ReadValue: Send + Sync {
         self.read(bytes).ok()
     }
 
-    /// As [`BatchReader::read_cells`].
-    fn pick_cells(&self, _bytes: Bytes, _: &mut Picker<'_, Cell>, _: &mut Cells) -> Option<Cell> {
+    /// As [`BatchReader::read_cells`], for the value that begins at `start`.
+    fn pick_cells(&self, _bytes: &Bytes, _start: usize, _: &mut Picker<'_, Cell>, _: &mut Cells) -> Option<Cell> {
         None
     }
 }
@@ -125,28 +125,26 @@ struct KnownReaders<'a> {
 }
 
 impl KnownReaders<'_> {
-    /// The reader, and the bytes that follow the schema id.
     #[inline]
-    fn find(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<(&dyn ReadValue, Bytes)> {
-        let (id, body) = framing::split(self.is_key, headers, bytes.clone()).ok()?;
+    fn find(&mut self, id: Id) -> Option<&dyn ReadValue> {
         if self.last.as_ref().is_none_or(|(known, _)| *known != id) {
             self.last = Some((id.clone(), self.cache.get(&id, self.topic)?));
         }
 
         let (_, reader) = self.last.as_ref()?;
-        Some((reader.as_ref().as_ref(), body))
+        Some(reader.as_ref().as_ref())
     }
 }
 
 impl BatchReader for CachedReader<'_> {
     fn read(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<SchemaAndValue> {
-        let (reader, body) = self.readers.find(headers, bytes)?;
-        reader.pick(body, &mut self.picker)
+        let (id, body) = framing::split(self.readers.is_key, headers, bytes.clone()).ok()?;
+        self.readers.find(id)?.pick(body, &mut self.picker)
     }
 
     fn read_cells(&mut self, headers: &[RawHeader], bytes: &Bytes, cells: &mut Cells) -> Option<Cell> {
-        let (reader, body) = self.readers.find(headers, bytes)?;
-        reader.pick_cells(body, &mut self.cell_picker, cells)
+        let (id, buffer, start) = framing::locate(self.readers.is_key, headers, bytes)?;
+        self.readers.find(id)?.pick_cells(&buffer, start, &mut self.cell_picker, cells)
     }
 }
 

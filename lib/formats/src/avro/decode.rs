@@ -11,12 +11,14 @@ use std::ops::Range;
 const FREE_VALUES: usize = 16_384;
 const VALUES_PER_BYTE: usize = 32;
 
-/// A read position in a byte buffer.
-#[derive(Debug, Default)]
-pub(super) struct Cursor {
-    bytes: Bytes,
+/// A read position in one record.
+#[derive(Debug)]
+pub(super) struct Cursor<'a> {
+    /// The owner of `bytes`. It is borrowed, because the threads that decode one batch would contend for its reference count.
+    source: &'a Bytes,
+    bytes: &'a [u8],
     at: usize,
-    /// Where the current record starts, and its values so far.
+    /// Where the record starts, and its values so far.
     start: usize,
     values: usize,
 }
@@ -31,16 +33,11 @@ fn bad_index(count: usize, of: &str) -> FormatError {
     FormatError::file(format!("the Avro data is damaged: an index is out of range for its {of} of {count}"))
 }
 
-impl Cursor {
-    /// Starts at the first byte.
+impl<'a> Cursor<'a> {
+    /// Reads the record that begins at `start`.
     #[inline]
-    pub(super) fn new(bytes: Bytes) -> Self {
-        Self { bytes, ..Self::default() }
-    }
-
-    /// Starts to count the values of the next record.
-    pub(super) fn start_record(&mut self) {
-        (self.start, self.values) = (self.at, 0);
+    pub(super) fn new(source: &'a Bytes, start: usize) -> Self {
+        Self { source, bytes: source, at: start, start, values: 0 }
     }
 
     /// Counts values that were decoded.
@@ -172,7 +169,7 @@ impl Cursor {
     #[inline]
     pub(super) fn take(&mut self, length: usize) -> Result<Bytes> {
         let end = self.at.checked_add(length).filter(|end| *end <= self.bytes.len()).ok_or_else(cut)?;
-        let bytes = self.bytes.slice(self.at..end);
+        let bytes = self.source.slice(self.at..end);
         self.at = end;
         Ok(bytes)
     }
@@ -196,7 +193,7 @@ impl Cursor {
     pub(super) fn span(&mut self) -> Option<(&Bytes, Range<usize>)> {
         let length = usize::try_from(self.long().ok()?).ok().filter(|length| *length <= self.left())?;
         self.at += length;
-        Some((&self.bytes, self.at - length..self.at))
+        Some((self.source, self.at - length..self.at))
     }
 
     /// A length-prefixed string.
@@ -235,19 +232,20 @@ mod tests {
             let mut bytes = Vec::new();
             crate::avro::encode::long(number, &mut bytes);
 
-            let mut cursor = Cursor::new(bytes.repeat(2).into());
+            let twice = bytes.repeat(2).into();
+            let mut cursor = Cursor::new(&twice, 0);
             cursor.skip_long().unwrap();
             assert_eq!(cursor.long().unwrap(), number);
             assert_eq!(cursor.skip_long(), None);
         }
-        assert_eq!(Cursor::new([vec![0xff; 9], vec![2]].concat().into()).skip_long(), None);
+        assert_eq!(Cursor::new(&[vec![0xff; 9], vec![2]].concat().into(), 0).skip_long(), None);
     }
 
     #[test]
     fn empty_items_count_over_all_blocks() {
         // A block of 8,192 items.
         let block = [0x80_u8, 0x80, 0x01];
-        let read = |blocks| Cursor::new([block.repeat(blocks), vec![0]].concat().into()).each(|_| Ok(()));
+        let read = |blocks| Cursor::new(&[block.repeat(blocks), vec![0]].concat().into(), 0).each(|_| Ok(()));
         read(2).unwrap();
         assert!(read(3).unwrap_err().to_string().contains("too many empty items"));
     }

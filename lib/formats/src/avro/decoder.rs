@@ -62,16 +62,17 @@ impl AvroDecoder {
         }
     }
 
-    /// Decodes a value that spans all of `bytes`. After `None`, [`AvroSchema::read`] has the value or the error.
+    /// Decodes a value that spans `bytes` from `start` on. After `None`, [`AvroSchema::read`] has the value or the error.
     ///
     /// The picker remembers values of the builder, so each call must pass the same two together.
     pub fn decode<B: Builder>(
         &self,
-        bytes: Bytes,
+        bytes: &Bytes,
+        start: usize,
         picker: &mut Picker<'_, B::Value>,
         builder: &mut B,
     ) -> Option<B::Value> {
-        let cursor = &mut Cursor::new(bytes);
+        let cursor = &mut Cursor::new(bytes, start);
 
         let value = if !picker.reads_any() {
             self.0.skip(cursor)?;

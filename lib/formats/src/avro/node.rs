@@ -2,6 +2,7 @@
 
 use super::{AvroMapping, decode::Cursor, parse, recursive::Recursive, schemaless};
 use crate::{FormatError, Result, limits::STRUCT_VALUES, slot};
+use bytes::Buf;
 use levada_avro as avro;
 use levada_connector_api::{Bytes, Field, Schema, Str, Value};
 use std::sync::Arc;
@@ -94,14 +95,18 @@ impl AvroSchema {
 
     /// Reads the value at the start of `bytes`, and returns it with the number of bytes that remain.
     pub fn read_prefix(&self, bytes: Bytes) -> Result<(Value, usize)> {
-        let mut cursor = Cursor::new(bytes);
+        let mut cursor = Cursor::new(&bytes, 0);
         Ok((self.0.value(&mut cursor)?, cursor.left()))
     }
 
-    /// The next value.
-    pub(super) fn value(&self, cursor: &mut Cursor) -> Result<Value> {
-        cursor.start_record();
-        self.0.value(cursor)
+    /// Reads the value at the start of `block`, and removes its bytes.
+    pub(super) fn take_value(&self, block: &mut Bytes) -> Result<Value> {
+        let mut cursor = Cursor::new(block, 0);
+        let value = self.0.value(&mut cursor)?;
+
+        let (end, _) = cursor.mark();
+        block.advance(end);
+        Ok(value)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads Avro's object container files.
 
-use super::{AvroMapping, AvroSchema, decode::Cursor};
+use super::{AvroMapping, AvroSchema};
 use crate::{
     Datum, FormatError, ReadLimits, Result, XZ_MEMORY_KIB,
     codec::{RecordReader, failed},
@@ -48,7 +48,7 @@ pub struct AvroReader {
     schema: AvroSchema,
     schema_text: String,
     sync: [u8; 16],
-    block: Cursor,
+    block: Bytes,
     /// Values that are left in the block.
     left: i64,
     empty_records: u64,
@@ -98,17 +98,7 @@ impl AvroReader {
         let schema_text =
             schema.and_then(|schema| String::from_utf8(schema).ok()).ok_or_else(|| damaged("it has no schema"))?;
         let schema = AvroSchema::parse(&schema_text, &[], AvroMapping::FILES)?;
-        Ok(Self {
-            input,
-            codec,
-            schema,
-            schema_text,
-            sync,
-            block: Cursor::default(),
-            left: 0,
-            empty_records: 0,
-            limits,
-        })
+        Ok(Self { input, codec, schema, schema_text, sync, block: Bytes::new(), left: 0, empty_records: 0, limits })
     }
 
     /// The file's schema as its writer gave it, with the attributes that Connect's model lacks.
@@ -117,7 +107,7 @@ impl AvroReader {
     }
 
     fn next_block(&mut self) -> Result<bool> {
-        if self.block.left() > 0 {
+        if !self.block.is_empty() {
             return Err(damaged("a block has more data than its records use"));
         }
         let Some(count) = long(&mut self.input)? else { return Ok(false) };
@@ -128,8 +118,8 @@ impl AvroReader {
         if sync != self.sync || count < 0 {
             return Err(damaged("a block does not end where it says"));
         }
-        self.block = Cursor::new(decompressed(self.codec, packed, max_block)?);
-        if self.block.left() == 0 {
+        self.block = decompressed(self.codec, packed, max_block)?;
+        if self.block.is_empty() {
             self.empty_records = self.empty_records.saturating_add(count.unsigned_abs());
             if self.empty_records > MAX_EMPTY_RECORDS {
                 return Err(FormatError::file(format!(
@@ -150,9 +140,9 @@ impl RecordReader for AvroReader {
             }
         }
         self.left -= 1;
-        let before = self.block.left();
-        let value = self.schema.value(&mut self.block)?;
-        match before - self.block.left() {
+        let before = self.block.len();
+        let value = self.schema.take_value(&mut self.block)?;
+        match before - self.block.len() {
             0 if before > 0 => return Err(damaged("a block has more data than its records use")),
             bytes if bytes > self.limits.record_bytes() => return Err(self.limits.too_large("an Avro record")),
             _ => {}

@@ -170,9 +170,9 @@ fn values_without_bytes_are_bounded_for_each_record() {
         rejected(read(&json!({"type": "array", "items": items}), &endless), "too many empty items");
     }
     let nulls = parse(&json!({"type": "array", "items": "null"})).unwrap();
-    let mut block = decode::Cursor::new([long(10_000), vec![0]].concat().repeat(5).into());
-    while block.left() > 0 {
-        nulls.value(&mut block).unwrap();
+    let mut block = Bytes::from([long(10_000), vec![0]].concat().repeat(5));
+    while !block.is_empty() {
+        nulls.take_value(&mut block).unwrap();
     }
     let fields: Json =
         (0..20).map(|at| json!({"name": format!("f{at}"), "type": if at == 0 { "int" } else { "null" }})).collect();
@@ -266,7 +266,7 @@ fn a_key_whose_fields_are_not_read_keeps_its_schema_and_is_still_validated() {
     for name in ["First", "Second"] {
         let avro = parse(&record(name, json!([{"name": "id", "type": "string"}]))).unwrap();
         let blank = Value::structure(avro.connect().unwrap(), vec![Value::Null]);
-        let mut pick = |bytes| AvroDecoder::new(&avro).decode(Bytes::from_static(bytes), &mut picker, &mut Trees);
+        let mut pick = |bytes| AvroDecoder::new(&avro).decode(&Bytes::from_static(bytes), 0, &mut picker, &mut Trees);
         assert_eq!(pick(b"\x02a"), Some(blank));
         assert_eq!(pick(b"\x02\xff"), None);
     }
@@ -316,9 +316,9 @@ fn the_decoder_accepts_and_returns_what_the_general_reader_does_after_any_change
             let expected = avro.read(bytes.clone()).ok();
             accepted += usize::from(expected.is_some());
 
-            let tree = decoder.decode(bytes.clone(), &mut tree_picker, &mut Trees);
-            let cell = decoder.decode(bytes.clone(), &mut cell_picker, &mut cells);
-            let skipped = decoder.decode(bytes.clone(), &mut skipper, &mut Trees);
+            let tree = decoder.decode(&bytes, 0, &mut tree_picker, &mut Trees);
+            let cell = decoder.decode(&bytes, 0, &mut cell_picker, &mut cells);
+            let skipped = decoder.decode(&bytes, 0, &mut skipper, &mut Trees);
 
             assert_eq!(tree, expected, "{bytes:?}");
             assert_eq!(cell.map(|cell| cells.unpack(cell)), expected, "{bytes:?}");

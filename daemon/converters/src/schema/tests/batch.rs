@@ -125,7 +125,7 @@ proptest! {
 
             let (mut picker, mut cells) = (picker.for_cells(), Cells::default());
             compare(&messages, projection, |bytes| reader.read(bytes.clone()), |bytes| {
-                let cell = reader.pick_cells(bytes.clone(), &mut picker, &mut cells)?;
+                let cell = reader.pick_cells(bytes, 0, &mut picker, &mut cells)?;
                 let schema = if let ValueRef::Struct(event) = cells.get(cell) { Some(Arc::clone(event.schema())) } else { None };
                 Some(SchemaAndValue { schema, value: cells.unpack(cell) })
             });
