@@ -117,7 +117,10 @@ struct LastHeaders {
 impl LastHeaders {
     fn of(&mut self, record: &StreamedRecord<'_>) -> Arc<[RawHeader]> {
         let encoded = record.parts.header_bytes();
-        if *self.encoded != *encoded {
+
+        // `memcmp` is slow for the dangling pointer of an empty slice, and most records have no headers.
+        let is_same = if encoded.is_empty() { self.encoded.is_empty() } else { *self.encoded == *encoded };
+        if !is_same {
             let share = |part| record.share(part);
             let mut parts = record.parts.headers();
             // The exact length saves an allocation.
