@@ -21,6 +21,8 @@ use std::{collections::HashSet, iter, mem, sync::Arc};
 const ADDED: [&str; 3] = ["op", "commit_time", "offset"];
 /// The further column of a table without a key.
 const OLD_ROW: &str = "before";
+/// The field of an event's `source` that has the commit time.
+const COMMIT_TIME: &str = "ts_ms";
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
@@ -54,6 +56,8 @@ struct Layout {
     after: Option<usize>,
     operation: Option<usize>,
     source: Option<usize>,
+    /// The schema of that field, and the index of `ts_ms` in it.
+    commit_time: Option<(Arc<Schema>, usize)>,
     /// The columns that are lists of a logical type, such as UUIDs or dates.
     typed_lists: Vec<usize>,
     /// The schema of rows without and with the old row, once it is needed.
@@ -71,6 +75,7 @@ struct Place<'a> {
 impl Layout {
     fn of(envelope: &Arc<Schema>) -> Self {
         let index = |name: &str| envelope.field(name).map(|(index, _)| index);
+        let source = envelope.field("source").map(|(_, field)| &field.schema);
         let columns = envelope.field("after").into_iter().flat_map(|(_, row)| &row.schema.fields);
         let typed_lists = columns.enumerate().filter(|(_, column)| is_typed_list(&column.schema));
 
@@ -81,6 +86,7 @@ impl Layout {
             after: index("after"),
             operation: index("op"),
             source: index("source"),
+            commit_time: source.and_then(|schema| Some((Arc::clone(schema), schema.field(COMMIT_TIME)?.0))),
             rows: [None, None],
         }
     }
@@ -95,7 +101,10 @@ impl Layout {
     #[inline]
     fn commit_time_ms(&self, event: StructRef<'_>) -> Option<i64> {
         let ValueRef::Struct(source) = event.get(self.source?)? else { return None };
-        let (time_field, _) = source.schema().field("ts_ms")?;
+        let time_field = match &self.commit_time {
+            Some((schema, index)) if Arc::ptr_eq(schema, source.schema()) => *index,
+            _ => source.schema().field(COMMIT_TIME)?.0,
+        };
         let ValueRef::Int64(time_ms) = field_or_default(source, time_field)? else { return None };
         Some(time_ms)
     }
