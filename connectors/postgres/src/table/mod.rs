@@ -2,6 +2,7 @@
 
 mod build;
 mod fallback;
+mod fields;
 mod labels;
 mod mirror;
 mod parameters;

@@ -1,6 +1,6 @@
 //! Decodes a row from its cells.
 
-use super::{ColumnPlan, KeyPart, Table};
+use super::{ColumnPlan, KeyPart, Table, fields::Fields};
 use crate::{
     datatype::DecodeError,
     pgoutput::{Cell, Tuple},
@@ -166,12 +166,11 @@ impl Table {
     /// Decodes a line of COPY's text format.
     pub(crate) fn decode_line(&self, line: &Bytes, buffer: &mut RowBuffer) -> Result<DecodedRow, RowError> {
         let mut decoded = self.room(buffer, line.len(), ENVELOPE_CELLS);
-        let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());
+        let has_escapes = memchr::memchr(b'\\', line).is_some();
+        let mut fields = Fields::new(line);
+
         for (index, column) in self.columns.iter().enumerate() {
-            let rest = line.get(start..).ok_or_else(|| self.misfit())?;
-            let end = start + memchr::memchr(b'\t', rest).unwrap_or(rest.len());
-            let field = line.get(start..end).unwrap_or_default();
-            start = end + 1;
+            let field = fields.next().ok_or_else(|| self.misfit())?;
             let Some(plan) = column else { continue };
             // Escapes make a value longer, so the limit applies to its unescaped length.
             if field.len() > self.max {
@@ -189,7 +188,7 @@ impl Table {
                 self.push(index, plan, field, line, &mut decoded)?;
             }
         }
-        if start != line.len() + 1 && !self.columns.is_empty() {
+        if fields.next().is_some() && !self.columns.is_empty() {
             return Err(self.misfit());
         }
         Ok(decoded)
