@@ -1,10 +1,10 @@
 //! Events of rows.
 
-use super::{Batch, Emitter, Moment};
+use super::{Batch, Emitter, Moment, emitter::ReadTemplates};
 use crate::table::{DecodedRow, Table};
 use levada_connector_api::{
     Header, Headers, Schema, SchemaType, SourceRecord, Str, Value,
-    packed::{Part, PolledRecord, RecordTemplate, Row},
+    packed::{Part, PolledRecord, Row},
 };
 use levada_connector_debezium::row_event::{Operation, push_envelope};
 use levada_table_sync::format::{Reload, announcement};
@@ -31,23 +31,35 @@ impl Emitter {
     /// The record of a snapshot row. It is not added to a batch, because its mark is not known yet.
     pub(crate) fn read(&mut self, table: &Table, row: DecodedRow, moment: &Moment) -> PolledRecord {
         let mut cells = row.into_cells();
+        let index = self.read_index(table, moment);
+
+        let templates = &self.reads[index];
+        if templates.first_ns == self.now && self.transaction.is_none() {
+            return PolledRecord::packed(&templates.first, cells);
+        }
+
         self.push_envelope(table, moment, &mut cells);
-        PolledRecord::Packed(self.read_template(table, moment), cells)
+        PolledRecord::packed(&self.reads[index].later, cells)
     }
 
-    /// The template of the rows that were read at `moment`. Its block `source` is constant.
-    fn read_template(&mut self, table: &Table, moment: &Moment) -> Arc<RecordTemplate> {
+    /// The index of the templates for the rows that were read at `moment`. They are built if necessary.
+    fn read_index(&mut self, table: &Table, moment: &Moment) -> usize {
         let is_of_table = |schema: &Arc<Schema>| Arc::ptr_eq(schema, &table.envelope_schema);
-        let mut known =
-            self.reads.iter().filter(|(_, template)| template.value_schema.as_ref().is_some_and(is_of_table));
-        if let Some((_, template)) = known.find(|(known, _)| known == moment) {
-            return Arc::clone(template);
+        let fits = |known: &ReadTemplates| {
+            known.first.value_schema.as_ref().is_some_and(is_of_table) && known.moment == *moment
+        };
+        if let Some(index) = self.reads.iter().position(fits) {
+            return index;
         }
-        let source = Part::Constant(self.source.value(moment, &table.schema_name, &table.name));
-        let template = table.layout(self.headers(table)).template(Operation::Read, |_| source);
+
+        let source = self.source.value(moment, &table.schema_name, &table.name);
+        let headers = self.headers(table);
+        let first = table.layout(headers.clone()).reads_at(self.now, source.clone());
+        let later = table.layout(headers).template(Operation::Read, |_| Part::Constant(source));
+
         self.reads.truncate(MAX_READS - 1);
-        self.reads.push_front((moment.clone(), Arc::clone(&template)));
-        template
+        self.reads.push_front(ReadTemplates { moment: moment.clone(), first_ns: self.now, first, later });
+        0
     }
 
     /// A new row.

@@ -89,7 +89,18 @@ pub(crate) struct Emitter {
     pub(super) now: i64,
     pub(super) source: SourceBlocks,
     /// The templates of the latest snapshot reads. Several reads may be in progress.
-    pub(super) reads: VecDeque<(Moment, Arc<RecordTemplate>)>,
+    pub(super) reads: VecDeque<ReadTemplates>,
+}
+
+/// The templates of the rows of one table that were read at one moment. Their block `source` is constant.
+pub(super) struct ReadTemplates {
+    pub moment: Moment,
+    /// The processing time of the first row.
+    pub first_ns: i64,
+    /// For the rows with that time, which is then encoded only once.
+    pub first: Arc<RecordTemplate>,
+    /// For any other row.
+    pub later: Arc<RecordTemplate>,
 }
 
 impl Emitter {

@@ -4,7 +4,7 @@
 //! 1. The fields of the row: the new one, or the old one of a delete. A truncation has none.
 //! 2. The columns that only the key has.
 //! 3. For [`Operation::UpdateWithOld`], the fields of the old row.
-//! 4. The cells of [`push_envelope`].
+//! 4. The cells of [`push_envelope`], unless the template is that of [`EventLayout::reads_at`].
 //! 5. The cells of the block `source`. In a snapshot that block is constant, and has none.
 
 use levada_connector_api::{
@@ -69,6 +69,21 @@ pub struct EventLayout<'a> {
 impl EventLayout<'_> {
     /// Builds the template of an operation. `source` builds the block `source`, given the index of its first cell.
     pub fn template(self, operation: Operation, source: impl FnOnce(usize) -> Part) -> Arc<RecordTemplate> {
+        self.build(operation, |first| [0, 1, 2, 3].map(|cell| Part::Cell(first + cell)), source)
+    }
+
+    /// Builds the template of the snapshot rows that are processed at `now_ns`, outside of a transaction.
+    pub fn reads_at(self, now_ns: i64, source: Value) -> Arc<RecordTemplate> {
+        let [millis, micros, nanos] = times(now_ns).map(|time| Part::Constant(Value::Int64(time)));
+        self.build(Operation::Read, |_| [Part::NULL, millis, micros, nanos], |_| Part::Constant(source))
+    }
+
+    fn build(
+        self,
+        operation: Operation,
+        envelope: impl FnOnce(usize) -> [Part; ENVELOPE_CELLS],
+        source: impl FnOnce(usize) -> Part,
+    ) -> Arc<RecordTemplate> {
         let (image, fields) = (|first| Part::cells(self.row, first), self.row.fields.len());
         let width = fields + self.key_only_cells;
         let (key, before, after, next) = match operation {
@@ -78,7 +93,7 @@ impl EventLayout<'_> {
             Operation::Truncate => (Part::NULL, Part::NULL, Part::NULL, 0),
         };
         let code = Part::Constant(Value::String(Str::from_static(operation.code())));
-        let [transaction, millis, micros, nanos] = [0, 1, 2, 3].map(|cell| Part::Cell(next + cell));
+        let [transaction, millis, micros, nanos] = envelope(next);
         let parts = vec![before, after, source(next + ENVELOPE_CELLS), transaction, code, millis, micros, nanos];
         let value = Part::Struct(Arc::clone(self.envelope), parts);
         Arc::new(RecordTemplate::new(Arc::clone(self.topic), value).with_key(key).with_headers(self.headers))
@@ -89,7 +104,13 @@ impl EventLayout<'_> {
 #[inline]
 pub fn push_envelope(row: &mut Row, transaction: Value, now_ns: i64) {
     row.push(transaction);
-    row.push(Value::Int64(now_ns / 1_000_000));
-    row.push(Value::Int64(now_ns / 1000));
-    row.push(Value::Int64(now_ns));
+    for time in times(now_ns) {
+        row.push(Value::Int64(time));
+    }
+}
+
+/// The fields `ts_ms`, `ts_us` and `ts_ns`.
+#[inline]
+fn times(now_ns: i64) -> [i64; 3] {
+    [now_ns / 1_000_000, now_ns / 1000, now_ns]
 }

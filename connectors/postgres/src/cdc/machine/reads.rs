@@ -480,6 +480,7 @@ impl Reads {
             return Ok(Some(Command::Deliver));
         }
 
+        let continues_part = self.scheduler.parts.partly_sent().is_some();
         let Some(block) = self
             .scheduler
             .parts
@@ -492,7 +493,11 @@ impl Reads {
         let stores_part = is_last && self.loads.stores_each_part() && !self.loads.shares_offset(&block.part.plan);
         let mut needs_offset = stores_part || !capture.output.batch.records.is_empty();
 
-        capture.output.emitter.set_time(now.wall.0);
+        // No change comes between the rows of such a part, so they can share one processing time.
+        if !continues_part {
+            capture.output.emitter.set_time(now.wall.0);
+        }
+
         let emitted = match purpose {
             Purpose::Copy(_) => self.mirrored.emit(capture, &mut self.scheduler.parts, block, now.wall),
             Purpose::Load(_) => self.loads.emit(capture, &mut self.scheduler.parts, block),
